@@ -34,7 +34,7 @@ const splitKeys = Array.from(
   { length: regions - 1 },
   (_, at) => keyOf(Math.floor((at + 1) * KEYS / regions)),
 );
-const cluster = await clock.run(Playground.start({ stores: 3, mode: "txn", environment, splitKeys }));
+const cluster = await clock.run(Playground.start({ stores: 3, dataMode: "txn", environment, splitKeys }));
 const client = await clock.run(connect(cluster, { timeoutMs: 60_000 }));
 const sleep = (ms: number): Promise<void> => new Promise((resolve) => void clock.timer(ms, resolve));
 

@@ -49,7 +49,7 @@ interface Row {
   readonly measure: (size: Load) => Promise<Result>;
 }
 
-const connectTo = (more: ConnectOptions) => connect(pd ?? "", { mode: "txn", ...more });
+const connectTo = (more: ConnectOptions) => connect(pd ?? "", { dataMode: "txn", ...more });
 const admin = pd === undefined ? undefined : await connectTo({});
 const columns = "workload, variant, callers, clients, commits/s, ÷ serial, ÷ hand-ordered, p99 ms, ÷ FIFO, " +
   "failed, attempts per call, requests per commit";

@@ -70,7 +70,7 @@ export async function runVirtual(next: (pick: Pick) => Call, size: Load): Promis
   const clock = new ManualClock();
   const environment = { clock, random: new SeededRandom(size.seed) };
   const splitKeys = size.regions === 2 ? [SPLIT_KEY] : [];
-  await using cluster = await Playground.start({ environment, mode: "txn", splitKeys });
+  await using cluster = await Playground.start({ environment, dataMode: "txn", splitKeys });
   const run = async (): Promise<Result> => {
     await using client = await connect(cluster);
     await prepare(client, "", size.calls);

@@ -95,7 +95,7 @@ const [redis] = await start(
 );
 const playground = ["run", "-A", "--quiet", join(tools, "playground.ts"), "--pd-port", "0", "--mode", "txn"];
 const [cluster, pd] = await start(process.execPath, playground, /pd-1 +(\S+)/);
-const client = await connect(`http://${pd}`, { mode: "txn" });
+const client = await connect(`http://${pd}`, { dataMode: "txn" });
 const Redis = require("ioredis").default;
 const connection = new Redis({ host: "127.0.0.1", port: 36379 });
 

@@ -25,10 +25,15 @@ const { values: options } = parseArgs({
     seconds: { type: "string", default: "2" },
   },
 });
-const playground = options.pd === undefined ? await Playground.start({ mode: "txn", ports: {} }) : undefined;
+const playground = options.pd === undefined
+  ? await Playground.start({ dataMode: "txn", ports: {} })
+  : undefined;
 const address = options.pd ?? playground?.pdAddresses[0] ?? "";
 // Two clients, so that no write is seen locally.
-const [writer, reader] = [await connect(address, { mode: "txn" }), await connect(address, { mode: "txn" })];
+const [writer, reader] = [
+  await connect(address, { dataMode: "txn" }),
+  await connect(address, { dataMode: "txn" }),
+];
 const prefix = `bench/${(await writer.snapshot()).ts}/`;
 
 function median(values: readonly number[]): number {

@@ -49,7 +49,7 @@ function someKeys(turn: number): Uint8Array[] {
 }
 
 async function publicClient(pd: string, transport: ConnectOptions["transport"]): Promise<Subject> {
-  const client = await connect(pd, { mode: "mixed", transport });
+  const client = await connect(pd, { dataMode: "mixed", transport });
   const { raw } = client;
   const calls: Readonly<Record<string, Call>> = {
     get: (turn) => raw.get(key(turn)),
@@ -87,7 +87,7 @@ async function bareStream(store: string): Promise<Subject> {
 }
 
 async function contractFloor(pd: string): Promise<Subject> {
-  const parts = await connectWith(pd, { mode: "mixed" }, { resolve: resolveSettings, assemble });
+  const parts = await connectWith(pd, { dataMode: "mixed" }, { resolve: resolveSettings, assemble });
   const ts = await parts.pd().timestamp();
   const calls: Readonly<Record<string, Call>> = {
     scan: (turn) => flatScan(parts.session, key(turn), SCAN_ROWS),

@@ -38,7 +38,7 @@ try {
   console.log(`the cluster itself: ${server.about}`);
   let client: Client | undefined;
   await step("connect()", async () => {
-    client = await connect(server.address, { mode: "raw", regionCacheBytes });
+    client = await connect(server.address, { dataMode: "raw", regionCacheBytes });
   });
   if (client === undefined) throw new Error("connect() gave no client");
   await run(client);

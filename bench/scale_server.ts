@@ -12,7 +12,7 @@ const { values: options } = parseArgs({
 });
 const cluster = await Playground.start({
   stores: Number(options.stores),
-  mode: "raw",
+  dataMode: "raw",
   // The first region begins before all keys.
   splitKeys: Array.from({ length: Number(options.regions) - 1 }, (_, index) => regionKey(index + 1)),
   spreadsRegions: true,

@@ -52,9 +52,9 @@ class Totals {
   }
 }
 
-const playground = options.pd === undefined ? await Playground.start({ mode: "txn" }) : undefined;
+const playground = options.pd === undefined ? await Playground.start({ dataMode: "txn" }) : undefined;
 const client = await connect(playground ?? options.pd ?? "", {
-  mode: "txn",
+  dataMode: "txn",
   keyspace: options.keyspace,
   timeoutMs: 120_000,
 });

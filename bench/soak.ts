@@ -80,7 +80,11 @@ async function main(): Promise<number> {
   const tally = new Tally();
   process.on("unhandledRejection", (error) => tally.accuse(`unhandled rejection: ${error}`));
   const cluster = await Playground.start({ stores: 3, apiVersion: "v2", pdMembers: 3, ports: {} });
-  const client = await connect(cluster.pdAddresses, { apiVersion: 2, mode: "mixed", timeoutMs: TIMEOUT_MS });
+  const client = await connect(cluster.pdAddresses, {
+    apiVersion: 2,
+    dataMode: "mixed",
+    timeoutMs: TIMEOUT_MS,
+  });
   const { signal } = new AbortController();
   const scene = { client, tally, signal };
   const endsAt = Date.now() + runMs;

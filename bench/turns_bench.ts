@@ -128,7 +128,7 @@ const { values: options } = parseArgs({
 });
 // Of any tree, so that two of them can be compared.
 const { connect } = await import(pathToFileURL(options.library).href) as { connect: typeof Connect };
-const client = await connect(options.pd, { mode: "mixed", timeoutMs: 120_000 });
+const client = await connect(options.pd, { dataMode: "mixed", timeoutMs: 120_000 });
 try {
   for await (const line of createInterface({ input: process.stdin })) {
     const [operation = "", count = "100000"] = line.trim().split(/\s+/);

@@ -30,7 +30,8 @@ const { values } = parseArgs({
   options: { against: { type: "string" }, pd: { type: "string" }, rounds: { type: "string", default: "10" } },
 });
 await using stack = new AsyncDisposableStack();
-const address = values.pd ?? stack.use(await Playground.start({ mode: "txn", ports: {} })).pdAddresses.join();
+const address = values.pd ??
+  stack.use(await Playground.start({ dataMode: "txn", ports: {} })).pdAddresses.join();
 await stack.use(await connect(address)).transaction((txn) => txn.put("greeting", "hello"));
 
 const subjects = [];

@@ -45,7 +45,7 @@ export function copy(line: CommandLine): ClientWork {
   const keepMs = durationOf(line, "keep") ?? KEEP_MS;
   if (keepMs > MAX_KEEP_MS) throw new UsageError("--keep is limited to 24d");
   return async (source, print) => {
-    const target = await connect(to, { ...await targetOptionsOf(line, to), mode: "txn" });
+    const target = await connect(to, { ...await targetOptionsOf(line, to), dataMode: "txn" });
     try {
       const range = toRange(rangeOf(line) ?? {});
       const bounds = [range.start, range.end].map((key) => showBytes(key, "escaped")).join('" to "');

@@ -39,7 +39,7 @@ export async function checkDataMode(line: CommandLine, access: Access): Promise<
   const timeoutMs = isRequired
     ? options.timeoutMs
     : Math.min(numberOf(line, "timeout-ms") ?? Infinity, PROBE_MS);
-  const client = await connect(pdAddressesOf(line), { ...options, mode: "raw", timeoutMs });
+  const client = await connect(pdAddressesOf(line), { ...options, dataMode: "raw", timeoutMs });
   try {
     await check(client, line, access);
   } catch (error) {

@@ -157,7 +157,7 @@ class Diagnosis {
 
   async #checkDataMode(seeds: readonly string[]): Promise<void> {
     if ((this.#options.apiVersion ?? 1) !== 1 || this.#options.keyspace !== undefined) return;
-    const client = await connect([...seeds], { ...this.#options, mode: "raw" });
+    const client = await connect([...seeds], { ...this.#options, dataMode: "raw" });
     try {
       const [probe, sample] = [new DataProbe(client), { ...THOROUGH, start: undefined }];
       const [rawKey, isTxn] = [await probe.rawKey(sample), await probe.hasTransactions(sample)];

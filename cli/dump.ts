@@ -84,7 +84,7 @@ async function ttlClientOf(client: Client, line: CommandLine): Promise<Client | 
   const options = await connectOptionsOf(line);
   if (!await supportsTtl(client, line)) return undefined;
   if ((options.apiVersion ?? 1) !== 1 || options.keyspace !== undefined) return client;
-  return await connect(pdAddressesOf(line), { ...options, apiVersion: "v1ttl", mode: "raw" });
+  return await connect(pdAddressesOf(line), { ...options, apiVersion: "v1ttl", dataMode: "raw" });
 }
 
 /**

@@ -88,7 +88,7 @@ async function optionsOf(values: Values): Promise<PlaygroundOptions> {
       values["api-version"]?.replace(/^[12]$/, "v$&"),
       ["v1", "v1ttl", "v2"],
     ),
-    mode: oneOf("mode", values.mode, ["raw", "txn"] as const),
+    dataMode: oneOf("mode", values.mode, ["raw", "txn"] as const),
     keyspaces: values.keyspace,
     splitKeys: values.split,
     clusterId: clusterIdOf(values),

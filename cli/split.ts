@@ -39,7 +39,7 @@ export function split(line: CommandLine): ClientWork {
   const into = regions === undefined ? { regionBytes: (megabytes ?? 0) * 1e6 } : { regions };
   return async (client, print) => {
     await checkDataMode(line, { action: "txn-write", range });
-    const { borders } = await client.ranges.split(range, into, { scatter: false });
+    const { boundaries: borders } = await client.ranges.split(range, into, { scatter: false });
     await report(line, borders, print);
     return 0;
   };

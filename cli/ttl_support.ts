@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type Client, Kv, TikvError } from "../mod.ts";
+import { type Client, Rpc, TikvError } from "../mod.ts";
 import { type CommandLine, connectOptionsOf } from "./options.ts";
 
 /**
@@ -14,7 +14,7 @@ export async function supportsTtl(client: Client, line: CommandLine): Promise<bo
   if (line.values.txn === true) return false;
   const { apiVersion, keyspace } = await connectOptionsOf(line);
   if (apiVersion === 2 || keyspace !== undefined) return true;
-  const probe = client.plan(Kv.rawBatchPut, { ttls: [1n, 1n] }).toKeys(
+  const probe = client.plan(Rpc.rawBatchPut, { ttls: [1n, 1n] }).toKeys(
     [Uint8Array.of(0)],
     () => ({ pairs: [] }),
   );

@@ -20,10 +20,10 @@ export const FAILED = 3;
 /** Connects with the command line's options. `--txn` selects the mode unless one is given. */
 export async function connectFor(
   line: CommandLine,
-  { mode, tracer }: Pick<ConnectOptions, "mode" | "tracer"> = {},
+  { dataMode: mode, tracer }: Pick<ConnectOptions, "dataMode" | "tracer"> = {},
 ): Promise<Client> {
   mode ??= line.values.txn === true ? "txn" : "raw";
-  return await connect(pdAddressesOf(line), { ...await connectOptionsOf(line), mode, tracer });
+  return await connect(pdAddressesOf(line), { ...await connectOptionsOf(line), dataMode: mode, tracer });
 }
 
 /** A command that validates its input before it connects. */
@@ -33,7 +33,7 @@ export function prepared(
 ): Run {
   return async (line, print) => {
     const work = await prepare(line);
-    const client = await connectFor(line, { mode });
+    const client = await connectFor(line, { dataMode: mode });
     try {
       return await work(client, print);
     } finally {

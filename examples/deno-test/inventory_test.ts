@@ -29,7 +29,7 @@ describe("Inventory", { sanitizeOps: true, sanitizeResources: true }, () => {
     cluster = Deno.env.get("TIKV_PD_ADDRS") || await Playground.start({ apiVersion });
     handler = new MemoryHandler("DEBUG");
     const logger = new Logger("tikv", "DEBUG", { handlers: [handler] });
-    client = await connect(cluster, { apiVersion, mode: "txn", logger, timeoutMs: 20_000 });
+    client = await connect(cluster, { apiVersion, dataMode: "txn", logger, timeoutMs: 20_000 });
     prefix = `example/${crypto.randomUUID()}/`;
     inventory = new Inventory(client, prefix);
     await inventory.restock("bolt", 3);

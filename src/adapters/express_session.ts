@@ -11,7 +11,7 @@
  * import { connect } from "@tikv/client";
  * import { defineSessionStore } from "@tikv/client/express-session";
  *
- * const client = await connect("http://127.0.0.1:2379", { mode: "txn" });
+ * const client = await connect("http://127.0.0.1:2379", { dataMode: "txn" });
  * const TikvStore = defineSessionStore(session);
  * const app = express();
  * app.use(session({ store: new TikvStore(client), secret: "…", resave: false, saveUninitialized: false }));

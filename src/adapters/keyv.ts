@@ -10,7 +10,7 @@
  * import { connect } from "@tikv/client";
  * import { createKeyvStore } from "@tikv/client/keyv";
  *
- * const client = await connect("http://127.0.0.1:2379", { mode: "txn" });
+ * const client = await connect("http://127.0.0.1:2379", { dataMode: "txn" });
  * const cache = new Keyv({ store: createKeyvStore(client), namespace: "pages" });
  * await cache.set("/", "<html>", 60_000);
  * ```

@@ -11,7 +11,7 @@
  * import { defineLevel } from "@tikv/client/level";
  *
  * const TikvLevel = defineLevel(abstractLevel);
- * const client = await connect("http://127.0.0.1:2379", { mode: "txn" });
+ * const client = await connect("http://127.0.0.1:2379", { dataMode: "txn" });
  * const db = new TikvLevel(client, { valueEncoding: "json" });
  * await db.batch([{ type: "put", key: "a", value: 1 }, { type: "put", key: "b", value: 2 }]);
  * for await (const [key, value] of db.iterator({ gte: "a" })) console.log(key, value);

@@ -9,7 +9,7 @@
  * import { connect } from "@tikv/client";
  * import { createNextCacheHandler } from "@tikv/client/next-cache";
  *
- * export default createNextCacheHandler(await connect("http://127.0.0.1:2379", { mode: "txn" }));
+ * export default createNextCacheHandler(await connect("http://127.0.0.1:2379", { dataMode: "txn" }));
  * ```
  *
  * @module

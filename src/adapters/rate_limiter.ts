@@ -10,7 +10,7 @@
  * import { connect } from "@tikv/client";
  * import { defineRateLimiter } from "@tikv/client/rate-limiter";
  *
- * const client = await connect("http://127.0.0.1:2379", { mode: "txn" });
+ * const client = await connect("http://127.0.0.1:2379", { dataMode: "txn" });
  * const RateLimiterTikv = defineRateLimiter(limiters);
  * const logins = new RateLimiterTikv({ storeClient: client, points: 5, duration: 60 });
  * await logins.consume("ada"); // rejects when there are none left

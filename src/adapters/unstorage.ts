@@ -10,7 +10,7 @@
  * import { connect } from "@tikv/client";
  * import { createUnstorageDriver } from "@tikv/client/unstorage";
  *
- * const client = await connect("http://127.0.0.1:2379", { mode: "txn" });
+ * const client = await connect("http://127.0.0.1:2379", { dataMode: "txn" });
  * const storage = createStorage({ driver: createUnstorageDriver(client) });
  * await storage.setItem("users:ada", { city: "London" });
  * ```

@@ -125,7 +125,7 @@ export interface Ranges {
    * await client.transaction((txn) => {
    *   for (let n = 10; n < 50; n++) txn.put(`order/${n}`, "open");
    * });
-   * const { borders } = await client.ranges.split({ prefix: "order/" }, { regions: 4 });
+   * const { boundaries } = await client.ranges.split({ prefix: "order/" }, { regions: 4 });
    * const texts = borders.map((key) => new TextDecoder().decode(key));
    * assert.deepEqual(texts, ["order/", "order/20", "order/30", "order/40", "order0"]);
    * await client.close();

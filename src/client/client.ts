@@ -147,7 +147,7 @@ export interface Client extends AsyncDisposable {
    * import { connect } from "@tikv/client";
    *
    * const client = await connect("http://127.0.0.1:2379");
-   * const past = await client.snapshot({ staleMs: 1_000, replicaRead: "mixed" });
+   * const past = await client.snapshot({ staleMs: 1_000, replicaRead: "any" });
    * const users = await past.scanKeys({ prefix: "user/" }).toArray();
    * assert.equal(users.length, 0);
    * await client.close();

@@ -75,7 +75,7 @@ export type ClientEvent =
     readonly readMs?: number | undefined;
   }
   | {
-    /** `ranges.destroy()` could not list the stores, or failed on one. */
+    /** `ranges.unsafeDestroy()` could not list the stores, or failed on one. */
     readonly type: "destroy-failure";
     /** Absent if the stores could not be listed. */
     readonly storeId?: bigint | undefined;

@@ -387,8 +387,8 @@ export class Pd {
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
    *
-   * const client = await connect("http://127.0.0.1:2379", { mode: "txn" });
-   * await client.pd.split(["user/m"]);
+   * const client = await connect("http://127.0.0.1:2379", { dataMode: "txn" });
+   * await client.pd.splitRegions(["user/m"]);
    * const region = await client.pd.region("user/m");
    * assert.deepEqual(region?.start, new TextEncoder().encode("user/m"));
    * await client.close();
@@ -451,8 +451,8 @@ export class Pd {
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
    *
-   * const client = await connect("http://127.0.0.1:2379", { mode: "txn" });
-   * await client.pd.split(["user/m"]);
+   * const client = await connect("http://127.0.0.1:2379", { dataMode: "txn" });
+   * await client.pd.splitRegions(["user/m"]);
    * const [left, right] = [await client.pd.previousRegion("user/m"), await client.pd.region("user/m")];
    * assert.ok(left !== undefined && right !== undefined);
    * await client.pd.mergeRegions(right.id, left.id);

@@ -28,7 +28,7 @@ export class PdLabels {
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
    *
-   * const client = await connect("http://127.0.0.1:2379", { mode: "txn" });
+   * const client = await connect("http://127.0.0.1:2379", { dataMode: "txn" });
    * const ranges = [{ prefix: "import/" }];
    * await client.pd.labels.set({ id: "import", labels: { schedule: "deny" }, ranges });
    * assert.equal(await client.pd.labels.delete("import"), true);

@@ -30,7 +30,7 @@ export class PdPlacement {
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
    *
-   * const client = await connect("http://127.0.0.1:2379", { mode: "txn" });
+   * const client = await connect("http://127.0.0.1:2379", { dataMode: "txn" });
    * const range = { prefix: "report/" };
    * await client.pd.placement.set({ group: "reports", id: "copies", range, role: "learner", count: 2 });
    * const rules = await client.pd.placement.list();

@@ -66,7 +66,7 @@ export class PdResourceGroups {
    * import assert from "node:assert/strict";
    * import { connect } from "@tikv/client";
    *
-   * const client = await connect("http://127.0.0.1:2379", { mode: "txn" });
+   * const client = await connect("http://127.0.0.1:2379", { dataMode: "txn" });
    * const { resourceGroups } = client.pd;
    * await resourceGroups.add("reports", { unitsPerSecond: 500 });
    * await resourceGroups.change("reports", { priority: 1 });

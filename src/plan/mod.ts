@@ -7,12 +7,12 @@
  * @example Send a checksum request to each region of a range
  * ```ts
  * import assert from "node:assert/strict";
- * import { Kv } from "@tikv/client/plan";
+ * import { Rpc } from "@tikv/client/plan";
  * import { connect } from "@tikv/client";
  *
  * const client = await connect("http://127.0.0.1:2379");
  * await client.raw.batchPut([["user/1", "Ada"], ["user/2", "Bob"]]);
- * const total = await client.plan(Kv.rawChecksum, { algorithm: 0 })
+ * const total = await client.plan(Rpc.rawChecksum, { algorithm: 0 })
  *   .toRegionsOf({ prefix: "user/" }, ({ start, end }) => ({ ranges: [{ startKey: start, endKey: end }] }))
  *   .retryRegionErrors()
  *   .concurrency(16)

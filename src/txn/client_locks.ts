@@ -83,7 +83,7 @@ export interface Locks {
    * const txn = await client.begin();
    * txn.put("greeting", "hello");
    * const { commitTs } = await txn.commit();
-   * const fate = await client.locks.endOf({ startTs: txn.startTs, primary: "greeting" });
+   * const fate = await client.locks.outcome({ startTs: txn.startTs, primary: "greeting" });
    * assert.deepEqual(fate, { state: "committed", commitTs });
    * await client.close();
    * ```

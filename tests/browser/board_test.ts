@@ -17,7 +17,7 @@ const SERVER = join(import.meta.dirname ?? ".", "..", "..", "examples", "shared-
 const PATIENCE_MS = 120_000;
 
 test("shared board: each of two pages shows the other's note as text, and the outbox delivers both in order", async () => {
-  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   const server = spawn(await runtimeBinary("bun"), [SERVER], {
     env: { ...process.env, PD_ADDRESS: `http://${cluster.pdAddresses[0]}`, PORT: "0" },
     stdio: ["ignore", "pipe", "inherit"],

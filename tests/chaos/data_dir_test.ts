@@ -74,7 +74,7 @@ async function serve(
 
 async function clientOf(server: Server, timeoutMs = 60_000): Promise<Client> {
   const address = await server.address ?? assert.fail((await server.ended).stderr);
-  return await connect(address, { apiVersion: 2, mode: "mixed", timeoutMs });
+  return await connect(address, { apiVersion: 2, dataMode: "mixed", timeoutMs });
 }
 
 /** What the servers have acknowledged so far. Each writer numbers its writes from 1. */

@@ -73,7 +73,7 @@ test(
     await withCluster({ binaries, apiVersion, stores: 3, members: 3 }, async (cluster) => {
       await using client = await connect(cluster.pdAddresses, {
         apiVersion: apiVersion === "v2" ? 2 : 1,
-        mode: "txn",
+        dataMode: "txn",
         timeoutMs: 60_000,
         logger: undefined,
       });

@@ -72,7 +72,7 @@ test(
       const observe = (event: ClientEvent): void => {
         if (event.type === "timestamps") ({ address } = event);
       };
-      await using client = await connect(launch.address, { apiVersion: 2, mode: "txn", observe });
+      await using client = await connect(launch.address, { apiVersion: 2, dataMode: "txn", observe });
       const { pd } = client;
       assert.deepEqual((await pd.clusterInfo()).serviceModes, ["api"]);
       // PD responds only when it has split the keyspace's regions.

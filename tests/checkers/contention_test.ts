@@ -23,9 +23,9 @@ const KEYS = ["a", "b", "c", "d", "w", "x", "y", "z"];
 const CALLS = cluster === undefined ? 60 : Number(env.TIKV_TRANSACTIONS ?? 600);
 
 test("hot keys shared with client-go writers lose no update", options, async () => {
-  await using playground = cluster ? undefined : await Playground.start({ mode: "txn", ports: {} });
+  await using playground = cluster ? undefined : await Playground.start({ dataMode: "txn", ports: {} });
   const addresses = cluster?.pdAddresses ?? playground?.pdAddresses ?? [];
-  const open = (): Promise<Client> => connect(addresses, { mode: "txn", timeoutMs: 120_000 });
+  const open = (): Promise<Client> => connect(addresses, { dataMode: "txn", timeoutMs: 120_000 });
   await using first = await open();
   await using second = await open();
   const prefix = `contention/${(await first.snapshot()).ts}/`;

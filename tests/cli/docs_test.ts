@@ -38,8 +38,8 @@ for (const [title, prepare] of Object.entries(SECTIONS)) {
     const section = page.split(/^## /m).find((text) => text.startsWith(`${title}\n`)) ?? "";
     const script = [...section.matchAll(/^```sh\n([^]*?)^```/gm)].map(([, lines]) => lines).join("");
     assert.notEqual(script, "");
-    await using cluster = await Playground.start({ mode: "txn", ports: {} });
-    await using client = await connect(cluster, { mode: "txn" });
+    await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
+    await using client = await connect(cluster, { dataMode: "txn" });
     const folder = await mkdtemp(join(tmpdir(), "tikv-docs-"));
     try {
       await prepare({ cluster, client });

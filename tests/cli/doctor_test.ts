@@ -97,7 +97,7 @@ test("doctor finds the API version in which the stores answer", async () => {
 });
 
 test("doctor with --txn reads as transactions do, and knows a cluster that has raw data", async () => {
-  await using cluster = await Playground.start({ mode: "raw", splitKeys: ["m"], ports: {} });
+  await using cluster = await Playground.start({ dataMode: "raw", splitKeys: ["m"], ports: {} });
   const [pd = ""] = cluster.pdAddresses;
   assert.equal((await diagnose(pd)).code, 0);
   assertAdvice(
@@ -208,7 +208,7 @@ test("doctor finds a raw region boundary next to transactional data", async () =
     const [pd = ""] = cluster.pdAddresses;
     await using client = await connect(pd);
     if (key !== undefined) await client.transaction((txn) => txn.put(key, "1"));
-    await using raw = await connect(pd, { mode: "raw" });
+    await using raw = await connect(pd, { dataMode: "raw" });
     await raw.pd.splitRegions(["user/m"]);
     const seen = await diagnose(pd);
     if (key === undefined) assert.equal(seen.code, 0);

@@ -10,7 +10,7 @@ import { temporaryFiles, tikv, tikvOk } from "../helpers/command_line.ts";
 import { until } from "../helpers/until.ts";
 
 test("doctor reports the age of the safe point and the barriers that block it", async () => {
-  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   await using client = await connect(cluster, { timeoutMs: 120_000 });
   const doctor = (): Promise<string> => tikvOk("--pd", cluster.pdAddresses.join(), "doctor", "--txn");
   assert.match(await doctor(), /^WARN +GC safe point .*GC has never run[^]*tikv gc --keep/m);
@@ -28,7 +28,7 @@ test("doctor reports the age of the safe point and the barriers that block it", 
 });
 
 test("serve-kv collects with --gc-keep, and a schedule needs the history to keep", async () => {
-  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   await using client = await connect(cluster, { timeoutMs: 120_000 });
   const at = ["--pd", cluster.pdAddresses.join()];
   for (const args of ["--every 1m", "--every 1m --ts 5", "--keep 1h --every 0s", "--keep 1h --every soon"]) {
@@ -52,7 +52,7 @@ test("playground --server-version 8.5 stores GC state that the latest version co
   await using server = await startCli(args);
   await until(() => !server.isRunning || server.output.includes("Ctrl-C"), "the playground starts", 120_000);
   const address = /pd-1 +(\S+)/.exec(server.output)?.[1] ?? assert.fail(server.output);
-  await using old = await connect(address, { mode: "txn", timeoutMs: 120_000 });
+  await using old = await connect(address, { dataMode: "txn", timeoutMs: 120_000 });
   await assert.rejects(old.pd.safePoints.states(), /runs v8\.5\.7/);
   const barrier = { name: "export", ts: await old.pd.timestamp(), ttlMs: Infinity };
   await old.pd.safePoints.setBarrier(barrier);
@@ -61,7 +61,7 @@ test("playground --server-version 8.5 stores GC state that the latest version co
   assert.equal(await server.kill("SIGTERM"), 0, server.output);
 
   await using cluster = await Playground.start({ dataDir });
-  await using client = await connect(cluster, { mode: "txn" });
+  await using client = await connect(cluster, { dataMode: "txn" });
   const { txnSafePoint, gcSafePoint, barriers } = await client.pd.safePoints.state();
   assert.deepEqual([txnSafePoint, gcSafePoint, barriers], [barrier.ts, barrier.ts, [barrier]]);
 });

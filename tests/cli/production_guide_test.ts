@@ -23,7 +23,7 @@ async function blocksOf(page: string, language: string): Promise<string> {
 test("the guide goes from a data directory to a restore drill", { timeout: 900_000 }, async () => {
   const { TIKV_CLUSTER_DIR: real } = process.env;
   await using playground = real === undefined
-    ? await Playground.start({ mode: "txn", ports: {} })
+    ? await Playground.start({ dataMode: "txn", ports: {} })
     : undefined;
   const { pdAddresses } = playground ?? new LocalCluster(real ?? "");
   const guide = await blocksOf("laptop-to-production.md", "sh");

@@ -84,7 +84,7 @@ for (const runtime of RUNTIMES) {
   });
 
   test(`an export to a full disk goes on when there is room again, in ${runtime}`, async () => {
-    await using cluster = await Playground.start({ mode: "txn", ports: {} });
+    await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
     await using client = await connect(cluster);
     const value = "x".repeat(200);
     await client.transaction((txn) => {

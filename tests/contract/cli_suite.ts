@@ -140,8 +140,8 @@ async function targetOf(backend: Backend, scene: CliScene): Promise<Target> {
   }
   const { apiVersion, keyspace } = cluster.options;
   const keyspaces = keyspace === undefined ? undefined : [keyspace];
-  const other = await Playground.start({ apiVersion, keyspaces, mode: "txn", clusterId: 77n, ports: {} });
-  const client = await connect(other, { mode: "txn", keyspace, timeoutMs: WAIT_MS });
+  const other = await Playground.start({ apiVersion, keyspaces, dataMode: "txn", clusterId: 77n, ports: {} });
+  const client = await connect(other, { dataMode: "txn", keyspace, timeoutMs: WAIT_MS });
   copy.push(other.pdAddresses.join());
   return { client, prefix, copy, [Symbol.asyncDispose]: () => client.close().then(() => other.close()) };
 }

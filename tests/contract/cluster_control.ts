@@ -15,7 +15,7 @@ import type { ClusterControl } from "./backend.ts";
 export function clusterControl(target: readonly string[], options: ConnectOptions): ClusterControl {
   return {
     async split(key): Promise<void> {
-      await using client = await connect([...target], { ...options, mode: options.mode ?? "raw" });
+      await using client = await connect([...target], { ...options, dataMode: options.dataMode ?? "raw" });
       const start = toBytes(key);
       // PD waits for a split that will not come when it was doing something else with the region.
       await until(

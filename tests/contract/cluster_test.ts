@@ -82,7 +82,7 @@ function clusterBackend(target: string): Backend {
   const options: ConnectOptions = {
     apiVersion,
     keyspace,
-    mode: mode === "txn" ? mode : undefined,
+    dataMode: mode === "txn" ? mode : undefined,
     tls: tlsOf(),
     transport: isOverStreams ? streamTransport(socketDialer) : undefined,
     // It may be busy, and far away.

@@ -169,7 +169,7 @@ export function rawFeedSuite(backend: Backend): void {
     await client.raw.put(`${prefix}gone`, "1");
     await client.raw.deletePrefix(`${prefix}g`);
     await client.raw.put(`${prefix}kept`, "1");
-    for await (const { changes } of client.changes({ prefix }, { since, mode: "raw" }).sub(prefix)) {
+    for await (const { changes } of client.changes({ prefix }, { since, dataMode: "raw" }).sub(prefix)) {
       if (changes.length > 0) return assert.deepEqual(changes.map(({ key }) => text(key)), ["kept"]);
     }
   });

@@ -23,7 +23,7 @@ export function pdSuite(backend: Backend): void {
   contract(backend, "[PD-053] regions() lists the regions of several ranges once, in order", {
     needs: ["split"],
   }, async (scene) => {
-    const { pd } = await scene.connect({ mode: backend.mode });
+    const { pd } = await scene.connect({ dataMode: backend.mode });
     const key = (name: string): string => scene.prefix + name;
     for (const name of "abcdef") await scene.control.split(key(name));
     const range = (start: string, end: string) => ({ start: key(start), end: key(end) });
@@ -45,7 +45,7 @@ export function pdSuite(backend: Backend): void {
   });
 
   contract(backend, "[PD-081] labels of regions are for the keys of the client", {}, async (scene) => {
-    const { labels } = (await scene.connect({ mode: backend.mode })).pd;
+    const { labels } = (await scene.connect({ dataMode: backend.mode })).pd;
     const id = `contract/${scene.prefix}`;
     await labels.set({ id, labels: { use: "test" }, ranges: [{ start: "c", end: "d" }] });
     const found = (await labels.list()).find((rule) => rule.id === id);

@@ -2,7 +2,7 @@
 // What plans promise, on any cluster.
 
 import assert from "node:assert/strict";
-import { Kv } from "../../mod.ts";
+import { Rpc } from "../../mod.ts";
 import { type Backend, contract } from "./backend.ts";
 
 /** Registers the tests of plans. */
@@ -13,7 +13,7 @@ export function planSuite(backend: Backend): void {
     await client.raw.sub(prefix).batchPut([["a", "1"], ["b", "2"], ["c", "3"]]);
     await client.warmUp({ ranges: [{ prefix }] });
     await control.split(`${prefix}b`);
-    const plan = client.plan(Kv.rawChecksum, { algorithm: 0 })
+    const plan = client.plan(Rpc.rawChecksum, { algorithm: 0 })
       .toRegionsOf({ prefix }, ({ start, end }) => ({ ranges: [{ startKey: start, endKey: end }] }))
       .retryRegionErrors()
       .concurrency(2);
@@ -28,7 +28,7 @@ export function planSuite(backend: Backend): void {
     const raw = client.raw.sub(prefix);
     await raw.batchPut([["a", "1"], ["m", "2"], ["z", "3"]]);
     await control.split(`${prefix}m`);
-    const found = await client.plan(Kv.rawBatchGet, {})
+    const found = await client.plan(Rpc.rawBatchGet, {})
       .toKeys([`${prefix}a`, `${prefix}z`, `${prefix}m`, `${prefix}a`], (keys) => ({ keys }))
       .retryRegionErrors()
       .merge(0, (count, reply) => count + reply.pairs.length)
@@ -41,7 +41,7 @@ export function planSuite(backend: Backend): void {
   }, async ({ client, prefix, control }) => {
     await client.raw.put(prefix, "v");
     control.fail("RawBatchGet", "epoch-not-match", { times: 1 });
-    const plan = client.plan(Kv.rawBatchGet, {}).toKeys([prefix], (keys) => ({ keys }));
+    const plan = client.plan(Rpc.rawBatchGet, {}).toKeys([prefix], (keys) => ({ keys }));
     await assert.rejects(plan.run(), { kind: "region-unavailable" });
     control.fail("RawBatchGet", "epoch-not-match", { times: 1 });
     const [reply] = await plan.retryRegionErrors().run();
@@ -53,7 +53,7 @@ export function planSuite(backend: Backend): void {
     "a plan for stores asks each of them",
     { needs: ["faults"] },
     async ({ client, control }) => {
-      const replies = await client.plan(Kv.getStoreSafeTS, {}).toStores().run();
+      const replies = await client.plan(Rpc.getStoreSafeTS, {}).toStores().run();
       assert.equal(replies.length, control.storeIds().length);
     },
   );

@@ -47,7 +47,7 @@ export function playgroundBackend(
         version: release,
         stores: 3,
         apiVersion: version,
-        mode,
+        dataMode: mode,
         feedIntervalMs: 100,
         services: hasServices ? {} : undefined,
         ...(hasPorts ? { ports: { tls: tls?.servers } } : {}),
@@ -57,7 +57,7 @@ export function playgroundBackend(
         target: hasPorts ? cluster.pdAddresses : cluster,
         options: {
           apiVersion,
-          mode: mode === "txn" ? mode : undefined,
+          dataMode: mode === "txn" ? mode : undefined,
           tls: tls?.clients,
           transport: over?.transport,
         },

@@ -52,7 +52,7 @@ export function rawChangeSuite(backend: Backend): void {
       await client.raw.sub(prefix).delete("b");
       const end = await client.pd.timestamp();
       const seen = new Map<string, boolean>();
-      const read = client.changes({ prefix }, { mode: "raw", since }).sub(prefix, TEXTS);
+      const read = client.changes({ prefix }, { dataMode: "raw", since }).sub(prefix, TEXTS);
       for await (const { kind, ts, changes } of read) {
         for (const { key, value } of changes) seen.set(key, value !== undefined);
         // What has not come by then never does.

@@ -2,7 +2,7 @@
 // Empty values: transactions of this client write none, but others may have.
 
 import assert from "node:assert/strict";
-import { codec, Kv, type Reader, type Timestamp } from "../../mod.ts";
+import { codec, type Reader, Rpc, type Timestamp } from "../../mod.ts";
 import { Op } from "../../gen/kvrpcpb_pb.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 import { type Backend, contract, type Scene } from "./backend.ts";
@@ -13,7 +13,7 @@ export async function writeEmpty({ client, prefix }: Scene, names: readonly stri
   const keys = names.map((name) => `${prefix}${name}`);
   const startVersion = await client.pd.timestamp();
   const primaryLock = new TextEncoder().encode(keys[0]);
-  const prewritten = await client.plan(Kv.kvPrewrite, { primaryLock, startVersion, lockTtl: 3_000n })
+  const prewritten = await client.plan(Rpc.kvPrewrite, { primaryLock, startVersion, lockTtl: 3_000n })
     .toKeys(
       keys,
       (some) => ({ mutations: some.map((key) => ({ op: Op.Put, key, value: new Uint8Array() })) }),
@@ -21,7 +21,7 @@ export async function writeEmpty({ client, prefix }: Scene, names: readonly stri
     .retryRegionErrors().run();
   assert.deepEqual(prewritten.flatMap(({ errors }) => errors), []);
   const commitVersion = await client.pd.timestamp();
-  const committed = await client.plan(Kv.kvCommit, { startVersion, commitVersion })
+  const committed = await client.plan(Rpc.kvCommit, { startVersion, commitVersion })
     .toKeys(keys, (some) => ({ keys: [...some] })).retryRegionErrors().run();
   assert.deepEqual(committed.map(({ error }) => error), committed.map(() => undefined));
   return commitVersion;

@@ -2,7 +2,7 @@
 // GC barriers, and GC next to running transactions and other keyspaces.
 
 import assert from "node:assert/strict";
-import { type Client, Kv, type Transaction } from "../../mod.ts";
+import { type Client, Rpc, type Transaction } from "../../mod.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 import { until } from "../helpers/until.ts";
 import { type Backend, contract, type Scene } from "./backend.ts";
@@ -50,7 +50,7 @@ export function txnGcSuite(backend: Backend): void {
       const { client, prefix } = scene;
       const txn = await flushed(scene);
       // As a reader does when the locks have expired. GC may then remove the rollback records.
-      await client.plan(Kv.kvBatchRollback, { startVersion: txn.startTs })
+      await client.plan(Rpc.kvBatchRollback, { startVersion: txn.startTs })
         .toKeys([`${prefix}count`, `${prefix}row/1`], (keys) => ({ keys: [...keys] })).retryRegionErrors()
         .run();
       await client.gc(txn.startTs, NOW);

@@ -192,7 +192,7 @@ function splitTests(backend: Backend): void {
     const { pd: addresses, ...reach } = typeof target === "object" && "connectOptions" in target
       ? target.connectOptions()
       : { pd: target, transport: options.transport };
-    await using client = await connect(addresses, { ...options, ...reach, mode: undefined });
+    await using client = await connect(addresses, { ...options, ...reach, dataMode: undefined });
     const { pd } = client;
     const key = `${scene.prefix}m`;
     const range = { prefix: key };

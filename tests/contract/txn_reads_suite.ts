@@ -219,7 +219,7 @@ export function txnReadsSuite(backend: Backend): void {
     "raw data and transactions have keys of their own where keys have prefixes",
     { needs: ["prefixes"] },
     async (scene) => {
-      const client = await scene.connect({ mode: "mixed" });
+      const client = await scene.connect({ dataMode: "mixed" });
       await client.raw.put(`${scene.prefix}a`, "raw");
       await write({ ...scene, client }, { a: "txn", b: "txn" });
       assert.equal(text(await client.raw.get(`${scene.prefix}a`)), "raw");
@@ -237,7 +237,7 @@ export function txnReadsSuite(backend: Backend): void {
     async (scene) => {
       await write(scene, { a: "1" });
       await rejectsKind(scene.client.raw.get("a"), "unsupported");
-      const raw = await scene.connect({ mode: "raw" });
+      const raw = await scene.connect({ dataMode: "raw" });
       await rejectsKind(raw.transaction(() => {}), "unsupported");
       await rejectsKind(raw.begin(), "unsupported");
       await rejectsKind(raw.snapshot(), "unsupported");

@@ -7,7 +7,7 @@ import {
   type Environment,
   type InterceptedCall,
   type Interceptor,
-  Kv,
+  Rpc,
   type Snapshot,
 } from "../../mod.ts";
 import { systemEnvironment } from "../../src/async/time/clock.ts";
@@ -69,7 +69,7 @@ export async function write(
 
 /** The keys of the test that are locked, without its prefix, in order. */
 export async function lockedKeys({ client, prefix }: Pick<Scene, "client" | "prefix">): Promise<string[]> {
-  const replies = await client.plan(Kv.kvScanLock, { maxVersion: MAX_TS, limit: 10_000 })
+  const replies = await client.plan(Rpc.kvScanLock, { maxVersion: MAX_TS, limit: 10_000 })
     .toRegionsOf({ prefix }, ({ start, end }) => ({ startKey: start, endKey: end }))
     .retryRegionErrors()
     .run();

@@ -49,7 +49,7 @@ async function createApp(
 }
 
 async function assertCounts(entry: string): Promise<void> {
-  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   await using worker = await startWorker(await bundle(entry, ["--external:node:*"]), {
     variables: { PD_ADDRESS: cluster.pdAddresses.join() },
     compatibilityDate: COMPATIBILITY_DATE,

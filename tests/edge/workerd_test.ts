@@ -29,11 +29,11 @@ interface Cluster extends AsyncDisposable {
 async function openCluster(): Promise<Cluster> {
   const { TIKV_CLUSTER_DIR: folder, TIKV_PD_ADDRS: address } = process.env;
   if (folder && address) {
-    const { stopStore, startStore } = await processControl(new LocalCluster(folder), { mode: "txn" });
+    const { stopStore, startStore } = await processControl(new LocalCluster(folder), { dataMode: "txn" });
     assert.ok(stopStore && startStore);
     return { address, stopStore, startStore, [Symbol.asyncDispose]: () => Promise.resolve() };
   }
-  const cluster = await Playground.start({ stores: 3, apiVersion: "v1", mode: "txn", ports: {} });
+  const cluster = await Playground.start({ stores: 3, apiVersion: "v1", dataMode: "txn", ports: {} });
   return {
     address: cluster.pdAddresses.join(),
     stopStore: (id) => cluster.stopStore(id),
@@ -60,7 +60,7 @@ for (const [way, compatibilityDate] of [["directly", BARE], ["through the relay"
       compatibilityDate,
       durableObject: "Counters",
     });
-    await using client = await connect(cluster.address, { mode: "txn" });
+    await using client = await connect(cluster.address, { dataMode: "txn" });
     const leader = (await client.pd.region("counter/"))?.leader?.storeId ?? assert.fail("no leader");
 
     const run = crypto.randomUUID();
@@ -113,7 +113,7 @@ for (const [way, compatibilityDate] of [["directly", BARE], ["through the relay"
 
 for (const compatibilityDate of [BARE, CURRENT]) {
   test(`a client that Worker requests share fails before it sends anything (${compatibilityDate})`, async () => {
-    await using cluster = await Playground.start({ mode: "txn", ports: {} });
+    await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
     const variables = { PD_ADDRESS: cluster.pdAddresses.join() };
     await using worker = await startWorker(await bundle("tests/edge/shared_client_worker.js"), {
       variables,
@@ -137,7 +137,7 @@ for (const compatibilityDate of [BARE, CURRENT]) {
 }
 
 test("gzip works in a Worker with Node.js compatibility, and is refused without it", async () => {
-  await using cluster = await Playground.start({ stores: 1, mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ stores: 1, dataMode: "txn", ports: {} });
   const store = cluster.stores()[0]?.address ?? "";
   const proxy = await startTcpProxy(store);
   try {
@@ -164,7 +164,7 @@ test("gzip works in a Worker with Node.js compatibility, and is refused without 
 
 for (const compatibilityDate of [BARE, CURRENT]) {
   test(`a Worker that loads the package during its first request serves later ones (${compatibilityDate})`, async () => {
-    await using cluster = await Playground.start({ mode: "txn", ports: {} });
+    await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
     await using worker = await startWorker(await bundle("tests/edge/late_import_worker.js"), {
       variables: { PD_ADDRESS: cluster.pdAddresses.join() },
       compatibilityDate,
@@ -183,21 +183,21 @@ async function startKeeper(cluster: Playground): Promise<RunningWorker> {
 }
 
 test("TikvError.is() recognizes an error thrown by a Durable Object's RPC method", async () => {
-  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   await using worker = await startKeeper(cluster);
   const { isTikvError, kind } = await call<Record<string, unknown>>(worker, "/conflict");
   assert.deepEqual({ isTikvError, kind }, { isTikvError: true, kind: "write-conflict" });
 });
 
 test("a client that connects inside blockConcurrencyWhile() works in the block and after it", async () => {
-  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   await using worker = await startKeeper(cluster);
   await call(worker, "/write");
   assert.deepEqual(await call(worker, "/block"), { isFound: true });
 });
 
 test("a Durable Object's idle client holds no timers and no sockets, and reconnects", async () => {
-  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   await using worker = await startKeeper(cluster);
   const held = async (path: string): Promise<number[]> => Object.values(await call<object>(worker, path));
   for (let round = 0; round < 2; round++) {
@@ -208,7 +208,7 @@ test("a Durable Object's idle client holds no timers and no sockets, and reconne
 });
 
 test("a Worker has lower memory defaults, and still reads and follows more data than they allow at once", async () => {
-  await using cluster = await Playground.start({ stores: 1, mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ stores: 1, dataMode: "txn", ports: {} });
   await using client = await connect(cluster, { timeoutMs: 60_000, attemptTimeoutMs: 60_000 });
   const since = await client.pd.timestamp();
   const keys = Array.from({ length: 20 }, (_, index) => `big/${index}`);

@@ -27,7 +27,7 @@ export async function inWorld(
   const warnings: string[] = [];
   let [timestamps, requests] = [0, 0];
   const run = async (): Promise<void> => {
-    await using cluster = await Playground.start({ clock, seed: 1, mode: "txn" });
+    await using cluster = await Playground.start({ clock, seed: 1, dataMode: "txn" });
     await using client = await connect(cluster, {
       ...options,
       observe: (event) => {

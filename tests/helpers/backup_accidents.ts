@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import { Op } from "../../gen/kvrpcpb_pb.ts";
-import { type Client, Kv, type Timestamp } from "../../mod.ts";
+import { type Client, Rpc, type Timestamp } from "../../mod.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
 
 /** Takes the timestamps of a transaction now, and returns a function that commits `key=late` at them. */
@@ -16,9 +16,9 @@ export async function delayedCommit(
   const [startVersion, ts] = [await client.pd.timestamp(), await client.pd.timestamp()];
   const commit = async (): Promise<void> => {
     const mutations = [{ op: Op.Put, key, value: utf8Encode("late") }];
-    await client.plan(Kv.kvPrewrite, { mutations, primaryLock: key, startVersion, lockTtl: 600_000n })
+    await client.plan(Rpc.kvPrewrite, { mutations, primaryLock: key, startVersion, lockTtl: 600_000n })
       .toKeys([key], () => ({})).retryRegionErrors().run();
-    await client.plan(Kv.kvCommit, { startVersion, commitVersion: ts, keys: [key] })
+    await client.plan(Rpc.kvCommit, { startVersion, commitVersion: ts, keys: [key] })
       .toKeys([key], () => ({})).retryRegionErrors().run();
     assert.notEqual(await (await client.snapshot({ ts })).get(key), undefined);
   };
@@ -27,7 +27,7 @@ export async function delayedCommit(
 
 /** Deletes a prefix as another client does: without a word to the backups. */
 export async function deleteUnannounced(client: Client, prefix: string): Promise<void> {
-  await client.plan(Kv.kvDeleteRange, {})
+  await client.plan(Rpc.kvDeleteRange, {})
     .toRegionsOf({ prefix }, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors()
     .run();
 }

@@ -116,7 +116,7 @@ export interface World extends AsyncDisposable {
 export async function world(options: PlaygroundOptions = {}): Promise<World> {
   const stack = new AsyncDisposableStack();
   const directory = stack.use(await temporaryFiles())("backup");
-  const cluster = stack.use(await Playground.start({ mode: "txn", ports: {}, ...options }));
+  const cluster = stack.use(await Playground.start({ dataMode: "txn", ports: {}, ...options }));
   const client = stack.use(await connect(cluster, { timeoutMs: 120_000 }));
   const at = ["--pd", cluster.pdAddresses.join(), "--timeout-ms", "120000"];
   return {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { Op } from "../../gen/kvrpcpb_pb.ts";
-import { type ChangeEvent, type Client, Kv } from "../../mod.ts";
+import { type ChangeEvent, type Client, Rpc } from "../../mod.ts";
 import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
 
 /** Starts an iteration and consumes its first item. Closing the client ends it. */
@@ -36,13 +36,13 @@ export async function leaveStaleLock(client: Client, name: string): Promise<void
   const startVersion = txn.commitTs ?? 0n;
   const key = utf8Encode(name);
   const primaryLock = utf8Encode(`${name}-primary`);
-  await client.plan(Kv.kvPrewrite, {
+  await client.plan(Rpc.kvPrewrite, {
     mutations: [{ op: Op.Put, key, value: key }],
     primaryLock,
     startVersion,
     lockTtl: 60_000n,
   })
     .toRegionsOf({ prefix: key }, () => ({})).retryRegionErrors().run();
-  await client.plan(Kv.kvBatchRollback, { keys: [key], startVersion })
+  await client.plan(Rpc.kvBatchRollback, { keys: [key], startVersion })
     .toRegionsOf({ prefix: key }, () => ({})).retryRegionErrors().run();
 }

@@ -13,7 +13,7 @@ export async function leaveLock(
   let isCommitted = false;
   // Not by a fault of the cluster: a request that is on its way when the fault ends would be carried out.
   const client = await connect(cluster, {
-    mode: "txn",
+    dataMode: "txn",
     interceptors: [async (call, next) => {
       if (isCommitted) throw new Error("The client has vanished");
       const reply = await next(call);

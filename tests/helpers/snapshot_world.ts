@@ -69,7 +69,7 @@ export class SnapshotWorld implements AsyncDisposable {
     const joined = options instanceof SnapshotWorld ? options : undefined;
     const clock = joined?.clock ?? new ManualClock();
     const cluster = joined?.cluster ??
-      await Playground.start({ stores: 3, mode: "txn", clock, seed: 1, ...options as PlaygroundOptions });
+      await Playground.start({ stores: 3, dataMode: "txn", clock, seed: 1, ...options as PlaygroundOptions });
     const { pd, transport, environment } = cluster.connectOptions();
     const calls: InterceptedCall[] = [];
     const events: ClientEvent[] = [];

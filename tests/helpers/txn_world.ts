@@ -21,7 +21,7 @@ export interface World extends AsyncDisposable {
 
 export async function startWorld(options: PlaygroundOptions = {}): Promise<World> {
   const clock = new ManualClock();
-  const cluster = await Playground.start({ stores: 3, mode: "txn", clock, seed: 1, ...options });
+  const cluster = await Playground.start({ stores: 3, dataMode: "txn", clock, seed: 1, ...options });
   const opened: ClientParts[] = [];
   return {
     cluster,

@@ -23,7 +23,7 @@ export async function inVirtualTime(
   body: (world: VirtualWorld) => Promise<void>,
 ): Promise<void> {
   const clock = new ManualClock(startMs);
-  await using cluster = await Playground.start({ stores: 3, mode: "txn", clock, seed: 1, ...options });
+  await using cluster = await Playground.start({ stores: 3, dataMode: "txn", clock, seed: 1, ...options });
   const clients: Client[] = [];
   const warnings: string[] = [];
   const open = async (own: ConnectOptions = {}): Promise<Client> => {

@@ -43,7 +43,7 @@ const CASES: Readonly<Record<string, (client: Client, turn: number) => Promise<u
   "a snapshot": async (client, turn) => await (await client.snapshot()).get(`k${turn}`),
 };
 
-const client = await connect(process.argv[2] ?? "", { mode: "mixed" });
+const client = await connect(process.argv[2] ?? "", { dataMode: "mixed" });
 const rows = Array.from({ length: 10 }, (_, row): [string, string] => [`row${row}`, "v"]);
 await client.raw.batchPut(rows);
 await client.transaction((txn) => {

@@ -34,7 +34,7 @@ export async function openCluster(): Promise<SuiteCluster> {
   const client = own === undefined
     ? await connect(
       addresses.split(","),
-      version === "2" || version === "v2" ? { apiVersion: 2 } : { mode: "txn" },
+      version === "2" || version === "v2" ? { apiVersion: 2 } : { dataMode: "txn" },
     )
     : await connect(own, { timeoutMs: 60_000, attemptTimeoutMs: 30_000, pdTimeoutMs: 30_000 });
   if (lacks("memory-locks") !== false) commitInTwoPhases(client);

@@ -52,7 +52,7 @@ test("the guest book shows what visitors have written", async () => {
   const hono = { "hono": "npm:hono@4.10.7", "hono/html": "npm:hono@4.10.7/html" };
   const config = { nodeModulesDir: "none", lock: false, imports: { ...imports, ...own, ...hono } };
   await writeFile(join(folder, "deno.json"), JSON.stringify(config));
-  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   const args = ["serve", "-A", "--no-check", "--host=127.0.0.1", "--port=0", "guest-book.ts"];
   const server = spawn(Deno.execPath(), args, {
     cwd: folder,

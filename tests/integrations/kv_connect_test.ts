@@ -111,7 +111,7 @@ test("tikv serve-kv says what it needs, by the names under which it is set", asy
 });
 
 test("tikv import-kv copies the file of Deno, and what a server has", async () => {
-  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   await using client = await connect(cluster);
   const folder = await mkdtemp(join(tmpdir(), "tikv-kv-"));
   try {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { Op } from "../../gen/kvrpcpb_pb.ts";
-import { Kv } from "../../src/plan/mod.ts";
+import { Rpc } from "../../src/plan/mod.ts";
 import type { OurClient } from "./our_client.ts";
 
 /** A lock that a store has. */
@@ -17,7 +17,7 @@ export interface SeenLock {
 export async function locksOf({ client }: OurClient): Promise<readonly SeenLock[]> {
   // Stores take note of the timestamp: one of the future would spoil the commits that follow.
   const maxVersion = await client.pd.timestamp();
-  const replies = await client.plan(Kv.kvScanLock, { maxVersion })
+  const replies = await client.plan(Rpc.kvScanLock, { maxVersion })
     .toRegionsOf({}, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors().run();
   return replies.flatMap(({ locks }) => locks).map((lock) => ({
     key: TEXT.decode(lock.key),

@@ -51,7 +51,7 @@ export async function startPair(program: string, options: PairOptions): Promise<
       await Playground.start({
         stores: 3,
         apiVersion: api,
-        mode: "txn",
+        dataMode: "txn",
         keyspaces: keyspace === undefined ? [] : [keyspace],
         ports: { tls: tls?.server },
       }),

@@ -22,7 +22,7 @@ test("the serve-kv image installs the package, becomes healthy, and exits cleanl
     (new RegExp(`^${name} (.*)$`, "m").exec(file)?.[1] ?? "").replaceAll("/tmp/", `${folder}/`)
       .replaceAll("4512", port);
   const wordsOf = (text: string): string[] => JSON.parse(text.slice(text.indexOf("[")));
-  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   const tool = await containerToolWith(step("FROM"));
   const name = basename(folder).toLowerCase();
   const { build, start, inside }: Steps = tool === undefined

@@ -75,7 +75,7 @@ async function startNginx(locations: string, { hasTls = false } = {}): Promise<N
 
 for (const [path, target] of [["/", ""], ["/kv/", "/"]]) {
   test(`Deno.openKv() reads, writes and watches through nginx at ${path}`, async () => {
-    await using cluster = await Playground.start({ mode: "txn" });
+    await using cluster = await Playground.start({ dataMode: "txn" });
     const warnings: string[] = [];
     await using client = await connect(cluster, {
       timeoutMs: 60_000,
@@ -108,7 +108,7 @@ for (const [path, target] of [["/", ""], ["/kv/", "/"]]) {
 }
 
 test("a client works through nginx and the relay, with the documented WebSocket settings", async () => {
-  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   await using relay = await startRelay("--pd", cluster.pdAddresses.join());
   await using nginx = await startNginx(`location / {
     proxy_pass ${relay.url.replace("ws:", "http:")};
@@ -117,7 +117,7 @@ test("a client works through nginx and the relay, with the documented WebSocket 
     proxy_set_header Connection upgrade;
   }`);
   const transport = streamTransport(webSocketDialer(`ws://${nginx.address}`, { token: RELAY_TOKEN }));
-  await using client = await connect(cluster.pdAddresses, { transport, mode: "txn" });
+  await using client = await connect(cluster.pdAddresses, { transport, dataMode: "txn" });
   // Above nginx's limit for a request body.
   const value = Uint8Array.from({ length: 2 << 20 }, (_, index) => index % 251);
   await client.transaction((txn) => txn.put("large", value));

@@ -15,8 +15,8 @@ async function withProgram(
   file: string,
   work: (client: Client, start: () => RunningProgram, cluster: Playground) => Promise<void>,
 ): Promise<void> {
-  await using cluster = await Playground.start({ mode: "txn", ports: {}, feedIntervalMs: 50 });
-  await using client = await connect(cluster, { mode: "txn" });
+  await using cluster = await Playground.start({ dataMode: "txn", ports: {}, feedIntervalMs: 50 });
+  await using client = await connect(cluster, { dataMode: "txn" });
   await using recipe = await openRecipe(PAGE);
   const env = { PD_ADDRESS: `http://${cluster.pdAddresses[0]}`, PORT: "0" };
   await work(client, () => recipe.run(file, { env }), cluster);

@@ -9,7 +9,7 @@ import { Playground } from "../../src/playground/mod.ts";
 type ConnectionEvent = Extract<ClientEvent, { type: "connection" }>;
 
 test("[OBS-020] [OBS-024] [OBS-031] the loss of a connection is measured, and the time without one", async () => {
-  await using cluster = await Playground.start({ stores: 1, ports: {}, mode: "raw" });
+  await using cluster = await Playground.start({ stores: 1, ports: {}, dataMode: "raw" });
   const metrics = createMetrics({ prefix: "" });
   const ends: (boolean | undefined)[] = [];
   await using client = await connect(cluster.pdAddresses, {
@@ -34,7 +34,7 @@ test("[OBS-020] [OBS-024] [OBS-031] the loss of a connection is measured, and th
 });
 
 test("[OBS-024] [RPC-007] [RPC-008] a connection that nobody needs any more is no failure", async () => {
-  await using cluster = await Playground.start({ stores: 1, ports: {}, mode: "raw" });
+  await using cluster = await Playground.start({ stores: 1, ports: {}, dataMode: "raw" });
   const { promise: end, resolve } = Promise.withResolvers<ConnectionEvent>();
   const [store] = cluster.stores();
   await using client = await connect(cluster.pdAddresses, {

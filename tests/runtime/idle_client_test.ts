@@ -13,11 +13,11 @@ import { createHttp2Transport, type Http2Transport } from "../../src/rpc/http2/t
 import { until } from "../helpers/until.ts";
 
 test("an idle client closes its sockets without an error, and calls around that moment succeed", async () => {
-  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   let transport: Http2Transport | undefined;
   const problems: unknown[] = [];
   await using client = await connect(cluster.pdAddresses, {
-    mode: "txn",
+    dataMode: "txn",
     idleCloseMs: 5,
     transport: (options) => transport = createHttp2Transport(options),
     observe: (event) => {

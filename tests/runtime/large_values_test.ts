@@ -6,7 +6,7 @@ import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import { fromBinary } from "@bufbuild/protobuf";
 import { RawGetResponseSchema } from "../../gen/kvrpcpb_pb.ts";
-import { connect, Kv } from "../../mod.ts";
+import { connect, Rpc } from "../../mod.ts";
 import { equalBytes } from "../../src/bytes/compare.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { createHttp2Transport } from "../../src/rpc/http2/transport.ts";
@@ -72,15 +72,15 @@ test("a plan uses its command's own encoder for a large value, and its decoder m
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   await using client = await connect([...cluster.pdAddresses]);
   const kept: Uint8Array[] = [];
-  const put: typeof Kv.rawPut = {
-    ...Kv.rawPut,
-    encode: (body) => Kv.rawPut.encode({ ...body, value: body.value?.toReversed() ?? new Uint8Array() }),
+  const put: typeof Rpc.rawPut = {
+    ...Rpc.rawPut,
+    encode: (body) => Rpc.rawPut.encode({ ...body, value: body.value?.toReversed() ?? new Uint8Array() }),
   };
-  const get: typeof Kv.rawGet = {
-    ...Kv.rawGet,
-    decode(bytes): ReturnType<typeof Kv.rawGet.decode> {
+  const get: typeof Rpc.rawGet = {
+    ...Rpc.rawGet,
+    decode(bytes): ReturnType<typeof Rpc.rawGet.decode> {
       kept.push(fromBinary(RawGetResponseSchema, bytes).value);
-      return Kv.rawGet.decode(bytes);
+      return Rpc.rawGet.decode(bytes);
     },
   };
   const key = Uint8Array.of(1);

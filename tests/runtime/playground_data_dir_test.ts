@@ -21,7 +21,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
 import { crc32 } from "node:zlib";
-import { type Client, codec, connect, Kv } from "../../mod.ts";
+import { type Client, codec, connect, Rpc } from "../../mod.ts";
 import { ManualClock, Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
 import { lockSocketFile } from "../../src/server/directory_lock.ts";
 import { WalFile } from "../../src/server/wal_file.ts";
@@ -124,7 +124,7 @@ test("API V1 keeps its column families and the encoding of its region boundaries
 test("timestamps increase, and locks expire, when the clock was set back", SLOW, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
-  const last = await session({ dataDir, mode: "txn", services: {} }, async (client, cluster) => {
+  const last = await session({ dataDir, dataMode: "txn", services: {} }, async (client, cluster) => {
     cluster.jumpTso(86_400_000);
     await leaveLock(cluster, ["a", "b"]);
     return await client.pd.timestamp();
@@ -382,10 +382,10 @@ test("a keyspace's GC collects old versions although raw data was used first", S
     cluster.createKeyspace("own", { config: { gc_management_type: "keyspace_level" } });
   });
   await using cluster = await Playground.start({ dataDir });
-  await using client = await connect(cluster, { keyspace: "own", mode: "txn", timeoutMs: 60_000 });
+  await using client = await connect(cluster, { keyspace: "own", dataMode: "txn", timeoutMs: 60_000 });
   for (const value of ["1", "2"]) await client.transaction((txn) => txn.put("a", value));
   await client.gc(await client.pd.timestamp(), { waitMs: 0 });
-  const [found] = await client.plan(Kv.mvccGetByKey, {}).toKeys(
+  const [found] = await client.plan(Rpc.mvccGetByKey, {}).toKeys(
     ["a"],
     ([key]) => ({ key: key ?? assert.fail() }),
   ).run();

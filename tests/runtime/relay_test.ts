@@ -115,7 +115,7 @@ async function rawDial(relay: Relay, address: string): Promise<Socket> {
 test("a client without certificates reaches a cluster with mTLS and microservices through the relay", async () => {
   const authority = createAuthority();
   const tls = { ca: authority.cert, ...authority.issue({ ips: ["127.0.0.1"] }) };
-  await using cluster = await Playground.start({ stores: 3, mode: "txn", services: {}, ports: { tls } });
+  await using cluster = await Playground.start({ stores: 3, dataMode: "txn", services: {}, ports: { tls } });
   await using file = await temporaryFiles();
   const files = Object.entries({ ca: authority.cert, ...authority.issue() });
   for (const [name, pem] of files) await writeFile(file(name), pem);
@@ -125,7 +125,7 @@ test("a client without certificates reaches a cluster with mTLS and microservice
     address,
     ...files.flatMap(([name]) => [`--tls-${name}`, file(name)]),
   );
-  await using client = await connect(address, { ...through(relay.url), mode: "txn" });
+  await using client = await connect(address, { ...through(relay.url), dataMode: "txn" });
   const value = Uint8Array.from({ length: 1 << 20 }, (_, index) => index % 251);
   await client.transaction((txn) => txn.put("large", value));
   assert.deepEqual(await (await client.snapshot()).get("large"), value);
@@ -256,7 +256,7 @@ test("on SIGTERM the relay refuses new connections, serves the open ones, and ex
 });
 
 test("a transaction that needs a new connection during the drain commits through the next relay", async () => {
-  await using cluster = await Playground.start({ mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   const route: RelayOptions["route"] = (address) => Promise.resolve(parseAddress(address));
   await using old = await relayTo("", { route });
   let isRefused = false;

@@ -6,8 +6,8 @@ import { connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 
 test("an oversized response that cannot be split fails with the name of the option, batched or not", async () => {
-  await using cluster = await Playground.start({ stores: 1, mode: "txn", ports: {} });
-  await using client = await connect(cluster.pdAddresses, { mode: "txn", maxResponseBytes: 10_000 });
+  await using cluster = await Playground.start({ stores: 1, dataMode: "txn", ports: {} });
+  await using client = await connect(cluster.pdAddresses, { dataMode: "txn", maxResponseBytes: 10_000 });
   await client.transaction((txn) => txn.put("k", new Uint8Array(20_000)));
   const expected = { kind: "too-large", message: /the limit is 10000; raise "maxResponseBytes"/ };
   await assert.rejects((await client.snapshot()).get("k"), expected);

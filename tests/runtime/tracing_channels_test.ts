@@ -29,7 +29,7 @@ function listen(
 }
 
 test("[OBS-052] calls, transactions and connections are on tracing channels, without keys and values", async () => {
-  await using cluster = await Playground.start({ stores: 1, ports: {}, mode: "txn" });
+  await using cluster = await Playground.start({ stores: 1, ports: {}, dataMode: "txn" });
   const [pd = ""] = cluster.pdAddresses;
   using commands = listen("tikv:command", "start");
   using ends = listen("tikv:command", "asyncEnd");

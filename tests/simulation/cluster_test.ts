@@ -35,9 +35,9 @@ function accountsOf(txn: Transaction): Transaction<typeof codec.utf8, typeof cod
 
 async function open(): Promise<{ readonly clients: Client[]; readonly close: () => Promise<void> }> {
   const isEmbedded = addresses === undefined || addresses === "";
-  const cluster = isEmbedded ? await Playground.start({ stores: 3, mode: "txn", ports: {} }) : undefined;
+  const cluster = isEmbedded ? await Playground.start({ stores: 3, dataMode: "txn", ports: {} }) : undefined;
   const options: ConnectOptions = {
-    mode: "txn",
+    dataMode: "txn",
     apiVersion: version === "2" || version === "v2" ? 2 : 1,
     keyspace,
   };

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { tmpdir } from "node:os";
 import { utf8Decode } from "../../src/bytes/utf8.ts";
 import { TikvError } from "../../src/errors.ts";
-import type { FeedTrouble } from "../../src/playground/mod.ts";
+import type { FeedFaults } from "../../src/playground/mod.ts";
 import type { ChangeEvent } from "../../src/txn/mod.ts";
 import type { Timestamp } from "../../src/types.ts";
 import { RECEIPT } from "./recorded.ts";
@@ -129,7 +129,7 @@ export async function troubleFeeds(sim: Simulation, state: { readonly isOver: bo
   const { random } = sim;
   const share = (): number => random.pick([0, 0, 0.05, 0.3]);
   while (!state.isOver) {
-    const some: FeedTrouble = {
+    const some: FeedFaults = {
       scanMs: random.pick([0, 0, 20, 2_000]),
       repeats: share(),
       fallbacks: share(),

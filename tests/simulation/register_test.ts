@@ -99,7 +99,7 @@ for (const commit of ["1pc", "async"] as const) {
     const how = causalConsistency ? " with causal consistency" : "";
     test(`[T-10] [TXN-092] a commit that is called ${name} an unrelated one that has resolved (${commit}${how})`, async () => {
       const clock = new ManualClock();
-      await using cluster = await Playground.start({ clock, mode: "txn", splitKeys: ["m"], seed: 1 });
+      await using cluster = await Playground.start({ clock, dataMode: "txn", splitKeys: ["m"], seed: 1 });
       const [first, second] = [await clock.run(connect(cluster)), await clock.run(connect(cluster))];
       // A store that begins to lead a region takes a timestamp of its own; that is over then.
       await clock.run(first.transaction((txn) => ["a", "z"].forEach((key) => txn.put(key, "0"))));
@@ -125,7 +125,7 @@ for (const commit of ["1pc", "async"] as const) {
 
     test(`[TXN-092] a commit is ordered after what its transaction has read (${commit}${how})`, async () => {
       const clock = new ManualClock();
-      await using cluster = await Playground.start({ clock, mode: "txn", splitKeys: ["m"], seed: 1 });
+      await using cluster = await Playground.start({ clock, dataMode: "txn", splitKeys: ["m"], seed: 1 });
       const [first, second] = [await clock.run(connect(cluster)), await clock.run(connect(cluster))];
       const { commitTs: causeTs = 0n } = await clock.run((async () => {
         const txn = await first.begin();

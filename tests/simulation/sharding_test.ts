@@ -4,7 +4,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect, type InterceptedCall, type Interceptor, Kv } from "../../mod.ts";
+import { type Client, connect, type InterceptedCall, type Interceptor, Rpc } from "../../mod.ts";
 import type { KeyRange } from "../../src/bytes/key_range.ts";
 import { utf8Decode } from "../../src/bytes/utf8.ts";
 import { Playground } from "../../src/playground/mod.ts";
@@ -74,12 +74,12 @@ const RAW: Checks = {
     assertTiles(replies.flatMap(({ ranges }) => ranges), range);
   },
   "plan().toRegionsOf()": async ({ client, range, keys }) => {
-    const replies = await client.plan(Kv.rawScan, { limit: 100 })
+    const replies = await client.plan(Rpc.rawScan, { limit: 100 })
       .toRegionsOf(range, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors().run();
     assertKeys(replies.flatMap(({ kvs }) => kvs.map(({ key }) => key)), keys);
   },
   "plan().toKeys()": async ({ client, keys }) => {
-    const replies = await client.plan(Kv.rawBatchGet, {}).toKeys(keys, (some) => ({ keys: some }))
+    const replies = await client.plan(Rpc.rawBatchGet, {}).toKeys(keys, (some) => ({ keys: some }))
       .retryRegionErrors().run();
     assertKeys(replies.flatMap(({ pairs }) => pairs.map(({ key }) => key)), keys);
   },
@@ -118,7 +118,7 @@ const TXN: Checks = {
   "ranges.split()": async ({ client, range, keys, int }) => {
     const regions = Math.min(2 + int(3), keys.length);
     if (regions < 2) return;
-    const { borders } = await client.ranges.split(range, { regions }, { scatter: false });
+    const { boundaries: borders } = await client.ranges.split(range, { regions }, { scatter: false });
     const starts = borders.slice(0, -1).map((key) => keys.indexOf(utf8Decode(key)));
     const sizes = starts.map((start, at) => (starts[at + 1] ?? keys.length) - start);
     assert.ok(sizes.length === regions && Math.max(...sizes) - Math.min(...sizes) <= 1, `${sizes}`);
@@ -182,7 +182,7 @@ async function play(
   await using cluster = await Playground.start({
     clock,
     seed,
-    mode,
+    dataMode: mode,
     stores: 1,
     apiVersion: seed % 2 ? 1 : 2,
   });
@@ -224,12 +224,16 @@ async function play(
       : value;
 
   await clock.run((async () => {
-    await using other = await connect(cluster, { mode });
+    await using other = await connect(cluster, { dataMode: mode });
     if (mode === "raw") await other.raw.batchPut(KEYS.map((key) => [key, "1"]));
     else await other.transaction((txn) => KEYS.forEach((key) => txn.put(key, "1")));
     // Some caches hold only a few regions.
     const regionCacheBytes = seed % 3 === 0 ? 1_000 : undefined;
-    await using client = await connect(cluster, { mode, interceptors: [observe], regionCacheBytes });
+    await using client = await connect(cluster, {
+      dataMode: mode,
+      interceptors: [observe],
+      regionCacheBytes,
+    });
     for (let step = 0; step < STEPS; step++) {
       for (let moves = int(6); moves > 0; moves--) {
         await reshape();

@@ -205,7 +205,7 @@ export async function simulate(
   const services = seed % 2 === 0 ? {} : undefined;
   await using cluster = await Playground.start({
     stores: 3,
-    mode: mode === "both" ? undefined : mode,
+    dataMode: mode === "both" ? undefined : mode,
     environment,
     network,
     splitKeys,

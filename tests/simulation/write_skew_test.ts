@@ -112,7 +112,7 @@ for (const [how, { mode, look }] of Object.entries(LOOKS)) {
 
 test("write skew: two that read what the other one writes both commit, and with lock() one does not", async () => {
   const clock = new ManualClock();
-  await using cluster = await Playground.start({ clock, mode: "txn", splitKeys: ["m"], seed: 1 });
+  await using cluster = await Playground.start({ clock, dataMode: "txn", splitKeys: ["m"], seed: 1 });
   const client = await clock.run(connect(cluster));
   for (const isLocked of [false, true]) {
     await clock.run(client.transaction((txn) => {

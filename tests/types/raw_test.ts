@@ -3,7 +3,7 @@
 
 import { test } from "node:test";
 import type { ByteValues, Client, Entry, Raw, ReadonlyKeyMap, SwapResult } from "../../mod.ts";
-import { codec, Kv } from "../../mod.ts";
+import { codec, Rpc } from "../../mod.ts";
 
 interface User {
   readonly name: string;
@@ -68,13 +68,13 @@ function ofViews(raw: Raw): void {
 }
 
 function ofPlans(client: Client): void {
-  const start = client.plan(Kv.rawChecksum, { algorithm: 0 });
+  const start = client.plan(Rpc.rawChecksum, { algorithm: 0 });
   // @ts-expect-error a plan without a target cannot be run
   void start.run;
   const plan = start.toRegionsOf({}, ({ start, end }) => ({ ranges: [{ startKey: start, endKey: end }] }));
   same<Promise<bigint>>()(plan.merge(0n, (sum, reply) => sum ^ reply.checksum).run(), true);
   // @ts-expect-error the request has no such field
-  client.plan(Kv.rawChecksum, { algorithms: 0 });
+  client.plan(Rpc.rawChecksum, { algorithms: 0 });
 }
 
 test("the types of raw data, views and plans hold", () => {

@@ -100,7 +100,7 @@ test("every options object refuses a name that it does not know, and names the n
     "client.holdHistory": ["ttlMS", "ttlMs", (o) => client.holdHistory(o)],
     "ranges.run": ["regionPerTask", "regionsPerTask", (o) => client.ranges.run({}, () => {}, o)],
     "ranges.delete": ["notifyonly", "notifyOnly", (o) => client.ranges.delete({ prefix: "a" }, o)],
-    "ranges.destroy": ["concurency", "concurrency", (o) => client.ranges.destroy({ prefix: "a" }, o)],
+    "ranges.destroy": ["concurency", "concurrency", (o) => client.ranges.unsafeDestroy({ prefix: "a" }, o)],
     "ranges.flashback": ["concurency", "concurrency", (o) => client.ranges.flashback({ prefix: "a" }, o)],
     "ranges.reopen": ["timeout", "timeoutMs", (o) => client.ranges.reopen({ prefix: "a" }, o)],
     "pd.gc.setBarrier": ["global", "isGlobal", (o) => client.pd.safePoints.setBarrier(barrier, o)],

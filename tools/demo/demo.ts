@@ -181,7 +181,7 @@ async function expire(client: Client, report: Report): Promise<void> {
 
 async function demo(path: string): Promise<void> {
   const rows = await rowsOf(path);
-  const cluster = await Playground.start({ stores: 3, apiVersion: "v2", mode: "raw" });
+  const cluster = await Playground.start({ stores: 3, apiVersion: "v2", dataMode: "raw" });
   const retries = new Map<string, number>();
   const observe = (event: ClientEvent): void => {
     if (event.type === "retry") retries.set(event.reason, (retries.get(event.reason) ?? 0) + 1);

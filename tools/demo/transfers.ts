@@ -33,7 +33,7 @@ export async function transfers(
   report: Report,
   check: (condition: boolean, what: string) => void,
 ): Promise<void> {
-  const cluster = await Playground.start({ stores: 3, mode: "txn", splitKeys: [nameOf(ACCOUNTS / 2)] });
+  const cluster = await Playground.start({ stores: 3, dataMode: "txn", splitKeys: [nameOf(ACCOUNTS / 2)] });
   const counts: Counts = { paths: new Map(), retries: 0, undetermined: 0 };
   const client = await connect(cluster, {
     ...TIMEOUTS,

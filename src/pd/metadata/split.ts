@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `pd.split()`: enforces the preconditions that PD's `SplitRegions` has but does not check.
+// `pd.splitRegions()`: enforces the preconditions that PD's `SplitRegions` has but does not check.
 
 import type { Operation } from "../../async/operation/operation.ts";
 import { compareBytes, equalBytes } from "../../bytes/compare.ts";

@@ -79,7 +79,8 @@ function sourceOf(dataDir: string): Source {
     return {
       disks: [dataDir],
       apiVersion: "v1",
-      start: async () => (cluster = await Playground.start({ dataDir, mode: "txn", ports: {} })).pdAddresses,
+      start: async () =>
+        (cluster = await Playground.start({ dataDir, dataMode: "txn", ports: {} })).pdAddresses,
       stop: async () => await cluster?.close(),
     };
   }
@@ -335,7 +336,7 @@ class Drill implements AsyncDisposable {
 
   async #connect(): Promise<void> {
     const [addresses, { apiVersion }] = [await this.#source.start(), this.#source];
-    const client = await connect(addresses, { apiVersion, mode: "txn", timeoutMs: 120_000 });
+    const client = await connect(addresses, { apiVersion, dataMode: "txn", timeoutMs: 120_000 });
     this.#connection = {
       client,
       at: ["--pd", addresses.join(), "--api-version", apiVersion, "--timeout-ms", "120000"],

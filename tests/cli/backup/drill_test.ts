@@ -42,7 +42,7 @@ async function stageOf(stack: AsyncDisposableStack): Promise<Stage> {
     const control = { ...clusterControl(addresses, options), ...await processControl(cluster, options) };
     return { addresses, apiVersion, control };
   }
-  const cluster = stack.use(await Playground.start({ stores: 3, mode: "txn", ports: {} }));
+  const cluster = stack.use(await Playground.start({ stores: 3, dataMode: "txn", ports: {} }));
   const control: ClusterControl = {
     split: (key) => cluster.split(key),
     stopStore: (id) => cluster.stopStore(id),
@@ -98,7 +98,7 @@ test(`restores equal the source at random timestamps (seed ${SEED})`, { timeout:
   const directory = stack.use(await temporaryFiles())("backup");
   const { addresses, apiVersion, control } = await stageOf(stack);
   const at = ["--pd", addresses.join(), "--api-version", apiVersion, "--timeout-ms", String(TIMEOUT_MS)];
-  const client = stack.use(await connect(addresses, { apiVersion, mode: "txn", timeoutMs: TIMEOUT_MS }));
+  const client = stack.use(await connect(addresses, { apiVersion, dataMode: "txn", timeoutMs: TIMEOUT_MS }));
   await client.transaction((txn) => {
     for (let account = 0; account < ACCOUNTS; account++) txn.put(`bank/account/${account}`, "100");
   });

@@ -41,7 +41,7 @@ for (const version of [undefined, "8.5"] as const) {
     const before = await stateOf(w.client, "a/");
     const { ranges } = w.client;
     await Promise.all(
-      [ranges.delete({ prefix: "a/x/" }), ranges.destroy({ prefix: "a/x/" })].map((deletion) =>
+      [ranges.delete({ prefix: "a/x/" }), ranges.unsafeDestroy({ prefix: "a/x/" })].map((deletion) =>
         assert.rejects(deletion, { kind: "misuse", message: /has not logged/ })
       ),
     );
@@ -65,7 +65,7 @@ test("a range deletion waits for a running backup, and ignoreBackups records wha
   await using cli = await startCli([...w.at, "backup", w.directory, "--prefix", "a/"]);
   await untilRestorable(w.directory, await w.client.pd.timestamp(), cli);
   const ts = await w.write({ "a/x": "1" });
-  await w.client.ranges.destroy({ prefix: "a/x" });
+  await w.client.ranges.unsafeDestroy({ prefix: "a/x" });
   await untilRestorable(w.directory, await w.client.pd.timestamp(), cli);
   await cli.kill("SIGTERM");
   assert.deepEqual([await restored(w, ts), await restored(w, "latest")], [["x=31"], []]);
@@ -143,7 +143,7 @@ test("an out-of-order commit is recorded, and the running backup continues from 
 test("a source that is put back from a disk copy ends the window", async () => {
   await using file = await temporaryFiles();
   const run = async (dataDir: string, key: string, ...args: string[]): Promise<string[]> => {
-    await using cluster = await Playground.start({ dataDir: file(dataDir), mode: "txn", ports: {} });
+    await using cluster = await Playground.start({ dataDir: file(dataDir), dataMode: "txn", ports: {} });
     await using client = await connect(cluster, { timeoutMs: 120_000 });
     const at = ["--pd", cluster.pdAddresses.join(), "--timeout-ms", "120000"];
     await client.transaction((txn) => txn.put(key, "1"));

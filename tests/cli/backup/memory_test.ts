@@ -37,12 +37,12 @@ test(
     const real = FOLDER === undefined ? undefined : new LocalCluster(FOLDER);
     await using playground = real
       ? undefined
-      : await Playground.start({ mode: "txn", ports: {}, splitKeys: ["a/5"] });
+      : await Playground.start({ dataMode: "txn", ports: {}, splitKeys: ["a/5"] });
     const { pdAddresses } = real ?? playground ?? assert.fail();
     const apiVersion = real?.spec.apiVersion ?? "v1";
     await using client = await connect(playground ?? pdAddresses, {
       apiVersion,
-      mode: "txn",
+      dataMode: "txn",
       timeoutMs: LIMIT_MS,
       attemptTimeoutMs: LIMIT_MS,
     });

@@ -31,7 +31,7 @@ async function contentOf(client: Client): Promise<string[]> {
 
 test("tikv changes prints the feed's warnings to stderr", async () => {
   await using cluster = await Playground.start({ ...QUICK, storeVersion: "8.5.1" });
-  await using client = await connect(cluster, { mode: "txn" });
+  await using client = await connect(cluster, { dataMode: "txn" });
   await put(client, { a: "1" });
   const args = ["changes", "--prefix", "a", "--since", "1h", "--limit", "1"];
   const { code, err } = await tikv("--pd", cluster.pdAddresses.join(), ...args);
@@ -41,7 +41,7 @@ test("tikv changes prints the feed's warnings to stderr", async () => {
 
 test("tikv changes prints transactions as lines of JSON, and goes on from a cursor or a time", async () => {
   await using cluster = await Playground.start(QUICK);
-  await using client = await connect(cluster, { mode: "txn" });
+  await using client = await connect(cluster, { dataMode: "txn" });
   const ts = await client.pd.timestamp();
   await put(client, { "a/1": "one", "a/2": "two" });
   await put(client, { "a/1": undefined });
@@ -67,8 +67,8 @@ test("tikv copy makes another cluster equal, follows it, and goes on after a sto
   const interrupt = interruptLater();
   await using cluster = await Playground.start({ ...QUICK, splitKeys: ["a/3"] });
   await using other = await Playground.start({ ...QUICK, clusterId: 7n });
-  await using client = await connect(cluster, { mode: "txn" });
-  await using copied = await connect(other, { mode: "txn" });
+  await using client = await connect(cluster, { dataMode: "txn" });
+  await using copied = await connect(other, { dataMode: "txn" });
   const folder = await mkdtemp(join(tmpdir(), "tikv-copy-"));
   try {
     await put(client, { "a/1": "1", "a/2": "1", "a/4": "1" });
@@ -125,7 +125,7 @@ test("tikv copy makes another cluster equal, follows it, and goes on after a sto
 test("tikv copy removes nothing for a range that cannot be followed", async () => {
   await using cluster = await Playground.start(QUICK);
   await using other = await Playground.start({ ...QUICK, clusterId: 7n });
-  await using copied = await connect(other, { mode: "txn" });
+  await using copied = await connect(other, { dataMode: "txn" });
   await put(copied, { "a/9": "old" });
   const addresses = [cluster, other].map(({ pdAddresses }) => pdAddresses.join());
   const refused = await tikv("--pd", addresses[0] ?? "", "copy", "--to", addresses[1] ?? "", "--replace");
@@ -150,8 +150,8 @@ test("tikv copy knows keyspaces apart, and never takes one for its own copy", as
     apiVersion: 2,
     keyspaces: ["one", "two", "three"],
   });
-  await using one = await connect(cluster, { mode: "txn", keyspace: "one" });
-  await using two = await connect(cluster, { mode: "txn", keyspace: "two" });
+  await using one = await connect(cluster, { dataMode: "txn", keyspace: "one" });
+  await using two = await connect(cluster, { dataMode: "txn", keyspace: "two" });
   const folder = await mkdtemp(join(tmpdir(), "tikv-copy-"));
   try {
     await put(one, { "a/1": "1", "a/2": "1" });
@@ -178,7 +178,7 @@ test("tikv copy knows keyspaces apart, and never takes one for its own copy", as
 test("tikv copy --replace deletes nothing if its state file is unusable or the source range is raw", async () => {
   await using cluster = await Playground.start({ ...QUICK, apiVersion: 2 });
   await using other = await Playground.start({ ...QUICK, clusterId: 7n, apiVersion: 2 });
-  await using client = await connect(cluster, { mode: "mixed" });
+  await using client = await connect(cluster, { dataMode: "mixed" });
   await using copied = await connect(other);
   const folder = await mkdtemp(join(tmpdir(), "tikv-copy-"));
   try {
@@ -206,7 +206,7 @@ test("tikv copy --replace deletes nothing if its state file is unusable or the s
 
 test("deleted long values of transactions are not taken for raw data", async () => {
   await using cluster = await Playground.start({ ports: {} });
-  await using client = await connect(cluster, { mode: "raw" });
+  await using client = await connect(cluster, { dataMode: "raw" });
   // What a raw scan of TiKV returns for such a value until GC removes it. The playground stores them apart.
   await client.raw.put(Uint8Array.of(...encodeBytes(utf8Encode("a/1")), ...new Uint8Array(8)), "x");
   const { code, out, err } = await tikv("--pd", cluster.pdAddresses.join(), "dump", "--txn");

@@ -34,7 +34,7 @@ async function startSecured(): Promise<
 > {
   const authority = createAuthority();
   const tls = { ca: authority.cert, ...authority.issue({ ips: ["127.0.0.1"] }) };
-  const cluster = await Playground.start({ stores: 1, mode: "txn", ports: { tls } });
+  const cluster = await Playground.start({ stores: 1, dataMode: "txn", ports: { tls } });
   const file = await temporaryFiles();
   const address = `https://${cluster.pdAddresses[0]?.replace(/.*\/\//, "")}`;
   const issue = async (options?: { readonly isExpired: boolean }): Promise<Identity> => {
@@ -63,7 +63,7 @@ test("the relay logs that its certificate has expired, and uses the renewed one 
   });
   assert.match(errors.lines.join("\n"), /^tikv: warning: 127.*"tls.cert" has expired on/m);
   await secured.issue();
-  await using client = await connect(secured.address, { transport, mode: "txn" });
+  await using client = await connect(secured.address, { transport, dataMode: "txn" });
   await client.transaction((txn) => txn.put("k", "v"));
 });
 
@@ -104,13 +104,13 @@ test("a long-running command logs each cause of a connection failure once, and t
 });
 
 test("a long-running command that reaches PD through a load balancer follows a failover", async () => {
-  await using cluster = await Playground.start({ pdMembers: 3, mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ pdMembers: 3, dataMode: "txn", ports: {} });
   using _errors = captureErrors();
   const former = cluster.pdLeader ?? assert.fail();
   const balancer = await startTcpProxy(cluster.pdAddresses.at(-1) ?? "");
   try {
     const options = await connectOptionsOf(parseCommandLine(["serve-kv"]));
-    await using client = await connect(balancer.address, { ...options, mode: "txn" });
+    await using client = await connect(balancer.address, { ...options, dataMode: "txn" });
     const before = await client.pd.timestamp();
     await cluster.movePdLeader();
     await cluster.stopPd(former);

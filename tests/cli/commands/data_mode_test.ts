@@ -14,7 +14,7 @@ async function clusterWith(
   apiVersion: 1 | 2 = 1,
 ): Promise<{ client: Client; at: string[] } & AsyncDisposable> {
   const cluster = await Playground.start({ ports: {}, apiVersion });
-  const client = await connect(cluster, { mode: "mixed", apiVersion });
+  const client = await connect(cluster, { dataMode: "mixed", apiVersion });
   const { raw, txn } = data;
   if (txn !== undefined) await client.transaction((one) => one.put(txn, "1"));
   if (raw !== undefined) await client.raw.put(raw, "1");

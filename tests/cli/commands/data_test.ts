@@ -149,7 +149,7 @@ test("tikv delete of a range wants a yes", async () => {
 });
 
 test("tikv --txn reads and writes what transactions see, also at an older moment", async () => {
-  await using cluster = await Playground.start({ stores: 2, mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ stores: 2, dataMode: "txn", ports: {} });
   const run = (...args: string[]): Promise<Ran> =>
     tikv("--pd", cluster.pdAddresses.join(","), "--txn", ...args);
   assert.deepEqual(await run("put", "a", "one"), { code: 0, out: "", err: "" });

@@ -24,8 +24,8 @@ class Stage implements AsyncDisposable {
   }
 
   static async open(apiVersion: "v1" | "v2" = "v1"): Promise<Stage> {
-    const cluster = await Playground.start({ stores: 3, apiVersion, mode: "txn", ports: {} });
-    return new Stage(cluster, await connect(cluster, { mode: "txn", timeoutMs: 120_000 }));
+    const cluster = await Playground.start({ stores: 3, apiVersion, dataMode: "txn", ports: {} });
+    return new Stage(cluster, await connect(cluster, { dataMode: "txn", timeoutMs: 120_000 }));
   }
 
   txn(...args: readonly string[]): Promise<Ran> {

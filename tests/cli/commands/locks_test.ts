@@ -16,8 +16,8 @@ interface Stage {
 }
 
 async function withStage(work: (stage: Stage) => Promise<void>): Promise<void> {
-  const cluster = await Playground.start({ stores: 2, apiVersion: "v2", mode: "txn", ports: {} });
-  const client = await connect(cluster, { mode: "txn" });
+  const cluster = await Playground.start({ stores: 2, apiVersion: "v2", dataMode: "txn", ports: {} });
+  const client = await connect(cluster, { dataMode: "txn" });
   const options = ["--pd", cluster.pdAddresses.join(","), "--api-version", "v2"];
   try {
     await work({ cluster, client, run: (...args) => tikv(...options, ...args) });

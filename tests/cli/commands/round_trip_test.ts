@@ -107,7 +107,7 @@ test("import and load restore every export and transactional dump", SLOW, async 
 
 test("a CSV export with a large binary value imports", SLOW, async () => {
   await using file = await temporaryFiles();
-  await using cluster = await Playground.start({ mode: "txn", stores: 1, ports: {} });
+  await using cluster = await Playground.start({ dataMode: "txn", stores: 1, ports: {} });
   await using client = await connect(cluster, { timeoutMs: 120_000 });
   const at = ["--pd", cluster.pdAddresses.join(), "txn"];
   const value = new Uint8Array(400_000).fill(0xff);

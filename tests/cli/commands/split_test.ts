@@ -11,8 +11,8 @@ async function withCluster(
   mode: "raw" | "txn",
   work: (client: Client, run: (...args: readonly string[]) => Promise<Ran>) => Promise<void>,
 ): Promise<void> {
-  const cluster = await Playground.start({ stores: 3, mode, ports: {} });
-  const client = await connect(cluster, { mode });
+  const cluster = await Playground.start({ stores: 3, dataMode: mode, ports: {} });
+  const client = await connect(cluster, { dataMode: mode });
   try {
     await work(client, (...args) => tikv("--pd", cluster.pdAddresses.join(","), ...args));
   } finally {

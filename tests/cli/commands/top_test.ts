@@ -34,7 +34,7 @@ test("tikv top shows what each store does", async () => {
 });
 
 test("tikv regions --top shows where most is read and written", async () => {
-  await using cluster = await Playground.start({ stores: 2, mode: "txn", ports: {} });
+  await using cluster = await Playground.start({ stores: 2, dataMode: "txn", ports: {} });
   await using client = await connect(cluster);
   const regions = (...args: readonly string[]) =>
     tikv("--pd", cluster.pdAddresses.join(","), "--txn", "regions", "--top", ...args);

@@ -11,7 +11,7 @@ import { fault, Playground } from "../../../src/playground/mod.ts";
 import { tikv } from "../../helpers/command_line.ts";
 
 test("[OBS-051] tikv trace get shows the steps of a read, and what its time was spent on", async () => {
-  await using cluster = await Playground.start({ stores: 1, ports: {}, mode: "txn" });
+  await using cluster = await Playground.start({ stores: 1, ports: {}, dataMode: "txn" });
   await using client = await connect(cluster);
   await client.transaction((txn) => txn.put("user/1", "Ada"));
   const trace = (...args: readonly string[]) => tikv("--pd", cluster.pdAddresses.join(","), "trace", ...args);

@@ -8,7 +8,7 @@ import { Playground } from "../../../src/playground/mod.ts";
 import { temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
 
 test("commitWrites() commits an empty value and more than the default transaction size limit", async () => {
-  await using cluster = await Playground.start({ mode: "txn" });
+  await using cluster = await Playground.start({ dataMode: "txn" });
   await using client = await connect(cluster, { timeoutMs: 120_000 });
   const value = new Uint8Array(1 << 20).fill(7);
   const writes = Array.from({ length: 101 }, (_, at) => ({ key: Uint8Array.of(1, at), value }));

@@ -35,7 +35,9 @@ async function withScene(
 ): Promise<void> {
   const clock = new ManualClock(Date.UTC(2026, 0, 1));
   const environment = { clock, random: new SeededRandom(1) };
-  const cluster = await clock.run(Playground.start({ version: "8.5", mode: "txn", environment, ...options }));
+  const cluster = await clock.run(
+    Playground.start({ version: "8.5", dataMode: "txn", environment, ...options }),
+  );
   const warnings: string[] = [];
   const client = await clock.run(
     connect(cluster, { observe: (event) => void (event.type === "warning" && warnings.push(event.message)) }),
@@ -168,7 +170,7 @@ test("without HTTP access to PD, GC works and state() warns that it lists no bar
     const { transport, pd, environment } = cluster.connectOptions();
     const warnings: string[] = [];
     await using client = await connect(pd, {
-      mode: "txn",
+      dataMode: "txn",
       environment,
       transport: new Proxy(transport, {
         get: (target, name) => {

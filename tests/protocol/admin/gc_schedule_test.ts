@@ -23,7 +23,7 @@ interface Scene {
 async function withScene(options: PlaygroundOptions, work: (scene: Scene) => Promise<void>): Promise<void> {
   const clock = new ManualClock(Date.UTC(2026, 0, 1));
   const environment = { clock, random: new SeededRandom(1) };
-  const cluster = await clock.run(Playground.start({ stores: 1, mode: "txn", environment, ...options }));
+  const cluster = await clock.run(Playground.start({ stores: 1, dataMode: "txn", environment, ...options }));
   const clients: Client[] = [];
   const warnings: string[] = [];
   const open = async (options: ConnectOptions = {}): Promise<Client> => {
@@ -52,7 +52,7 @@ async function ageInMinutes({ pd }: Client): Promise<number> {
 test("many clients collect about once per interval, and the last one alive continues", () =>
   withScene({}, async ({ cluster, warnings, open, pass }) => {
     const reader = await open();
-    const clients = await Promise.all(Array.from({ length: 8 }, () => open({ gc: GC })));
+    const clients = await Promise.all(Array.from({ length: 8 }, () => open({ gcSchedule: GC })));
     const assertFresh = async (): Promise<void> => {
       const age = await ageInMinutes(reader);
       assert.ok(age >= 60 && age <= 73, `${age}`);
@@ -74,7 +74,7 @@ test("short jobs that start runs and exit do not keep a service from collecting"
       // All that such a job does before it exits.
       const stop = new AbortController();
       await assert.rejects(reader.gc(GC, { signal: stop.signal, onProgress: () => stop.abort() }));
-      if (round === 0) await open({ gc });
+      if (round === 0) await open({ gcSchedule: gc });
       await pass(2);
     }
     assert.ok(await ageInMinutes(reader) < 75);
@@ -87,7 +87,7 @@ for (const version of ["8.5", "latest"] as const) {
         { method: version === "8.5" ? "UpdateGCSafePoint" : "AdvanceGCSafePoint", times: 1 },
         fault.grpcStatus(GRPC.PERMISSION_DENIED),
       );
-      const client = await open({ gc: { keepMs: MINUTE, everyMs: 3 * MINUTE } });
+      const client = await open({ gcSchedule: { keepMs: MINUTE, everyMs: 3 * MINUTE } });
       const history = await client.holdHistory({ name: "export" });
       await pass(12);
       assert.equal((await client.pd.safePoints.state()).gcSafePoint, history.ts);
@@ -123,7 +123,7 @@ test("scheduled GC leaves a safe point alone if a TiDB depends on it", async () 
         ? ""
         : `/keyspaces/tidb/${(await pd.keyspaces.getEnabled(tidbOf)).id}`;
       await pd.storage.put(namespace + version, "7");
-      await open({ keyspace, gc: { ...GC, everyMs: MINUTE } });
+      await open({ keyspace, gcSchedule: { ...GC, everyMs: MINUTE } });
       await pass(4);
       assert.deepEqual(
         [(await pd.safePoints.state()).txnSafePoint > 0n, warnings],
@@ -135,7 +135,7 @@ test("scheduled GC leaves a safe point alone if a TiDB depends on it", async () 
 
 test("close() does not wait for a scheduled run", () =>
   withScene({}, async ({ cluster, clock, warnings, open, pass }) => {
-    const client = await open({ gc: GC });
+    const client = await open({ gcSchedule: GC });
     await pass(1.1);
     assert.equal(cluster.calls.get("AdvanceTxnSafePoint"), 1);
     const start = clock.now();
@@ -147,8 +147,8 @@ test("close() does not wait for a scheduled run", () =>
 
 test("the gc option needs keepMs and transactions", () =>
   withScene({}, async ({ open }) => {
-    await assert.rejects(open({ gc: {} as never }), /"gc.keepMs"/);
-    await assert.rejects(open({ gc: true as never }), TypeError);
-    await assert.rejects(open({ gc: { ...GC, everyMs: 0 } }), RangeError);
-    await assert.rejects(open({ gc: GC, mode: "raw" }), /"gc" with "mode" "raw"/);
+    await assert.rejects(open({ gcSchedule: {} as never }), /"gc.keepMs"/);
+    await assert.rejects(open({ gcSchedule: true as never }), TypeError);
+    await assert.rejects(open({ gcSchedule: { ...GC, everyMs: 0 } }), RangeError);
+    await assert.rejects(open({ gcSchedule: GC, dataMode: "raw" }), /"gc" with "mode" "raw"/);
   }));

@@ -29,7 +29,7 @@ async function withCluster(
   options: PlaygroundOptions = {},
 ): Promise<void> {
   const cluster = await Playground.start({ stores: 1, ...options });
-  const client = await connect(cluster, { mode: "txn" });
+  const client = await connect(cluster, { dataMode: "txn" });
   try {
     await work(client, cluster);
   } finally {
@@ -45,7 +45,7 @@ async function withClock(
   const clock = new ManualClock();
   const environment = { clock, random: new SeededRandom(1) };
   const cluster = await clock.run(Playground.start({ stores: 1, environment }));
-  const client = await clock.run(connect(cluster, { mode: "txn" }));
+  const client = await clock.run(connect(cluster, { dataMode: "txn" }));
   try {
     await clock.run(work(client, cluster, (ms) => new Promise((resolve) => clock.timer(ms, resolve))));
   } finally {
@@ -200,7 +200,7 @@ test("[TXN-184] [PD-070] history that is held stays, and gc() says what is in it
 
 test("[TXN-184] history that nobody has released goes with the client", async () => {
   await withCluster(async (client, cluster) => {
-    const other = await connect(cluster, { mode: "txn" });
+    const other = await connect(cluster, { dataMode: "txn" });
     const history = await other.holdHistory({ name: "export" });
     assert.deepEqual((await client.pd.safePoints.state()).barriers.map(({ name }) => name), ["export"]);
     await other.close();
@@ -233,7 +233,7 @@ test("[TXN-184] history that is disposed of is released, and a failure then is a
   const observe = (event: ClientEvent): void => {
     if (event.type === "warning") warnings.push(event.message);
   };
-  const client = await connect(cluster, { mode: "txn", observe });
+  const client = await connect(cluster, { dataMode: "txn", observe });
   try {
     const one = await client.holdHistory({ name: "one" });
     await one[Symbol.asyncDispose]();
@@ -395,7 +395,7 @@ test("[KS-014] [TXN-183] keyspaces that share their garbage collection are colle
   const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
   cluster.createKeyspace("own", { config: { gc_management_type: "keyspace_level" } });
   const clients = await Promise.all(
-    ["one", "two", "own"].map((keyspace) => connect(cluster, { keyspace, mode: "txn" })),
+    ["one", "two", "own"].map((keyspace) => connect(cluster, { keyspace, dataMode: "txn" })),
   );
   const [one, two] = clients as [Client, Client];
   try {
@@ -419,9 +419,9 @@ test("[KS-014] [TXN-183] keyspaces that share their garbage collection are colle
 
 test("[KS-014] [TXN-183] a client without a keyspace collects for all keyspaces", async () => {
   const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one"] });
-  const one = await connect(cluster, { keyspace: "one", mode: "txn" });
+  const one = await connect(cluster, { keyspace: "one", dataMode: "txn" });
   const { pd, transport, environment } = cluster.connectOptions();
-  const plain = await connect(pd, { transport, environment, apiVersion: 1, mode: "txn" });
+  const plain = await connect(pd, { transport, environment, apiVersion: 1, dataMode: "txn" });
   try {
     const living = await one.begin({ mode: "pessimistic" });
     await living.getForUpdate("a");
@@ -438,8 +438,8 @@ test("[KS-014] [TXN-183] a client without a keyspace collects for all keyspaces"
 test("[KS-014] [PD-072] a keyspace with a garbage collection of its own is collected alone", async () => {
   const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["two"] });
   cluster.createKeyspace("one", { config: { gc_management_type: "keyspace_level" } });
-  const one = await connect(cluster, { keyspace: "one", mode: "txn" });
-  const two = await connect(cluster, { keyspace: "two", mode: "txn" });
+  const one = await connect(cluster, { keyspace: "one", dataMode: "txn" });
+  const two = await connect(cluster, { keyspace: "two", dataMode: "txn" });
   try {
     const keyspace = await one.pd.keyspaces.get("one");
     assert.equal(keyspace?.hasOwnGc, true);

@@ -33,7 +33,7 @@ async function fill(client: Client): Promise<void> {
 
 test("a checksum of a range is that of its entries, while regions split, merge and change leaders", async () => {
   const cluster = await Playground.start({ stores: 3 });
-  const client = await connect(cluster, { mode: "txn" });
+  const client = await connect(cluster, { dataMode: "txn" });
   try {
     await fill(client);
     const ranges: readonly RangeInput[] = [{}, { prefix: "key/" }, { start: "key/05", end: "key/31" }];
@@ -64,9 +64,9 @@ test("[KS-007] a checksum is the same in every keyspace, and in a cluster withou
   const plain = await Playground.start({ stores: 1 });
   const spaces = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
   const clients = await Promise.all([
-    connect(plain, { mode: "txn" }),
-    connect(spaces, { mode: "txn", keyspace: "one" }),
-    connect(spaces, { mode: "txn", keyspace: "two" }),
+    connect(plain, { dataMode: "txn" }),
+    connect(spaces, { dataMode: "txn", keyspace: "one" }),
+    connect(spaces, { dataMode: "txn", keyspace: "two" }),
   ]);
   try {
     const sums = [];
@@ -87,7 +87,7 @@ test("[KS-007] a checksum is the same in every keyspace, and in a cluster withou
 
 test("a checksum is of one moment, whatever transactions are under way or have come since", async () => {
   const cluster = await Playground.start({ stores: 1 });
-  const client = await connect(cluster, { mode: "txn" });
+  const client = await connect(cluster, { dataMode: "txn" });
   try {
     await fill(client);
     const before = await client.ranges.checksum({});
@@ -108,8 +108,8 @@ test("a checksum is of one moment, whatever transactions are under way or have c
 
 test("a checksum waits for what a transaction has left behind, and counts it", async () => {
   const cluster = await Playground.start({ stores: 1 });
-  const client = await connect(cluster, { mode: "txn" });
-  const lost = await connect(cluster, { mode: "txn" });
+  const client = await connect(cluster, { dataMode: "txn" });
+  const lost = await connect(cluster, { dataMode: "txn" });
   try {
     await cluster.split("m");
     // The commit of the second key never gets there: its lock stays, and its transaction is committed.
@@ -131,7 +131,7 @@ test("a checksum waits for what a transaction has left behind, and counts it", a
 
 test("an empty range has an empty checksum, and what cannot be summed up is told at once", async () => {
   const cluster = await Playground.start({ stores: 1 });
-  const client = await connect(cluster, { mode: "txn" });
+  const client = await connect(cluster, { dataMode: "txn" });
   try {
     const { ts: _, ...none } = await client.ranges.checksum({});
     assert.deepEqual({ ...none }, { checksum: 0n, keys: 0, bytes: 0 });
@@ -139,7 +139,7 @@ test("an empty range has an empty checksum, and what cannot be summed up is told
     await assert.rejects(client.ranges.checksum({}, { ts: "latest" as never }), hasKind("misuse"));
     await assert.rejects(client.ranges.checksum({}, { at: 1n } as never), TypeError);
     await assert.rejects(client.ranges.checksum({}, { ts: 5 as never }), TypeError);
-    const raw = await connect(cluster, { mode: "raw" });
+    const raw = await connect(cluster, { dataMode: "raw" });
     await assert.rejects(raw.ranges.checksum({}), hasKind("unsupported"));
     await raw.close();
   } finally {

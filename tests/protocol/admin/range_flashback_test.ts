@@ -34,8 +34,8 @@ interface Scene extends AsyncDisposable {
 
 async function scene({ apiVersion = 1 }: { readonly apiVersion?: 1 | 2 } = {}): Promise<Scene> {
   const clock = new ManualClock();
-  const cluster = await Playground.start({ stores: 3, clock, seed: 1, apiVersion, mode: "txn" });
-  const client = await clock.run(connect(cluster, { mode: "txn" }));
+  const cluster = await Playground.start({ stores: 3, clock, seed: 1, apiVersion, dataMode: "txn" });
+  const client = await clock.run(connect(cluster, { dataMode: "txn" }));
   const run = <T>(promise: Promise<T>): Promise<T> => clock.run(promise);
   return {
     cluster,
@@ -240,7 +240,7 @@ test("[TXN-187] one that ends while regions are closed has changed nothing, and 
   const leaving = new AbortController();
   const isCut: boolean[] = [];
   const other = await run(connect(cluster, {
-    mode: "txn",
+    dataMode: "txn",
     interceptors: [async (call, next) => {
       if (call.method !== "KvPrepareFlashbackToVersion") return await next(call);
       leaving.abort(reason);
@@ -296,7 +296,7 @@ for (const commit of ["async", "2pc"] as const) {
     );
     let closing = 0;
     const other = await run(connect(cluster, {
-      mode: "txn",
+      dataMode: "txn",
       interceptors: [async (call, next) => {
         if (call.method === "KvPrepareFlashbackToVersion" && closing++ === 3) await writer.commit();
         return await next(call);
@@ -334,7 +334,7 @@ test("[TXN-187] a client that is closed at once while regions are closed says th
   await using world = await scene();
   const { client, cluster, run } = world;
   const to = await changed(world);
-  const other = await run(connect(cluster, { mode: "txn" }));
+  const other = await run(connect(cluster, { dataMode: "txn" }));
   let closing: Promise<void> | undefined;
   const flashback = other.ranges.flashback(RANGE, {
     to,

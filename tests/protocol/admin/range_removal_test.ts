@@ -18,7 +18,7 @@ async function withCluster(
   ofClient: ConnectOptions = {},
 ): Promise<void> {
   const cluster = await Playground.start({ stores: 3, ...options });
-  const client = await connect(cluster, { mode: "txn", ...ofClient });
+  const client = await connect(cluster, { dataMode: "txn", ...ofClient });
   try {
     await client.transaction((txn) => KEYS.forEach((key) => txn.put(key, "1")));
     await client.pd.splitRegions(["c", "e"]);
@@ -37,7 +37,7 @@ test("[TXN-182] [KV-012] destroy() removes a range on every store, locks include
   await withCluster(async (client, cluster) => {
     const left = await client.begin({ mode: "pessimistic" });
     await left.getForUpdate("c");
-    const result = await client.ranges.destroy({ start: "b", end: "f" });
+    const result = await client.ranges.unsafeDestroy({ start: "b", end: "f" });
     assert.deepEqual({ ...result }, { stores: 3, regions: 3 });
     assert.equal(await keysOf(client), "af");
     for await (const lock of client.locks.scan({})) assert.fail(`${lock.lockVersion} has a lock`);
@@ -61,7 +61,7 @@ test("[KV-013] [TXN-181] delete() removes a range through its regions, and with 
 test("[TXN-181] [TXN-182] a range that is open, or an option that is none, is refused before anybody is asked", async () => {
   for (const options of [{}, { apiVersion: 2 }] as const) {
     await withCluster(async ({ ranges }, cluster) => {
-      for (const remove of [ranges.delete, ranges.destroy] as const) {
+      for (const remove of [ranges.delete, ranges.unsafeDestroy] as const) {
         for (
           const range of [{}, { start: "a" }, { end: "c" }, { prefix: "" }, { prefix: "\u{0}", end: "c" }]
         ) {
@@ -87,7 +87,7 @@ test("[TXN-182] a store that fails is named, the others have done it, and the ne
       { method: "UnsafeDestroyRange", storeId: 2n },
       fault.requestError("gc worker is too busy"),
     );
-    const error = await rejectsKind(client.ranges.destroy(range, { concurrency: 1 }), "server");
+    const error = await rejectsKind(client.ranges.unsafeDestroy(range, { concurrency: 1 }), "server");
     assert.match(error.message, /on 1 of 3 stores.*store 2: .*gc worker is too busy/);
     assert.deepEqual([1, 2, 3].map((id) => cluster.calls.get("UnsafeDestroyRange", `store-${id}`)), [
       1,
@@ -96,7 +96,7 @@ test("[TXN-182] a store that fails is named, the others have done it, and the ne
     ]);
     assert.equal(cluster.calls.get("KvDeleteRange"), 0);
     rule.remove();
-    assert.equal((await client.ranges.destroy(range)).stores, 3);
+    assert.equal((await client.ranges.unsafeDestroy(range)).stores, 3);
   });
 });
 
@@ -107,11 +107,11 @@ test("[TXN-182] an answer of a store that is lost leaves it undetermined", async
       { method: "UnsafeDestroyRange", storeId: 2n, times: 1 },
       fault.cutStream({ isExecuted: true }),
     );
-    await assert.rejects(client.ranges.destroy(range), hasKind("undetermined"));
-    assert.equal((await client.ranges.destroy(range)).stores, 3);
+    await assert.rejects(client.ranges.unsafeDestroy(range), hasKind("undetermined"));
+    assert.equal((await client.ranges.unsafeDestroy(range)).stores, 3);
     const controller = new AbortController();
     const rule = cluster.faults.add({ method: "UnsafeDestroyRange", storeId: 2n }, fault.dropRequest());
-    const call = client.ranges.destroy(range, { signal: controller.signal });
+    const call = client.ranges.unsafeDestroy(range, { signal: controller.signal });
     call.catch(() => {});
     await until(() => rule.hits > 0, "store 2 is asked");
     controller.abort(new Error("enough"));
@@ -133,13 +133,13 @@ test("[TXN-181] regions that change while their range is removed are done all th
 
 test("[TXN-181] [TXN-182] a range of a keyspace is removed there alone, and raw data is left alone", async () => {
   await withCluster(async (client, cluster) => {
-    const other = await connect(cluster, { keyspace: "other", mode: "txn" });
+    const other = await connect(cluster, { keyspace: "other", dataMode: "txn" });
     await other.transaction((txn) => KEYS.forEach((key) => txn.put(key, "1")));
-    await client.ranges.destroy({ start: "a", end: "c" });
+    await client.ranges.unsafeDestroy({ start: "a", end: "c" });
     await client.ranges.delete({ start: "c", end: "e" });
     assert.deepEqual([await keysOf(client), await keysOf(other)], ["ef", "abcdef"]);
-    const raw = await connect(cluster, { mode: "raw" });
-    await assert.rejects(raw.ranges.destroy({ prefix: "a" }), hasKind("unsupported"));
+    const raw = await connect(cluster, { dataMode: "raw" });
+    await assert.rejects(raw.ranges.unsafeDestroy({ prefix: "a" }), hasKind("unsupported"));
     await assert.rejects(raw.ranges.delete({ prefix: "a" }), hasKind("unsupported"));
     await raw.close();
     await other.close();

@@ -15,7 +15,7 @@ async function withRegions(
   options: { readonly clusterId?: bigint } = {},
 ): Promise<void> {
   const cluster = await Playground.start({ stores: 1, ...options });
-  const client = await connect(cluster, { mode: "txn" });
+  const client = await connect(cluster, { dataMode: "txn" });
   try {
     await client.pd.splitRegions(BORDERS);
     await work(client);
@@ -149,7 +149,7 @@ test("[TXN-180] a cursor of another range or cluster is refused before anything 
 test("[TXN-180] a cursor of another keyspace is refused", async () => {
   const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
   const [one, two] = await Promise.all(
-    ["one", "two"].map((keyspace) => connect(cluster, { keyspace, mode: "txn" })),
+    ["one", "two"].map((keyspace) => connect(cluster, { keyspace, dataMode: "txn" })),
   );
   try {
     assert.ok(one !== undefined && two !== undefined);

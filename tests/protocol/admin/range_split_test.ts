@@ -20,8 +20,8 @@ interface Scene extends AsyncDisposable {
 
 async function scene({ apiVersion = 1 }: { readonly apiVersion?: 1 | 2 } = {}): Promise<Scene> {
   const clock = new ManualClock();
-  const cluster = await Playground.start({ stores: 3, clock, seed: 1, apiVersion, mode: "txn" });
-  const client = await clock.run(connect(cluster, { mode: "txn" }));
+  const cluster = await Playground.start({ stores: 3, clock, seed: 1, apiVersion, dataMode: "txn" });
+  const client = await clock.run(connect(cluster, { dataMode: "txn" }));
   return {
     cluster,
     client,
@@ -54,7 +54,7 @@ for (const apiVersion of [1, 2] as const) {
     await using world = await scene({ apiVersion });
     const { client, cluster, run } = world;
     await fill(world, [...numbered("a/", 50), ...numbered("b/", 60), ...numbered("c/", 50)]);
-    const { borders, ...rest } = await run(client.ranges.split({ prefix: "b/" }, { regions: 4 }));
+    const { boundaries: borders, ...rest } = await run(client.ranges.split({ prefix: "b/" }, { regions: 4 }));
     const wanted = ["b/", "b/00015", "b/00030", "b/00045", "b0"];
     assert.deepEqual(borders.map(utf8Decode), wanted);
     assert.deepEqual({ ...rest }, { regions: 5, failedRegionIds: [] });
@@ -74,7 +74,7 @@ test("[TXN-185] a range is cut into regions of a size, however its regions are c
   await fill(world, numbered("tall/", 20), "v".repeat(990));
   await cluster.split("tall/00007");
   const split = client.ranges.split({ start: "small/", end: "tall0" }, { regionBytes: 5_000 });
-  const { borders } = await run(split);
+  const { boundaries: borders } = await run(split);
   assert.deepEqual(borders.map(utf8Decode), [
     "small/",
     "tall/00003",
@@ -110,7 +110,7 @@ test("[TXN-185] split() goes on until every key is a boundary", async () => {
   const { client, cluster, run } = world;
   await fill(world, numbered("k/", 10));
   const lost = cluster.faults.add({ method: "SplitRegion", times: 1 }, fault.dropReply());
-  const { borders } = await run(client.ranges.split({ prefix: "k/" }, { regions: 2 }));
+  const { boundaries: borders } = await run(client.ranges.split({ prefix: "k/" }, { regions: 2 }));
   assert.equal(lost.hits, 1);
   assert.deepEqual(await world.borders(), ["", ...borders.map(utf8Decode)]);
 });
@@ -143,10 +143,10 @@ test("[TXN-185] what cannot be cut is told at once, and an empty range has nothi
   await assert.rejects(ranges.split({}, { count: 2 } as never), TypeError);
   await assert.rejects(ranges.split({}, { regions: 2 }, { scatters: true } as never), TypeError);
   await assert.rejects(ranges.scatter({}, { group: "a" } as never), TypeError);
-  assert.deepEqual((await run(ranges.split({ start: "c", end: "c" }, { regions: 2 }))).borders, []);
+  assert.deepEqual((await run(ranges.split({ start: "c", end: "c" }, { regions: 2 }))).boundaries, []);
   // Nothing is known of where data will be.
-  assert.deepEqual((await run(ranges.split({}, { regions: 8 }))).borders, []);
-  const raw = await run(connect(world.cluster, { mode: "raw" }));
+  assert.deepEqual((await run(ranges.split({}, { regions: 8 }))).boundaries, []);
+  const raw = await run(connect(world.cluster, { dataMode: "raw" }));
   await assert.rejects(raw.ranges.split({}, { regions: 2 }), hasKind("unsupported"));
   await run(raw.close());
 });

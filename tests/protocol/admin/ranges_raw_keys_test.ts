@@ -11,9 +11,9 @@ for (const method of ["delete", "destroy"] as const) {
       ? "also deletes the raw keys between its encoded bounds"
       : "keeps raw keys";
     test(`ranges.${method}() on API V${apiVersion} ${result}`, async () => {
-      await using cluster = await Playground.start({ apiVersion, mode: "txn" });
-      await using txn = await connect(cluster, { apiVersion, mode: "txn" });
-      await using raw = await connect(cluster, { apiVersion, mode: "raw" });
+      await using cluster = await Playground.start({ apiVersion, dataMode: "txn" });
+      await using txn = await connect(cluster, { apiVersion, dataMode: "txn" });
+      await using raw = await connect(cluster, { apiVersion, dataMode: "raw" });
       // The encoded bounds are padded with zeros, so they sort after "dir/" and after "index/".
       const keys = ["dir/", "dir/cache", "hits/home", "index/", "index/1"];
       const families = apiVersion === 1 ? [raw.raw, raw.raw.columnFamily("write")] : [raw.raw];

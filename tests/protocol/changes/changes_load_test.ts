@@ -33,7 +33,7 @@ interface Scene {
 async function withScene<T>(options: PlaygroundOptions, work: (scene: Scene) => Promise<T>): Promise<T> {
   const clock = new ManualClock();
   const environment = { clock, random: new SeededRandom(1) };
-  const cluster = await clock.run(Playground.start({ stores: 1, mode: "txn", environment, ...options }));
+  const cluster = await clock.run(Playground.start({ stores: 1, dataMode: "txn", environment, ...options }));
   const traffic = { pd: 0, requests: 0, bytes: 0 };
   const { transport } = cluster.connectOptions();
   const [unary, stream] = [transport.unary.bind(transport), transport.stream.bind(transport)];

@@ -291,7 +291,7 @@ test("raw data of API version 2 is followed as well, by its rules", async () => 
       await assert.rejects(take(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
     },
     {},
-    { mode: "raw" },
+    { dataMode: "raw" },
   );
 });
 
@@ -302,14 +302,14 @@ test("raw changes have all that is written after the beginning", async () => {
       await client.raw.put("a", "1");
       const end = await client.pd.timestamp();
       const seen: string[] = [];
-      for await (const event of client.changes({ end: "p" }, { mode: "raw", since })) {
+      for await (const event of client.changes({ end: "p" }, { dataMode: "raw", since })) {
         if (event.kind === "transaction") seen.push(told(event));
         if (seen.length > 0 || event.ts >= end) break;
       }
       assert.deepEqual(seen, ["a:->1"]);
     },
     { apiVersion: "v2" },
-    { mode: "mixed" },
+    { dataMode: "mixed" },
   );
 });
 
@@ -351,7 +351,7 @@ test("what stores would tell wrong, or not survive, is refused with the reason",
       await assert.rejects(take(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
     },
     {},
-    { mode: "mixed" },
+    { dataMode: "mixed" },
   );
   await withScene(async ({ cluster, client }) => {
     cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
@@ -361,9 +361,9 @@ test("what stores would tell wrong, or not survive, is refused with the reason",
 
 test("no feed is asked for where the stores have another API version", async () => {
   for (const apiVersion of [1, 2] as const) {
-    const cluster = await Playground.start({ apiVersion, mode: "txn" });
+    const cluster = await Playground.start({ apiVersion, dataMode: "txn" });
     const client = await connect(cluster, {
-      mode: "txn",
+      dataMode: "txn",
       ...(apiVersion === 1 ? { apiVersion: 2 } : { apiVersion: 1 }),
     });
     await assert.rejects(take(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));

@@ -103,7 +103,7 @@ const MISTAKES: readonly Mistake[] = [
   }, /^Cannot use raw data with this client: [^"]*; to use both, run the cluster with API V2$/],
   [
     "a locking mode in connect()",
-    (_, cluster) => connect(cluster, { mode: "pessimistic" as never }),
+    (_, cluster) => connect(cluster, { dataMode: "pessimistic" as never }),
     /pass it to transaction\(\) or begin\(\)/,
   ],
   [

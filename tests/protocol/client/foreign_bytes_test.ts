@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
-import { codec, connect, KeyMap, KeySet, Kv } from "../../../mod.ts";
+import { codec, connect, KeyMap, KeySet, Rpc } from "../../../mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 
 const makeForeign: (bytes: readonly number[]) => Uint8Array = runInNewContext("(b) => Uint8Array.from(b)");
@@ -33,7 +33,7 @@ test("raw data takes bytes of another realm as keys, values, prefixes and bounds
     swapped: true,
     previous: own("1"),
   });
-  const [reply] = await client.plan(Kv.rawGet, {}).toKeys([foreign("a")], ([key = own("")]) => ({ key }))
+  const [reply] = await client.plan(Rpc.rawGet, {}).toKeys([foreign("a")], ([key = own("")]) => ({ key }))
     .run();
   assert.deepEqual(reply?.value, own("9"));
   assert.notEqual(await client.pd.region(foreign("a")), undefined);
@@ -60,7 +60,7 @@ test("transactions and snapshots take bytes of another realm, tags included", as
   await using cluster = await Playground.start();
   const tags: unknown[] = [];
   await using client = await connect(cluster, {
-    mode: "txn",
+    dataMode: "txn",
     observe: (event) => event.type === "warning" && tags.push(event),
   });
   const options = { resourceGroupTag: foreign("tag") };

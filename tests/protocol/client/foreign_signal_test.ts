@@ -30,7 +30,7 @@ const CALLS: Readonly<Record<string, (client: Client, options: CallOptions) => P
 
 test("a signal of another realm ends every call, with its own reason", async () => {
   for (const [name, call] of Object.entries(CALLS)) {
-    await using scene = await startScene({ mode: "mixed" }, { stores: 1, mode: undefined });
+    await using scene = await startScene({ dataMode: "mixed" }, { stores: 1, dataMode: undefined });
     scene.cluster.faults.add({ storeId: 1n }, fault.dropReply());
     const signal = new ForeignSignal();
     const calling = call(scene.client, { signal: signal as unknown as AbortSignal });

@@ -31,7 +31,7 @@ async function start(own: ConnectOptions = {}, layout: PlaygroundOptions = {}): 
   const clock = new ManualClock();
   const random = new SeededRandom(1);
   const cluster = await clock.run(
-    Playground.start({ stores: 3, pdMembers: 3, mode: "txn", environment: { clock, random }, ...layout }),
+    Playground.start({ stores: 3, pdMembers: 3, dataMode: "txn", environment: { clock, random }, ...layout }),
   );
   const held = new Set<unknown>();
   const counted: Clock = {
@@ -101,7 +101,7 @@ for (const [name, layout] of [["PD", {}], ["PD microservices", { services: {} }]
 }
 
 test("a raw client, a client that was never used and a PD client become idle", async () => {
-  await using world = await start({}, { mode: "raw" });
+  await using world = await start({}, { dataMode: "raw" });
   await world.rest();
   await world.clock.run(world.client.raw.put("k", "v"));
   const pd = await world.clock.run(Pd.connect(world.cluster.pdAddresses, world.options));
@@ -141,7 +141,7 @@ test("the first call after regions, stores and the PD leader have changed reads 
 });
 
 test("a region whose TTL expired while the client was idle is loaded again before it is used", async () => {
-  await using world = await start({ regionCacheTtlMs: 60_000 }, { mode: "raw" });
+  await using world = await start({ regionCacheTtlMs: 60_000 }, { dataMode: "raw" });
   await world.clock.run(world.client.raw.put("k", "v"));
   await world.clock.advance(120_000);
   await world.clock.run(world.cluster.moveLeader("k"));

@@ -10,8 +10,8 @@ import {
   type CommitInfo,
   connect,
   KeySet,
-  Kv,
   ReadDetails,
+  Rpc,
   TransactionDetails,
 } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
@@ -55,7 +55,7 @@ test("JSON.stringify() writes health, stores, members and regions, as a whole an
 
 test("JSON.stringify() writes the maps of batch reads as lists of entries", async () => {
   await using cluster = await Playground.start();
-  await using client = await connect(cluster, { mode: "txn" });
+  await using client = await connect(cluster, { dataMode: "txn" });
   const codecs = { key: codec.utf8, value: codec.json<{ age: number }>() };
   await client.transaction((txn) => txn.sub("user/", codecs).put("ada", { age: 36 }));
   const snapshot = await client.snapshot();
@@ -78,7 +78,7 @@ test("what can be written as JSON is compared, printed and copied as before", as
 
 test("JSON.stringify() writes what transactions, snapshots, locks and plans give out", async () => {
   await using cluster = await Playground.start();
-  await using client = await connect(cluster, { mode: "txn" });
+  await using client = await connect(cluster, { dataMode: "txn" });
   const infos: CommitInfo[] = [];
   const details = new TransactionDetails();
   const txn = await client.begin({ details, onCommit: (info) => infos.push(info) });
@@ -112,7 +112,7 @@ test("JSON.stringify() writes what transactions, snapshots, locks and plans give
     skippedKeys: "0",
     skippedDeletes: "0",
   });
-  const replies = await client.plan(Kv.mvccGetByKey, {})
+  const replies = await client.plan(Rpc.mvccGetByKey, {})
     .toKeys(["a"], ([key = new Uint8Array(0)]) => ({ key })).run();
   assert.match(JSON.stringify(replies), new RegExp(commitTs));
 });

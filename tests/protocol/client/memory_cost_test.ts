@@ -18,7 +18,7 @@ interface Scene extends AsyncDisposable {
 
 async function start(): Promise<Scene> {
   const cluster = await Playground.start();
-  const client = await connect(cluster, { mode: "mixed" });
+  const client = await connect(cluster, { dataMode: "mixed" });
   const value = "v".repeat(40);
   await client.raw.batchPut(NAMES.map((name) => [name, value]));
   return {

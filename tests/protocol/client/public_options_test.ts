@@ -156,7 +156,7 @@ test("[RPC-029] [KS-004] [TXN-017] [TXN-020] [OBS-053] [OBS-067] [OBS-068] [RC-0
 });
 
 test("[TXN-035] [TXN-074] [TXN-097] an async prewrite names the first key as primary, and lists the others once", async () => {
-  await using scene = await start({ maxBatchSize: 0, mode: "txn" }, { splitKeys: ["m"] });
+  await using scene = await start({ maxBatchSize: 0, dataMode: "txn" }, { splitKeys: ["m"] });
   const txn = await scene.clock.run(scene.client.begin());
   for (const key of ["z", "a", "b"]) txn.put(key, "v");
   await scene.clock.run(txn.commit());
@@ -178,7 +178,7 @@ test("[CFG-031] [OBS-043] [TXN-021] [TXN-040] [TXN-072] each commit protocol has
   for (const [commit, keys, requests, tasks] of rows) {
     const [sent, paths, kinds, done]: [string[], string[], string[], Promise<void>[]] = [[], [], [], []];
     const record: Interceptor = (call, next) => (sent.push(call.method), next(call));
-    await using scene = await start({ interceptors: [record], mode: "txn" }, { splitKeys: ["m"] });
+    await using scene = await start({ interceptors: [record], dataMode: "txn" }, { splitKeys: ["m"] });
     await scene.clock.run(scene.client.transaction((txn) => [...keys].forEach((key) => txn.put(key, "v")), {
       commit,
       onCommit: ({ path }) => paths.push(path),

@@ -4,7 +4,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, codec, Kv, TikvError, type Transaction } from "../../../mod.ts";
+import { type Client, codec, Rpc, TikvError, type Transaction } from "../../../mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { type CallScene, startScene } from "../txn/call_fixture.ts";
 
@@ -53,7 +53,7 @@ const CALLS: Readonly<Record<string, Call>> = {
     await txn.commit(SHORT);
   },
   "transaction": (client) => client.transaction((txn) => txn.put("k", "v"), SHORT),
-  "plan": (client) => client.plan(Kv.kvScanLock, {}).toRegionsOf({}, () => ({})).run(SHORT),
+  "plan": (client) => client.plan(Rpc.kvScanLock, {}).toRegionsOf({}, () => ({})).run(SHORT),
 };
 
 const FAULTS = {
@@ -76,7 +76,7 @@ async function stackOf(scene: CallScene, call: Call): Promise<string> {
 
 for (const [what, injected] of Object.entries(FAULTS)) {
   test(`the stack of an error names the caller's function: ${what}`, async () => {
-    await using scene = await startScene({ mode: "mixed" }, { stores: 1, mode: undefined });
+    await using scene = await startScene({ dataMode: "mixed" }, { stores: 1, dataMode: undefined });
     scene.cluster.faults.add({ storeId: 1n }, injected);
     const missing: string[] = [];
     for (const [name, call] of Object.entries(CALLS)) {
@@ -105,7 +105,7 @@ test("a conflict, a key that exists and a lost commit name the caller's function
 });
 
 test("the stack of a value that does not decode names the caller's function", async () => {
-  await using scene = await startScene({ mode: "raw" }, { mode: "raw" });
+  await using scene = await startScene({ dataMode: "raw" }, { dataMode: "raw" });
   await scene.run(scene.client.raw.put("k", "no json"));
   const view = scene.client.raw.sub("", { value: codec.json() });
   const calls: readonly Call[] = [
@@ -117,7 +117,7 @@ test("the stack of a value that does not decode names the caller's function", as
 });
 
 test("calls that end together, with the client, have an error and a stack each", async () => {
-  await using scene = await startScene({ mode: "raw" }, { mode: "raw" });
+  await using scene = await startScene({ dataMode: "raw" }, { dataMode: "raw" });
   const { client, cluster, run } = scene;
   cluster.faults.add({ method: ["RawGet", "RawPut"] }, fault.serverIsBusy());
   async function readOne(): Promise<void> {

@@ -37,13 +37,13 @@ test("[OBS-041] gets and batch gets report what the store read", async () => {
 test("[OBS-040] destroy() counts each store that fails, and a failure to list the stores", async () => {
   await using cluster = await Playground.start({ stores: 3 });
   const metrics = createMetrics();
-  await using client = await connect(cluster, { mode: "txn", observe: metrics.observe });
+  await using client = await connect(cluster, { dataMode: "txn", observe: metrics.observe });
   const range = { start: "a", end: "b" };
-  await client.ranges.destroy(range);
+  await client.ranges.unsafeDestroy(range);
   cluster.faults.add({ method: "UnsafeDestroyRange", times: 2 }, fault.requestError("gc worker is too busy"));
-  await rejectsKind(client.ranges.destroy(range), "server");
+  await rejectsKind(client.ranges.unsafeDestroy(range), "server");
   cluster.faults.add({ method: "GetAllStores" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
-  await assert.rejects(client.ranges.destroy(range));
+  await assert.rejects(client.ranges.unsafeDestroy(range));
   assert.deepEqual(samples(metrics.text(), /destroy_range_failures/), [
     'tikv_client_go_gc_unsafe_destroy_range_failures{type="get_stores"} 1',
     'tikv_client_go_gc_unsafe_destroy_range_failures{type="send"} 2',

@@ -63,7 +63,12 @@ for (const [mode, group] of [["raw", "RAW_CALLS"], ["txn", "TXN_CALLS"]] as cons
       const clock = new ManualClock();
       // API V2 would hide a missing copy: it builds each key anew, behind the keyspace prefix.
       const apiVersion = mode === "raw" ? "v1ttl" : "v1";
-      await using cluster = await Playground.start({ mode, apiVersion, clock, splitKeys: ["d", "e"] });
+      await using cluster = await Playground.start({
+        dataMode: mode,
+        apiVersion,
+        clock,
+        splitKeys: ["d", "e"],
+      });
       await using warm = await connect(cluster);
 
       const observe = async (habit: Habit, size: number, library = table): Promise<unknown[]> => {

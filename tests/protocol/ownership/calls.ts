@@ -7,8 +7,8 @@ import {
   type Entry,
   keyAfter,
   type KeyExistsError,
-  Kv,
   prefixEnd,
+  Rpc,
 } from "../../../mod.ts";
 import { createKeyvStore } from "../../../src/adapters/keyv.ts";
 import { createUnstorageDriver } from "../../../src/adapters/unstorage.ts";
@@ -142,7 +142,7 @@ export const RAW_CALLS: Calls = {
     touch: (c, raw) => raw.atomic().touch(c.key("a"), 1_000),
   }, (client, use) => use(client.raw)),
   "plan.toKeys": async (c, client) => {
-    const plan = client.plan(Kv.rawPut, { value: c.value("X") }).toKeys(c.keys("b"), (keys) => {
+    const plan = client.plan(Rpc.rawPut, { value: c.value("X") }).toKeys(c.keys("b"), (keys) => {
       const key = Uint8Array.from(keys[0] ?? []);
       c.take(keys);
       return { key };
@@ -150,7 +150,7 @@ export const RAW_CALLS: Calls = {
     for (let run = 0; run < 2; run++) await c.read(plan.run());
   },
   "plan.toRegionsOf": async (c, client) => {
-    const plan = client.plan(Kv.rawScan, { limit: 9 }).toRegionsOf(c.range(), (range) => {
+    const plan = client.plan(Rpc.rawScan, { limit: 9 }).toRegionsOf(c.range(), (range) => {
       const body = { startKey: Uint8Array.from(range.start), endKey: Uint8Array.from(range.end) };
       c.take(range);
       return body;
@@ -228,7 +228,7 @@ export const TXN_CALLS: Calls = {
     ranges.split({ prefix: c.key("b") }, { regions: 1 }).then(() => pd.regions({})),
   "ranges.scatter": async (c, { ranges }) => c.log.push((await ranges.scatter(c.range())).regions),
   "ranges.delete": (c, { ranges }) => ranges.delete({ prefix: c.key("b") }),
-  "ranges.destroy": (c, { ranges }) => ranges.destroy({ prefix: c.key("b") }),
+  "ranges.destroy": (c, { ranges }) => ranges.unsafeDestroy({ prefix: c.key("b") }),
   "ranges.flashback": async (c, client) => {
     const to = await client.pd.timestamp();
     await client.transaction((txn) => txn.delete(c.key("b")));

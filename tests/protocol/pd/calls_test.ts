@@ -395,7 +395,7 @@ test("[PD-019] [REG-019] with pdCircuitBreaker an overloaded PD is left alone fo
 
 test("the internal members that were released on Pd keep working", async () => {
   await using cluster = await Playground.start();
-  await using client = await connect(cluster, { mode: "txn" });
+  await using client = await connect(cluster, { dataMode: "txn" });
   const { pd } = client;
   const { environment } = cluster.connectOptions();
   const operation = new Operation("test", { deadline: Deadline.never(environment.clock), environment });
@@ -421,7 +421,7 @@ test("[PD-055] stores() lists tombstones only with includeRemoved", async () => 
 
 test("[PD-053] regions() asks once for many ranges, and bounds the size of a request", async () => {
   await using cluster = await Playground.start();
-  await using client = await connect(cluster, { mode: "txn" });
+  await using client = await connect(cluster, { dataMode: "txn" });
   await client.pd.splitRegions(["1100", "1300"]);
   const requestsFor = async (length: number): Promise<[regions: number, requests: number]> => {
     const ranges = Array.from({ length }, (_, i) => ({ prefix: `${1000 + i}/` }));

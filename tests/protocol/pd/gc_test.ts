@@ -14,7 +14,7 @@ async function withCluster(
   options: PlaygroundOptions = {},
 ): Promise<void> {
   const cluster = await Playground.start({ stores: 1, ...options });
-  const client = await connect(cluster, { mode: "txn" });
+  const client = await connect(cluster, { dataMode: "txn" });
   try {
     await work(client, cluster);
   } finally {
@@ -178,8 +178,8 @@ test("[KS-014] [PD-072] keyspaces have a garbage collection of their own, or sha
     newer: { gc_management_type: "unified", safe_point_version: "v2" },
   };
   for (const [name, config] of Object.entries(configs)) cluster.createKeyspace(name, { config });
-  const own = await connect(cluster, { keyspace: "own", mode: "txn" });
-  const shared = await connect(cluster, { keyspace: "shared", mode: "txn" });
+  const own = await connect(cluster, { keyspace: "own", dataMode: "txn" });
+  const shared = await connect(cluster, { keyspace: "shared", dataMode: "txn" });
   try {
     const hasOwn: Record<string, boolean> = {};
     for await (const { name, hasOwnGc } of own.pd.keyspaces.list()) hasOwn[name] = hasOwnGc;

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect, Kv } from "../../../mod.ts";
+import { connect, Rpc } from "../../../mod.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { Pd, v1Codec } from "../../../src/pd/mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
@@ -52,11 +52,11 @@ test("UnsafeDestroyRange in a keyspace is refused while the data mode is unknown
   await using cluster = await Playground.start({ stores: 1, apiVersion: 2 });
   await using client = await connect(cluster);
   const range = { startKey: utf8Encode("a"), endKey: utf8Encode("b") };
-  await rejectsKind(client.plan(Kv.unsafeDestroyRange, range).toStores().run(), "misuse");
+  await rejectsKind(client.plan(Rpc.unsafeDestroyRange, range).toStores().run(), "misuse");
 });
 
 test("unknown fields of rules, barriers and configuration changes are refused", async () => {
-  await using cluster = await Playground.start({ stores: 1, mode: "txn" });
+  await using cluster = await Playground.start({ stores: 1, dataMode: "txn" });
   await using client = await connect(cluster);
   const { pd } = client;
   const rule = { group: "g", id: "r", range: { prefix: "a" }, role: "learner", count: 1 } as const;

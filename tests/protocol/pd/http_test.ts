@@ -12,10 +12,10 @@ import { hasKind } from "../../helpers/error_kind.ts";
 
 async function withCluster(
   work: (client: Client, cluster: Playground) => Promise<void>,
-  { mode = "txn", ...options }: PlaygroundOptions = {},
+  { dataMode: mode = "txn", ...options }: PlaygroundOptions = {},
 ): Promise<void> {
-  await using cluster = await Playground.start({ stores: 3, mode, ...options });
-  const client = await connect(cluster, { mode });
+  await using cluster = await Playground.start({ stores: 3, dataMode: mode, ...options });
+  const client = await connect(cluster, { dataMode: mode });
   try {
     await work(client, cluster);
   } finally {
@@ -119,7 +119,7 @@ test("[PD-081] hotRegions() tells which regions are read and written, the hottes
     });
     assert.deepEqual([second?.regionId, second?.bytesPerSecond, rest], [cluster.regionOf("a").id, 1, []]);
     assert.deepEqual(await client.pd.hotRegions("read"), []);
-  }, { mode: "raw" });
+  }, { dataMode: "raw" });
 });
 
 for (const apiVersion of ["v1", "v2"] as const) {

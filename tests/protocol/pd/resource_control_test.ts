@@ -246,7 +246,7 @@ test("[OBS-063] [RC-005] details tell what transactions cost their group, and ho
 });
 
 test("[RC-012] [RC-017] a group that PD does not know is a mistake of the program", async () => {
-  await inGroup({ mode: "mixed" }, async ({ client, clock }) => {
+  await inGroup({ dataMode: "mixed" }, async ({ client, clock }) => {
     const raw = client.raw.with({ resourceGroup: "nobody" });
     await rejectsKind(clock.run(raw.put("a", "1")), "misuse");
     await rejectsKind(

@@ -20,7 +20,7 @@ for (const [name, read] of Object.entries(READS)) {
     const cache = regionCacheBytes === undefined ? "" : ", with a cache of one region";
     test(`${name} backs off while PD returns the region that a store has rejected${cache}`, async () => {
       const clock = new ManualClock();
-      await using cluster = await Playground.start({ clock, seed: 1, stores: 1, mode: "txn" });
+      await using cluster = await Playground.start({ clock, seed: 1, stores: 1, dataMode: "txn" });
       let requests = 0;
       const client = await clock.run(connect(cluster, {
         regionCacheBytes,

@@ -15,7 +15,7 @@ async function withClock(
   options: ConnectOptions = {},
 ): Promise<void> {
   const clock = new ManualClock();
-  await using cluster = await Playground.start({ stores: 1, mode: "txn", clock, seed: 1 });
+  await using cluster = await Playground.start({ stores: 1, dataMode: "txn", clock, seed: 1 });
   const sleep = (ms: number): Promise<void> => new Promise((resolve) => void clock.timer(ms, resolve));
   const client = await clock.run(connect(cluster, options));
   try {

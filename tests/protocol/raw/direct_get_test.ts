@@ -13,7 +13,7 @@ type Scenario = (client: Client, cluster: Playground) => Promise<unknown>;
 async function outcomeOf(scenario: Scenario, options: object): Promise<Record<string, unknown>> {
   const clock = new ManualClock(0);
   const run = async () => {
-    await using cluster = await Playground.start({ clock, seed: 1, stores: 3, mode: "raw" });
+    await using cluster = await Playground.start({ clock, seed: 1, stores: 3, dataMode: "raw" });
     const requests: unknown[] = [];
     await using client = await connect(cluster, {
       ...options,

@@ -16,9 +16,9 @@ interface Scene {
 /** Two regions, of which the first has three buckets. */
 async function withBuckets(mode: "raw" | "txn", work: (scene: Scene) => Promise<void>): Promise<void> {
   const clock = new ManualClock();
-  const cluster = await Playground.start({ stores: 1, clock, mode, splitKeys: ["m"] });
+  const cluster = await Playground.start({ stores: 1, clock, dataMode: mode, splitKeys: ["m"] });
   await cluster.splitBuckets("a", ["c", "f"]);
-  const client = await clock.run(connect(cluster, { mode }));
+  const client = await clock.run(connect(cluster, { dataMode: mode }));
   try {
     await work({ client, cluster, clock });
   } finally {
@@ -35,7 +35,7 @@ test("[REG-015] a checksum of raw data asks for each bucket, and is that of the 
     const cut = await clock.run(client.raw.checksum({ start: "b", end: "n" }));
     assert.equal(cluster.calls.get("RawChecksum"), 4);
     assert.equal(cut.totalKeys, 5n);
-    const other = await clock.run(connect(cluster, { mode: "raw" }));
+    const other = await clock.run(connect(cluster, { dataMode: "raw" }));
     await cluster.splitBuckets("a", []);
     const whole = await clock.run(other.raw.checksum({ start: "b", end: "n" }));
     assert.equal(cluster.calls.get("RawChecksum"), 6);

@@ -44,7 +44,7 @@ async function roundTrips({ mode, keyspace, knowsCluster, seeds, prepare, read }
   const clock = new ManualClock();
   await using cluster = await Playground.start({
     clock,
-    mode,
+    dataMode: mode,
     stores: 3,
     pdMembers: 3,
     apiVersion: keyspace ? "v2" : "v1",
@@ -56,7 +56,7 @@ async function roundTrips({ mode, keyspace, knowsCluster, seeds, prepare, read }
     transport: withLatency(transport, clock),
     environment,
     keyspace,
-    mode,
+    dataMode: mode,
     expectClusterId: knowsCluster ? cluster.clusterId : undefined,
   };
   const run = async (): Promise<number> => {

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect, type ConnectOptions, Kv } from "../../../mod.ts";
+import { type Client, connect, type ConnectOptions, Rpc } from "../../../mod.ts";
 import { Op } from "../../../gen/kvrpcpb_pb.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { fault, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
@@ -35,7 +35,7 @@ test("[KV-012] [TXN-182] a plan for stores asks those that are being removed too
   const { cluster, client } = stage;
   cluster.retireStore(2n);
   cluster.labelStore(3n, { engine: "tiflash" });
-  await client.plan(Kv.unsafeDestroyRange, { startKey: key("a"), endKey: key("b") }).toStores().run();
+  await client.plan(Rpc.unsafeDestroyRange, { startKey: key("a"), endKey: key("b") }).toStores().run();
   const asked = [1, 2, 3, 4].filter((id) => cluster.calls.get("UnsafeDestroyRange", `store-${id}`) > 0);
   assert.deepEqual(asked, [1, 2, 4]);
 });
@@ -44,7 +44,7 @@ test("a plan for stores fails when one of them cannot be asked", async () => {
   await using stage = await scene();
   const { cluster, client } = stage;
   await cluster.stopStore(2n);
-  const plan = client.plan(Kv.getStoreSafeTS, {}).toStores();
+  const plan = client.plan(Rpc.getStoreSafeTS, {}).toStores();
   await rejectsKind(plan.run({ timeoutMs: 1_000 }), "connection", "timeout");
 });
 
@@ -52,7 +52,7 @@ test("[KV-012] a range is destroyed only between two keys: without one of them s
   await using stage = await scene();
   const { cluster, client } = stage;
   for (const range of [{ startKey: key("a"), endKey: EMPTY }, { startKey: EMPTY, endKey: key("b") }, {}]) {
-    await rejectsKind(client.plan(Kv.unsafeDestroyRange, range).toStores().run(), "misuse");
+    await rejectsKind(client.plan(Rpc.unsafeDestroyRange, range).toStores().run(), "misuse");
   }
   assert.equal(cluster.calls.get("UnsafeDestroyRange"), 0);
 });
@@ -60,7 +60,7 @@ test("[KV-012] a range is destroyed only between two keys: without one of them s
 test("a command built from the public properties keeps the guard of its RPC", async () => {
   await using stage = await scene();
   const { cluster, client } = stage;
-  const { name, path, batchTag, hasContext, isWrite, isIdempotent, encode, decode } = Kv.unsafeDestroyRange;
+  const { name, path, batchTag, hasContext, isWrite, isIdempotent, encode, decode } = Rpc.unsafeDestroyRange;
   const own = { name, path, batchTag, hasContext, isWrite, isIdempotent, encode, decode };
   await rejectsKind(client.plan(own, { startKey: key("a") }).toStores().run(), "misuse");
   assert.equal(cluster.calls.get("UnsafeDestroyRange"), 0);
@@ -72,7 +72,7 @@ test("[KV-012] raw data of API version 1 is not destroyed where stores would mis
   await using stage = await scene();
   const { cluster, client } = stage;
   const destroy = (startKey: string, endKey: string): Promise<unknown> =>
-    client.plan(Kv.unsafeDestroyRange, { startKey: key(startKey), endKey: key(endKey) }).toStores().run();
+    client.plan(Rpc.unsafeDestroyRange, { startKey: key(startKey), endKey: key(endKey) }).toStores().run();
   await client.raw.put("tenant/42/a", "1");
   await rejectsKind(destroy("tenant/42/", "tenant/420"), "unsupported");
   assert.equal(cluster.calls.get("UnsafeDestroyRange"), 0);
@@ -81,7 +81,7 @@ test("[KV-012] raw data of API version 1 is not destroyed where stores would mis
   const other = await scene();
   await other.client.transaction((txn) => txn.put("tenant/42/a", "1"));
   const range = { startKey: key("tenant/42/"), endKey: key("tenant/420") };
-  await other.client.plan(Kv.unsafeDestroyRange, range).toStores().run();
+  await other.client.plan(Rpc.unsafeDestroyRange, range).toStores().run();
   assert.equal(await (await other.client.snapshot()).get("tenant/42/a"), undefined);
   await other[Symbol.asyncDispose]();
 });
@@ -91,7 +91,7 @@ test("a plan for a TTL never reaches stores of plain API version 1", async () =>
     await using stage = await scene({ apiVersion: "v1" }, { apiVersion });
     const { cluster, client } = stage;
     await client.raw.put("k", "v");
-    const plan = client.plan(Kv.rawGetKeyTTL, {}).toKeys(["k"], ([first = EMPTY]) => ({ key: first }));
+    const plan = client.plan(Rpc.rawGetKeyTTL, {}).toKeys(["k"], ([first = EMPTY]) => ({ key: first }));
     await rejectsKind(plan.retryRegionErrors().run(), "unsupported");
     await rejectsKind(client.raw.ttl("k"), "unsupported");
     assert.equal(cluster.calls.get("RawGetKeyTTL"), 0);
@@ -104,12 +104,13 @@ test("[KV-012] with API version 2 a range of the client's own kind of data is de
   const other = await connect(cluster);
   await client.transaction((txn) => txn.put("user/1", "Ada"));
   await other.raw.put("user/1", "raw");
-  await client.plan(Kv.unsafeDestroyRange, { startKey: key("user/"), endKey: key("user0") }).toStores().run();
+  await client.plan(Rpc.unsafeDestroyRange, { startKey: key("user/"), endKey: key("user0") }).toStores()
+    .run();
   assert.equal(await (await client.snapshot()).get("user/1"), undefined);
   assert.deepEqual(await other.raw.get("user/1"), key("raw"));
 
   await client.raw.put("user/2", "raw");
-  const both = client.plan(Kv.unsafeDestroyRange, { startKey: key("user/"), endKey: key("user0") });
+  const both = client.plan(Rpc.unsafeDestroyRange, { startKey: key("user/"), endKey: key("user0") });
   await rejectsKind(both.toStores().run(), "misuse");
   await other.close();
 });
@@ -133,8 +134,8 @@ test("a plan for what no store does any more says so at once", async () => {
   await using stage = await scene();
   const { client } = stage;
   const plans = [
-    client.plan(Kv.kvGC, { safePoint: 1n }).toRegionsOf({}, () => ({})),
-    client.plan(Kv.physicalScanLock, { maxTs: 1n }).toStores(),
+    client.plan(Rpc.kvGC, { safePoint: 1n }).toRegionsOf({}, () => ({})),
+    client.plan(Rpc.physicalScanLock, { maxTs: 1n }).toStores(),
   ];
   for (const plan of plans) {
     assert.match(
@@ -151,15 +152,15 @@ test("a plan does not take a text that says that it failed for a result", async 
     { method: "UnsafeDestroyRange", storeId: 2n },
     fault.requestError("gc worker is too busy"),
   );
-  const plan = client.plan(Kv.unsafeDestroyRange, { startKey: key("a"), endKey: key("b") }).toStores();
+  const plan = client.plan(Rpc.unsafeDestroyRange, { startKey: key("a"), endKey: key("b") }).toStores();
   assert.match((await rejectsKind(plan.run(), "server", "undetermined")).message, /gc worker is too busy/);
 });
 
 test("a plan with a mutation that stores cannot read is not sent", async () => {
-  await using stage = await scene({}, { mode: "txn" });
+  await using stage = await scene({}, { dataMode: "txn" });
   const { cluster, client } = stage;
   const startVersion = await client.pd.timestamp();
-  const plan = client.plan(Kv.kvPrewrite, { startVersion, primaryLock: key("k") }).toKeys(
+  const plan = client.plan(Rpc.kvPrewrite, { startVersion, primaryLock: key("k") }).toKeys(
     ["k"],
     ([first = EMPTY]) => ({
       mutations: [{ op: Op.Rollback, key: first }],

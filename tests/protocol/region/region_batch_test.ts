@@ -25,7 +25,7 @@ async function coldReads(clock: ManualClock, cluster: Playground): Promise<Recor
 }
 
 async function filled(clock: ManualClock, pdMembers: 1 | 3): Promise<Playground> {
-  const cluster = await Playground.start({ clock, pdMembers, stores: 3, mode: "raw", splitKeys: KEYS });
+  const cluster = await Playground.start({ clock, pdMembers, stores: 3, dataMode: "raw", splitKeys: KEYS });
   const client = await clock.run(connect(cluster));
   await clock.run(client.raw.batchPut(KEYS.map((key) => [key, key] as const)));
   await clock.run(client.close());

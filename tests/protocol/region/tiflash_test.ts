@@ -10,7 +10,7 @@ import { ManualClock } from "../../../src/testing/mod.ts";
 
 test("[REG-033] stores of TiFlash are asked for nothing: reads of replicas, nor writes while there is no leader", async () => {
   const clock = new ManualClock();
-  await using cluster = await Playground.start({ clock, seed: 1, stores: 3, mode: "txn" });
+  await using cluster = await Playground.start({ clock, seed: 1, stores: 3, dataMode: "txn" });
   const flash = await cluster.addStore({ isEmpty: true });
   cluster.labelStore(flash, { engine: "tiflash" });
   const { id } = cluster.regionOf("k");

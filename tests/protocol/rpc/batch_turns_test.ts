@@ -22,7 +22,7 @@ async function start(options: ConnectOptions = {}): Promise<Scene> {
   const cluster = await Playground.start({ splitKeys: ["k01000", "k02000"] });
   const sent: string[] = [];
   const client = await connect(cluster, {
-    mode: "mixed",
+    dataMode: "mixed",
     // On such a clock most of the time is that of the looks at it.
     timeoutMs: 10_000_000,
     attemptTimeoutMs: 1_000_000,

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, type ClientOptions, connect } from "../../../mod.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
-import { Kv } from "../../../src/plan/mod.ts";
+import { Rpc } from "../../../src/plan/mod.ts";
 import { ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 
@@ -155,12 +155,12 @@ test("a store before 8.2 that is slow gets no slow score request, and causes no 
 test("low-level requests that an older store would misread or crash on are not sent", async () => {
   await using world = await start(["7.5.7", "7.5.7", "7.5.7"]);
   const { clock, cluster } = world;
-  const client = await world.open({ mode: "mixed" });
+  const client = await world.open({ dataMode: "mixed" });
   const key = utf8Encode("a");
   await clock.run(client.raw.put(key, "1"));
-  const swap = client.plan(Kv.rawCompareAndSwap, { key, previousValue: utf8Encode("1"), delete: true });
+  const swap = client.plan(Rpc.rawCompareAndSwap, { key, previousValue: utf8Encode("1"), delete: true });
   await rejectsKind(clock.run(swap.toKeys([key], () => ({})).run()), "unsupported");
-  const rollback = client.plan(Kv.kvPessimisticRollback, { startVersion: 1n, forUpdateTs: 1n });
+  const rollback = client.plan(Rpc.kvPessimisticRollback, { startVersion: 1n, forUpdateTs: 1n });
   await rejectsKind(clock.run(rollback.toKeys([key], () => ({})).run()), "unsupported");
   assert.deepEqual([await clock.run(client.raw.get(key)), cluster.crashes], [utf8Encode("1"), []]);
 });

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // A whole client on a playground whose clock a test moves, and what was sent.
 
-import { type Client, connect, type ConnectOptions, type InterceptedCall, Kv } from "../../../mod.ts";
+import { type Client, connect, type ConnectOptions, type InterceptedCall, Rpc } from "../../../mod.ts";
 import { Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
 
@@ -27,7 +27,7 @@ export async function startScene(
   ofCluster: PlaygroundOptions = {},
 ): Promise<CallScene> {
   const clock = new ManualClock();
-  const cluster = await Playground.start({ stores: 3, mode: "txn", clock, seed: 1, ...ofCluster });
+  const cluster = await Playground.start({ stores: 3, dataMode: "txn", clock, seed: 1, ...ofCluster });
   const calls: InterceptedCall[] = [];
   const opened: Client[] = [];
   const open = async (own: ConnectOptions = {}): Promise<Client> => {
@@ -56,7 +56,7 @@ export async function startScene(
       return value === undefined ? undefined : new TextDecoder().decode(value);
     },
     async lockedKeys(): Promise<string[]> {
-      const plan = reader.plan(Kv.kvScanLock, { maxVersion: 0xffff_ffff_ffff_ffffn, limit: 1_000 });
+      const plan = reader.plan(Rpc.kvScanLock, { maxVersion: 0xffff_ffff_ffff_ffffn, limit: 1_000 });
       const replies = await clock.run(
         plan.toRegionsOf({}, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors()
           .run(),

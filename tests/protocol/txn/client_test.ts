@@ -6,9 +6,9 @@ import { test } from "node:test";
 import {
   type ClientEvent,
   connect,
-  Kv,
   logicalOf,
   physicalMsOf,
+  Rpc,
   TikvError,
   type Timestamp,
   timestampOf,
@@ -39,7 +39,7 @@ test("[KV-016] [TXN-001] transactions of two keyspaces do not see each other; on
 
 test("[KV-001] [TXN-001] a client that fails half-way leaves nothing, and says why", async () => {
   const clock = new ManualClock();
-  await using cluster = await Playground.start({ clock, mode: "txn", seed: 1 });
+  await using cluster = await Playground.start({ clock, dataMode: "txn", seed: 1 });
   const before = clock.pendingTimers;
   for (const wrong of [{ expectClusterId: 7n }, { keyspace: "nobody" }]) {
     await assert.rejects(clock.run(connect(cluster, wrong)), (error) => TikvError.is(error));
@@ -59,7 +59,7 @@ test("[TXN-001] where there are no transactions every way in rejects, and none t
 
 test("[TXN-002] close() waits for what was committed to be so everywhere, and leaves no timer", async () => {
   const clock = new ManualClock();
-  await using cluster = await Playground.start({ clock, mode: "txn", seed: 1, splitKeys: ["m"] });
+  await using cluster = await Playground.start({ clock, dataMode: "txn", seed: 1, splitKeys: ["m"] });
   const idle = clock.pendingTimers;
   const client = await clock.run(connect(cluster));
   await clock.run(client.transaction((txn) => txn.put("a", "0")));
@@ -72,7 +72,7 @@ test("[TXN-002] close() waits for what was committed to be so everywhere, and le
   assert.ok(clock.now() - begin >= 600);
   assert.equal(clock.pendingTimers, idle);
   const other = await clock.run(connect(cluster));
-  const plan = other.plan(Kv.kvScanLock, { maxVersion: 0xffff_ffff_ffff_ffffn, limit: 10 });
+  const plan = other.plan(Rpc.kvScanLock, { maxVersion: 0xffff_ffff_ffff_ffffn, limit: 10 });
   const locks = await clock.run(
     plan.toRegionsOf({}, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors().run(),
   );
@@ -259,7 +259,7 @@ test("[KV-004] [KV-021] [TXN-186] [TXN-016] [TXN-019] [REG-050] [RPC-028] a plan
   const { client, run } = scene;
   await run(client.transaction((txn) => (txn.put("a", "1"), txn.put("z", "2"))));
   const version = await run(client.pd.timestamp());
-  const scan = client.plan(Kv.kvScan, { version, limit: 10 });
+  const scan = client.plan(Rpc.kvScan, { version, limit: 10 });
   const replies = await run(
     scan.toRegionsOf({}, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors().run(),
   );

@@ -16,7 +16,7 @@ const text = (bytes: Uint8Array | undefined): string | undefined => bytes && new
 for (const keyspace of [undefined, "DEFAULT"]) {
   test(`connectTxn() shares data with a full client (keyspace ${keyspace})`, async () => {
     const apiVersion = keyspace === undefined ? "v1" : "v2";
-    await using cluster = await Playground.start({ apiVersion, mode: "txn", ports: {} });
+    await using cluster = await Playground.start({ apiVersion, dataMode: "txn", ports: {} });
     const transport = streamTransport(socketDialer);
     await using client = await connectTxn(cluster.pdAddresses, { transport, keyspace });
     await using full = await connect(cluster, { keyspace });
@@ -48,7 +48,7 @@ for (const keyspace of [undefined, "DEFAULT"]) {
 }
 
 test("collections and expiry work with connectTxn(), which reports a sweeper's failure", async () => {
-  await using cluster = await Playground.start({ mode: "txn" });
+  await using cluster = await Playground.start({ dataMode: "txn" });
   const warnings: string[] = [];
   await using client = await connectTxn(cluster, {
     observe: (event) => void (event.type === "warning" && warnings.push(event.message)),
@@ -69,7 +69,7 @@ test("collections and expiry work with connectTxn(), which reports a sweeper's f
 });
 
 test("connectTxn() refuses what only a full client has", async () => {
-  await using cluster = await Playground.start({ mode: "txn" });
+  await using cluster = await Playground.start({ dataMode: "txn" });
   const meter = { createHistogram: () => assert.fail("used"), createCounter: () => assert.fail("used") };
   for (
     const [name, value] of Object.entries({

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect, Kv, type Transaction } from "../../../mod.ts";
+import { type Client, connect, Rpc, type Transaction } from "../../../mod.ts";
 import { EMPTY } from "../../../src/bytes/concat.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
@@ -20,7 +20,7 @@ interface Scene extends AsyncDisposable {
 async function scene(apiVersion: 1 | 2 = 1): Promise<Scene> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ stores: 1, clock, seed: 1, apiVersion });
-  const client = await clock.run(connect(cluster, { mode: "txn" }));
+  const client = await clock.run(connect(cluster, { dataMode: "txn" }));
   return {
     cluster,
     client,
@@ -94,7 +94,7 @@ test("[TXN-188] keyHistory() has rollbacks, also one that shares its place with 
   while (later <= commitTs) later = await run(client.pd.timestamp());
   // As if these transactions had failed; one of them began at the moment when the first was committed.
   for (const startVersion of [commitTs, later]) {
-    const asked = client.plan(Kv.kvCleanup, { startVersion }).toKeys(["k"], ([key = EMPTY]) => ({ key }));
+    const asked = client.plan(Rpc.kvCleanup, { startVersion }).toKeys(["k"], ([key = EMPTY]) => ({ key }));
     await run(asked.run());
   }
   const { versions } = await run(client.keyHistory("k"));
@@ -129,7 +129,7 @@ test("[TXN-188] plan() asks stores who waits for locks, and for a key of a trans
   const waiting = run(waiter.lock(["k"], { waitMs: 500 }));
   const waits = (async () => {
     for (;;) {
-      const [reply] = await client.plan(Kv.getLockWaitInfo, {}).toStores().run();
+      const [reply] = await client.plan(Rpc.getLockWaitInfo, {}).toStores().run();
       const [entry] = reply?.entries ?? [];
       if (entry !== undefined) return [entry.txn, entry.waitForTxn];
       await Promise.resolve();
@@ -140,7 +140,7 @@ test("[TXN-188] plan() asks stores who waits for locks, and for a key of a trans
   holder.put("k", "1");
   const { commitTs } = await run(holder.commit());
   const body = { startTs: holder.startTs };
-  const [found] = await run(client.plan(Kv.mvccGetByStartTs, body).toRegionsOf({}, () => ({})).run());
+  const [found] = await run(client.plan(Rpc.mvccGetByStartTs, body).toRegionsOf({}, () => ({})).run());
   assert.deepEqual([found?.key, found?.info?.writes[0]?.commitTs], [utf8Encode("k"), commitTs]);
   await run(waiter.rollback());
 });

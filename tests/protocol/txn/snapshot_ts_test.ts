@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type BeginOptions, type Client, Kv, type Timestamp, type Transaction } from "../../../mod.ts";
+import { type BeginOptions, type Client, Rpc, type Timestamp, type Transaction } from "../../../mod.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { type CallScene, startScene } from "./call_fixture.ts";
@@ -175,7 +175,7 @@ test("[TXN-004] a write from before the start is noticed that took the place of 
     const failing = assert.rejects(txn.commit(), { kind: "txn-aborted" });
     await clock.advance(10);
     // As a store that has answered before the lock was written, and then could not write it.
-    const release = client.plan(Kv.kvPessimisticRollback, {
+    const release = client.plan(Rpc.kvPessimisticRollback, {
       startVersion: txn.startTs,
       forUpdateTs: txn.startTs,
     })

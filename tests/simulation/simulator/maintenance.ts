@@ -26,8 +26,8 @@ export async function playMaintenance(sim: Simulation, scenario: Scenario): Prom
     if (call.method === "KvCheckTxnStatus") ended.add((call.request as { lockTs: bigint }).lockTs);
     return next(call);
   };
-  await using client = await connect(cluster, { keyspace, mode: "txn" });
-  await using collector = await connect(cluster, { mode: "txn", interceptors: [noteEnded] });
+  await using client = await connect(cluster, { keyspace, dataMode: "txn" });
+  await using collector = await connect(cluster, { dataMode: "txn", interceptors: [noteEnded] });
   await client.pd.splitRegions([KEYS[2]]);
   const tenant: Tenant = { sim, client, collector, ended };
   const stop = new Nemesis(sim, {

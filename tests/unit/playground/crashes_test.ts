@@ -222,7 +222,7 @@ for (const { rpc, isExact, requestAt } of TIMED) {
       [now + DRIFT + (1_000n << 18n), { requestOrigin: 1 }, false],
     ];
     for (const [ts, changes, isAlive] of rows) {
-      await using cluster = await start({ mode: "txn" });
+      await using cluster = await start({ dataMode: "txn" });
       const context = contextFor(cluster.regionOf("k"), changes);
       const found = await isAnswered(cluster, [rpc, { ...requestAt(ts), context }]);
       assert.deepEqual([found, cluster.crashes.length], [isAlive, isAlive ? 0 : 1], `${ts - now}`);
@@ -243,7 +243,7 @@ test("timestamps that change nothing that a store remembers may be of any time",
 });
 
 test("a store takes every timestamp while PD cannot say that it is too large", async () => {
-  await using cluster = await start({ mode: "txn" });
+  await using cluster = await start({ dataMode: "txn" });
   await cluster.stopPd("pd-1");
   const request = { key: bytes("k"), version: 2n ** 62n };
   assert.equal(await isAnswered(cluster, ["kvGet", request]), true);

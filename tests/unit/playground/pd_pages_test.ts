@@ -61,7 +61,7 @@ test("every member answers for the leader, and a path that is not there is 404",
 });
 
 test("regions are found by id, key and store, and have the keys and bytes that are in them", async () => {
-  await using cluster = await Playground.start({ stores: 3, mode: "raw", clock });
+  await using cluster = await Playground.start({ stores: 3, dataMode: "raw", clock });
   await cluster.split("m");
   const { transport } = cluster.connectOptions();
   const region = cluster.regionOf("x");
@@ -88,7 +88,7 @@ test("regions are found by id, key and store, and have the keys and bytes that a
 });
 
 test("what was written and read within a minute is hot, on the stores that had the work", async () => {
-  await using cluster = await Playground.start({ stores: 3, mode: "raw", clock });
+  await using cluster = await Playground.start({ stores: 3, dataMode: "raw", clock });
   const { transport } = cluster.connectOptions();
   const region = cluster.regionOf("k");
   const address = leaderAddress(cluster, region);
@@ -161,7 +161,7 @@ test("placement rules are kept in order with their groups, and some rule always 
 });
 
 test("rules that label regions count for those that they cover whole", async () => {
-  await using cluster = await Playground.start({ mode: "raw", clock });
+  await using cluster = await Playground.start({ dataMode: "raw", clock });
   await cluster.split("b");
   await cluster.split("c");
   const data = [{ start_key: "61", end_key: "63" }];
@@ -178,7 +178,7 @@ test("rules that label regions count for those that they cover whole", async () 
 });
 
 test("operators merge neighbours, move leaders and peers at once, and are remembered", async () => {
-  await using cluster = await Playground.start({ stores: 4, replicas: 3, mode: "raw", clock });
+  await using cluster = await Playground.start({ stores: 4, replicas: 3, dataMode: "raw", clock });
   for (const key of ["b", "c"]) await cluster.split(key);
   const idOf = (key: string) => cluster.regionOf(key).id;
   const merge = (source: bigint, target: bigint) => ({
@@ -215,7 +215,7 @@ test("settings change by name or section, and those that are not there cannot", 
 });
 
 test("[TST-002] a region that was cut into buckets tells them, over HTTP and gRPC", async () => {
-  await using cluster = await Playground.start({ mode: "raw", clock });
+  await using cluster = await Playground.start({ dataMode: "raw", clock });
   await cluster.split("m");
   await cluster.splitBuckets("a", ["c", "f", "z"]);
   const { body } = await ask(cluster, "GET region/key/a");

@@ -48,7 +48,7 @@ test("[TST-003] a playground can be large: its regions are on all stores, and ch
   const splitKeys = Array.from({ length: 20_000 }, (_, index) => String(index).padStart(5, "0"));
   await using cluster = await Playground.start({
     stores: 200,
-    mode: "raw",
+    dataMode: "raw",
     clock: new ManualClock(),
     splitKeys,
     spreadsRegions: true,

@@ -14,7 +14,7 @@ import { bytes, contextFor, leaderAddress, unary } from "../../helpers/gen_clien
 type Changes = Omit<Partial<Context>, "$typeName">;
 
 async function withCluster(body: (cluster: Playground) => Promise<void>): Promise<void> {
-  await using cluster = await Playground.start({ stores: 3, mode: "raw", clock: new ManualClock() });
+  await using cluster = await Playground.start({ stores: 3, dataMode: "raw", clock: new ManualClock() });
   await body(cluster);
 }
 

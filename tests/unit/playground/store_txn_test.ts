@@ -117,7 +117,7 @@ test("API V2 takes keys of transactions under their prefix only, V1TTL none", as
   assert.match((await v2.call(method.kvGet, "k", foreign)).error?.abort ?? "", /InvalidKeyMode/);
   const unversioned = { ...own, context: contextFor(v2.cluster.regionOf("k")) };
   assert.match((await v2.call(method.kvGet, "k", unversioned)).error?.abort ?? "", /InvalidKeyMode/);
-  await using ttl = await TxnBench.start({ apiVersion: "v1ttl", mode: "raw" });
+  await using ttl = await TxnBench.start({ apiVersion: "v1ttl", dataMode: "raw" });
   assert.match(faults(await ttl.prewrite({ k: "1" }, at(1))), /ApiVersionNotMatched/);
 });
 

@@ -19,7 +19,7 @@ function messagesOf(error: unknown): string[] {
 for (const revealKeys of [false, true]) {
   test(`[OBS-073] a store's text about a region ${revealKeys ? "has" : "has no"} keys with revealKeys ${revealKeys}`, async () => {
     const clock = new ManualClock();
-    await using cluster = await Playground.start({ stores: 1, clock, mode: "txn" });
+    await using cluster = await Playground.start({ stores: 1, clock, dataMode: "txn" });
     const client = await clock.run(connect(cluster, { revealKeys, timeoutMs: 2_000 }));
     cluster.faults.add(
       { method: "KvGet" },

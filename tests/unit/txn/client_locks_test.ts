@@ -72,7 +72,7 @@ test("[TXN-170] resolve() with onlyThese leaves the other locks of a large trans
   await world.commit(["p"], startTs);
   const of = async (key: string): Promise<LockInfo[]> =>
     (await found(world)).filter((lock) => text(lock.key) === key);
-  await world.run(locks.resolve(await of("s"), { onlyThese: true }));
+  await world.run(locks.resolve(await of("s"), { lite: true }));
   assert.deepEqual(await world.lockedKeys(), ["t"]);
   const other = await world.ts();
   await world.prewrite(["u", "v", "w"], { startTs: other, txnSize: 1_000n });

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RequestOrigin } from "../../../../gen/kvrpcpb_pb.ts";
-import { Kv, type Timestamp } from "../../../../mod.ts";
+import { Rpc, type Timestamp } from "../../../../mod.ts";
 import { CommitWorld } from "../../../helpers/commit_world.ts";
 import { startScene } from "../call_fixture.ts";
 
@@ -20,10 +20,10 @@ test("[ORA-009] [TXN-010] what begins, asks or plans with a timestamp of the fut
   await assert.rejects(clock.run(client.locks.outcome({ startTs: future, primary: "a" })), RangeError);
   await assert.rejects(clock.run(client.locks.resolve([], { readTs: future })), RangeError);
   for (const maxVersion of [future, 0x7fff_ffff_ffff_ffffn]) {
-    const plan = client.plan(Kv.kvScanLock, { maxVersion, limit: 10 }).toRegionsOf({}, () => ({}));
+    const plan = client.plan(Rpc.kvScanLock, { maxVersion, limit: 10 }).toRegionsOf({}, () => ({}));
     await assert.rejects(clock.run(plan.run()), { kind: "misuse" });
   }
-  const write = client.plan(Kv.kvBatchRollback, { startVersion: future })
+  const write = client.plan(Rpc.kvBatchRollback, { startVersion: future })
     .toKeys(["a"], (keys) => ({ keys: [...keys] }));
   // Of a write, too, it is certain that it did not happen.
   await assert.rejects(clock.run(write.run()), { kind: "misuse" });

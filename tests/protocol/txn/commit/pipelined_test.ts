@@ -401,7 +401,7 @@ test("[TXN-130] what nobody can commit any more is undone, and what somebody can
   const warnings: string[] = [];
   const observe = (event: ClientEvent): void =>
     void (event.type === "warning" && warnings.push(event.message));
-  const client = await connect(cluster, { mode: "txn", observe });
+  const client = await connect(cluster, { dataMode: "txn", observe });
   const owners = async (): Promise<bigint[]> => {
     const found = await Array.fromAsync(client.locks.scan({}));
     return found.map(({ lockVersion }) => lockVersion);

@@ -45,7 +45,12 @@ async function inWorld(
   const clock = new ManualClock();
   const environment = { clock, random: new SeededRandom(seed) };
   const network = new MemoryNetwork(environment, { latencyMs: () => 1 });
-  await using cluster = await Playground.start({ environment, network, mode: "txn", splitKeys: ["h", "p"] });
+  await using cluster = await Playground.start({
+    environment,
+    network,
+    dataMode: "txn",
+    splitKeys: ["h", "p"],
+  });
   const sent: World["sent"] = [];
   await clock.run(
     (async () => {

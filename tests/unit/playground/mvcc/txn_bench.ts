@@ -54,7 +54,7 @@ export class TxnBench implements AsyncDisposable {
   static async start(options: PlaygroundOptions = {}): Promise<TxnBench> {
     const clock = new ManualClock();
     // PD knows nothing of the timestamps that are made up here.
-    const own: PlaygroundOptions = { stores: 3, mode: "txn", clock, maxTsAction: "log" };
+    const own: PlaygroundOptions = { stores: 3, dataMode: "txn", clock, maxTsAction: "log" };
     return new TxnBench(await Playground.start({ ...own, ...options }), clock);
   }
 

@@ -26,7 +26,7 @@ class World implements AsyncDisposable {
 
   static async start(options: ConnectOptions = {}): Promise<World> {
     const clock = new ManualClock();
-    const cluster = await Playground.start({ stores: 3, mode: "txn", clock, seed: 1 });
+    const cluster = await Playground.start({ stores: 3, dataMode: "txn", clock, seed: 1 });
     for (const [index, zone] of ["a", "b", "c"].entries()) cluster.labelStore(BigInt(index + 1), { zone });
     return new World({ clock, cluster, client: await clock.run(connect(cluster, options)) });
   }
