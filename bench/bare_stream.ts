@@ -8,7 +8,7 @@ import { Reader } from "../src/bytes/reader.ts";
 import { Writer } from "../src/bytes/writer.ts";
 import { returnBuffer, takeBuffer } from "../src/rpc/batch/spare_buffers.ts";
 import { BATCH_COMMANDS_PATH, sendMessage } from "../src/rpc/batch/stream.ts";
-import { BatchAnswers, type BatchItem, writeBatchRequest } from "../src/rpc/batch/wire.ts";
+import { type BatchItem, BatchResponses, writeBatchRequest } from "../src/rpc/batch/wire.ts";
 import { encodeRegionContext } from "../src/rpc/commands/context.ts";
 import type { Descriptor } from "../src/rpc/commands/descriptor.ts";
 import { createHttp2Transport, type Http2Transport } from "../src/rpc/http2/transport.ts";
@@ -37,7 +37,7 @@ export class BareStream {
   readonly #transport: Http2Transport;
   readonly #stream: WireStream;
   readonly #writer = new Writer(64 * 1024);
-  readonly #answers = new BatchAnswers();
+  readonly #answers = new BatchResponses();
   readonly #sent: Waiting[][] = [];
   #queue: Waiting[] = [];
   #assembled: Uint8Array | undefined;

@@ -5,7 +5,7 @@
 import { Deadline } from "../src/async/time/deadline.ts";
 import { Operation } from "../src/async/operation/operation.ts";
 import { Pace } from "../src/async/time/time_slice.ts";
-import { briefCopy } from "../src/bytes/brief_bytes.ts";
+import { pooledCopy } from "../src/bytes/brief_bytes.ts";
 import { EMPTY } from "../src/bytes/concat.ts";
 import { KeyMap } from "../src/bytes/key_map.ts";
 import { ROOT_CODING } from "../src/codec/coding.ts";
@@ -41,7 +41,7 @@ export async function flatBatchGet(
   const { session, session: { settings, routing: { regions, sender } } } = parts;
   const snapshot = new SnapshotReads(parts, ts, checkSnapshotOptions({ ts }, settings.labels));
   const found = new KeyMap<Versioned | undefined>();
-  const keys = given.map((key) => briefCopy(EMPTY, key)).filter((key) => found.add(key, undefined));
+  const keys = given.map((key) => pooledCopy(EMPTY, key)).filter((key) => found.add(key, undefined));
   const operation = operationOf(session);
   const region = regions.peek(keys[0] ?? EMPTY) ?? await regions.locate(keys[0] ?? EMPTY, operation);
   if (!keys.every((key) => region.contains(key))) throw new Error("The floor needs a single region");
@@ -64,7 +64,7 @@ function ask<I, O>(
   request: RegionRequest<I, O>,
   operation: Operation,
 ): Promise<O> {
-  const answer = sender instanceof RegionSender ? sender.askLeader(region, request, operation) : undefined;
+  const answer = sender instanceof RegionSender ? sender.sendToLeader(region, request, operation) : undefined;
   if (answer === undefined) throw new Error("The floor needs a reachable leader");
   return answer;
 }

@@ -9,10 +9,10 @@ import { concatBytes, copyBytes, copyInto, HAS_CHEAP_ARRAYS } from "./concat.ts"
  * The bytes are never overwritten, but retain their whole block, so do not return them to users. Allocating
  * an array per key would dominate the cost of handling it (1 µs in Deno).
  */
-export function briefBytes(prefix: Uint8Array, text: string): Uint8Array | undefined {
+export function pooledBytes(prefix: Uint8Array, text: string): Uint8Array | undefined {
   const from = prefix.length;
   const length = from + text.length;
-  if (length > LONGEST) return undefined;
+  if (length > MAX_TEXT_BYTES) return undefined;
   const start = reserve(length);
   for (let i = 0; i < from; i++) block[start + i] = prefix[i] as number;
   for (let i = 0; i < text.length; i++) {
@@ -25,10 +25,10 @@ export function briefBytes(prefix: Uint8Array, text: string): Uint8Array | undef
 }
 
 /** Copies a prefix and bytes into a pooled block, or into a new array if they are long or that is cheaper. */
-export function briefCopy(prefix: Uint8Array, bytes: Uint8Array): Uint8Array {
+export function pooledCopy(prefix: Uint8Array, bytes: Uint8Array): Uint8Array {
   const length = prefix.length + bytes.length;
-  if (prefix.length === 0 && (length > LONGEST_COPY || HAS_CHEAP_ARRAYS)) return copyBytes(bytes);
-  if (length > LONGEST_COPY) return concatBytes(prefix, bytes);
+  if (prefix.length === 0 && (length > MAX_COPY_BYTES || HAS_CHEAP_ARRAYS)) return copyBytes(bytes);
+  if (length > MAX_COPY_BYTES) return concatBytes(prefix, bytes);
   const start = reserve(length);
   copyInto(block, start, prefix);
   copyInto(block, start + prefix.length, bytes);
@@ -37,8 +37,8 @@ export function briefCopy(prefix: Uint8Array, bytes: Uint8Array): Uint8Array {
 }
 
 /** Allocates `length` bytes from a pooled block, or a new array if that is too long. */
-export function briefArray(length: number): Uint8Array {
-  if (length > LONGEST_ARRAY) return new Uint8Array(length);
+export function pooledArray(length: number): Uint8Array {
+  if (length > MAX_ARRAY_BYTES) return new Uint8Array(length);
   const start = reserve(length);
   used += length;
   return new Uint8Array(memory, start, length);
@@ -55,9 +55,9 @@ function reserve(length: number): number {
 }
 
 const BLOCK_BYTES = 8 * 1024;
-const LONGEST_ARRAY = 4 * 1024;
-const LONGEST_COPY = 2 * 1024;
-const LONGEST = 256;
+const MAX_ARRAY_BYTES = 4 * 1024;
+const MAX_COPY_BYTES = 2 * 1024;
+const MAX_TEXT_BYTES = 256;
 // Cached because `block.buffer` is a call into the engine.
 let memory = new ArrayBuffer(0);
 let block = new Uint8Array(memory);

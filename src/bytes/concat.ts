@@ -36,8 +36,8 @@ export function copyBytes(bytes: Uint8Array): Uint8Array {
 /** Copies `bytes` into `target` at an offset. For short inputs, a loop is faster than `set()`. */
 export function copyInto(target: Uint8Array, at: number, bytes: Uint8Array): void {
   const length = bytes.length;
-  if (length > LONGEST_LOOP) target.set(bytes, at);
+  if (length > MAX_LOOP_BYTES) target.set(bytes, at);
   else for (let i = 0; i < length; i++) target[at + i] = bytes[i] as number;
 }
 
-const LONGEST_LOOP = 32;
+const MAX_LOOP_BYTES = 32;

@@ -63,8 +63,8 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
 
   get(key: KeyInput): V | undefined {
     const { table, values } = this.#entries;
-    const number = table.find(key);
-    return number < 0 ? undefined : values[number];
+    const index = table.find(key);
+    return index < 0 ? undefined : values[index];
   }
 
   has(key: KeyInput): boolean {
@@ -74,9 +74,9 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
   /** Sets the value; an existing key keeps its position. */
   set(key: KeyInput, value: V): this {
     const bytes = toBytes(key);
-    const number = this.#entries.table.find(bytes);
-    if (number < 0) this.#append(bytes, value);
-    else this.#entries.values[number] = value;
+    const index = this.#entries.table.find(bytes);
+    if (index < 0) this.#append(bytes, value);
+    else this.#entries.values[index] = value;
     return this;
   }
 
@@ -91,9 +91,9 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
   /** Sets the value if the key is present, and returns whether it was replaced. */
   replace(key: KeyInput, value: V): boolean {
     const { table, values } = this.#entries;
-    const number = table.find(key);
-    if (number < 0) return false;
-    values[number] = value;
+    const index = table.find(key);
+    if (index < 0) return false;
+    values[index] = value;
     return true;
   }
 
@@ -106,16 +106,16 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
   /** Removes the key and returns whether it was present. */
   delete(key: KeyInput): boolean {
     const { table, values } = this.#entries;
-    const number = table.find(key);
-    if (number < 0) return false;
-    table.remove(number);
-    values[number] = undefined;
+    const index = table.find(key);
+    if (index < 0) return false;
+    table.remove(index);
+    values[index] = undefined;
     return true;
   }
 
   clear(): void {
     const { table } = this.#entries;
-    for (let number = 0; number < table.keys.length; number++) table.remove(number);
+    for (let index = 0; index < table.keys.length; index++) table.remove(index);
     this.#entries = this.#entries.move();
   }
 
@@ -130,7 +130,7 @@ export class KeyMap<V> implements ReadonlyKeyMap<V> {
   mapDefined<T>(valueOf: (value: V) => T | undefined): KeyMap<T> {
     const mapped = new KeyMap<T>();
     const entries = mapped.#entries = this.#entries.with(valueOf);
-    entries.values.forEach((value, number) => value === undefined && entries.table.remove(number));
+    entries.values.forEach((value, index) => value === undefined && entries.table.remove(index));
     return mapped;
   }
 
@@ -191,8 +191,8 @@ class Entries<V> {
 
   with<T>(valueOf: (value: V) => T | undefined): Entries<T> {
     const { keys } = this.table;
-    const values = this.values.map((value, number) =>
-      keys[number] === undefined ? undefined : valueOf(value as V)
+    const values = this.values.map((value, index) =>
+      keys[index] === undefined ? undefined : valueOf(value as V)
     );
     return new Entries(new KeyTable(this.table), values);
   }
@@ -200,10 +200,10 @@ class Entries<V> {
   /** Copies the live entries to new storage. */
   move(): Entries<V> {
     const to = this.movedTo = new Entries<V>();
-    for (const [number, key] of this.table.keys.entries()) {
+    for (const [index, key] of this.table.keys.entries()) {
       if (key === undefined) continue;
       to.table.add(key);
-      to.values.push(this.values[number]);
+      to.values.push(this.values[index]);
     }
     return to;
   }
@@ -212,32 +212,32 @@ class Entries<V> {
 /** An iterator position that survives modification of the map. */
 class Cursor<V> {
   #entries: Entries<V>;
-  #number = -1;
+  #index = -1;
 
   constructor(entries: Entries<V>) {
     this.#entries = entries;
   }
 
   get key(): Uint8Array {
-    return this.#entries.table.keys[this.#number] as Uint8Array;
+    return this.#entries.table.keys[this.#index] as Uint8Array;
   }
 
   get value(): V {
-    return this.#entries.values[this.#number] as V;
+    return this.#entries.values[this.#index] as V;
   }
 
   /** Advances to the next entry. Returns false at the end. */
   next(): boolean {
-    this.#number++;
+    this.#index++;
     for (let to = this.#entries.movedTo; to !== undefined; to = this.#entries.movedTo) {
       // After compaction, the position is the number of visited entries that were still live.
-      const passed = this.#entries.table.keys.slice(0, this.#number);
-      this.#number = passed.reduce((count, key) => key === undefined ? count : count + 1, 0);
+      const passed = this.#entries.table.keys.slice(0, this.#index);
+      this.#index = passed.reduce((count, key) => key === undefined ? count : count + 1, 0);
       this.#entries = to;
     }
     const { keys } = this.#entries.table;
-    while (this.#number < keys.length && keys[this.#number] === undefined) this.#number++;
-    return this.#number < keys.length;
+    while (this.#index < keys.length && keys[this.#index] === undefined) this.#index++;
+    return this.#index < keys.length;
   }
 }
 

@@ -19,7 +19,7 @@ export class KeyTable {
   /** Open addressing, with pairs of index + 1 (0 if free) and hash. Not allocated for up to `FEW_KEYS`. */
   #slots: Int32Array | undefined;
   /** Replaces `#slots` after too many collisions (hash flooding). */
-  #flooded: Map<string, number> | undefined;
+  #fallback: Map<string, number> | undefined;
   /** The index after the last one found. */
   #next = 0;
 
@@ -29,7 +29,7 @@ export class KeyTable {
     if (other === undefined) return;
     this.size = other.size;
     this.#slots = other.#slots?.slice();
-    if (other.#flooded !== undefined) this.#flooded = new Map(other.#flooded);
+    if (other.#fallback !== undefined) this.#fallback = new Map(other.#fallback);
   }
 
   /** Returns the key's index, or -1. A string is looked up as UTF-8. */
@@ -37,20 +37,20 @@ export class KeyTable {
     const next = this.#next;
     // Bulk lookups usually follow insertion order, since TiKV responds in request order.
     const isNext = key instanceof Uint8Array && this.#isEqual(next, key);
-    const number = isNext ? next : this.#seek(key);
-    if (number >= 0) this.#next = number + 1 === this.keys.length ? 0 : number + 1;
-    return number;
+    const index = isNext ? next : this.#seek(key);
+    if (index >= 0) this.#next = index + 1 === this.keys.length ? 0 : index + 1;
+    return index;
   }
 
   #seek(key: KeyInput): number {
     if (this.#slots === undefined) return this.#findAmongFew(key);
     if (typeof key !== "string") return this.#findBy(hashOf(toBytes(key)), key);
-    let hash = FNV_START;
+    let hash = FNV_OFFSET_BASIS;
     let codes = 0;
     for (let i = 0; i < key.length; i++) {
       const code = key.charCodeAt(i);
       codes |= code;
-      hash = Math.imul(hash ^ code, FNV_FACTOR);
+      hash = Math.imul(hash ^ code, FNV_PRIME);
     }
     // For ASCII, character codes equal UTF-8 bytes.
     if (codes <= 0x7f) return this.#findBy(mixed(hash), key);
@@ -60,20 +60,20 @@ export class KeyTable {
 
   /** Appends a key, which must be absent, and returns its index. */
   add(key: Uint8Array): number {
-    const number = this.keys.push(key) - 1;
+    const index = this.keys.push(key) - 1;
     this.size++;
-    if (this.#flooded !== undefined) this.#flooded.set(contentOf(key), number);
-    else if (this.#slots !== undefined && this.keys.length <= this.#slots.length >> 2) this.#place(number);
+    if (this.#fallback !== undefined) this.#fallback.set(contentOf(key), index);
+    else if (this.#slots !== undefined && this.keys.length <= this.#slots.length >> 2) this.#place(index);
     else if (this.keys.length > FEW_KEYS) this.#grow();
-    return number;
+    return index;
   }
 
-  remove(number: number): void {
-    const key = this.keys[number];
+  remove(index: number): void {
+    const key = this.keys[index];
     if (key === undefined) return;
     // The slot stays as a tombstone, so that probe sequences through it remain intact.
-    this.#flooded?.delete(contentOf(key));
-    this.keys[number] = undefined;
+    this.#fallback?.delete(contentOf(key));
+    this.keys[index] = undefined;
     this.size--;
   }
 
@@ -81,10 +81,10 @@ export class KeyTable {
     const slots = this.#slots as Int32Array;
     const last = slots.length - 2;
     let at = (hash << 1) & last;
-    for (let steps = 0; steps <= MAX_STEPS; steps++) {
-      const number = slots[at] as number;
-      if (number === 0) return -1;
-      if (slots[at + 1] === hash && this.#isEqual(number - 1, key)) return number - 1;
+    for (let steps = 0; steps <= MAX_PROBES; steps++) {
+      const index = slots[at] as number;
+      if (index === 0) return -1;
+      if (slots[at + 1] === hash && this.#isEqual(index - 1, key)) return index - 1;
       at = (at + 2) & last;
     }
     return -1;
@@ -92,34 +92,34 @@ export class KeyTable {
 
   #findAmongFew(key: KeyInput): number {
     const sought = typeof key === "string" && isAscii(key) ? key : toBytes(key);
-    if (this.#flooded !== undefined) return this.#flooded.get(contentOf(sought)) ?? -1;
+    if (this.#fallback !== undefined) return this.#fallback.get(contentOf(sought)) ?? -1;
     // Most keys differ in their last byte.
     const last = sought.length - 1;
     const tail = typeof sought === "string" ? sought.charCodeAt(last) : sought[last];
-    for (let number = 0; number < this.keys.length; number++) {
-      if ((last < 0 || this.keys[number]?.[last] === tail) && this.#isEqual(number, sought)) return number;
+    for (let index = 0; index < this.keys.length; index++) {
+      if ((last < 0 || this.keys[index]?.[last] === tail) && this.#isEqual(index, sought)) return index;
     }
     return -1;
   }
 
   /** A string must be ASCII. */
-  #isEqual(number: number, sought: Uint8Array | string): boolean {
-    const key = this.keys[number];
+  #isEqual(index: number, sought: Uint8Array | string): boolean {
+    const key = this.keys[index];
     if (key === undefined || key.length !== sought.length) return false;
     if (typeof sought !== "string") return equalBytes(key, sought);
     for (let i = key.length - 1; i >= 0; i--) if (key[i] !== sought.charCodeAt(i)) return false;
     return true;
   }
 
-  #place(number: number): void {
+  #place(index: number): void {
     const slots = this.#slots as Int32Array;
-    const hash = hashOf(this.keys[number] as Uint8Array);
-    if (!put(slots, number + 1, hash)) this.#flood();
+    const hash = hashOf(this.keys[index] as Uint8Array);
+    if (!put(slots, index + 1, hash)) this.#useFallback();
   }
 
   /** Preallocates slots for `count` keys to avoid rehashing. */
   reserve(count: number): void {
-    if (count <= FEW_KEYS || this.#slots !== undefined || this.#flooded !== undefined) return;
+    if (count <= FEW_KEYS || this.#slots !== undefined || this.#fallback !== undefined) return;
     this.#grow(2 ** Math.ceil(Math.log2(count)));
   }
 
@@ -129,41 +129,41 @@ export class KeyTable {
     const slots = this.#slots = new Int32Array(before === undefined ? room * 4 : before.length * 2);
     if (before !== undefined) {
       for (let from = 0; from < before.length; from += 2) {
-        const number = before[from] as number;
-        if (number !== 0 && !put(slots, number, before[from + 1] as number)) return this.#flood();
+        const index = before[from] as number;
+        if (index !== 0 && !put(slots, index, before[from + 1] as number)) return this.#useFallback();
       }
       return this.#place(this.keys.length - 1);
     }
-    for (let number = 0; number < this.keys.length && this.#slots !== undefined; number++) {
-      if (this.keys[number] !== undefined) this.#place(number);
+    for (let index = 0; index < this.keys.length && this.#slots !== undefined; index++) {
+      if (this.keys[index] !== undefined) this.#place(index);
     }
   }
 
   /** Falls back to a built-in `Map`, whose hash function an attacker cannot target. */
-  #flood(): void {
+  #useFallback(): void {
     this.#slots = undefined;
-    const flooded = this.#flooded = new Map<string, number>();
-    this.keys.forEach((key, number) => key !== undefined && flooded.set(contentOf(key), number));
+    const flooded = this.#fallback = new Map<string, number>();
+    this.keys.forEach((key, index) => key !== undefined && flooded.set(contentOf(key), index));
   }
 }
 
 /** Inserts by linear probing. Returns false after `MAX_PROBES` steps. */
-function put(slots: Int32Array, number: number, hash: number): boolean {
+function put(slots: Int32Array, index: number, hash: number): boolean {
   const last = slots.length - 2;
   let at = (hash << 1) & last;
   for (let steps = 0; slots[at] !== 0; steps++) {
-    if (steps === MAX_STEPS) return false;
+    if (steps === MAX_PROBES) return false;
     at = (at + 2) & last;
   }
-  slots[at] = number;
+  slots[at] = index;
   slots[at + 1] = hash;
   return true;
 }
 
 /** FNV-1a. */
 function hashOf(key: Uint8Array): number {
-  let hash = FNV_START;
-  for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ (key[i] as number), FNV_FACTOR);
+  let hash = FNV_OFFSET_BASIS;
+  for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ (key[i] as number), FNV_PRIME);
   return mixed(hash);
 }
 
@@ -172,10 +172,10 @@ function mixed(hash: number): number {
   return hash ^ (hash >>> 15);
 }
 
-const FNV_START = 0x811c9dc5;
-const FNV_FACTOR = 0x01000193;
+const FNV_OFFSET_BASIS = 0x811c9dc5;
+const FNV_PRIME = 0x01000193;
 
 /** Up to this size, a linear search is as fast and needs no slots. */
 const FEW_KEYS = 16;
 /** Far longer than any probe sequence expected at load factor 0.5, even with a million keys. */
-const MAX_STEPS = 256;
+const MAX_PROBES = 256;

@@ -176,7 +176,7 @@ function storeLayersOf(
     observe,
     probe: (address, until) => client.probe(address, until),
     closeAddress: (address) => client.closeAddress(address),
-    askSlowness: async (store, deadline) => {
+    loadScore: async (store, deadline) => {
       if (!supports(store.version, HEALTH_FEEDBACK)) return 1;
       const operation = new Operation("stores.slowness", { deadline, environment, observer: observe });
       const question = { command: COMMANDS.GetHealthFeedback, body: {} };

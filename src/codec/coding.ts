@@ -3,7 +3,7 @@
 
 import type { Clock } from "../async/time/clock.ts";
 import { Pace } from "../async/time/time_slice.ts";
-import { briefBytes, briefCopy } from "../bytes/brief_bytes.ts";
+import { pooledBytes, pooledCopy } from "../bytes/brief_bytes.ts";
 import { concatBytes, copyBytes, EMPTY } from "../bytes/concat.ts";
 import {
   entriesOf,
@@ -113,10 +113,10 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return this.#hasByteKeys && typeof key === "string" ? this.addPrefix(own) : concatBytes(this.prefix, own);
   }
 
-  /** The same for the time of one call; see {@linkcode briefBytes}. */
+  /** The same for the time of one call; see {@linkcode pooledBytes}. */
   encodeKeyBriefly(key: KeyIn<K>): Uint8Array {
-    const brief = this.#hasByteKeys && typeof key === "string" ? briefBytes(this.prefix, key) : undefined;
-    return brief ?? briefCopy(this.prefix, this.#encodeOwn(key));
+    const brief = this.#hasByteKeys && typeof key === "string" ? pooledBytes(this.prefix, key) : undefined;
+    return brief ?? pooledCopy(this.prefix, this.#encodeOwn(key));
   }
 
   decodeKey(encoded: Uint8Array): KeyOut<K> {
@@ -141,12 +141,12 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   /** The same for the time of one call. */
   encodeValueBriefly(value: ValueIn<V>): Uint8Array {
     const encoded = this.borrowValue(value);
-    return this.#hasByteValues && typeof value === "string" ? encoded : briefCopy(EMPTY, encoded);
+    return this.#hasByteValues && typeof value === "string" ? encoded : pooledCopy(EMPTY, encoded);
   }
 
   /** Encodes without a copy, for a consumer that copies synchronously. */
   borrowValue(value: ValueIn<V>): Uint8Array {
-    const brief = this.#hasByteValues && typeof value === "string" ? briefBytes(EMPTY, value) : undefined;
+    const brief = this.#hasByteValues && typeof value === "string" ? pooledBytes(EMPTY, value) : undefined;
     return brief ?? this.#valueBytes(value);
   }
 

@@ -113,7 +113,7 @@ export class Node {
       const { listenAndHold } = await import("../server/held_ports.ts");
       const held = await listenAndHold(listen);
       listener = held.listener;
-      this.#environment.givesBack.push(held.giveBack);
+      this.#environment.givesBack.push(held.release);
     } else {
       listener = await listen(port);
     }

@@ -44,7 +44,7 @@ export async function getDirectly<K extends KeyCodec<unknown>, V extends Codec<u
     try {
       const request = getRequestOf(scope, key);
       const region = routing.regions.peek(key);
-      const response = region && sender.askLeader(region, request, operation);
+      const response = region && sender.sendToLeader(region, request, operation);
       let reply: RawGetReply | Stale = STALE;
       if (region !== undefined && response !== undefined) {
         let first: RawGetReply | undefined;

@@ -28,7 +28,7 @@ import type { RegionLoader } from "./cache/loader.ts";
 import type { StoreCache } from "./cache/stores.ts";
 
 /** Describes the attempt that served a read. */
-export interface ReadAnswer {
+export interface ServedRead {
   readonly isLeader: boolean;
   /** The route requested a stale read. */
   readonly isStale: boolean;
@@ -44,21 +44,21 @@ export interface RequestOptions {
   /** Enables replica reads. Ignored by commands that only the leader can serve. */
   readonly route?: ReadRoute | undefined;
   /** Called when a read with a `route` succeeds. */
-  readonly onAnswer?: ((answer: ReadAnswer) => void) | undefined;
+  readonly onServed?: ((response: ServedRead) => void) | undefined;
   /** Some of its keys were sent before, for example before a region split. */
   readonly isRetry?: boolean | undefined;
   /** Receives responses that arrive after their attempt was abandoned. */
-  readonly late?: LateAnswers | undefined;
+  readonly late?: LateResponses | undefined;
 }
 
 /** Observes the outcome of abandoned attempts, which TiKV keeps executing after the client stops waiting. */
-export interface LateAnswers {
+export interface LateResponses {
   /** How long to wait for a response, measured from sending the attempt. */
   readonly withinMs: number;
   /**
    * Called for each abandoned attempt with its undecoded response, a promise that rejects if none arrives.
    */
-  readonly take: (answer: Promise<unknown>) => void;
+  readonly take: (response: Promise<unknown>) => void;
 }
 
 /** A request to one region, across all its attempts. */
@@ -119,7 +119,7 @@ export interface SenderOptions {
   };
 }
 
-export interface Attempt<I, O> {
+export interface RegionAttempt<I, O> {
   readonly region: Region;
   readonly peer: RegionPeer;
   readonly request: RegionRequest<I, O>;
@@ -138,7 +138,7 @@ export interface Attempt<I, O> {
  */
 export function attempt<I, O>(
   options: SenderOptions,
-  { region, peer, request, operation, kind = "plain", busyThresholdMs = 0, proxy, span }: Attempt<I, O>,
+  { region, peer, request, operation, kind = "plain", busyThresholdMs = 0, proxy, span }: RegionAttempt<I, O>,
 ): Promise<O> {
   const { command } = request;
   const { clock } = options.settings.environment;
@@ -172,7 +172,7 @@ export function attempt<I, O>(
   const ends = endsFirst
     ? new Deadline(clock, now + timeoutMs, deadline.signal, deadline.startedAt)
     : deadline;
-  const answer = options.client.call(ref, command, sent, {
+  const response = options.client.call(ref, command, sent, {
     deadline: late === undefined ? ends : new Deadline(clock, now + late.withinMs, undefined, now),
     signal: deadline.signal,
     operation: operation.name,
@@ -190,8 +190,8 @@ export function attempt<I, O>(
     records: request.records,
     onSent: span === undefined ? undefined : () => span.mark("sent"),
   });
-  if (late === undefined) return answer;
-  return heardOut(answer, { deadline: ends, what: `call ${command.name} at ${address}`, late });
+  if (late === undefined) return response;
+  return raceDeadline(response, { deadline: ends, what: `call ${command.name} at ${address}`, late });
 }
 
 function encodeBody<I, O>({ command, body }: RegionRequest<I, O>): Encoding {
@@ -199,24 +199,24 @@ function encodeBody<I, O>({ command, body }: RegionRequest<I, O>): Encoding {
 }
 
 /** Waits for the response until the deadline. On failure, passes the pending response to `late`. */
-function heardOut<O>(
-  answer: Promise<O>,
+function raceDeadline<O>(
+  response: Promise<O>,
   { deadline, what, late }: {
     readonly deadline: Deadline;
     readonly what: string;
-    readonly late: LateAnswers;
+    readonly late: LateResponses;
   },
 ): Promise<O> {
   return new Promise((resolve, reject) => {
-    let isOver = false;
+    let isDone = false;
     const end = (reason: unknown): void => {
-      if (isOver) return;
-      isOver = true;
-      late.take(answer);
+      if (isDone) return;
+      isDone = true;
+      late.take(response);
       reject(reason);
     };
     const stop = deadline.onExpired(what, end);
-    answer.then((reply) => {
+    response.then((reply) => {
       stop();
       resolve(reply);
     }, (error) => {
@@ -253,7 +253,7 @@ function withTrace(
   return trace === undefined ? fields : { ...fields, ...trace };
 }
 
-interface ContextParts {
+interface ContextInput {
   readonly region: Region;
   readonly peer: RegionPeer;
   readonly fields: ContextFields | undefined;
@@ -264,10 +264,10 @@ interface ContextParts {
 }
 
 // Consecutive requests to a peer usually have the same context, so its encoding is cached.
-function contextOf(options: SenderOptions, parts: ContextParts): Uint8Array {
+function contextOf(options: SenderOptions, parts: ContextInput): Uint8Array {
   const { region, peer, fields, maxExecutionMs, isRetry, kind, busyThresholdMs } = parts;
   const bucketsVersion = region.buckets?.version;
-  const kept = region.atHand?.contexts.find(({ store }) => store === peer.store);
+  const kept = region.hot?.contexts.find(({ store }) => store === peer.store);
   const isUsual = !isRetry && busyThresholdMs === 0 && fields === undefined;
   if (
     isUsual && kept !== undefined && kept.kind === kind && kept.maxExecutionMs === maxExecutionMs &&

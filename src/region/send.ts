@@ -5,11 +5,11 @@ import { copyTree } from "../bytes/ownership.ts";
 import { asBytes, nameOf } from "../bytes/utf8.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
 import type { TaggedRequest } from "../rpc/commands/context.ts";
-import { settleByAnswer } from "./failure/doubt.ts";
+import { settleByResponse } from "./failure/doubt.ts";
 import type { Region } from "./cache/region.ts";
 import { isStale } from "./replica/selector.ts";
 import type { RegionRequest, RequestOptions, SenderOptions } from "./request.ts";
-import { type CallParts, type Outcome, RegionCall } from "./call.ts";
+import { type AttemptOutcome, RegionCall, type RegionCallArgs } from "./call.ts";
 import { regionErrorOf } from "./failure/reply_error.ts";
 import { sendAttempt } from "./traced_attempt.ts";
 import type { Stale } from "./stale.ts";
@@ -45,25 +45,25 @@ export class RegionSender {
    * `UndeterminedError`.
    */
   async send<I, O>(region: Region, request: RegionRequest<I, O>, operation: Operation): Promise<O | Stale> {
-    const answer = this.askLeader(region, request, operation);
-    if (answer === undefined) {
+    const response = this.sendToLeader(region, request, operation);
+    if (response === undefined) {
       return await new RegionCall(this.#options, { region, request, operation }).run();
     }
     let reply: O;
     try {
-      reply = await answer;
+      reply = await response;
     } catch (error) {
       return await this.retry({ region, request, operation }, { error });
     }
-    const parts = { region, request, operation };
-    return this.accept(parts, reply) ?? await this.retry(parts, { reply });
+    const args = { region, request, operation };
+    return this.accept(args, reply) ?? await this.retry(args, { reply });
   }
 
   /**
    * Sends the first attempt to a reachable leader, or returns undefined if a replica must be selected. Throws
    * if nothing was sent. This runs for every request, and allocates only what the attempt needs.
    */
-  askLeader<I, O>(
+  sendToLeader<I, O>(
     region: Region,
     request: RegionRequest<I, O>,
     operation: Operation,
@@ -80,17 +80,17 @@ export class RegionSender {
   }
 
   /** Returns the response of `sendToLeader()` with decoded keys, or undefined if it needs a `retry()`. */
-  accept<I, O>({ region, request: { command }, operation }: CallParts<I, O>, reply: O): O | undefined {
+  accept<I, O>({ region, request: { command }, operation }: RegionCallArgs<I, O>, reply: O): O | undefined {
     if (regionErrorOf(reply, command) !== undefined) return undefined;
     // A response resolves an earlier attempt's undetermined outcome.
-    if (operation.isUndetermined) settleByAnswer(command, reply, operation);
+    if (operation.isUndetermined) settleByResponse(command, reply, operation);
     if (command.quirks.returnsBucketsVersion) noteBuckets(region, reply);
     return this.#options.api.decodeReply(command, reply);
   }
 
   /** Continues after a `sendToLeader()` that failed or was not accepted. */
-  retry<I, O>(parts: CallParts<I, O>, outcome: Outcome<O>): Promise<O | Stale> {
-    return new RegionCall(this.#options, parts).runAfter(outcome);
+  retry<I, O>(args: RegionCallArgs<I, O>, outcome: AttemptOutcome<O>): Promise<O | Stale> {
+    return new RegionCall(this.#options, args).runAfter(outcome);
   }
 
   /** Replaces the `resourceGroupTag` callback with its result for this request. */

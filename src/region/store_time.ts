@@ -9,11 +9,11 @@ import type { PastSpan } from "../async/operation/tracing.ts";
  */
 export function storeTimeOf(
   { timeDetailV2: ns, timeDetail: ms, scanDetailV2: scan, writeDetail: write }: ExecDetailsV2,
-  answeredAt: number,
+  respondedAt: number,
 ): PastSpan | undefined {
   const waitMs = ns === undefined ? Number(ms?.waitWallTimeMs ?? 0n) : msOf(ns.waitWallTimeNs);
   const readMs = ns === undefined ? Number(ms?.processWallTimeMs ?? 0n) : msOf(ns.processWallTimeNs);
-  const parts: readonly Part[] = [
+  const parts: readonly Phase[] = [
     {
       name: "tikv.Wait",
       ms: waitMs,
@@ -33,23 +33,23 @@ export function storeTimeOf(
     { name: "tikv.Throttle", ms: msOf(write?.throttleNanos) },
     ...write === undefined ? [] : [writeTimeOf(write)],
   ];
-  const toldMs = msOf(ns?.totalRpcWallTimeNs ?? ms?.totalRpcWallTimeNs);
-  const wholeMs = Math.max(toldMs, durationOf(parts));
+  const reportedMs = msOf(ns?.totalRpcWallTimeNs ?? ms?.totalRpcWallTimeNs);
+  const wholeMs = Math.max(reportedMs, durationOf(parts));
   if (wholeMs === 0) return undefined;
-  return spanOf({ name: "tikv.RPC", ms: wholeMs, parts }, answeredAt - wholeMs);
+  return spanOf({ name: "tikv.RPC", ms: wholeMs, parts }, respondedAt - wholeMs);
 }
 
-interface Part {
+interface Phase {
   readonly name: string;
   /** Defaults to the duration of its children. */
   readonly ms?: number | undefined;
-  readonly parts?: readonly Part[] | undefined;
+  readonly parts?: readonly Phase[] | undefined;
   /** Runs concurrently with the next phase. */
-  readonly isBeside?: boolean | undefined;
+  readonly overlaps?: boolean | undefined;
 }
 
 /** The time from proposing a write until it is applied (`WriteDetail` in kvproto). */
-function writeTimeOf(write: WriteDetail): Part {
+function writeTimeOf(write: WriteDetail): Phase {
   return {
     name: "tikv.AsyncWrite",
     parts: [
@@ -59,7 +59,7 @@ function writeTimeOf(write: WriteDetail): Part {
         name: "tikv.PersistLog",
         ms: msOf(write.persistLogNanos),
         // Replication (CommitLog) overlaps the local write.
-        isBeside: true,
+        overlaps: true,
         parts: [
           { name: "tikv.RaftDBWriteWait", ms: msOf(write.raftDbWriteLeaderWaitNanos) },
           { name: "tikv.RaftDBWriteWAL", ms: msOf(write.raftDbSyncLogNanos) },
@@ -82,34 +82,34 @@ function writeTimeOf(write: WriteDetail): Part {
   };
 }
 
-function msOfPart({ ms, parts = [] }: Part): number {
+function msOfPhase({ ms, parts = [] }: Phase): number {
   return ms ?? durationOf(parts);
 }
 
 /** Returns the total duration of consecutive phases, counting overlaps once. */
-function durationOf(parts: readonly Part[]): number {
+function durationOf(parts: readonly Phase[]): number {
   let endMs = 0;
   let longestMs = 0;
   for (const part of parts) {
-    const partEndMs = endMs + msOfPart(part);
+    const partEndMs = endMs + msOfPhase(part);
     longestMs = Math.max(longestMs, partEndMs);
-    if (part.isBeside !== true) endMs = longestMs;
+    if (part.overlaps !== true) endMs = longestMs;
   }
   return longestMs;
 }
 
 /** Omits phases with zero duration. */
-function spanOf(whole: Part, startedAt: number): PastSpan {
+function spanOf(whole: Phase, startedAt: number): PastSpan {
   const parts: PastSpan[] = [];
   let at = startedAt;
   let latest = startedAt;
   for (const part of whole.parts ?? []) {
-    const durationMs = msOfPart(part);
+    const durationMs = msOfPhase(part);
     if (durationMs > 0) parts.push(spanOf(part, at));
     latest = Math.max(latest, at + durationMs);
-    if (part.isBeside !== true) at = latest;
+    if (part.overlaps !== true) at = latest;
   }
-  return { name: whole.name, startedAt, durationMs: msOfPart(whole), parts };
+  return { name: whole.name, startedAt, durationMs: msOfPhase(whole), parts };
 }
 
 function msOf(nanos: bigint | undefined): number {

@@ -6,38 +6,38 @@ import { measuredOf } from "../rpc/attempt_record.ts";
 import { execDetailsOf, type MeasuredReply } from "../rpc/commands/exec_details.ts";
 import { fieldOf } from "./failure/region_error.ts";
 import { regionErrorOf } from "./failure/reply_error.ts";
-import { type Attempt, attempt, type SenderOptions } from "./request.ts";
+import { attempt, type RegionAttempt, type SenderOptions } from "./request.ts";
 import { storeTimeOf } from "./store_time.ts";
 
 /** Calls {@linkcode attempt}, in a span if the operation is traced. */
-export function sendAttempt<I, O>(options: SenderOptions, sent: Attempt<I, O>): Promise<O> {
+export function sendAttempt<I, O>(options: SenderOptions, sent: RegionAttempt<I, O>): Promise<O> {
   const { tracing } = sent.operation;
   return tracing === undefined ? attempt(options, sent) : traced(tracing, options, sent);
 }
 
-function traced<I, O>(tracing: Tracing, options: SenderOptions, sent: Attempt<I, O>): Promise<O> {
+function traced<I, O>(tracing: Tracing, options: SenderOptions, sent: RegionAttempt<I, O>): Promise<O> {
   const { request, operation } = sent;
   let unsent: { readonly error: unknown } | undefined;
-  const answer = tracing.run(request.command.name, {
+  const response = tracing.run(request.command.name, {
     isCall: true,
     attributes: { ...attributesOf(sent), "tikv.attempt": operation.attempts + 1 },
     work: (span) => {
       if (span.isRecorded) request.records ??= [];
       try {
-        return watched(attempt(options, { ...sent, span }), { options, sent, span });
+        return annotate(attempt(options, { ...sent, span }), { options, sent, span });
       } catch (error) {
         unsent = { error };
         return Promise.reject(error);
       }
     },
   });
-  if (unsent === undefined) return answer;
+  if (unsent === undefined) return response;
   // Like `attempt()`, throw synchronously if nothing was sent.
-  answer.catch(() => {});
+  response.catch(() => {});
   throw (unsent as { readonly error: unknown }).error;
 }
 
-function attributesOf<I, O>({ region, peer, proxy, request }: Attempt<I, O>): SpanAttributes {
+function attributesOf<I, O>({ region, peer, proxy, request }: RegionAttempt<I, O>): SpanAttributes {
   return {
     "rpc.method": request.command.name,
     ...attributesOfServer((proxy ?? peer).store.address),
@@ -48,15 +48,15 @@ function attributesOf<I, O>({ region, peer, proxy, request }: Attempt<I, O>): Sp
 }
 
 /** Adds the response's execution details and region error to the span. */
-async function watched<I, O>(
-  answer: Promise<O>,
+async function annotate<I, O>(
+  response: Promise<O>,
   { options, sent: { request }, span }: {
     readonly options: SenderOptions;
-    readonly sent: Attempt<I, O>;
+    readonly sent: RegionAttempt<I, O>;
     readonly span: ActiveSpan;
   },
 ): Promise<O> {
-  const reply = await answer;
+  const reply = await response;
   if (!span.isRecorded) return reply;
   const regionError = regionErrorOf(reply, request.command);
   if (regionError !== undefined) span.describe({ "tikv.region_error": fieldOf(regionError, "unknown") });

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // gRPC's length-prefixed messages: one byte of flags, four bytes of length, then the message.
 
-import { briefArray } from "../bytes/brief_bytes.ts";
+import { pooledArray } from "../bytes/brief_bytes.ts";
 import { TikvError } from "../errors.ts";
 import type { Gzip } from "./grpc_gzip.ts";
 
@@ -25,7 +25,7 @@ export function frameHeader(length: number): Uint8Array {
 /** Encodes a header and message into one array, compressed if `gzip` makes it smaller. */
 export function encodeFrame(message: Uint8Array, gzip?: Gzip): Uint8Array {
   const body = gzip?.compress(message) ?? message;
-  const frame = briefArray(FRAME_HEADER_BYTES + body.byteLength);
+  const frame = pooledArray(FRAME_HEADER_BYTES + body.byteLength);
   frame[0] = body === message ? 0 : COMPRESSED;
   writeLength(frame, body.byteLength);
   frame.set(body, FRAME_HEADER_BYTES);

@@ -87,7 +87,7 @@ export function errorOfStatus(status: WireStatus, path: string, address: string)
   return new RpcError(kind, `RPC error (${method} to ${address}): ${seen}${advice}`, {
     code: status.code,
     origin: status.origin,
-    isMaybeExecuted: status.isMaybeExecuted && !isRefusedUnread(status),
+    isMaybeExecuted: status.isMaybeExecuted && !isRejectedUnexecuted(status),
     isAbsent: status.isAbsent,
     connection: status.connection,
     cause: status.cause,
@@ -96,7 +96,7 @@ export function errorOfStatus(status: WireStatus, path: string, address: string)
 }
 
 /** Returns whether the peer rejected the call without executing it. */
-function isRefusedUnread(status: WireStatus): boolean {
+function isRejectedUnexecuted(status: WireStatus): boolean {
   return status.origin === "peer" && (NEVER_EXECUTED.has(status.code) || isOfOtherCluster(status));
 }
 

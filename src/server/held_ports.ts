@@ -10,7 +10,7 @@ import { bind } from "./server.ts";
 
 export interface HeldPort<Value> {
   readonly listener: Value;
-  readonly giveBack: () => void;
+  readonly release: () => void;
 }
 
 /**
@@ -23,9 +23,9 @@ export async function listenAndHold<Value>(
   for (let attempt = 0;; attempt++) {
     const port = await take();
     try {
-      return { listener: await listen(port), giveBack: () => giveBack(port) };
+      return { listener: await listen(port), release: () => release(port) };
     } catch (error) {
-      giveBack(port);
+      release(port);
       const { cause } = error as Error;
       if (attempt === GROUP_SIZE || codeOf(cause) !== "EADDRINUSE") throw error;
     }
@@ -57,7 +57,7 @@ function take(): Promise<number> {
   return port;
 }
 
-function giveBack(port: number): void {
+function release(port: number): void {
   const first = port - port % GROUP_SIZE;
   const group = groups.get(first);
   if (group === undefined || group.free.includes(port)) return;

@@ -21,7 +21,7 @@ export function http1Acceptor(plan: () => ServePlan): (socket: Socket) => void {
     servePlain(plan(), about, {
       body: request,
       isOpen: () => !response.destroyed && !response.writableEnded,
-      answer: ({ status, type, body }) => {
+      response: ({ status, type, body }) => {
         response.writeHead(status, { "content-type": type, "content-length": body.length });
         response.end(body);
       },
@@ -40,14 +40,14 @@ export function servePlainStream(
   servePlain(plan, about, {
     body: stream,
     isOpen: () => !stream.destroyed && !stream.headersSent,
-    answer: ({ status, type, body }) => {
+    response: ({ status, type, body }) => {
       stream.respond({ ":status": status, "content-type": type });
       stream.end(body);
     },
   });
 }
 
-interface Answer {
+interface PlainResponse {
   readonly status: number;
   readonly type: string;
   readonly body: Uint8Array;
@@ -56,7 +56,7 @@ interface Answer {
 interface Exchange {
   readonly body: Readable;
   isOpen(): boolean;
-  answer(answer: Answer): void;
+  response(response: PlainResponse): void;
 }
 
 function servePlain(
@@ -110,7 +110,7 @@ class PlainCall implements ServerCall {
     if (this.#hasEnded || !this.#exchange.isOpen()) return;
     this.#hasEnded = true;
     const code = status?.code ?? GRPC.OK;
-    this.#exchange.answer(
+    this.#exchange.response(
       code === GRPC.OK
         ? {
           status: Number(status?.trailers?.[HTTP_STATUS] ?? 200),

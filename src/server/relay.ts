@@ -47,11 +47,11 @@ export interface Relay {
 export async function listenRelay(options: RelayOptions): Promise<Relay> {
   const { route, tls, warn, maxConnections = 1024, idleMs = 300_000, clock = systemClock } = options;
   const expected = digestOf(TOKEN_PREFIX + options.token);
-  const strangers = new Set<Socket>();
+  const unauthenticated = new Set<Socket>();
   const tunnels = new Set<Tunnel>();
   // Unauthenticated clients can trigger these warnings, so they are rate-limited.
   const warnRarely = oncePer({ clock, intervalMs: 60_000 }, (message) => warn?.(message));
-  const noteRefusal = (socket: Socket, reason: string): void =>
+  const warnRejected = (socket: Socket, reason: string): void =>
     warnRarely(`refused a connection from ${socket.remoteAddress}: ${reason}`);
 
   const admit = (socket: Socket, { query, subprotocols }: Upgrade): void => {
@@ -60,13 +60,13 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
     const address = query.get("address") ?? "";
     const protocol = query.get("protocol") === "http/1.1" ? "http/1.1" : "h2";
     const onFailure = (reason: string): void =>
-      isAuthentic ? warn?.(`${address}: ${reason}`) : noteRefusal(socket, reason);
+      isAuthentic ? warn?.(`${address}: ${reason}`) : warnRejected(socket, reason);
     const tunnel = new Tunnel(socket, { clock, idleMs, onFailure });
     if (!isAuthentic) return tunnel.close(RELAY_CLOSE.forbidden, "the token is wrong");
     if (tunnels.size >= maxConnections) {
       return tunnel.close(RELAY_CLOSE.failed, `it has reached its limit of ${maxConnections} connections`);
     }
-    strangers.delete(socket);
+    unauthenticated.delete(socket);
     tunnels.add(tunnel);
     socket.once("close", () => tunnels.delete(tunnel));
     route(address).then(async (target) => {
@@ -80,17 +80,17 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
     socket.on("error", () => {});
     socket.setNoDelay(true);
     // Evict the oldest, so that silent connections cannot lock clients out.
-    for (const oldest of strangers) {
-      if (strangers.size < maxConnections) break;
-      strangers.delete(oldest);
+    for (const oldest of unauthenticated) {
+      if (unauthenticated.size < maxConnections) break;
+      unauthenticated.delete(oldest);
       oldest.destroy();
     }
-    strangers.add(socket);
-    socket.once("close", () => strangers.delete(socket));
+    unauthenticated.add(socket);
+    socket.once("close", () => unauthenticated.delete(socket));
     readUpgrade(socket, {
       clock,
       onUpgrade: (upgrade) => admit(socket, upgrade),
-      onBroken: () => noteRefusal(socket, BROKEN_HANDSHAKE),
+      onBroken: () => warnRejected(socket, BROKEN_HANDSHAKE),
     });
   });
   await bind(server, options.host ?? "127.0.0.1", options.port ?? 0);
@@ -98,7 +98,7 @@ export async function listenRelay(options: RelayOptions): Promise<Relay> {
   const drain = async (timeoutMs: number): Promise<void> => {
     const closed = new Promise<void>((resolve) => void server.close(() => resolve()));
     const timer = clock.timer(timeoutMs, () => {
-      for (const socket of strangers) socket.destroy();
+      for (const socket of unauthenticated) socket.destroy();
       for (const tunnel of tunnels) tunnel.close(RELAY_CLOSE.failed, "it is shutting down");
     });
     await closed;
@@ -137,7 +137,7 @@ function readUpgrade(
     const upgrade = end === head.length - 4 && end <= MAX_HEAD_BYTES ? parseUpgrade(head) : undefined;
     if (upgrade?.subprotocols.includes(RELAY_PROTOCOL) !== true) {
       if (head.includes(RELAY_PROTOCOL)) onBroken();
-      return void socket.resume().end(REFUSAL);
+      return void socket.resume().end(UPGRADE_REQUIRED);
     }
     timer.cancel();
     socket.pause().write(upgrade.accept(RELAY_PROTOCOL));
@@ -154,6 +154,7 @@ const HANDSHAKE_MS = 10_000;
 const MAX_HEAD_BYTES = 16_384;
 const BROKEN_HANDSHAKE =
   'the WebSocket handshake is invalid; a proxy must use HTTP/1.1 and forward "Upgrade" and "Connection"';
-const REFUSAL = "HTTP/1.1 426 Upgrade Required\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n" +
+const UPGRADE_REQUIRED =
+  "HTTP/1.1 426 Upgrade Required\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n" +
   "Connection: close\r\n\r\n" +
   'This is a TiKV relay. Connect with webSocketDialer() from "@tikv/client/edge".\n';

@@ -62,11 +62,11 @@ export class Tunnel {
     let hasResponded = false;
     // With TLS 1.3, a server that rejects the client certificate may just close. An HTTP/2 client sends no request
     // before the server's SETTINGS, so it is certain that none was executed.
-    const closeUnanswered = (seen: string): void => {
+    const closeBeforeResponse = (seen: string): void => {
       const validity = material === undefined ? "" : describeValidity(material, clock.wallNow());
       this.close(validity === "" ? RELAY_CLOSE.failed : RELAY_CLOSE.tls, seen + validity);
     };
-    const isUnanswered = (): boolean => isConnected && !hasResponded && protocol === "h2";
+    const isBeforeResponse = (): boolean => isConnected && !hasResponded && protocol === "h2";
     server.on("error", (error) => {
       // This close code guarantees to the client that the server has read nothing.
       if (material !== undefined && (isConnected ? isLateRejection(error) : !isNetworkCode(codeOf(error)))) {
@@ -74,11 +74,11 @@ export class Tunnel {
         return this.close(RELAY_CLOSE.tls, message);
       }
       const { isAbsent, message } = lossOfError(error);
-      if (isUnanswered()) return closeUnanswered(message);
+      if (isBeforeResponse()) return closeBeforeResponse(message);
       this.close(isAbsent ? RELAY_CLOSE.absent : RELAY_CLOSE.failed, message);
     });
     server.on("close", () => {
-      if (isUnanswered()) closeUnanswered("the server closed the connection before it responded");
+      if (isBeforeResponse()) closeBeforeResponse("the server closed the connection before it responded");
       else this.close(RELAY_CLOSE.ended, "");
     });
     server.on("data", (chunk: Uint8Array) => {

@@ -103,7 +103,7 @@ class Http2ServerCall implements ServerCall {
     const onMessage = (message: Uint8Array): void => handlers.onMessage(message);
     const decoder = new FrameDecoder(this.#plan.maxMessageBytes, onMessage, undefined, this.#gzip);
     this.#onDrain = () => handlers.onDrain?.();
-    if (this.#isDrainWanted) this.#hearDrain();
+    if (this.#isDrainWanted) this.#listenForDrain();
     stream.on("data", (chunk: Uint8Array) => {
       try {
         // A plain view: slice() of the runtime's Buffer would not copy.
@@ -139,7 +139,7 @@ class Http2ServerCall implements ServerCall {
     }
     if (!this.#isDrainWanted) {
       this.#isDrainWanted = true;
-      if (this.#onDrain !== undefined) this.#hearDrain();
+      if (this.#onDrain !== undefined) this.#listenForDrain();
     }
     return false;
   }
@@ -164,7 +164,7 @@ class Http2ServerCall implements ServerCall {
     if (!stream.readableFlowing) stream.resume();
   }
 
-  #hearDrain(): void {
+  #listenForDrain(): void {
     this.#stream.once("drain", () => {
       this.#isDrainWanted = false;
       this.#onDrain?.();

@@ -46,9 +46,9 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
   const serve = (request: AnyRequest, response: AnyResponse): void => {
     const plan = { handler, maxBodyBytes, refuse, idle, ending: ending.signal };
     // After the response headers, an error can only be signalled by aborting the response.
-    const answered = exchange(request, response, plan).catch(() => void response.destroy())
-      .finally(() => running.delete(answered));
-    running.add(answered);
+    const handled = exchange(request, response, plan).catch(() => void response.destroy())
+      .finally(() => running.delete(handled));
+    running.add(handled);
   };
   const http1 = http.createServer(serve);
   const { server: http2, front } = createMixedServer(
@@ -87,7 +87,7 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
     await allWithin(running, timeoutMs);
     // A client that writes to a closed connection may lose its unread responses, so send GOAWAY first.
     for (const session of sessions.keys()) if (!session.destroyed) session.goaway(0, LAST_STREAM);
-    await allWithin(sessions.values(), LEAVE_MS);
+    await allWithin(sessions.values(), GOAWAY_GRACE_MS);
     for (const socket of [...sockets]) socket.destroy();
     await closed;
   };
@@ -119,35 +119,35 @@ async function exchange(request: AnyRequest, response: AnyResponse, plan: Exchan
   response.on("error", () => {});
   const signal = AbortSignal.any([gone.signal, plan.ending]);
   const head = headOf(request);
-  const refusal = plan.refuse?.(head);
+  const rejection = plan.refuse?.(head);
   // Read and discard a rejected request's body, so that the connection can be reused.
-  const body = await readBody(request, refusal === undefined ? plan.maxBodyBytes : 0);
+  const body = await readBody(request, rejection === undefined ? plan.maxBodyBytes : 0);
   if (body === "cut" || gone.signal.aborted) return;
-  if (refusal === undefined) {
+  if (rejection === undefined) {
     const release = plan.idle.hold(request.socket);
     // An HTTP/2 client keeps its one connection, and closing it could race with a write.
     if (request.httpVersionMajor === 1) void closed.then(release);
   }
-  const answer = refusal !== undefined
-    ? refusal
+  const result = rejection !== undefined
+    ? rejection
     : plan.ending.aborted
     ? new Response("The server is shutting down", { status: 503 })
     : body === "too large"
     ? new Response(`The body has more than ${plan.maxBodyBytes} bytes`, { status: 413 })
-    : await answerOf(() => plan.handler(webRequest(request, { ...head, body, signal })));
-  if (gone.signal.aborted) return void await answer.body?.cancel();
-  const fields: Record<string, string> = Object.fromEntries(answer.headers);
+    : await responseOf(() => plan.handler(webRequest(request, { ...head, body, signal })));
+  if (gone.signal.aborted) return void await result.body?.cancel();
+  const fields: Record<string, string> = Object.fromEntries(result.headers);
   // Only HTTP/1.1 announces the close in a header.
   if (plan.ending.aborted && request.httpVersionMajor === 1) fields["connection"] = "close";
   // The two response types have the same methods but no common type.
   const out = response as ServerResponse;
-  out.writeHead(answer.status, fields);
-  if (answer.body !== null) await pour(answer.body, out, gone.signal);
+  out.writeHead(result.status, fields);
+  if (result.body !== null) await pipeBody(result.body, out, gone.signal);
   out.end();
   await closed;
 }
 
-async function answerOf(handle: () => Promise<Response>): Promise<Response> {
+async function responseOf(handle: () => Promise<Response>): Promise<Response> {
   try {
     return await handle();
   } catch (error) {
@@ -157,7 +157,11 @@ async function answerOf(handle: () => Promise<Response>): Promise<Response> {
   }
 }
 
-async function pour(body: ReadableStream<Uint8Array>, out: ServerResponse, gone: AbortSignal): Promise<void> {
+async function pipeBody(
+  body: ReadableStream<Uint8Array>,
+  out: ServerResponse,
+  gone: AbortSignal,
+): Promise<void> {
   const reader = body.getReader();
   const stop = (): void => void reader.cancel().catch(() => {});
   gone.addEventListener("abort", stop);
@@ -165,13 +169,13 @@ async function pour(body: ReadableStream<Uint8Array>, out: ServerResponse, gone:
     for (let part = await reader.read(); part.value !== undefined; part = await reader.read()) {
       if (out.write(part.value) || gone.aborted) continue;
       await new Promise<void>((resolve) => {
-        const goOn = (): void => {
-          out.removeListener("drain", goOn);
-          gone.removeEventListener("abort", goOn);
+        const resume = (): void => {
+          out.removeListener("drain", resume);
+          gone.removeEventListener("abort", resume);
           resolve();
         };
-        out.on("drain", goOn);
-        gone.addEventListener("abort", goOn);
+        out.on("drain", resume);
+        gone.addEventListener("abort", resume);
       });
     }
   } finally {
@@ -229,4 +233,4 @@ function webRequest(
 /** The maximum stream ID, so that requests sent before the client receives GOAWAY are still served. */
 const LAST_STREAM = 2 ** 31 - 1;
 
-const LEAVE_MS = 500;
+const GOAWAY_GRACE_MS = 500;

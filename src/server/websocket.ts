@@ -58,7 +58,7 @@ export function encodeClose(code: number, reason: string): Uint8Array {
 }
 
 /** Part of a binary message, or a whole control frame. */
-export interface Piece {
+export interface FramePart {
   readonly opcode: number;
   readonly payload: Uint8Array;
 }
@@ -73,7 +73,7 @@ export class WebSocketReader {
   #isFragmented = false;
 
   /** Throws for text, unmasked or malformed frames. */
-  *read(chunk: Uint8Array): Generator<Piece> {
+  *read(chunk: Uint8Array): Generator<FramePart> {
     let rest = this.#pending.length === 0 ? chunk : concatBytes(this.#pending, chunk);
     while (rest.length > 0) {
       let opcode: number = OPCODE.BINARY;

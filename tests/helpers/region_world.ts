@@ -261,7 +261,7 @@ export class World {
         this.probes.push(address);
         return Promise.resolve(this.liveness.get(address) ?? "reachable");
       },
-      askSlowness: ({ id }) => {
+      loadScore: ({ id }) => {
         this.questions.push(id);
         return this.slowScore();
       },

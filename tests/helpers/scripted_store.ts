@@ -12,7 +12,7 @@ import {
 } from "../../gen/tikvpb_pb.ts";
 import { Deadline } from "../../src/async/time/deadline.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
-import type { HealthReport } from "../../src/rpc/batch/wire.ts";
+import type { HealthFeedback } from "../../src/rpc/batch/wire.ts";
 import type { Descriptor } from "../../src/rpc/commands/descriptor.ts";
 import { type BodyOf, type CommandName, COMMANDS, type ReplyOf } from "../../src/rpc/commands/table.ts";
 import type { Interceptor } from "../../src/rpc/interceptor.ts";
@@ -74,7 +74,7 @@ export class ScriptedStore {
   /** Calls of a single command. */
   readonly singles: { readonly call: ServerCall; readonly message: Uint8Array }[] = [];
   readonly events: ClientEvent[] = [];
-  readonly health: HealthReport[] = [];
+  readonly health: HealthFeedback[] = [];
 
   constructor(options: ScriptedStoreOptions = {}) {
     const environment = { clock: this.clock, random: new SeededRandom(1) };

@@ -70,7 +70,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     from: "tikv/client-rust#479",
     changes: [{
       file: "src/region/call.ts",
-      text: "regions.invalidate(region, this.#reasonOfEnd());",
+      text: "regions.invalidate(region, this.#invalidReason());",
       by: "",
     }],
     caughtBy: { file: "tests/unit/region/region_error_test.ts", failure: "+ [] - [ - 'no-leader' - ]" },

@@ -211,7 +211,7 @@ export const OWN: readonly KnownBug[] = [
     from: "7ffd39b",
     changes: [{
       file: "src/rpc/batch/given_up.ts",
-      text: "const until = Math.min(deadlineAt, now + LONGEST_MS) + GRACE_MS;",
+      text: "const until = Math.min(deadlineAt, now + MAX_EXECUTION_MS) + GRACE_MS;",
       by: "const until = Infinity;",
     }],
     caughtBy: {
@@ -225,8 +225,8 @@ export const OWN: readonly KnownBug[] = [
     from: "a943799",
     changes: [{
       file: "src/rpc/batch/large_batch.ts",
-      text: "this.#isKept = tag !== RESPONSES || length <= this.#maxAnswerBytes;",
-      by: 'if (tag === RESPONSES && length > this.#maxAnswerBytes) throw unreadable("it is too large");',
+      text: "this.#isKept = tag !== RESPONSES || length <= this.#maxResponseBytes;",
+      by: 'if (tag === RESPONSES && length > this.#maxResponseBytes) throw unreadable("it is too large");',
     }],
     caughtBy: {
       file: "tests/protocol/rpc/batch_failure_test.ts",

@@ -26,7 +26,7 @@ test("ports stay with a store that is down, and with the address it left", async
     await cluster.startStore(1n);
     assert.equal(cluster.stores()[0]?.address, address);
   } finally {
-    for (const { giveBack } of others) giveBack();
+    for (const { release } of others) release();
   }
 });
 
@@ -46,7 +46,7 @@ test("a store restarts on another status port when its old one was taken", async
 });
 
 test("a port that somebody else took is passed over, and any other fault is told", async () => {
-  const { listener: first, giveBack } = await hold();
+  const { listener: first, release } = await hold();
   const stranger = createServer();
   await bind(stranger, "127.0.0.1", first + 1);
   try {
@@ -59,10 +59,10 @@ test("a port that somebody else took is passed over, and any other fault is told
       return port;
     });
     assert.deepEqual([tried.length, held.listener], [2, tried[1]]);
-    held.giveBack();
+    held.release();
     await assert.rejects(listenAndHold(() => Promise.reject(new Error("no such host"))), /no such host/);
   } finally {
-    giveBack();
+    release();
     stranger.close();
   }
 });
@@ -77,7 +77,7 @@ test("a process that needs its ports no more lets others have them", async () =>
   }
   const [owner = 0] = [...counts].find(([, count]) => count === 99) ?? [];
   await assert.rejects(bind(createServer(), "127.0.0.1", owner), /the port is in use/);
-  for (const { giveBack } of all) giveBack();
+  for (const { release } of all) release();
   const other = createServer();
   await bind(other, "127.0.0.1", owner);
   other.close();

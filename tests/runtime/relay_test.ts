@@ -16,7 +16,7 @@ import { type Duplex, streamTransport, webSocketDialer } from "../../src/rpc/edg
 import { parseAddress } from "../../src/rpc/http2/address.ts";
 import { tlsSourceOf } from "../../src/rpc/http2/tls.ts";
 import { listenRelay, type Relay, type RelayOptions } from "../../src/server/relay.ts";
-import { OPCODE, type Piece, WebSocketReader } from "../../src/server/websocket.ts";
+import { type FramePart, OPCODE, WebSocketReader } from "../../src/server/websocket.ts";
 import { startBrokenTlsServer } from "../helpers/broken_tls_server.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 import { temporaryFiles, tikv } from "../helpers/command_line.ts";
@@ -350,7 +350,7 @@ test("WebSocket frames are unmasked at any chunk size, and text or unmasked fram
   );
   for (let size = 1; size <= bytes.length; size++) {
     const reader = new WebSocketReader();
-    const pieces: Piece[] = [];
+    const pieces: FramePart[] = [];
     for (let at = 0; at < bytes.length; at += size) {
       pieces.push(...reader.read(bytes.subarray(at, at + size)));
     }

@@ -24,17 +24,17 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "a chain of slots is never longer than what is looked through, and has a free one behind it",
     file: "src/bytes/key_table.ts",
-    code: "for (let steps = 0; steps <= MAX_STEPS; steps++) {",
+    code: "for (let steps = 0; steps <= MAX_PROBES; steps++) {",
   },
   {
     why: "only a guess at the next key: a wrong one is looked for as any other",
     file: "src/bytes/key_table.ts",
-    code: "if (number >= 0) this.#next = number + 1 === this.keys.length ? 0 : number + 1;",
+    code: "if (index >= 0) this.#next = index + 1 === this.keys.length ? 0 : index + 1;",
   },
   {
     why: "only slower: without the map the keys are compared one by one",
     file: "src/bytes/key_table.ts",
-    code: "if (other.#flooded !== undefined) this.#flooded = new Map(other.#flooded);",
+    code: "if (other.#fallback !== undefined) this.#fallback = new Map(other.#fallback);",
   },
   {
     why: "an estimate of memory, by one byte",
@@ -75,8 +75,8 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "an average that was measured is as good as never exactly this",
     file: "src/region/cache/slow_score.ts",
-    code: "if (fewer <= -NOTABLE && longer >= NOTABLE) {",
-    change: "longer >= NOTABLE → longer > NOTABLE",
+    code: "if (countChange <= -MIN_CHANGE && latencyChange >= MIN_CHANGE) {",
+    change: "latencyChange >= MIN_CHANGE → latencyChange > MIN_CHANGE",
   },
   {
     why: "it runs while the source is loaded, before the fault is switched on",
@@ -130,7 +130,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "one step more of a search that has to end somewhere",
     file: "src/region/cache/cached.ts",
-    code: "for (let steps = 0; steps < MAX_STEPS && holes.length < limit; steps++) {",
+    code: "for (let steps = 0; steps < MAX_STEPS && gaps.length < limit; steps++) {",
     change: "steps < MAX_STEPS → steps <= MAX_STEPS",
   },
   {
@@ -269,7 +269,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "how many regions are looked at in one go",
     file: "src/region/cache/cached.ts",
-    code: "if (this.#sweepFrom === EMPTY) this.#sweepSize = Math.ceil(this.#index.size / MOST_SWEEPS);",
+    code: "if (this.#sweepFrom === EMPTY) this.#sweepSize = Math.ceil(this.#index.size / MAX_SWEEP_ROUNDS);",
     change: "this.#sweepFrom === EMPTY → this.#sweepFrom !== EMPTY",
   },
   {

@@ -5,11 +5,11 @@ import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { keyAfter, type KeyRange } from "../../bytes/key_range.ts";
 import type { Observer } from "../../observe/events.ts";
-import { BusyRegions } from "./busy_regions.ts";
+import { HotRegions } from "./busy_regions.ts";
 import type { InvalidReason, PeerContext, Region } from "./region.ts";
 import type { BucketsMeta } from "./meta.ts";
 import { RegionIndex } from "./region_index.ts";
-import { RegionList } from "./list.ts";
+import { RegionLru } from "./list.ts";
 
 export interface CachedRegionsOptions {
   readonly environment: Environment;
@@ -25,8 +25,8 @@ export interface CachedRegionsOptions {
 export class CachedRegions {
   readonly #options: CachedRegionsOptions;
   readonly #index = new RegionIndex();
-  readonly #list = new RegionList();
-  readonly #busy = new BusyRegions();
+  readonly #list = new RegionLru();
+  readonly #hot = new HotRegions();
   // The time of the last sweep or miss. Reading the clock would double the cost of a hit, and expiring a
   // second late is harmless.
   #nowMs: number;
@@ -92,25 +92,25 @@ export class CachedRegions {
   }
 
   /** Returns the first `limit` uncached subranges of a range. */
-  holes(range: KeyRange, limit: number): KeyRange[] {
-    const holes: KeyRange[] = [];
+  gaps(range: KeyRange, limit: number): KeyRange[] {
+    const gaps: KeyRange[] = [];
     let cursor = range.start;
-    for (let steps = 0; steps < MAX_STEPS && holes.length < limit; steps++) {
+    for (let steps = 0; steps < MAX_STEPS && gaps.length < limit; steps++) {
       const region = this.#index.find(cursor);
       const isCached = region !== undefined && region.expiresAt > this.#nowMs;
       let end = isCached ? region.end : this.#index.gapAt(cursor).end;
       const isLast = end.length === 0 || (range.end.length > 0 && compareBytes(end, range.end) >= 0);
       if (isLast) end = range.end;
-      const before = holes[holes.length - 1];
+      const before = gaps[gaps.length - 1];
       if (!isCached && before !== undefined && compareBytes(before.end, cursor) === 0) {
-        holes[holes.length - 1] = { start: before.start, end };
+        gaps[gaps.length - 1] = { start: before.start, end };
       } else if (!isCached) {
-        holes.push({ start: cursor, end });
+        gaps.push({ start: cursor, end });
       }
       if (isLast) break;
       cursor = end;
     }
-    return holes;
+    return gaps;
   }
 
   /**
@@ -183,11 +183,11 @@ export class CachedRegions {
   }
 
   keepContext(region: Region, context: PeerContext): void {
-    this.#busy.keep(region, context);
+    this.#hot.keep(region, context);
   }
 
   clear(): void {
-    this.#busy.clear();
+    this.#hot.clear();
     this.#index.clear();
     this.#list.clear();
     this.#sweep?.cancel();
@@ -244,7 +244,7 @@ export class CachedRegions {
   #sweepOnce(): void {
     this.#nowMs = this.#options.environment.clock.now();
     // Fixed at the start of a pass, so that the sweep does not slow down as it drops regions.
-    if (this.#sweepFrom === EMPTY) this.#sweepSize = Math.ceil(this.#index.size / MOST_SWEEPS);
+    if (this.#sweepFrom === EMPTY) this.#sweepSize = Math.ceil(this.#index.size / MAX_SWEEP_ROUNDS);
     const count = Math.max(SWEEP_REGIONS, this.#sweepSize);
     const regions = this.#index.from(this.#sweepFrom, count);
     const last = regions[regions.length - 1];
@@ -266,7 +266,7 @@ export class CachedRegions {
 const SWEEP_MS = 1_000;
 const SWEEP_REGIONS = 50;
 // A large cache sweeps more regions per round, so that a full pass finishes within the TTL.
-const MOST_SWEEPS = 300;
+const MAX_SWEEP_ROUNDS = 300;
 // client-go adds up to 60 s to its TTL of 600 s.
 const TTL_JITTER = 0.1;
 // Maximum number of regions that `holes()` visits.

@@ -4,7 +4,7 @@
  * Coalesces concurrent cache misses into one PD request. Results go to the cache; a caller whose key is still
  * missing afterwards loads it individually.
  */
-export class KeyBatch {
+export class MissBatch {
   readonly #load: (keys: readonly Uint8Array[]) => Promise<void>;
   #keys: Uint8Array[] = [];
   #next: Promise<void> | undefined;
@@ -17,10 +17,10 @@ export class KeyBatch {
   /** Adds a key to the current batch and resolves when the batch has been loaded. */
   add(key: Uint8Array): Promise<void> {
     this.#keys.push(key);
-    return this.#next ??= this.#ask();
+    return this.#next ??= this.#flush();
   }
 
-  async #ask(): Promise<void> {
+  async #flush(): Promise<void> {
     // Yield, so that the other callers woken by the same response can add their keys.
     await undefined;
     const keys = this.#keys;

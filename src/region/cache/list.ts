@@ -3,7 +3,7 @@
 import type { Region } from "./region.ts";
 
 /** An intrusive LRU list of regions that tracks their total size. */
-export class RegionList {
+export class RegionLru {
   #newest: Region | undefined;
   #oldest: Region | undefined;
   #sizeBytes = 0;

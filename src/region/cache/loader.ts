@@ -43,7 +43,7 @@ export class RegionLoader {
   }
 
   async byKey(key: Uint8Array, options: LoadOptions): Promise<Region> {
-    const meta = await this.#timed("key", options, (o) => this.#options.meta.regionByKey(key, o));
+    const meta = await this.#observedLoad("key", options, (o) => this.#options.meta.regionByKey(key, o));
     if (meta === undefined || !contains(meta, key)) throw notFound("no region that contains the key");
     return await this.build(meta, this.#metaOptions(options).deadline);
   }
@@ -51,7 +51,7 @@ export class RegionLoader {
   /** Loads the region that contains an exclusive end key. An empty key selects the last region. */
   async byEnd(key: Uint8Array, options: LoadOptions): Promise<Region> {
     const { meta: source } = this.#options;
-    const meta = await this.#timed("end key", options, async (o) => {
+    const meta = await this.#observedLoad("end key", options, async (o) => {
       if (key.length === 0) return await lastRegion(source, o);
       const found = await source.regionByKey(key, o);
       // An exclusive end on a region boundary belongs to the previous region.
@@ -70,9 +70,9 @@ export class RegionLoader {
   async byKeys(keys: readonly Uint8Array[]): Promise<readonly Region[]> {
     const { environment, settings, meta } = this.#options;
     const deadline = Deadline.after(environment.clock, settings.pdTimeoutMs);
-    const ask = { deadline, needBuckets: true, leaderOnly: false };
+    const load = { deadline, needBuckets: true, leaderOnly: false };
     try {
-      const metas = await this.#told("keys", () => meta.regionsByKeys(keys, ask));
+      const metas = await this.#observed("keys", () => meta.regionsByKeys(keys, load));
       await this.#resolveStores(metas, deadline);
       return metas.flatMap((found) => this.#make(found) ?? []);
     } catch {
@@ -84,7 +84,7 @@ export class RegionLoader {
   /** Loads the first `limit` regions of sorted, disjoint ranges. */
   async byRanges(ranges: readonly KeyRange[], limit: number, options: LoadOptions): Promise<LoadedRanges> {
     const scan = { limit, needBuckets: true, containAllKeyRange: true };
-    const metas = await this.#timed(
+    const metas = await this.#observedLoad(
       "ranges",
       options,
       (o) => this.#options.meta.batchScanRegions(ranges, scan, o),
@@ -153,17 +153,17 @@ export class RegionLoader {
     return peers;
   }
 
-  #timed<T extends RegionMeta | readonly RegionMeta[] | undefined>(
+  #observedLoad<T extends RegionMeta | readonly RegionMeta[] | undefined>(
     reason: string,
     options: LoadOptions,
-    ask: (options: MetaOptions) => Promise<T>,
+    load: (options: MetaOptions) => Promise<T>,
   ): Promise<T> {
-    return this.#told(reason, () => ask(this.#metaOptions(options)), options.why);
+    return this.#observed(reason, () => load(this.#metaOptions(options)), options.why);
   }
 
-  async #told<T extends RegionMeta | readonly RegionMeta[] | undefined>(
+  async #observed<T extends RegionMeta | readonly RegionMeta[] | undefined>(
     reason: string,
-    ask: () => Promise<T>,
+    load: () => Promise<T>,
     why?: string,
   ): Promise<T> {
     const { environment, observe } = this.#options;
@@ -171,10 +171,10 @@ export class RegionLoader {
     let regions = 0;
     let isError = true;
     try {
-      const answer = await ask();
-      regions = answer === undefined ? 0 : "length" in answer ? answer.length : 1;
+      const response = await load();
+      regions = response === undefined ? 0 : "length" in response ? response.length : 1;
       isError = false;
-      return answer;
+      return response;
     } finally {
       const durationMs = environment.clock.now() - start;
       observe({ type: "region-load", reason, regions, durationMs, isError, why });
@@ -184,7 +184,7 @@ export class RegionLoader {
   // Each waiter has a deadline; this one bounds the shared request.
   #metaOptions({ signal, leaderOnly }: LoadOptions): MetaOptions {
     const { environment, settings } = this.#options;
-    const deadline = Deadline.after(environment.clock, META_TRIES * settings.pdTimeoutMs, signal);
+    const deadline = Deadline.after(environment.clock, PD_ATTEMPTS * settings.pdTimeoutMs, signal);
     return { deadline, leaderOnly, needBuckets: true };
   }
 }
@@ -221,4 +221,4 @@ function notFound(what: string): TikvError {
 
 const LATE_KEY = new Uint8Array(64).fill(0xff);
 // Multiplies the PD timeout, to allow failover to another member.
-const META_TRIES = 3;
+const PD_ATTEMPTS = 3;

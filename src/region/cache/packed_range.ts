@@ -12,12 +12,12 @@ export class PackedRange implements KeyRange {
   #memory: Uint8Array;
   #startAt = 0;
   #endAt: number;
-  #behindAt: number;
+  #limitAt: number;
 
   constructor({ start, end }: KeyRange) {
     this.#memory = concatBytes(start, end);
     this.#endAt = start.length;
-    this.#behindAt = this.#memory.length;
+    this.#limitAt = this.#memory.length;
   }
 
   get start(): Uint8Array {
@@ -26,7 +26,7 @@ export class PackedRange implements KeyRange {
 
   /** Exclusive; empty when unbounded. */
   get end(): Uint8Array {
-    return this.#isUnbounded ? EMPTY : this.#memory.slice(this.#endAt, this.#behindAt);
+    return this.#isUnbounded ? EMPTY : this.#memory.slice(this.#endAt, this.#limitAt);
   }
 
   /** The start key without a copy. Do not keep it: it retains the whole buffer. */
@@ -35,27 +35,27 @@ export class PackedRange implements KeyRange {
   }
 
   /** Combined length of the start and end keys. */
-  get borderBytes(): number {
-    return this.#behindAt - this.#startAt;
+  get keyBytes(): number {
+    return this.#limitAt - this.#startAt;
   }
 
   get #isUnbounded(): boolean {
-    return this.#endAt === this.#behindAt;
+    return this.#endAt === this.#limitAt;
   }
 
   contains(key: Uint8Array): boolean {
-    return this.compareStart(key) <= 0 && this.endsBehind(key);
+    return this.compareStart(key) <= 0 && this.endsAfter(key);
   }
 
   /** Returns whether an exclusive end key (empty: unbounded) is in (start, end]. */
   containsByEnd(key: Uint8Array): boolean {
     if (this.#isUnbounded) return key.length === 0 || this.compareStart(key) < 0;
     return key.length > 0 && this.compareStart(key) < 0 &&
-      this.#compare(this.#endAt, this.#behindAt, key) >= 0;
+      this.#compare(this.#endAt, this.#limitAt, key) >= 0;
   }
 
-  endsBehind(key: Uint8Array): boolean {
-    return this.#isUnbounded || this.#compare(this.#endAt, this.#behindAt, key) > 0;
+  endsAfter(key: Uint8Array): boolean {
+    return this.#isUnbounded || this.#compare(this.#endAt, this.#limitAt, key) > 0;
   }
 
   /** Equivalent to `compareBytes(start, key)`. */
@@ -64,7 +64,7 @@ export class PackedRange implements KeyRange {
   }
 
   /** Returns the common prefix length of the start key and `key`, given that it is at least `known`. */
-  sameBytes(key: Uint8Array, known: number): number {
+  commonPrefixLength(key: Uint8Array, known: number): number {
     const memory = this.#memory;
     const from = this.#startAt;
     const bytes = this.#endAt - from;
@@ -75,7 +75,7 @@ export class PackedRange implements KeyRange {
   }
 
   /** Like `compareStart()`, given the result of `commonPrefixLength()`. */
-  compareStartBehind(key: Uint8Array, same: number): number {
+  compareStartFrom(key: Uint8Array, same: number): number {
     const bytes = this.#endAt - this.#startAt;
     if (same === bytes || same === key.length) return bytes - key.length;
     return (this.#memory[this.#startAt + same] as number) - (key[same] as number);
@@ -86,7 +86,7 @@ export class PackedRange implements KeyRange {
    * not imply a gap.
    */
   sharesEnd(next: PackedRange | undefined): boolean {
-    return next !== undefined && next.#startAt === this.#endAt && next.#endAt === this.#behindAt &&
+    return next !== undefined && next.#startAt === this.#endAt && next.#endAt === this.#limitAt &&
       next.#memory === this.#memory;
   }
 
@@ -95,7 +95,7 @@ export class PackedRange implements KeyRange {
     const old = this.#memory;
     const from = this.#startAt;
     const startBytes = this.#endAt - from;
-    const bytes = this.borderBytes;
+    const bytes = this.keyBytes;
     // The previous range's end key usually equals this start key, so store it only once.
     const last = usedBytes - startBytes;
     let same = 0;
@@ -105,8 +105,8 @@ export class PackedRange implements KeyRange {
     this.#memory = memory;
     this.#startAt = at;
     this.#endAt = at + startBytes;
-    this.#behindAt = at + bytes;
-    return this.#behindAt;
+    this.#limitAt = at + bytes;
+    return this.#limitAt;
   }
 
   #compare(from: number, to: number, key: Uint8Array): number {

@@ -51,7 +51,7 @@ export interface PeerContext {
 }
 
 /** Unpacked keys and encoded contexts, cached for recently used regions. */
-export interface AtHand {
+export interface HotState {
   readonly start: Uint8Array;
   readonly end: Uint8Array;
   /** One for each peer that was sent a request. */
@@ -75,10 +75,10 @@ export class Region extends PackedRange {
   // size.
   readonly #peers: (RegionPeer | Compact)[];
   // Copy-on-write; most regions share the defaults.
-  #notes: Notes = NO_NOTES;
+  #rare: RareFields = RARE_DEFAULTS;
   leaderIndex: number;
   /** Set only for recently used regions; see `HotRegions`. */
-  atHand: AtHand | undefined;
+  hot: HotState | undefined;
 
   /** Clock time at which the entry expires. Access extends it. */
   expiresAt = 0;
@@ -99,7 +99,7 @@ export class Region extends PackedRange {
       this.#peers[2 * index + 1] = compact(id);
     }
     this.leaderIndex = leaderIndex;
-    if (meta.buckets !== undefined) this.#note({ buckets: meta.buckets });
+    if (meta.buckets !== undefined) this.#setRare({ buckets: meta.buckets });
     // Down peers were omitted, so the entry must eventually be reloaded.
     if (meta.downPeers.length > 0) this.mustExpire = true;
   }
@@ -117,11 +117,11 @@ export class Region extends PackedRange {
   }
 
   override get start(): Uint8Array {
-    return this.atHand?.start ?? super.start;
+    return this.hot?.start ?? super.start;
   }
 
   override get end(): Uint8Array {
-    return this.atHand?.end ?? super.end;
+    return this.hot?.end ?? super.end;
   }
 
   /** In PD's order. */
@@ -152,12 +152,12 @@ export class Region extends PackedRange {
   }
 
   get buckets(): BucketsMeta | undefined {
-    return this.#notes.buckets;
+    return this.#rare.buckets;
   }
 
   /** Set once the region is invalidated. */
   get invalidReason(): InvalidReason | undefined {
-    return this.#notes.invalidReason;
+    return this.#rare.invalidReason;
   }
 
   get isValid(): boolean {
@@ -166,41 +166,41 @@ export class Region extends PackedRange {
 
   /** The peer that last forwarded a request to the unreachable leader, or -1. */
   get proxyIndex(): number {
-    return this.#notes.proxyIndex;
+    return this.#rare.proxyIndex;
   }
 
   set proxyIndex(proxyIndex: number) {
-    if (proxyIndex !== this.proxyIndex) this.#note({ proxyIndex });
+    if (proxyIndex !== this.proxyIndex) this.#setRare({ proxyIndex });
   }
 
   /** If set, access no longer extends the TTL. */
   get mustExpire(): boolean {
-    return this.#notes.mustExpire;
+    return this.#rare.mustExpire;
   }
 
   set mustExpire(mustExpire: boolean) {
-    this.#note({ mustExpire });
+    this.#setRare({ mustExpire });
   }
 
   get reload(): Reload {
-    return this.#notes.reload;
+    return this.#rare.reload;
   }
 
   set reload(reload: Reload) {
-    this.#note({ reload });
+    this.#setRare({ reload });
   }
 
   /** A newer region overlaps the right part of this one. */
   get isShadowed(): boolean {
-    return this.#notes.isShadowed;
+    return this.#rare.isShadowed;
   }
 
   set isShadowed(isShadowed: boolean) {
-    this.#note({ isShadowed });
+    this.#setRare({ isShadowed });
   }
 
-  #note(notes: Partial<Notes>): void {
-    this.#notes = { ...this.#notes, ...notes };
+  #setRare(fields: Partial<RareFields>): void {
+    this.#rare = { ...this.#rare, ...fields };
   }
 
   /** Estimated memory use, including buckets. */
@@ -216,7 +216,7 @@ export class Region extends PackedRange {
   /** Invalidates the region, keeping the first reason. Returns whether it was valid. */
   invalidate(reason: InvalidReason): boolean {
     if (this.invalidReason !== undefined) return false;
-    this.#note({ invalidReason: reason });
+    this.#setRare({ invalidReason: reason });
     this.expiresAt = -Infinity;
     return true;
   }
@@ -249,7 +249,7 @@ export class Region extends PackedRange {
   /** Adopts the buckets if their version is newer, and returns whether it was. */
   updateBuckets(buckets: BucketsMeta | undefined): boolean {
     if (buckets === undefined || buckets.version <= (this.buckets?.version ?? -1n)) return false;
-    this.#note({ buckets });
+    this.#setRare({ buckets });
     return true;
   }
 
@@ -258,11 +258,11 @@ export class Region extends PackedRange {
     const keys = this.buckets?.keys ?? [];
     const { end } = this;
     let { start } = this;
-    for (const border of keys) {
-      if (border.length > 0 && compareBytes(border, key) <= 0) {
-        if (compareBytes(border, start) > 0) start = border;
-      } else if (border.length > 0) {
-        return { start, end: this.endsBehind(border) ? border : end };
+    for (const boundary of keys) {
+      if (boundary.length > 0 && compareBytes(boundary, key) <= 0) {
+        if (compareBytes(boundary, start) > 0) start = boundary;
+      } else if (boundary.length > 0) {
+        return { start, end: this.endsAfter(boundary) ? boundary : end };
       }
     }
     return { start, end };
@@ -289,13 +289,13 @@ export function whyUnusable(region: Region): string {
 }
 
 function sizeOf(region: Region): number {
-  let bytes = REGION_BYTES + PEER_BYTES * region.peerCount + region.borderBytes;
+  let bytes = REGION_BYTES + PEER_BYTES * region.peerCount + region.keyBytes;
   for (const key of region.buckets?.keys ?? []) bytes += ARRAY_BYTES + key.length;
   return bytes;
 }
 
 /** Fields that have their default value in most regions. */
-interface Notes {
+interface RareFields {
   readonly buckets: BucketsMeta | undefined;
   readonly invalidReason: InvalidReason | undefined;
   readonly proxyIndex: number;
@@ -304,7 +304,7 @@ interface Notes {
   readonly isShadowed: boolean;
 }
 
-const NO_NOTES: Notes = {
+const RARE_DEFAULTS: RareFields = {
   buckets: undefined,
   invalidReason: undefined,
   proxyIndex: -1,

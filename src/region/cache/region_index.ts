@@ -34,11 +34,11 @@ export class RegionIndex {
   find(key: Uint8Array): Region | undefined {
     const last = this.#last;
     if (last !== undefined && last.contains(key)) return last;
-    const { regions } = this.#pages[this.#pageOf(key, UP_TO)] as RegionPage;
-    const count = countOf(regions, key, UP_TO);
+    const { regions } = this.#pages[this.#pageOf(key, INCLUSIVE)] as RegionPage;
+    const count = countOf(regions, key, INCLUSIVE);
     const region = regions[count - 1];
     // The next region starts after the key, so the end comparison is needed only if there may be a gap.
-    if (region === undefined || !(region.sharesEnd(regions[count]) || region.endsBehind(key))) {
+    if (region === undefined || !(region.sharesEnd(regions[count]) || region.endsAfter(key))) {
       return undefined;
     }
     if (!region.isShadowed) this.#last = region;
@@ -49,7 +49,7 @@ export class RegionIndex {
   findByEnd(key: Uint8Array): Region | undefined {
     const last = this.#last;
     if (last !== undefined && last.containsByEnd(key)) return last;
-    const region = key.length === 0 ? this.#pages.at(-1)?.regions.at(-1) : this.#before(key, BELOW);
+    const region = key.length === 0 ? this.#pages.at(-1)?.regions.at(-1) : this.#before(key, EXCLUSIVE);
     if (region === undefined || !region.containsByEnd(key)) return undefined;
     if (!region.isShadowed) this.#last = region;
     return region;
@@ -60,8 +60,8 @@ export class RegionIndex {
    * start.
    */
   gapAt(key: Uint8Array): KeyRange {
-    const before = this.#before(key, UP_TO);
-    const end = this.#behind(key, UP_TO)?.start ?? EMPTY;
+    const before = this.#before(key, INCLUSIVE);
+    const end = this.#after(key, INCLUSIVE)?.start ?? EMPTY;
     if (before === undefined) return { start: EMPTY, end };
     if (before.contains(key)) {
       return { start: before.start, end: compareEnds(before.end, end) <= 0 ? before.end : end };
@@ -80,18 +80,18 @@ export class RegionIndex {
       return undefined;
     }
     const start = region.startView;
-    const left = this.#before(start, BELOW);
-    const isLeftOver = left?.endsBehind(start) === true;
-    if (isLeftOver && left.version > region.version) return undefined;
+    const left = this.#before(start, EXCLUSIVE);
+    const overlapsLeft = left?.endsAfter(start) === true;
+    if (overlapsLeft && left.version > region.version) return undefined;
     const replaced: Region[] = [];
-    let next = this.#behind(start, BELOW);
-    while (next !== undefined && region.endsBehind(next.startView)) {
+    let next = this.#after(start, EXCLUSIVE);
+    while (next !== undefined && region.endsAfter(next.startView)) {
       if (next.version > region.version) return undefined;
       replaced.push(next);
-      next = this.#behind(next.startView, UP_TO);
+      next = this.#after(next.startView, INCLUSIVE);
     }
     for (const old of replaced) this.remove(old);
-    if (isLeftOver) left.isShadowed = true;
+    if (overlapsLeft) left.isShadowed = true;
     this.#add(region);
     this.#last = undefined;
     return replaced;
@@ -102,9 +102,9 @@ export class RegionIndex {
     if (this.#byId.get(region.compactId) === region) this.#byId.delete(region.compactId);
     this.#last = undefined;
     const start = region.startView;
-    const at = this.#pageOf(start, UP_TO);
+    const at = this.#pageOf(start, INCLUSIVE);
     const page = this.#pages[at] as RegionPage;
-    const index = countOf(page.regions, start, BELOW);
+    const index = countOf(page.regions, start, EXCLUSIVE);
     if (page.regions[index] !== region) return;
     page.remove(index);
     this.#size--;
@@ -113,9 +113,9 @@ export class RegionIndex {
 
   /** Returns up to `count` regions that start at or after `start`, in key order. */
   from(start: Uint8Array, count: number): Region[] {
-    let at = this.#pageOf(start, BELOW);
+    let at = this.#pageOf(start, EXCLUSIVE);
     const { regions } = this.#pages[at] as RegionPage;
-    const index = countOf(regions, start, BELOW);
+    const index = countOf(regions, start, EXCLUSIVE);
     const found = regions.slice(index, index + count);
     while (found.length < count && ++at < this.#pages.length) {
       found.push(...(this.#pages[at] as RegionPage).regions.slice(0, count - found.length));
@@ -133,39 +133,39 @@ export class RegionIndex {
 
   #add(region: Region): void {
     const start = region.startView;
-    const at = this.#pageOf(start, BELOW);
+    const at = this.#pageOf(start, EXCLUSIVE);
     const page = this.#pages[at] as RegionPage;
-    const index = countOf(page.regions, start, BELOW);
+    const index = countOf(page.regions, start, EXCLUSIVE);
     page.insert(index, region);
     this.#size++;
     this.#byId.set(region.compactId, region);
-    if (page.regions.length <= MOST) return;
+    if (page.regions.length <= MAX_PAGE_REGIONS) return;
     // Split unevenly when appending, so that sequential inserts leave full pages.
-    const isLast = index === MOST && at === this.#pages.length - 1;
-    this.#pages.splice(at + 1, 0, page.split(isLast ? MOST : MOST >> 1));
+    const isLast = index === MAX_PAGE_REGIONS && at === this.#pages.length - 1;
+    this.#pages.splice(at + 1, 0, page.split(isLast ? MAX_PAGE_REGIONS : MAX_PAGE_REGIONS >> 1));
   }
 
   /** Returns the last region that starts before the key (or at it, with `INCLUSIVE`). */
-  #before(key: Uint8Array, edge: Edge): Region | undefined {
-    const { regions } = this.#pages[this.#pageOf(key, edge)] as RegionPage;
-    return regions[countOf(regions, key, edge) - 1];
+  #before(key: Uint8Array, bound: Bound): Region | undefined {
+    const { regions } = this.#pages[this.#pageOf(key, bound)] as RegionPage;
+    return regions[countOf(regions, key, bound) - 1];
   }
 
   /** Returns the successor of the region that `#before()` returns. */
-  #behind(key: Uint8Array, edge: Edge): Region | undefined {
-    const at = this.#pageOf(key, edge);
+  #after(key: Uint8Array, bound: Bound): Region | undefined {
+    const at = this.#pageOf(key, bound);
     const { regions } = this.#pages[at] as RegionPage;
-    return regions[countOf(regions, key, edge)] ?? this.#pages[at + 1]?.regions[0];
+    return regions[countOf(regions, key, bound)] ?? this.#pages[at + 1]?.regions[0];
   }
 
   /** Returns the last page that starts before the key (or at it, with `INCLUSIVE`), or else 0. */
-  #pageOf(key: Uint8Array, edge: Edge): number {
+  #pageOf(key: Uint8Array, bound: Bound): number {
     const pages = this.#pages;
     let low = 0;
     let high = pages.length;
     while (low + 1 < high) {
       const middle = (low + high) >>> 1;
-      if ((pages[middle]?.regions[0] as Region).compareStart(key) <= edge) low = middle;
+      if ((pages[middle]?.regions[0] as Region).compareStart(key) <= bound) low = middle;
       else high = middle;
     }
     return low;
@@ -173,7 +173,7 @@ export class RegionIndex {
 }
 
 /** Counts the regions that start before the key (or at it, with `INCLUSIVE`). */
-function countOf(list: readonly Region[], key: Uint8Array, edge: Edge): number {
+function countOf(list: readonly Region[], key: Uint8Array, bound: Bound): number {
   let low = 0;
   let high = list.length;
   // A prefix that the key shares with both search bounds is common to all regions between them, and can be
@@ -183,8 +183,8 @@ function countOf(list: readonly Region[], key: Uint8Array, edge: Edge): number {
   while (low < high) {
     const middle = (low + high) >>> 1;
     const region = list[middle] as Region;
-    const same = region.sameBytes(key, sameBelow < sameAbove ? sameBelow : sameAbove);
-    if (region.compareStartBehind(key, same) <= edge) {
+    const same = region.commonPrefixLength(key, sameBelow < sameAbove ? sameBelow : sameAbove);
+    if (region.compareStartFrom(key, same) <= bound) {
       low = middle + 1;
       sameBelow = same;
     } else {
@@ -196,8 +196,8 @@ function countOf(list: readonly Region[], key: Uint8Array, edge: Edge): number {
 }
 
 /** The largest `compareStart()` result that counts as before the key. */
-type Edge = typeof UP_TO | typeof BELOW;
-const UP_TO = 0;
-const BELOW = -1;
+type Bound = typeof INCLUSIVE | typeof EXCLUSIVE;
+const INCLUSIVE = 0;
+const EXCLUSIVE = -1;
 
-const MOST = 512;
+const MAX_PAGE_REGIONS = 512;

@@ -9,7 +9,7 @@ export class RegionPage {
   #memory: Uint8Array = EMPTY;
   #usedBytes = 0;
   // Upper bound of the bytes needed, if no two regions share a boundary key.
-  #mostBytes = 0;
+  #maxBytes = 0;
 
   /** Sorted by start key. */
   get regions(): readonly Region[] {
@@ -18,25 +18,25 @@ export class RegionPage {
 
   insert(index: number, region: Region): void {
     this.#regions.splice(index, 0, region);
-    this.#mostBytes += region.borderBytes;
-    if (this.#usedBytes + region.borderBytes > this.#memory.length) this.#fill(this.#mostBytes * ROOM);
+    this.#maxBytes += region.keyBytes;
+    if (this.#usedBytes + region.keyBytes > this.#memory.length) this.#fill(this.#maxBytes * GROWTH_FACTOR);
     else this.#usedBytes = region.moveTo(this.#memory, this.#usedBytes);
   }
 
   remove(index: number): void {
     const [region] = this.#regions.splice(index, 1);
     if (region === undefined) return;
-    this.#mostBytes -= region.borderBytes;
+    this.#maxBytes -= region.keyBytes;
     // Otherwise a caller that still holds the region would retain the page's buffer.
-    region.moveTo(new Uint8Array(region.borderBytes), 0);
-    if (this.#mostBytes * MOST_WASTE < this.#memory.length) this.#pack();
+    region.moveTo(new Uint8Array(region.keyBytes), 0);
+    if (this.#maxBytes * SHRINK_RATIO < this.#memory.length) this.#pack();
   }
 
   /** Moves the regions from `index` on to a new page and returns it. */
   split(index: number): RegionPage {
     const rest = new RegionPage();
     for (const region of this.#regions.splice(index)) rest.#add(region);
-    this.#mostBytes -= rest.#mostBytes;
+    this.#maxBytes -= rest.#maxBytes;
     rest.#pack();
     this.#pack();
     return rest;
@@ -44,11 +44,11 @@ export class RegionPage {
 
   #add(region: Region): void {
     this.#regions.push(region);
-    this.#mostBytes += region.borderBytes;
+    this.#maxBytes += region.keyBytes;
   }
 
   #pack(): void {
-    this.#fill(this.#mostBytes);
+    this.#fill(this.#maxBytes);
     // The first pass measured the size with shared boundaries; shrink to it.
     this.#fill(this.#usedBytes);
   }
@@ -62,5 +62,5 @@ export class RegionPage {
   }
 }
 
-const ROOM = 1.5;
-const MOST_WASTE = 3;
+const GROWTH_FACTOR = 1.5;
+const SHRINK_RATIO = 3;

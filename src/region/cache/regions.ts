@@ -9,7 +9,7 @@ import { isEmptyRange, keyAfter, type KeyRange } from "../../bytes/key_range.ts"
 import { TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
 import { CachedRegions, type CachedRegionsOptions } from "./cached.ts";
-import { KeyBatch } from "./key_batch.ts";
+import { MissBatch } from "./key_batch.ts";
 import type { BucketsMeta } from "./meta.ts";
 import { isFinalMetaError } from "./meta_error.ts";
 import type { InvalidReason, PeerContext, Region } from "./region.ts";
@@ -35,7 +35,7 @@ export class RegionCache {
   readonly #cached: CachedRegions;
   readonly #loads = new SingleFlight<string, Region>();
   readonly #scans = new SingleFlight<string, boolean>();
-  readonly #batch = new KeyBatch((keys) => this.#loadKeys(keys));
+  readonly #batch = new MissBatch((keys) => this.#loadKeys(keys));
   /** Regions that recently got EpochNotMatch, by ID. */
   readonly #rejected = new Map<bigint, Region>();
   #prefetching: Promise<void> | undefined;
@@ -69,7 +69,7 @@ export class RegionCache {
   async locate(key: Uint8Array, operation: Operation): Promise<Region> {
     const peek = (): Region | undefined => this.peek(key);
     return peek() ?? await this.#miss({
-      part: () => `key:${hex(this.#cached.gapStart(key))}`,
+      flightKey: () => `key:${hex(this.#cached.gapStart(key))}`,
       known: this.#cached.known(key),
       peek,
       has: (region) => region.contains(key),
@@ -82,7 +82,7 @@ export class RegionCache {
   async locateByEnd(key: Uint8Array, operation: Operation): Promise<Region> {
     const peek = (): Region | undefined => this.peekByEnd(key);
     return peek() ?? await this.#miss({
-      part: () => `end:${hex(key)}`,
+      flightKey: () => `end:${hex(key)}`,
       known: this.#cached.knownByEnd(key),
       peek,
       has: (region) => region.containsByEnd(key),
@@ -102,8 +102,8 @@ export class RegionCache {
     while (!isEmptyRange({ start: cursor, end: range.end }) && found.length < limit) {
       let region = this.peek(cursor);
       if (region === undefined) {
-        const holes = this.#cached.holes({ start: cursor, end: range.end }, SCAN_LIMIT);
-        await this.#loadRanges(holes, Math.min(Math.max(SCAN_LIMIT, holes.length), limit), operation);
+        const gaps = this.#cached.gaps({ start: cursor, end: range.end }, SCAN_LIMIT);
+        await this.#loadRanges(gaps, Math.min(Math.max(SCAN_LIMIT, gaps.length), limit), operation);
         // The scan may have omitted the region or returned a stale version; fall back to a single lookup.
         region = this.peek(cursor) ?? await this.locate(cursor, operation);
       }
@@ -235,14 +235,14 @@ export class RegionCache {
           what: "load a region",
           run: (signal: AbortSignal) => this.#load(lookup, { signal, leaderOnly }, fallback !== undefined),
         };
-        const part = `${leaderOnly}:${lookup.part()}`;
-        const region = await operation.during("region", () => this.#loads.run(part, load));
+        const flightKey = `${leaderOnly}:${lookup.flightKey()}`;
+        const region = await operation.during("region", () => this.#loads.run(flightKey, load));
         if (lookup.has(region)) return region;
         // The shared load was for another key in the same gap. The remaining waiters may span several
         // regions, so batch their keys.
         if (lookup.key !== undefined) {
-          const asked = this.#batch.add(lookup.key);
-          await operation.during("region", () => operation.deadline.race(asked, "load a region"));
+          const batched = this.#batch.add(lookup.key);
+          await operation.during("region", () => operation.deadline.race(batched, "load a region"));
         }
       } catch (error) {
         if (operation.deadline.isExpired()) throw error;
@@ -278,10 +278,10 @@ export class RegionCache {
   async #loadKeys(keys: readonly Uint8Array[]): Promise<void> {
     let rest = keys;
     while (rest.length > 0) {
-      const regions = await this.#loader.byKeys(rest.slice(0, MOST_KEYS));
+      const regions = await this.#loader.byKeys(rest.slice(0, MAX_BATCH_KEYS));
       if (regions.length === 0) return;
       for (const region of regions) this.#cached.insert(region);
-      rest = rest.slice(MOST_KEYS).filter((key) => this.peek(key) === undefined);
+      rest = rest.slice(MAX_BATCH_KEYS).filter((key) => this.peek(key) === undefined);
     }
   }
 
@@ -336,7 +336,7 @@ export class RegionCache {
 /** A lookup by key or by end key. */
 interface Lookup {
   /** Identifies the uncached range. Lookups with the same value share one load. */
-  part(): string;
+  flightKey(): string;
   /** The cached entry, usable or not. */
   readonly known: Region | undefined;
   peek(): Region | undefined;
@@ -377,7 +377,7 @@ function spreadPoints(keys: readonly Uint8Array[]): KeyRange[] {
 // Regions per scan request, as client-go's `defaultRegionsPerBatch`.
 const SCAN_LIMIT = 128;
 // Keys per request, as in PD's Go client: servers limit the request size.
-const MOST_KEYS = 10_000;
+const MAX_BATCH_KEYS = 10_000;
 // About 200 kB per response. client-go requests 10,000 regions.
 const REFRESH_LIMIT = 1_024;
 const MAX_REJECTED = 1_024;

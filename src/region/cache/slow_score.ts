@@ -2,76 +2,76 @@
 // Store slow scores, from 1 (healthy) to 100. They decay lazily on access, so idle stores need no timers.
 
 /** A store's self-reported score and the one measured by this client. */
-export class Slowness {
-  readonly #own: OwnScore = new OwnScore();
-  readonly #seen: SeenScore;
-  #told = { reported: 1, measured: 1 };
+export class SlowScores {
+  readonly #reported: ReportedScore = new ReportedScore();
+  readonly #measured: MeasuredScore;
+  #emitted = { reported: 1, measured: 1 };
 
   constructor(nowMs: number) {
-    this.#seen = new SeenScore(nowMs);
+    this.#measured = new MeasuredScore(nowMs);
   }
 
   /** Returns whether either score is high enough for reads to prefer other replicas. */
   isSlow(nowMs: number): boolean {
-    return this.#own.at(nowMs) >= SLOW || this.#seen.at(nowMs) >= SLOW;
+    return this.#reported.at(nowMs) >= SLOW_THRESHOLD || this.#measured.at(nowMs) >= SLOW_THRESHOLD;
   }
 
   /** Returns both scores if either has changed since the last call. */
-  news(nowMs: number): { readonly reported: number; readonly measured: number } | undefined {
-    const now = { reported: this.#own.at(nowMs), measured: this.#seen.at(nowMs) };
-    if (now.reported === this.#told.reported && now.measured === this.#told.measured) return undefined;
-    return this.#told = now;
+  changes(nowMs: number): { readonly reported: number; readonly measured: number } | undefined {
+    const now = { reported: this.#reported.at(nowMs), measured: this.#measured.at(nowMs) };
+    if (now.reported === this.#emitted.reported && now.measured === this.#emitted.measured) return undefined;
+    return this.#emitted = now;
   }
 
   /** Records a score from TiKV's health feedback. */
   report(score: number, nowMs: number): void {
-    this.#own.set(score, nowMs);
+    this.#reported.set(score, nowMs);
   }
 
   /**
    * Returns true, at most once per tick, if a high reported score is old enough to request health feedback.
    */
-  takeQuestion(nowMs: number): boolean {
-    return this.#own.takeQuestion(nowMs);
+  shouldPoll(nowMs: number): boolean {
+    return this.#reported.shouldPoll(nowMs);
   }
 
   /** Records the latency of a read, successful or not. */
   record(durationMs: number, nowMs: number): void {
-    this.#seen.record(durationMs, nowMs);
+    this.#measured.record(durationMs, nowMs);
   }
 
   /**
    * Sets the measured score to the maximum, for an unreachable store or ServerIsBusy without a wait estimate.
    */
   markSlow(nowMs: number): void {
-    this.#seen.mark(nowMs);
+    this.#measured.mark(nowMs);
   }
 }
 
 /** The score from TiKV's health feedback. It decays unless refreshed. */
-class OwnScore {
+class ReportedScore {
   #score = 1;
   #setAt: number | undefined;
-  #askedAt = -Infinity;
+  #polledAt = -Infinity;
 
   at(nowMs: number): number {
     if (this.#setAt === undefined || this.#score <= 1) return 1;
     const elapsed = nowMs - this.#setAt;
-    return elapsed < TICK_MS ? this.#score : Math.max(1, Math.round(this.#score - elapsed * FADE_PER_MS));
+    return elapsed < TICK_MS ? this.#score : Math.max(1, Math.round(this.#score - elapsed * DECAY_PER_MS));
   }
 
   set(score: number, nowMs: number): void {
     const isChange = score !== this.#score;
     // Several connections deliver feedback at about the same time, in any order.
-    if (isChange && this.#setAt !== undefined && nowMs - this.#setAt < SETTLE_MS) return;
+    if (isChange && this.#setAt !== undefined && nowMs - this.#setAt < DEBOUNCE_MS) return;
     this.#score = score;
     if (isChange || score > 1) this.#setAt = nowMs;
   }
 
-  takeQuestion(nowMs: number): boolean {
+  shouldPoll(nowMs: number): boolean {
     if (this.#setAt === undefined || this.#score <= 1) return false;
-    if (nowMs - Math.max(this.#setAt, this.#askedAt) < TICK_MS) return false;
-    this.#askedAt = nowMs;
+    if (nowMs - Math.max(this.#setAt, this.#polledAt) < TICK_MS) return false;
+    this.#polledAt = nowMs;
     return true;
   }
 }
@@ -80,7 +80,7 @@ class OwnScore {
  * The client-side score, which rises when read throughput falls while latency grows. Uses the rule and tick
  * interval of client-go's `internal/locate/slow_score.go`.
  */
-class SeenScore {
+class MeasuredScore {
   readonly #counts: Trend = new Trend();
   readonly #costs: Trend = new Trend();
   #score = 1;
@@ -93,36 +93,36 @@ class SeenScore {
   }
 
   at(nowMs: number): number {
-    this.#pass(nowMs);
+    this.#tick(nowMs);
     return this.#score;
   }
 
   record(durationMs: number, nowMs: number): void {
-    this.#pass(nowMs);
+    this.#tick(nowMs);
     this.#count++;
-    if (durationMs >= HOPELESS_MS) this.#score = WORST;
+    if (durationMs >= MAX_LATENCY_MS) this.#score = MAX_SCORE;
     else this.#totalMs += durationMs;
   }
 
   mark(nowMs: number): void {
-    this.#pass(nowMs);
-    this.#score = WORST;
+    this.#tick(nowMs);
+    this.#score = MAX_SCORE;
   }
 
-  #pass(nowMs: number): void {
+  #tick(nowMs: number): void {
     const ticks = Math.floor((nowMs - this.#tickedAt) / TICK_MS);
     if (ticks < 1) return;
     this.#tickedAt += ticks * TICK_MS;
-    if (this.#count === 0) return this.#recover(ticks * RECOVERY_IN_SILENCE);
-    const fewer = this.#counts.add(this.#count);
-    const longer = this.#costs.add(this.#totalMs / this.#count);
+    if (this.#count === 0) return this.#recover(ticks * IDLE_RECOVERY);
+    const countChange = this.#counts.add(this.#count);
+    const latencyChange = this.#costs.add(this.#totalMs / this.#count);
     this.#count = 0;
     this.#totalMs = 0;
-    if (fewer <= -NOTABLE && longer >= NOTABLE) {
-      const factor = Math.min(MOST_GROWTH, Math.abs(longer / fewer));
-      this.#score = Math.ceil(Math.min(WORST, this.#score * factor + 1));
-    } else this.#recover(Math.ceil(Math.min(MOST_RECOVERY, 1 + Math.abs(fewer))));
-    this.#recover((ticks - 1) * RECOVERY_IN_SILENCE);
+    if (countChange <= -MIN_CHANGE && latencyChange >= MIN_CHANGE) {
+      const factor = Math.min(MAX_GROWTH, Math.abs(latencyChange / countChange));
+      this.#score = Math.ceil(Math.min(MAX_SCORE, this.#score * factor + 1));
+    } else this.#recover(Math.ceil(Math.min(MAX_RECOVERY, 1 + Math.abs(countChange))));
+    this.#recover((ticks - 1) * IDLE_RECOVERY);
   }
 
   #recover(points: number): void {
@@ -145,17 +145,17 @@ class Trend {
   }
 }
 
-const SLOW = 80;
-const WORST = 100;
+const SLOW_THRESHOLD = 80;
+const MAX_SCORE = 100;
 const TICK_MS = 15_000;
 // 20 points a minute.
-const FADE_PER_MS = 20 / 60_000;
-const SETTLE_MS = 100;
+const DECAY_PER_MS = 20 / 60_000;
+const DEBOUNCE_MS = 100;
 const WINDOW = 10;
 // Changes below 10% are noise.
-const NOTABLE = 0.1;
-const MOST_GROWTH = 5.43;
-const MOST_RECOVERY = 2.71;
-const RECOVERY_IN_SILENCE = 2;
+const MIN_CHANGE = 0.1;
+const MAX_GROWTH = 5.43;
+const MAX_RECOVERY = 2.71;
+const IDLE_RECOVERY = 2;
 // client-go's maximum read timeout.
-const HOPELESS_MS = 30_000;
+const MAX_LATENCY_MS = 30_000;

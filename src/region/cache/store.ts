@@ -2,7 +2,7 @@
 
 import type { Liveness } from "../../rpc/store/probe.ts";
 import type { PeerMeta, StoreMeta } from "./meta.ts";
-import type { Slowness } from "./slow_score.ts";
+import type { SlowScores } from "./slow_score.ts";
 
 /**
  * The resolution state of a store's address.
@@ -13,7 +13,7 @@ import type { Slowness } from "./slow_score.ts";
  */
 export type StoreState = "unresolved" | "resolved" | "needs-check" | "tombstone";
 
-const MOVES = {
+const TRANSITIONS = {
   "unresolved": ["resolved", "tombstone"],
   "resolved": ["needs-check", "tombstone"],
   "needs-check": ["resolved", "tombstone"],
@@ -49,7 +49,7 @@ export class CachedStore {
   version = "";
   liveness: Liveness = "reachable";
   /** Created on first use. */
-  slowness: Slowness | undefined;
+  scores: SlowScores | undefined;
 
   constructor(id: bigint) {
     this.id = id;
@@ -74,7 +74,7 @@ export class CachedStore {
 
   /** Changes state if `TRANSITIONS` allows it, and returns whether it did. */
   moveTo(state: StoreState): boolean {
-    const allowed: readonly StoreState[] = MOVES[this.#state];
+    const allowed: readonly StoreState[] = TRANSITIONS[this.#state];
     if (!allowed.includes(state)) return false;
     this.#state = state;
     return true;

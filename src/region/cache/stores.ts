@@ -10,7 +10,7 @@ import { noObserver, type Observer } from "../../observe/events.ts";
 import type { Liveness } from "../../rpc/store/probe.ts";
 import type { MetaSource, StoreMeta } from "./meta.ts";
 import { isFinalMetaError } from "./meta_error.ts";
-import { Slowness } from "./slow_score.ts";
+import { SlowScores } from "./slow_score.ts";
 import { CachedStore } from "./store.ts";
 
 export interface StoreCacheOptions {
@@ -26,7 +26,7 @@ export interface StoreCacheOptions {
   /** Checks the liveness of the server at an address. */
   readonly probe: (address: string, deadline: Deadline) => Promise<Liveness>;
   /** Requests a store's slow score. */
-  readonly askSlowness?: ((store: CachedStore, deadline: Deadline) => Promise<number>) | undefined;
+  readonly loadScore?: ((store: CachedStore, deadline: Deadline) => Promise<number>) | undefined;
   /** Closes the connections to an address that no longer belongs to a store. */
   readonly closeAddress: (address: string) => void;
 }
@@ -146,7 +146,9 @@ export class StoreCache {
       what: `check the liveness of store ${store.id}`,
       run: (signal) => this.#probe(store, signal),
     });
-    if (liveness !== "reachable" && store.liveness === "reachable") this.#lose(store, liveness, keepsEpoch);
+    if (liveness !== "reachable" && store.liveness === "reachable") {
+      this.#markUnreachable(store, liveness, keepsEpoch);
+    }
     return store.liveness;
   }
 
@@ -159,15 +161,15 @@ export class StoreCache {
 
   /** Returns whether reads should avoid the store. Periodically refreshes a slow store's score. */
   isSlow(store: CachedStore): boolean {
-    const { slowness } = store;
-    if (slowness === undefined) return false;
+    const { scores } = store;
+    if (scores === undefined) return false;
     const now = this.#now();
-    if (!slowness.isSlow(now)) return false;
-    const { askSlowness } = this.#options;
-    if (askSlowness !== undefined && store.liveness === "reachable" && slowness.takeQuestion(now)) {
+    if (!scores.isSlow(now)) return false;
+    const { loadScore } = this.#options;
+    if (loadScore !== undefined && store.liveness === "reachable" && scores.shouldPoll(now)) {
       this.#background.start(`load the slow score of store ${store.id}`, async (signal) => {
-        slowness.report(await askSlowness(store, this.#deadline(signal)), this.#now());
-        this.#tellSlowness(store, slowness);
+        scores.report(await loadScore(store, this.#deadline(signal)), this.#now());
+        this.#emitScores(store, scores);
       });
     }
     return true;
@@ -177,24 +179,24 @@ export class StoreCache {
   onSlowScore(storeId: bigint, score: number): void {
     const store = this.#stores.get(storeId);
     // Keep no state for healthy stores.
-    if (store === undefined || (score <= 1 && store.slowness === undefined)) return;
-    const slowness = this.#slownessOf(store);
-    slowness.report(score, this.#now());
-    this.#tellSlowness(store, slowness);
+    if (store === undefined || (score <= 1 && store.scores === undefined)) return;
+    const scores = this.#scoresOf(store);
+    scores.report(score, this.#now());
+    this.#emitScores(store, scores);
   }
 
   /** Records a read's latency for the store's slow score. */
   recordRead(store: CachedStore, durationMs: number): void {
-    const slowness = this.#slownessOf(store);
-    slowness.record(durationMs, this.#now());
-    this.#tellSlowness(store, slowness);
+    const scores = this.#scoresOf(store);
+    scores.record(durationMs, this.#now());
+    this.#emitScores(store, scores);
   }
 
   /** Makes replica reads avoid the store until its score decays. */
   markSlow(store: CachedStore): void {
-    const slowness = this.#slownessOf(store);
-    slowness.markSlow(this.#now());
-    this.#tellSlowness(store, slowness);
+    const scores = this.#scoresOf(store);
+    scores.markSlow(this.#now());
+    this.#emitScores(store, scores);
   }
 
   /** Stops all background tasks. Idempotent. */
@@ -205,15 +207,15 @@ export class StoreCache {
     await this.#background.close(Deadline.after(this.#options.environment.clock, 0));
   }
 
-  #tellSlowness({ id: storeId, address }: CachedStore, slowness: Slowness): void {
+  #emitScores({ id: storeId, address }: CachedStore, scores: SlowScores): void {
     const { observe } = this.#options;
     if (observe === noObserver) return;
-    const news = slowness.news(this.#now());
-    if (news !== undefined) observe({ type: "store-slowness", storeId, address, ...news });
+    const changes = scores.changes(this.#now());
+    if (changes !== undefined) observe({ type: "store-slowness", storeId, address, ...changes });
   }
 
-  #slownessOf(store: CachedStore): Slowness {
-    return store.slowness ??= new Slowness(this.#now());
+  #scoresOf(store: CachedStore): SlowScores {
+    return store.scores ??= new SlowScores(this.#now());
   }
 
   #now(): number {
@@ -231,13 +233,13 @@ export class StoreCache {
       what: `look up store ${storeId}`,
       run: async (signal) => {
         const meta = await this.#options.meta.store(storeId, { deadline: this.#deadline(signal) });
-        return this.#take(storeId, meta);
+        return this.#apply(storeId, meta);
       },
     });
   }
 
   // All metadata from PD is applied here.
-  #take(storeId: bigint, meta: StoreMeta | undefined): CachedStore {
+  #apply(storeId: bigint, meta: StoreMeta | undefined): CachedStore {
     const { observe, closeAddress } = this.#options;
     const store = this.#stores.get(storeId) ?? new CachedStore(storeId);
     this.#stores.set(storeId, store);
@@ -286,7 +288,7 @@ export class StoreCache {
     }
   }
 
-  #lose(store: CachedStore, liveness: Liveness, keepsEpoch: boolean): void {
+  #markUnreachable(store: CachedStore, liveness: Liveness, keepsEpoch: boolean): void {
     store.liveness = liveness;
     this.markSlow(store);
     this.#options.observe({
@@ -352,7 +354,7 @@ export class StoreCache {
   async #readAll(signal: AbortSignal): Promise<ReadonlySet<bigint>> {
     const metas = await this.#options.meta.stores({ deadline: this.#deadline(signal) });
     for (const meta of metas) {
-      if (meta.address !== "" || meta.state === "tombstone") this.#take(meta.id, meta);
+      if (meta.address !== "" || meta.state === "tombstone") this.#apply(meta.id, meta);
     }
     return new Set(metas.map(({ id }) => id));
   }
@@ -369,7 +371,7 @@ export class StoreCache {
 
   #deadline(signal: AbortSignal): Deadline {
     const { environment, settings } = this.#options;
-    return Deadline.after(environment.clock, META_TRIES * settings.pdTimeoutMs, signal);
+    return Deadline.after(environment.clock, PD_ATTEMPTS * settings.pdTimeoutMs, signal);
   }
 }
 
@@ -396,4 +398,4 @@ const RESOLVE_ROUNDS = 3;
 // Up to this many stores are resolved individually, as client-go does for all.
 const FEW_STORES = 8;
 // Multiplies the PD timeout, to allow failover to another member.
-const META_TRIES = 3;
+const PD_ATTEMPTS = 3;

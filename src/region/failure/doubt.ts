@@ -22,7 +22,7 @@ export interface LostProposal {
  * peer was then already gone. A proposal can commit without its proposer's knowledge only under a new leader,
  * whose election takes at least that long.
  */
-export function doubtProposal(proposal: LostProposal, operation: Operation): void {
+export function onLostProposal(proposal: LostProposal, operation: Operation): void {
   const { command, mayBeCommitted, elapsedMs, cause, context } = proposal;
   operation.markUndetermined("decided");
   if (command.isIdempotent || (mayBeCommitted === "late" && elapsedMs < ELECTION_MS)) return;
@@ -39,7 +39,7 @@ export function doubtProposal(proposal: LostProposal, operation: Operation): voi
  * Clears the undetermined state after a retry got a response. Keeps it if the response is an error string,
  * which describes only this attempt. Throws if the response may reflect the earlier attempt's write.
  */
-export function settleByAnswer<O>(command: Descriptor<unknown, O>, reply: O, operation: Operation): void {
+export function settleByResponse<O>(command: Descriptor<unknown, O>, reply: O, operation: Operation): void {
   if (textErrorOf(reply) !== undefined) return;
   if (command.maySeeOwnWrite?.(reply) === true) {
     throw new UndeterminedError(

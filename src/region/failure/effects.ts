@@ -10,7 +10,7 @@ import type { Replica, ReplicaSelector } from "../replica/selector.ts";
 import type { SenderOptions } from "../request.ts";
 
 /** A region error and the attempt that received it. */
-export interface ErrorSite {
+export interface FailedAttempt {
   readonly region: Region;
   readonly operation: Operation;
   readonly error: RegionError;
@@ -20,9 +20,13 @@ export interface ErrorSite {
 }
 
 /** Updates the caches and the selector after a region error. The caller handles `invalidates`. */
-export async function applyEffect(effect: Effect, options: SenderOptions, site: ErrorSite): Promise<void> {
+export async function applyEffect(
+  effect: Effect,
+  options: SenderOptions,
+  attempt: FailedAttempt,
+): Promise<void> {
   const { regions, stores, client, settings } = options;
-  const { region, operation, error, replica, proxy, selector } = site;
+  const { region, operation, error, replica, proxy, selector } = attempt;
   const { store } = replica.peer;
   switch (effect) {
     case "none":
@@ -59,7 +63,7 @@ export async function applyEffect(effect: Effect, options: SenderOptions, site: 
       return;
     case "count-busy":
       stores.markSlow(store);
-      selector.onDoubt(replica);
+      selector.suspect(replica);
       return;
     case "forget-address":
       client.closeAddress((proxy ?? replica).peer.store.address);

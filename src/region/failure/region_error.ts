@@ -99,7 +99,7 @@ export interface RegionErrorRow {
   /** The backoff before the next attempt. */
   readonly backoff?: BackoffName;
   /** Defers the backoff until this replica is retried, so that another can be tried immediately. */
-  readonly isOwed?: true;
+  readonly defers?: true;
   /**
    * `same` retries this replica, `next-replica` consults the selector, `relocate` looks up the region again,
    * and `fatal` fails the request.
@@ -113,7 +113,7 @@ export interface RegionErrorRow {
    */
   readonly mayBeCommitted?: "always" | "late";
   /** The error carries the current regions, so the lookup needs no backoff. */
-  readonly isSettled?: true;
+  readonly hasRegions?: true;
   /** The error kind if the request fails with this error. */
   readonly kind: ErrorKind;
 }
@@ -276,7 +276,7 @@ export const REGION_ERRORS = {
     is: (e) => e.epochNotMatch !== undefined,
     effect: "adopt-regions",
     next: "relocate",
-    isSettled: true,
+    hasRegions: true,
     kind: "region-unavailable",
   },
   bucketVersionNotMatch: {
@@ -286,7 +286,8 @@ export const REGION_ERRORS = {
     kind: "region-unavailable",
   },
   serverIsBusyDeadline: {
-    is: (e, f) => e.serverIsBusy !== undefined && f.isTimedRead && says(e.serverIsBusy.reason, TEXTS.busy),
+    is: (e, f) =>
+      e.serverIsBusy !== undefined && f.isTimedRead && includes(e.serverIsBusy.reason, MESSAGES.busy),
     effect: "flag-deadline",
     next: "next-replica",
     kind: "server-busy",
@@ -303,7 +304,7 @@ export const REGION_ERRORS = {
     is: (e) => e.serverIsBusy !== undefined && e.serverIsBusy.estimatedWaitMs > 0,
     effect: "record-load",
     backoff: "tikvServerBusy",
-    isOwed: true,
+    defers: true,
     next: "next-replica",
     kind: "server-busy",
   },
@@ -311,7 +312,7 @@ export const REGION_ERRORS = {
     is: (e) => e.serverIsBusy !== undefined,
     effect: "count-busy",
     backoff: "tikvServerBusy",
-    isOwed: true,
+    defers: true,
     next: "next-replica",
     kind: "server-busy",
   },
@@ -372,7 +373,7 @@ export const REGION_ERRORS = {
     kind: "region-unavailable",
   },
   deadlineExceeded: {
-    is: (e, f) => f.isTimedRead && says(e.message, TEXTS.deadline),
+    is: (e, f) => f.isTimedRead && includes(e.message, MESSAGES.deadline),
     effect: "flag-deadline",
     next: "next-replica",
     kind: "timeout",
@@ -385,13 +386,13 @@ export const REGION_ERRORS = {
     kind: "region-unavailable",
   },
   invalidMaxTsUpdate: {
-    is: (e) => says(e.message, TEXTS.maxTs),
+    is: (e) => includes(e.message, MESSAGES.maxTs),
     effect: "none",
     next: "fatal",
     kind: "server",
   },
   timestampMissing: {
-    is: (e) => says(e.message, TEXTS.noTs),
+    is: (e) => includes(e.message, MESSAGES.noTs),
     effect: "none",
     backoff: "pdRPC",
     next: "same",
@@ -409,14 +410,14 @@ export const REGION_ERRORS = {
  * Messages of errors that have no `errorpb` field. See client-go's `isDeadlineExceeded` and
  * `isInvalidMaxTsUpdate`; it does not retry `noTs`.
  */
-const TEXTS = {
+const MESSAGES = {
   busy: "deadline is exceeded",
   deadline: "Deadline is exceeded",
   maxTs: "invalid max_ts update",
   noTs: "Fail to get ts",
 };
 
-function says(text: string, words: string): boolean {
+function includes(text: string, words: string): boolean {
   return text.includes(words);
 }
 

@@ -6,7 +6,7 @@ import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import type { Descriptor } from "../../rpc/commands/descriptor.ts";
 
 /** The response fields that can carry an error. */
-interface ErrorPlaces {
+interface ErrorFields {
   readonly regionError?: RegionError | undefined;
   readonly error?: string | KeyErrorText | undefined;
   readonly errors?: readonly KeyErrorText[] | undefined;
@@ -26,30 +26,30 @@ export function regionErrorOf(
   reply: unknown,
   command: Descriptor<unknown, unknown>,
 ): RegionError | undefined {
-  const { regionError, error, errors, pairs, kvs } = reply as ErrorPlaces;
+  const { regionError, error, errors, pairs, kvs } = reply as ErrorFields;
   if (regionError !== undefined) return regionError;
   const seen = error ?? errors?.[0] ?? (pairs ?? kvs)?.[0]?.error;
   if (seen === undefined || seen === "") return undefined;
   const text = typeof seen === "string" ? seen : seen.abort;
   if (text === undefined || text === "" || command.quirks.hasOpaqueErrors) return undefined;
-  const known = TEXTS.find(({ words }) => words.some((part) => text.includes(part)));
+  const known = KNOWN_MESSAGES.find(({ words }) => words.some((part) => text.includes(part)));
   return known === undefined ? undefined : create(compact.errorpb_Error, known.errorOf(text));
 }
 
 /** Returns the response's `error` field if it is a non-empty string. */
 export function textErrorOf(reply: unknown): string | undefined {
-  const { error } = reply as ErrorPlaces;
+  const { error } = reply as ErrorFields;
   return typeof error === "string" && error !== "" ? error : undefined;
 }
 
-interface KnownText {
+interface KnownMessage {
   /** Substrings of the error's `Display` form, and of the `Debug` form that key errors use. */
   readonly words: readonly string[];
   readonly errorOf: (text: string) => MessageInitShape<typeof compact.errorpb_Error>;
 }
 
 /** Errors in TiKV's `src/storage/errors.rs` (8e964719) that it does not convert to region errors. */
-const TEXTS: readonly KnownText[] = [
+const KNOWN_MESSAGES: readonly KnownMessage[] = [
   // An API V2 raw write could not get a timestamp from PD (`get_causal_ts`). Nothing was written.
   { words: ["Fail to get ts"], errorOf: (message) => ({ message }) },
   // Taking the snapshot timed out because the region has no leader with a quorum (`snapshot` in

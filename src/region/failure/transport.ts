@@ -13,7 +13,7 @@ export type FailureAction = "probe" | "fatal";
 export function actionOfFailure(error: unknown): FailureAction {
   if (!TikvError.is(error)) return "fatal";
   // A gRPC status from the store that may be transient.
-  if (error.kind === "server" && error instanceof RpcError && PASSING_CODES.has(error.code)) return "probe";
+  if (error.kind === "server" && error instanceof RpcError && TRANSIENT_CODES.has(error.code)) return "probe";
   return ACTION_OF_KIND[error.kind];
 }
 
@@ -52,4 +52,4 @@ const ACTION_OF_KIND: Readonly<Record<ErrorKind, FailureAction>> = {
   "undetermined": "fatal",
 };
 
-const PASSING_CODES: ReadonlySet<number> = new Set([GRPC.UNKNOWN, GRPC.INTERNAL, GRPC.DATA_LOSS]);
+const TRANSIENT_CODES: ReadonlySet<number> = new Set([GRPC.UNKNOWN, GRPC.INTERNAL, GRPC.DATA_LOSS]);

@@ -50,9 +50,9 @@ export class Replica {
   /** Its estimated wait exceeded the busy threshold. */
   isBusy = false;
   /** Timeouts and ServerIsBusy errors that count toward `isSuspect`. */
-  doubts = 0;
+  strikes = 0;
   /** The backoff to take before retrying this replica. */
-  owed: Owed | undefined;
+  pending: PendingBackoff | undefined;
 
   constructor(region: Region, index: number) {
     this.#region = region;
@@ -65,7 +65,7 @@ export class Replica {
   }
 }
 
-export interface Owed {
+export interface PendingBackoff {
   readonly backoff: BackoffName;
   readonly cause: unknown;
 }
@@ -79,17 +79,17 @@ export interface Choice {
 
 /** Returns the candidate with the highest score, breaking ties randomly, or undefined if there is none. */
 export function chooseReplica(replicas: readonly Replica[], choice: Choice): Replica | undefined {
-  let most = -1;
-  let equals = 0;
+  let best = -1;
+  let ties = 0;
   for (const replica of replicas) {
-    const marks = marksOf(replica, choice);
-    if (marks > most) [most, equals] = [marks, 1];
-    else if (marks === most) equals++;
+    const score = scoreOf(replica, choice);
+    if (score > best) [best, ties] = [score, 1];
+    else if (score === best) ties++;
   }
-  if (most < 0) return undefined;
+  if (best < 0) return undefined;
   // Avoids allocating a list of ties: this runs for every replica read.
-  let left = equals === 1 ? 0 : Math.floor(choice.random.next() * equals);
-  return replicas.find((replica) => marksOf(replica, choice) === most && left-- === 0);
+  let left = ties === 1 ? 0 : Math.floor(choice.random.next() * ties);
+  return replicas.find((replica) => scoreOf(replica, choice) === best && left-- === 0);
 }
 
 export function pick<T>(list: readonly T[], random: Random): T | undefined {
@@ -101,7 +101,7 @@ export function isStale(peer: RegionPeer): boolean {
   return peer.store.epoch !== peer.storeEpoch;
 }
 
-function mayBeAsked(replica: Replica, { leader, route, isSlow }: Choice): boolean {
+function isCandidate(replica: Replica, { leader, route, isSlow }: Choice): boolean {
   const { peer } = replica;
   if (isStale(peer) || peer.store.liveness === "unreachable") return false;
   const isLeader = replica === leader;
@@ -112,30 +112,30 @@ function mayBeAsked(replica: Replica, { leader, route, isSlow }: Choice): boolea
 
 // Each bit outweighs all lower ones, as in client-go's `calculateScore`
 // (`internal/locate/replica_selector.go`).
-const MARKS = { isUntried: 1, isWanted: 2, isPreferred: 4, isMatch: 8, isFast: 16 };
+const SCORE = { isUntried: 1, isWanted: 2, isPreferred: 4, isMatch: 8, isFast: 16 };
 
 // Returns -1 if the replica is not a candidate.
-function marksOf(replica: Replica, choice: Choice): number {
-  if (!mayBeAsked(replica, choice)) return -1;
+function scoreOf(replica: Replica, choice: Choice): number {
+  if (!isCandidate(replica, choice)) return -1;
   const { leader, route, isSlow } = choice;
   const { store } = replica.peer;
   const isFast = !isSlow(store);
-  let marks = replica === leader ? marksOfLeader(route, isFast) : marksOfOther(route, replica.peer);
-  if (isMatch(store, route)) marks += MARKS.isMatch;
-  if (isFast) marks += MARKS.isFast;
-  if (replica.attempts === 0) marks += MARKS.isUntried;
-  return marks;
+  let score = replica === leader ? scoreOfLeader(route, isFast) : scoreOfFollower(route, replica.peer);
+  if (isMatch(store, route)) score += SCORE.isMatch;
+  if (isFast) score += SCORE.isFast;
+  if (replica.attempts === 0) score += SCORE.isUntried;
+  return score;
 }
 
-function marksOfLeader({ mode, labels }: ReadRoute, isFast: boolean): number {
-  if (mode === "prefer-leader") return isFast ? MARKS.isPreferred : MARKS.isWanted;
+function scoreOfLeader({ mode, labels }: ReadRoute, isFast: boolean): number {
+  if (mode === "prefer-leader") return isFast ? SCORE.isPreferred : SCORE.isWanted;
   if (mode !== "mixed") return 0;
   // The leader needs no ReadIndex round trip, so it wins among replicas with matching labels.
-  return labels.size > 0 ? MARKS.isPreferred : MARKS.isWanted;
+  return labels.size > 0 ? SCORE.isPreferred : SCORE.isWanted;
 }
 
-function marksOfOther({ mode }: ReadRoute, { role }: RegionPeer): number {
-  return mode !== "learner" || role === "learner" ? MARKS.isWanted : 0;
+function scoreOfFollower({ mode }: ReadRoute, { role }: RegionPeer): number {
+  return mode !== "learner" || role === "learner" ? SCORE.isWanted : 0;
 }
 
 function isMatch(store: CachedStore, { labels, storeIds }: ReadRoute): boolean {

@@ -5,7 +5,7 @@
 import type { Random } from "../../async/time/clock.ts";
 import { BACKOFF_KINDS } from "../../async/operation/backoff.ts";
 import type { ReadKind, Region } from "../cache/region.ts";
-import { chooseReplica, isStale, type Owed, pick, type ReadRoute, Replica } from "./choice.ts";
+import { chooseReplica, isStale, type PendingBackoff, pick, type ReadRoute, Replica } from "./choice.ts";
 import type { CachedStore } from "../cache/store.ts";
 
 export { isStale, type ReadRoute, Replica } from "./choice.ts";
@@ -33,7 +33,7 @@ export type SelectorState =
   | "proxy"
   | "exhausted";
 
-export const SELECTOR_MOVES = {
+export const SELECTOR_TRANSITIONS = {
   "leader": ["leader", "suspect", "probe", "replica-read", "stale-read", "proxy", "exhausted"],
   "suspect": ["leader", "probe", "replica-read", "proxy", "exhausted"],
   "probe": ["leader", "suspect", "probe", "replica-read", "proxy", "exhausted"],
@@ -125,26 +125,26 @@ export class ReplicaSelector {
         this.#region.proxyIndex = -1;
       } else {
         const proxy = this.#pickProxy(leader);
-        return proxy === undefined ? this.#exhaust() : this.#move("proxy", leader, proxy);
+        return proxy === undefined ? this.#exhaust() : this.#transition("proxy", leader, proxy);
       }
     }
     if (canLead(leader) && !leader.isSuspect) {
       const idle = this.#pickIdle(leader);
-      return idle === undefined ? this.#move("leader", leader) : this.#move("replica-read", idle);
+      return idle === undefined ? this.#transition("leader", leader) : this.#transition("replica-read", idle);
     }
     const other = this.#pickOther();
     if (leader.isSuspect && canLead(leader)) {
       if (other !== undefined && !this.#hadSuspect) {
         this.#hadSuspect = true;
-        return this.#move("suspect", other);
+        return this.#transition("suspect", other);
       }
       // No peer reported another leader, so retry this one.
       leader.isSuspect = false;
-      return this.#move("leader", leader);
+      return this.#transition("leader", leader);
     }
     if (other === undefined) return this.#exhaust();
     const mayRead = this.#options.isTimedRead && leader.isTimedOut && !this.#isLeaderOnly;
-    return this.#move(mayRead ? "replica-read" : "probe", other);
+    return this.#transition(mayRead ? "replica-read" : "probe", other);
   }
 
   /** Retries the same replica if it has attempts left; otherwise calls `next()`. */
@@ -165,7 +165,7 @@ export class ReplicaSelector {
     }
     replica.isNotLeader = false;
     replica.isSuspect = false;
-    replica.doubts = 0;
+    replica.strikes = 0;
     // A replica redirected the read, so follow its hint instead of the route.
     if (canLead(replica)) this.#readsReplicas = false;
   }
@@ -179,22 +179,24 @@ export class ReplicaSelector {
   }
 
   /** Counts a timeout or ServerIsBusy. A healthy leader would not return them repeatedly. */
-  onDoubt(replica: Replica): void {
+  suspect(replica: Replica): void {
     if (replica !== this.leader || this.#hadSuspect) return;
-    replica.doubts++;
-    if (replica.doubts >= DOUBTS) replica.isSuspect = true;
+    replica.strikes++;
+    if (replica.strikes >= SUSPECT_STRIKES) replica.isSuspect = true;
   }
 
   /** Returns whether the next attempt would go to a follower, so that a backoff can be deferred. */
-  canGoElsewhere(): boolean {
+  hasAlternative(): boolean {
     const { leader } = this;
     return this.#readsReplicas || !canLead(leader) || leader.isSuspect;
   }
 
-  largestOwed(): Owed | undefined {
-    let largest: Owed | undefined;
-    for (const { owed } of this.#replicas) {
-      if (owed !== undefined && baseMs(owed) > (largest === undefined ? -1 : baseMs(largest))) largest = owed;
+  maxPending(): PendingBackoff | undefined {
+    let largest: PendingBackoff | undefined;
+    for (const { pending } of this.#replicas) {
+      if (pending !== undefined && baseMs(pending) > (largest === undefined ? -1 : baseMs(largest))) {
+        largest = pending;
+      }
     }
     return largest;
   }
@@ -205,19 +207,19 @@ export class ReplicaSelector {
     this.#reads++;
     // Retry a failed stale read on the leader: a lagging follower may keep lagging.
     if (route.isStale && this.#reads === 2 && leader.attempts === 0 && canLead(leader)) {
-      return this.#move("leader", leader);
+      return this.#transition("leader", leader);
     }
     // Once the leader has been tried, retry lagging followers with ReadIndex. If it timed out or is busy,
     // ReadIndex would be slow too, so continue with stale reads.
-    const isAlone = route.isStale && (leader.attempts === 0 || leader.isTimedOut || leader.isBusy);
-    const untried = isAlone ? this.#replicas.filter(({ attempts }) => attempts === 0) : this.#replicas;
+    const staysStale = route.isStale && (leader.attempts === 0 || leader.isTimedOut || leader.isBusy);
+    const untried = staysStale ? this.#replicas.filter(({ attempts }) => attempts === 0) : this.#replicas;
     let chosen = this.#choose(route, untried) ?? this.#choose(route);
     if (chosen === undefined && this.#liftThreshold()) chosen = this.#choose(route);
     if (chosen === undefined) return this.#exhaust();
     // Unlike client-go, send the leader a normal read. A stale read would not advance its max_ts, so a later
     // commit could change the snapshot.
-    if (chosen === leader) return this.#move("leader", leader);
-    return this.#move(isAlone ? "stale-read" : "replica-read", chosen);
+    if (chosen === leader) return this.#transition("leader", leader);
+    return this.#transition(staysStale ? "stale-read" : "replica-read", chosen);
   }
 
   #choose(route: ReadRoute, among: readonly Replica[] = this.#replicas): Replica | undefined {
@@ -251,8 +253,8 @@ export class ReplicaSelector {
     return idle;
   }
 
-  #move(state: Target["state"], replica: Replica, proxy?: Replica): Target | undefined {
-    const allowed: readonly SelectorState[] = SELECTOR_MOVES[this.#state];
+  #transition(state: Target["state"], replica: Replica, proxy?: Replica): Target | undefined {
+    const allowed: readonly SelectorState[] = SELECTOR_TRANSITIONS[this.#state];
     if (!allowed.includes(state)) return this.#exhaust();
     this.#state = state;
     replica.attempts++;
@@ -307,12 +309,12 @@ function hasAttemptsLeft(replica: Replica): boolean {
   return replica.attempts < MAX_LEADER_ATTEMPTS && replica.attemptedMs < MAX_LEADER_MS;
 }
 
-function baseMs(owed: Owed): number {
-  return BACKOFF_KINDS[owed.backoff].baseMs;
+function baseMs(pending: PendingBackoff): number {
+  return BACKOFF_KINDS[pending.backoff].baseMs;
 }
 
 // `maxReplicaAttempt` and `maxReplicaAttemptTime` of client-go.
 const MAX_LEADER_ATTEMPTS = 10;
 const MAX_LEADER_MS = 50_000;
 // Timeouts or ServerIsBusy errors without a wait estimate after which a leader is suspect.
-const DOUBTS = 2;
+const SUSPECT_STRIKES = 2;

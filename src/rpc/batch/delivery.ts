@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Reader } from "../../bytes/reader.ts";
-import type { Entry } from "./entry.ts";
+import type { BatchEntry } from "./entry.ts";
 
 /** The position of an entry's response in a message. */
 export class PendingResponse {
-  readonly entry: Entry;
+  readonly entry: BatchEntry;
   readonly start: number;
   readonly end: number;
 
-  constructor(entry: Entry, { pos, end }: Reader) {
+  constructor(entry: BatchEntry, { pos, end }: Reader) {
     this.entry = entry;
     this.start = pos;
     this.end = end;
@@ -37,7 +37,7 @@ export async function deliverInSlices(responses: readonly PendingResponse[], rea
 }
 
 /** Decodes a `BatchCommandsResponse.Response` and settles its entry. */
-export function deliver(entry: Entry, reader: Reader): void {
+export function deliver(entry: BatchEntry, reader: Reader): void {
   const expected = (entry.tag << 3 | BYTES) >>> 0;
   let reply: unknown;
   let hasReply = false;
@@ -52,23 +52,23 @@ export function deliver(entry: Entry, reader: Reader): void {
       const { decodeFrom } = entry.command;
       if (decodeFrom === undefined) {
         const bytes = reader.bytes();
-        entry.answerBytes = bytes.length;
+        entry.replyBytes = bytes.length;
         reply = entry.command.decode(bytes);
       } else {
         const outer = reader.enter();
-        entry.answerBytes = reader.end - reader.pos;
+        entry.replyBytes = reader.end - reader.pos;
         reply = decodeFrom(reader);
         reader.leave(outer);
       }
       hasReply = true;
     }
   } catch (cause) {
-    entry.garble("the response cannot be decoded", cause);
+    entry.failCorrupt("the response cannot be decoded", cause);
     return;
   }
   if (hasReply) entry.resolve(reply);
-  else if (isEmpty && entry.command.since !== undefined) entry.decline(entry.command.since);
-  else entry.garble("the response is empty or belongs to another command");
+  else if (isEmpty && entry.command.since !== undefined) entry.failUnsupported(entry.command.since);
+  else entry.failCorrupt("the response is empty or belongs to another command");
 }
 
 const BYTES = 2;

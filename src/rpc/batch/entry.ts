@@ -12,13 +12,13 @@ import type { BatchItem } from "./wire.ts";
 export interface EntryOwner {
   readonly address: string;
   /** `outcome` is the response or the error. */
-  onSettled(entry: Entry, isError: boolean, outcome: unknown): void;
+  onSettled(entry: BatchEntry, isError: boolean, outcome: unknown): void;
 }
 
 /** The queue or stream that holds a pending entry. */
 export interface EntryHolder {
   /** Called when the entry settles without a response. */
-  abandon(entry: Entry): void;
+  abandon(entry: BatchEntry): void;
 }
 
 export interface EntryRequest {
@@ -36,7 +36,7 @@ export interface EntryRequest {
  * A pending command. It settles on its response, its deadline, the caller's abort or the loss of its stream,
  * whichever comes first.
  */
-export class Entry implements BatchItem, AbortListener {
+export class BatchEntry implements BatchItem, AbortListener {
   readonly id: number;
   readonly command: Descriptor<unknown, unknown>;
   readonly tag: number;
@@ -54,7 +54,7 @@ export class Entry implements BatchItem, AbortListener {
   /** Whether it was written to a stream. */
   isSent = false;
   sentAt = 0;
-  answerBytes = 0;
+  replyBytes = 0;
   isSettled = false;
   readonly #owner: EntryOwner;
   #resolve: (reply: unknown) => void;
@@ -111,31 +111,31 @@ export class Entry implements BatchItem, AbortListener {
 
   expire(now: number): void {
     const waited = `${Math.round(now - this.startedAt)} ms`;
-    const seen = this.isSent ? `no response within ${waited}` : `it could not be sent within ${waited}`;
-    this.reject(this.error("timeout", seen, GRPC.DEADLINE_EXCEEDED));
+    const reason = this.isSent ? `no response within ${waited}` : `it could not be sent within ${waited}`;
+    this.reject(this.error("timeout", reason, GRPC.DEADLINE_EXCEEDED));
   }
 
   /** Rejects because the response is malformed. The command was executed. */
-  garble(seen: string, cause?: unknown): void {
-    this.reject(this.error("protocol", seen, GRPC.INTERNAL, cause));
+  failCorrupt(reason: string, cause?: unknown): void {
+    this.reject(this.error("protocol", reason, GRPC.INTERNAL, cause));
   }
 
   /** Rejects because the response exceeds the size limit. The command was executed. */
-  refuse(size: number, limit: number): void {
-    const seen = `the response has ${size} bytes, the limit is ${limit}; raise "maxResponseBytes"`;
-    this.reject(this.error("too-large", seen, GRPC.RESOURCE_EXHAUSTED));
+  failTooLarge(size: number, limit: number): void {
+    const reason = `the response has ${size} bytes, the limit is ${limit}; raise "maxResponseBytes"`;
+    this.reject(this.error("too-large", reason, GRPC.RESOURCE_EXHAUSTED));
   }
 
   /**
    * Rejects because the store predates the command. TiKV ignores the unknown field and returns an empty
    * response (`handle_batch_commands_request` in `src/server/service/kv.rs`).
    */
-  decline(since: string): void {
+  failUnsupported(since: string): void {
     const { address } = this.#owner;
     const method = this.command.name;
-    const seen = `the store does not support it, TiKV ${since} or newer is required`;
+    const reason = `the store does not support it, TiKV ${since} or newer is required`;
     this.reject(
-      new RpcError("unsupported", `RPC error (${method} to ${address}): ${seen}`, {
+      new RpcError("unsupported", `RPC error (${method} to ${address}): ${reason}`, {
         code: GRPC.UNIMPLEMENTED,
         origin: "peer",
         isMaybeExecuted: false,
@@ -145,11 +145,11 @@ export class Entry implements BatchItem, AbortListener {
   }
 
   /** Creates the error for a command sent to a store of another cluster, which does not execute it. */
-  misdirect(cause: unknown): RpcError {
+  mismatchError(cause: unknown): RpcError {
     const { address } = this.#owner;
     const method = this.command.name;
-    const seen = "a store of another cluster has this address";
-    return new RpcError("cluster-mismatch", `RPC error (${method} to ${address}): ${seen}`, {
+    const reason = "a store of another cluster has this address";
+    return new RpcError("cluster-mismatch", `RPC error (${method} to ${address}): ${reason}`, {
       code: GRPC.INVALID_ARGUMENT,
       origin: "peer",
       isMaybeExecuted: false,
@@ -161,13 +161,13 @@ export class Entry implements BatchItem, AbortListener {
   /** Creates a client-side error for this command. */
   error(
     kind: "timeout" | "protocol" | "overloaded" | "closed" | "too-large",
-    seen: string,
+    reason: string,
     code: number,
     cause?: unknown,
   ): RpcError {
     const { address } = this.#owner;
     const method = this.command.name;
-    return new RpcError(kind, `RPC error (${method} to ${address}): ${seen}`, {
+    return new RpcError(kind, `RPC error (${method} to ${address}): ${reason}`, {
       code,
       origin: kind === "protocol" || kind === "too-large" ? "transport" : "caller",
       isMaybeExecuted: this.isSent,
@@ -180,8 +180,8 @@ export class Entry implements BatchItem, AbortListener {
     this.isSettled = true;
     // These retain the promise and thus the response. An entry promoted to the old generation would keep both
     // alive until the next full GC.
-    this.#resolve = forgotten;
-    this.#reject = forgotten;
+    this.#resolve = noop;
+    this.#reject = noop;
     if (this.#signal !== undefined) noteListenerDone(this.#signal);
     // On success, the stream already removed the entry before decoding.
     if (isError) this.holder?.abandon(this);
@@ -189,4 +189,4 @@ export class Entry implements BatchItem, AbortListener {
   }
 }
 
-function forgotten(): void {}
+function noop(): void {}

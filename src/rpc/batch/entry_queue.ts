@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Entry, EntryHolder } from "./entry.ts";
+import type { BatchEntry, EntryHolder } from "./entry.ts";
 
 /**
  * A priority queue of unsent commands, FIFO within a priority. Settled entries are removed lazily, and
  * compacted once they make up half of the queue.
  */
 export class EntryQueue implements EntryHolder {
-  #entries: Entry[] = [];
+  #entries: BatchEntry[] = [];
   #head = 0;
   #live = 0;
   #bytes = 0;
@@ -22,14 +22,14 @@ export class EntryQueue implements EntryHolder {
     return this.#bytes;
   }
 
-  push(entry: Entry): void {
+  push(entry: BatchEntry): void {
     entry.holder = this;
     this.#live++;
     this.#bytes += entry.size;
     const entries = this.#entries;
     if (entry.priority > 0) {
       let at = entries.length;
-      while (at > this.#head && (entries[at - 1] as Entry).priority < entry.priority) at--;
+      while (at > this.#head && (entries[at - 1] as BatchEntry).priority < entry.priority) at--;
       if (at < entries.length) {
         entries.splice(at, 0, entry);
         return;
@@ -38,10 +38,10 @@ export class EntryQueue implements EntryHolder {
     entries.push(entry);
   }
 
-  peek(): Entry | undefined {
+  peek(): BatchEntry | undefined {
     const entries = this.#entries;
     while (this.#head < entries.length) {
-      const entry = entries[this.#head] as Entry;
+      const entry = entries[this.#head] as BatchEntry;
       if (!entry.isSettled) return entry;
       this.#head++;
     }
@@ -51,14 +51,14 @@ export class EntryQueue implements EntryHolder {
 
   /** Removes the entry that `peek()` returned. */
   shift(): void {
-    const entry = this.#entries[this.#head] as Entry;
+    const entry = this.#entries[this.#head] as BatchEntry;
     this.#head++;
     this.#live--;
     this.#bytes -= entry.size;
     if (this.#head === this.#entries.length) this.#reset();
   }
 
-  abandon(entry: Entry): void {
+  abandon(entry: BatchEntry): void {
     this.#live--;
     this.#bytes -= entry.size;
     const waiting = this.#entries.length - this.#head;
@@ -68,12 +68,12 @@ export class EntryQueue implements EntryHolder {
   }
 
   /** Returns the unsettled entries, in order. */
-  waiting(): Entry[] {
+  waiting(): BatchEntry[] {
     return this.#entries.slice(this.#head).filter((entry) => !entry.isSettled);
   }
 
   /** Removes and returns the unsettled entries, in order. */
-  takeAll(): Entry[] {
+  takeAll(): BatchEntry[] {
     const waiting = this.waiting();
     for (const entry of waiting) entry.holder = undefined;
     this.#live = 0;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Entry } from "./entry.ts";
+import type { BatchEntry } from "./entry.ts";
 
 /**
  * In-flight entries by request ID, in a hash table with linear probing.
@@ -9,19 +9,19 @@ import type { Entry } from "./entry.ts";
  * This table clears a slot on deletion.
  */
 export class EntryTable {
-  #slots: (Entry | undefined)[] = emptySlots(LEAST_SLOTS);
+  #slots: (BatchEntry | undefined)[] = emptySlots(MIN_SLOTS);
   #size = 0;
 
   get size(): number {
     return this.#size;
   }
 
-  get(id: number): Entry | undefined {
+  get(id: number): BatchEntry | undefined {
     return this.#slots[this.#slotOf(id)];
   }
 
   /** The entry's ID must be absent. */
-  add(entry: Entry): void {
+  add(entry: BatchEntry): void {
     if (++this.#size * 2 > this.#slots.length) this.#grow();
     this.#slots[this.#slotOf(entry.id)] = entry;
   }
@@ -46,12 +46,12 @@ export class EntryTable {
   }
 
   /** Returns the entries in ID order. */
-  values(): Entry[] {
+  values(): BatchEntry[] {
     return this.#slots.filter((entry) => entry !== undefined).sort((a, b) => a.id - b.id);
   }
 
   clear(): void {
-    this.#slots = emptySlots(LEAST_SLOTS);
+    this.#slots = emptySlots(MIN_SLOTS);
     this.#size = 0;
   }
 
@@ -83,9 +83,9 @@ function homeOf(id: number, mask: number): number {
   return Math.imul(id, 0x9e3779b9) >>> Math.clz32(mask);
 }
 
-function emptySlots(count: number): (Entry | undefined)[] {
-  return new Array<Entry | undefined>(count).fill(undefined);
+function emptySlots(count: number): (BatchEntry | undefined)[] {
+  return new Array<BatchEntry | undefined>(count).fill(undefined);
 }
 
 /** Table sizes must be powers of two. */
-const LEAST_SLOTS = 64;
+const MIN_SLOTS = 64;

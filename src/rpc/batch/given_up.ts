@@ -5,7 +5,7 @@
  * They count as in flight only while TiKV may still be executing them, because some never get a response,
  * such as proposals in a Raft group without a quorum.
  */
-export class GivenUp {
+export class AbandonedCommands {
   // By ID, the time until which a command counts as in flight.
   readonly #until = new Map<number, number>();
   // IDs that no longer count as in flight, oldest first.
@@ -18,18 +18,18 @@ export class GivenUp {
   }
 
   /** Number of commands without a response. */
-  get unanswered(): number {
+  get total(): number {
     return this.#until.size + this.#late.size;
   }
 
   add(id: number, deadlineAt: number, now: number): void {
-    const until = Math.min(deadlineAt, now + LONGEST_MS) + GRACE_MS;
+    const until = Math.min(deadlineAt, now + MAX_EXECUTION_MS) + GRACE_MS;
     this.#until.set(id, until);
     this.#nextAt = Math.min(this.#nextAt, until);
   }
 
   /** Removes a command when its response arrives. Returns false if the ID is unknown. */
-  answer(id: number): boolean {
+  remove(id: number): boolean {
     return this.#until.delete(id) || this.#late.delete(id);
   }
 
@@ -63,6 +63,6 @@ export class GivenUp {
  */
 const GRACE_MS = 100;
 /** Applies to commands without a deadline. */
-const LONGEST_MS = 60_000;
+const MAX_EXECUTION_MS = 60_000;
 /** Responses to older commands are reported as unknown. */
 const MAX_LATE = 16_384;

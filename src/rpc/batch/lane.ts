@@ -6,11 +6,11 @@ import type { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC, type RpcError } from "../grpc_status.ts";
 import type { Metadata, Transport, WireStatus } from "../transport.ts";
 import { DeadlineWatch } from "../../async/time/deadline_watch.ts";
-import { Entry, type EntryOwner, type EntryRequest } from "./entry.ts";
+import { BatchEntry, type EntryOwner, type EntryRequest } from "./entry.ts";
 import { EntryQueue } from "./entry_queue.ts";
-import { BATCH_COMMANDS_PATH, BatchStream, type Carried, type StreamOwner } from "./stream.ts";
+import { BATCH_COMMANDS_PATH, BatchStream, type BatchStreamOwner, type InFlight } from "./stream.ts";
 import { BatchWait, type BatchWaitSettings } from "./wait.ts";
-import type { BatchAnswers } from "./wire.ts";
+import type { BatchResponses } from "./wire.ts";
 import { messageSize } from "./wire.ts";
 
 /** Limits of the batch streams to one store. */
@@ -30,30 +30,30 @@ export interface LaneLimits {
 }
 
 export interface LanesOwner {
-  onAnswers(answers: BatchAnswers): void;
+  onResponses(responses: BatchResponses): void;
   /** A batch was sent; `waiting` commands remain queued. */
   onBatch(commands: number, waiting: number): void;
   /** Queued commands cannot be sent now. */
   onBlocked?(waiting: number): void;
-  onLateAnswer(): void;
+  onLate(): void;
   onUnknownId(id: number): void;
-  onSettled(entry: Entry, isError: boolean, outcome: unknown): void;
+  onSettled(entry: BatchEntry, isError: boolean, outcome: unknown): void;
   /**
    * The store returned UNIMPLEMENTED: for BatchCommands itself or, if `hasResponded`, for one of these
    * commands. They must be resent as unary calls.
    */
   onUnimplemented(
-    entries: Entry[],
-    about: { readonly hasAnswered: boolean; readonly forwardedHost: string | undefined },
+    entries: BatchEntry[],
+    about: { readonly hasResponded: boolean; readonly forwardedHost: string | undefined },
   ): void;
   /** The store ended the stream before its first response, with a status that gives no reason. */
-  onUnexplained(entries: Entry[], about: UnexplainedEnd): void;
+  onUnexplained(entries: BatchEntry[], about: UnexplainedEnd): void;
 }
 
 export interface UnexplainedEnd {
   readonly forwardedHost: string | undefined;
   /** The error to use if no more specific cause is found. */
-  readonly errorFor: (entry: Entry) => RpcError;
+  readonly errorFor: (entry: BatchEntry) => RpcError;
 }
 
 export interface LanesTarget {
@@ -71,7 +71,7 @@ export interface LanesTarget {
  * A lane is one connection. Each is filled before the next is used, because round-robin would split every
  * batch and lose the CPU savings on both sides.
  */
-export class BatchLanes implements EntryOwner, StreamOwner {
+export class BatchLanes implements EntryOwner, BatchStreamOwner {
   readonly address: string;
   readonly #target: LanesTarget;
   readonly #limits: LaneLimits;
@@ -116,7 +116,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
 
   /** Number of commands that the store may be executing. */
   get inFlight(): number {
-    this.#expireGivenUp();
+    this.#expireAbandoned();
     return this.#countInFlight();
   }
 
@@ -125,8 +125,8 @@ export class BatchLanes implements EntryOwner, StreamOwner {
   }
 
   /** Returns all unsettled entries, queued or in flight. */
-  unanswered(): Entry[] {
-    return this.#everything();
+  pending(): BatchEntry[] {
+    return this.#entries();
   }
 
   /** Whether the queue accepts a command with a context and body of this size. */
@@ -138,7 +138,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
   submit(request: EntryRequest, resolve: (reply: unknown) => void, reject: (reason: unknown) => void): void {
     const now = this.#target.clock.now();
     const size = messageSize(request.context, request.body) + ENVELOPE_BYTES;
-    const entry = new Entry(++this.#lastId, request, { size, now, owner: this }, resolve, reject);
+    const entry = new BatchEntry(++this.#lastId, request, { size, now, owner: this }, resolve, reject);
     this.#live++;
     if (request.deadline.isAborted) {
       entry.reject(request.deadline.signal?.reason);
@@ -170,7 +170,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
 
   /** Rejects all commands with this cause and ends the streams. */
   close(cause: TikvError): void {
-    for (const entry of this.#everything()) {
+    for (const entry of this.#entries()) {
       entry.reject(entry.error("closed", cause.message, GRPC.CANCELLED, cause));
     }
     for (const stream of [...this.#streams, ...this.#outdated]) {
@@ -182,7 +182,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     this.#watch.stop();
   }
 
-  onSettled(entry: Entry, isError: boolean, outcome: unknown): void {
+  onSettled(entry: BatchEntry, isError: boolean, outcome: unknown): void {
     this.#live--;
     if (this.#live === 0) {
       this.#watch.pause();
@@ -191,14 +191,14 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     this.#owner.onSettled(entry, isError, outcome);
   }
 
-  onAnswers(answers: BatchAnswers): void {
-    if (this.#wait !== undefined) this.#wait.load = answers.transportLayerLoad;
+  onResponses(responses: BatchResponses): void {
+    if (this.#wait !== undefined) this.#wait.load = responses.transportLayerLoad;
     if (this.#queue.length > 0) this.#flushSoon();
-    this.#owner.onAnswers(answers);
+    this.#owner.onResponses(responses);
   }
 
-  onLateAnswer(): void {
-    this.#owner.onLateAnswer();
+  onLate(): void {
+    this.#owner.onLate();
   }
 
   onUnknownId(id: number): void {
@@ -217,7 +217,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     if (this.#queue.length > 0) this.#flushSoon();
   }
 
-  onBroken(stream: BatchStream, status: WireStatus, { entries, isSingle }: Carried): void {
+  onBroken(stream: BatchStream, status: WireStatus, { entries, isSingle }: InFlight): void {
     this.#outdated.delete(stream);
     const lane = this.#streams.indexOf(stream);
     if (lane >= 0) this.#streams[lane] = undefined;
@@ -225,15 +225,15 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     if (status.code === GRPC.UNIMPLEMENTED && status.origin === "peer") {
       // A sole command caused the error and was not executed. Of several, some may have been, so resend only
       // idempotent ones.
-      const again: Entry[] = [];
+      const again: BatchEntry[] = [];
       for (const entry of entries) {
         if (isSingle || entry.command.isIdempotent) again.push(entry);
         else entry.reject(failed(entry, this.address));
       }
-      if (!stream.hasAnswered) again.push(...this.#queue.takeAll());
-      const { hasAnswered } = stream;
-      this.#owner.onUnimplemented(again, { hasAnswered, forwardedHost: this.#target.forwardedHost });
-    } else if (entries.length > 0 && !stream.hasAnswered && isUnexplained(status)) {
+      if (!stream.hasResponded) again.push(...this.#queue.takeAll());
+      const { hasResponded } = stream;
+      this.#owner.onUnimplemented(again, { hasResponded, forwardedHost: this.#target.forwardedHost });
+    } else if (entries.length > 0 && !stream.hasResponded && isUnexplained(status)) {
       const { forwardedHost } = this.#target;
       this.#owner.onUnexplained(entries, {
         forwardedHost,
@@ -266,7 +266,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
       const stream = this.#pickStream();
       if (stream === undefined) return this.#owner.onBlocked?.(this.#queue.length);
-      const batch = this.#takeBatch(next, this.#room());
+      const batch = this.#takeBatch(next, this.#capacity());
       if (batch.length === 0) return this.#owner.onBlocked?.(this.#queue.length);
       this.batches++;
       this.commands += batch.length;
@@ -293,14 +293,14 @@ export class BatchLanes implements EntryOwner, StreamOwner {
    * Returns the remaining in-flight capacity. If there is none, schedules a recheck for when an abandoned
    * command expires.
    */
-  #room(): number {
-    const room = this.#limits.maxInFlight - this.#countInFlight();
-    if (room > 0) return room;
-    this.#watch.watch(this.#expireGivenUp());
+  #capacity(): number {
+    const capacity = this.#limits.maxInFlight - this.#countInFlight();
+    if (capacity > 0) return capacity;
+    this.#watch.watch(this.#expireAbandoned());
     return this.#limits.maxInFlight - this.#countInFlight();
   }
 
-  #expireGivenUp(): number {
+  #expireAbandoned(): number {
     const now = this.#target.clock.now();
     let next = Infinity;
     for (const stream of this.#streams) next = Math.min(next, stream?.expire(now) ?? Infinity);
@@ -309,13 +309,13 @@ export class BatchLanes implements EntryOwner, StreamOwner {
   }
 
   /** Dequeues as many commands as the message limits and `capacity` allow. */
-  #takeBatch(first: Entry, room: number): Entry[] {
-    const batch: Entry[] = [];
+  #takeBatch(first: BatchEntry, capacity: number): BatchEntry[] {
+    const batch: BatchEntry[] = [];
     let bytes = 0;
-    for (let next: Entry | undefined = first; next !== undefined; next = this.#queue.peek()) {
+    for (let next: BatchEntry | undefined = first; next !== undefined; next = this.#queue.peek()) {
       if (batch.length === this.#limits.maxBatchSize) break;
       // Urgent commands bypass the in-flight limit.
-      if (batch.length >= room && next.priority < URGENT) break;
+      if (batch.length >= capacity && next.priority < URGENT) break;
       if (batch.length > 0 && bytes + next.size > MAX_BATCH_BYTES) break;
       this.#queue.shift();
       batch.push(next);
@@ -351,7 +351,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
 
   #expire(now: number): number {
     let next = Infinity;
-    for (const entry of this.#everything()) {
+    for (const entry of this.#entries()) {
       if (entry.deadline.at <= now) entry.expire(now);
       else if (entry.deadline.at < next) next = entry.deadline.at;
     }
@@ -359,7 +359,7 @@ export class BatchLanes implements EntryOwner, StreamOwner {
     return next;
   }
 
-  #everything(): Entry[] {
+  #entries(): BatchEntry[] {
     const entries = this.#queue.waiting();
     for (const stream of [...this.#streams, ...this.#outdated]) {
       if (stream !== undefined) { for (const entry of stream.pending()) entries.push(entry); }
@@ -374,16 +374,16 @@ export class BatchLanes implements EntryOwner, StreamOwner {
  */
 function brokenBy(
   status: WireStatus,
-  { hasAnswered }: BatchStream,
-): (entry: Entry, address: string) => RpcError {
+  { hasResponded }: BatchStream,
+): (entry: BatchEntry, address: string) => RpcError {
   // A proxy can revoke access in the middle of a stream, after it has forwarded commands.
-  const isRefusal = !hasAnswered &&
+  const isAuthError = !hasResponded &&
     (status.code === GRPC.UNAUTHENTICATED || status.code === GRPC.PERMISSION_DENIED);
   const end: WireStatus = {
     ...status,
     code: status.code === GRPC.OK ? GRPC.UNAVAILABLE : status.code,
     message: status.code === GRPC.OK ? "the peer ended the stream" : status.message,
-    origin: status.origin === "peer" && !isRefusal ? "transport" : status.origin,
+    origin: status.origin === "peer" && !isAuthError ? "transport" : status.origin,
     // UNIMPLEMENTED implies "not executed" for one command, but not for the others on the stream.
     isMaybeExecuted: status.isMaybeExecuted || status.code === GRPC.UNIMPLEMENTED,
   };

@@ -8,7 +8,7 @@ export interface ReducedBatch {
   /** Oversized responses are replaced by empty ones. */
   readonly message: Uint8Array;
   /** Sizes of the oversized responses, by index. */
-  readonly refused: ReadonlyMap<number, number>;
+  readonly skipped: ReadonlyMap<number, number>;
 }
 
 /**
@@ -17,11 +17,11 @@ export interface ReducedBatch {
  * skipped without being buffered.
  */
 export class LargeBatch {
-  readonly #maxAnswerBytes: number;
+  readonly #maxResponseBytes: number;
   readonly #onEnd: (batch: ReducedBatch) => void;
   readonly #kept = new Writer(64 * 1024);
-  readonly #refused = new Map<number, number>();
-  #answers = 0;
+  readonly #skipped = new Map<number, number>();
+  #responses = 0;
   /** Remaining bytes of the message. */
   #left: number;
   /** The current field's tag and its length or varint value. */
@@ -30,9 +30,9 @@ export class LargeBatch {
   #fieldLeft = 0;
   #isKept = true;
 
-  constructor(size: number, maxAnswerBytes: number, onEnd: (batch: ReducedBatch) => void) {
+  constructor(size: number, maxResponseBytes: number, onEnd: (batch: ReducedBatch) => void) {
     this.#left = size;
-    this.#maxAnswerBytes = maxAnswerBytes;
+    this.#maxResponseBytes = maxResponseBytes;
     this.#onEnd = onEnd;
   }
 
@@ -53,7 +53,7 @@ export class LargeBatch {
     this.#left -= chunk.length;
     if (this.#left > 0) return;
     if (this.#head.length > 0 || this.#fieldLeft > 0) throw unreadable("it ends inside a field");
-    this.#onEnd({ message: this.#kept.finish(), refused: this.#refused });
+    this.#onEnd({ message: this.#kept.finish(), skipped: this.#skipped });
   }
 
   /** Starts a field once its head is complete. */
@@ -76,13 +76,13 @@ export class LargeBatch {
 
   #begin(length: number, tag?: number): void {
     this.#fieldLeft = length;
-    this.#isKept = tag !== RESPONSES || length <= this.#maxAnswerBytes;
+    this.#isKept = tag !== RESPONSES || length <= this.#maxResponseBytes;
     if (this.#isKept) this.#kept.raw(Uint8Array.from(this.#head));
     else {
-      this.#refused.set(this.#answers, length);
+      this.#skipped.set(this.#responses, length);
       this.#kept.varint(RESPONSES).varint(0);
     }
-    if (tag === RESPONSES) this.#answers++;
+    if (tag === RESPONSES) this.#responses++;
     this.#head = [];
   }
 }

@@ -8,31 +8,31 @@ import type { Writer } from "../../bytes/writer.ts";
 import { TikvError } from "../../errors.ts";
 import type { Endpoint, Metadata, Transport, WireStatus, WireStream } from "../transport.ts";
 import { deliver, deliverInSlices, PendingResponse, SLICE_BYTES } from "./delivery.ts";
-import type { Entry, EntryHolder } from "./entry.ts";
+import type { BatchEntry, EntryHolder } from "./entry.ts";
 import { EntryTable } from "./entry_table.ts";
-import { GivenUp } from "./given_up.ts";
+import { AbandonedCommands } from "./given_up.ts";
 import { LargeBatch } from "./large_batch.ts";
 import { returnBuffer, takeBuffer } from "./spare_buffers.ts";
-import { BatchAnswers, writeBatchRequest } from "./wire.ts";
+import { BatchResponses, writeBatchRequest } from "./wire.ts";
 
-export interface StreamOwner {
+export interface BatchStreamOwner {
   /** Responses were delivered, which frees in-flight capacity. */
-  onAnswers(answers: BatchAnswers): void;
+  onResponses(responses: BatchResponses): void;
   /** A response matches neither a pending nor an abandoned command. */
   onUnknownId(id: number): void;
   /** A response arrived for an abandoned command. */
-  onLateAnswer(): void;
+  onLate(): void;
   /** The send buffer has drained. */
   onDrain(): void;
   /** The stream accepts no new commands; in-flight ones continue. */
   onOutdated(stream: BatchStream): void;
   /** The stream has closed, and the owner must settle its commands. */
-  onBroken(stream: BatchStream, status: WireStatus, carried: Carried): void;
+  onBroken(stream: BatchStream, status: WireStatus, inFlight: InFlight): void;
 }
 
 /** The commands in flight when a stream closed. */
-export interface Carried {
-  readonly entries: Entry[];
+export interface InFlight {
+  readonly entries: BatchEntry[];
   /** At most one command was in flight, including abandoned ones, so it caused the status. */
   readonly isSingle: boolean;
 }
@@ -56,29 +56,29 @@ export const BATCH_COMMANDS_PATH = "/tikvpb.Tikv/BatchCommands";
  */
 export class BatchStream implements EntryHolder {
   readonly #clock: Clock;
-  readonly #owner: StreamOwner;
-  readonly #maxAnswerBytes: number;
+  readonly #owner: BatchStreamOwner;
+  readonly #maxResponseBytes: number;
   readonly #wire: WireStream;
   readonly #pending = new EntryTable();
-  readonly #givenUp = new GivenUp();
-  readonly #answers = new BatchAnswers();
+  readonly #abandoned = new AbandonedCommands();
+  readonly #responses = new BatchResponses();
   /**
    * The buffer in which the transport is assembling a message. No other message may be read after `onMessage`
    * returns.
    */
   #assembled: Uint8Array | undefined;
   #isBlocked = false;
-  #isOver = false;
+  #isClosed = false;
   // If set, the stream ends after its last command.
   #isOutdated = false;
-  #hasAnswered = false;
+  #hasResponded = false;
   // Set if the client cancelled the stream because of a malformed message.
   #corruption: TikvError | undefined;
 
-  constructor(target: StreamTarget, owner: StreamOwner) {
+  constructor(target: StreamTarget, owner: BatchStreamOwner) {
     this.#clock = target.clock;
     this.#owner = owner;
-    this.#maxAnswerBytes = target.maxMessageBytes;
+    this.#maxResponseBytes = target.maxMessageBytes;
     this.#wire = target.transport.stream(target.endpoint, BATCH_COMMANDS_PATH, {
       onMessage: (message) => this.#receive(message),
       allocate: (size) => this.#assembled = takeBuffer(size),
@@ -88,7 +88,7 @@ export class BatchStream implements EntryHolder {
         owner.onDrain();
       },
       onOutdated: () => {
-        if (this.#isOver || this.#isOutdated) return;
+        if (this.#isClosed || this.#isOutdated) return;
         this.#isOutdated = true;
         owner.onOutdated(this);
         this.#endIfDone();
@@ -104,28 +104,28 @@ export class BatchStream implements EntryHolder {
 
   /** Number of commands that the store may be executing, including abandoned ones. */
   get inFlight(): number {
-    return this.#pending.size + this.#givenUp.count;
+    return this.#pending.size + this.#abandoned.count;
   }
 
   /** Whether the stream accepts commands. */
   get isReady(): boolean {
-    return !this.#isBlocked && !this.#isOver && !this.#isOutdated;
+    return !this.#isBlocked && !this.#isClosed && !this.#isOutdated;
   }
 
-  get isOver(): boolean {
-    return this.#isOver;
+  get isClosed(): boolean {
+    return this.#isClosed;
   }
 
   /** After a response, UNIMPLEMENTED refers to a command and not to BatchCommands itself. */
-  get hasAnswered(): boolean {
-    return this.#hasAnswered;
+  get hasResponded(): boolean {
+    return this.#hasResponded;
   }
 
-  pending(): readonly Entry[] {
+  pending(): readonly BatchEntry[] {
     return this.#pending.values();
   }
 
-  send(entries: readonly Entry[], writer: Writer): void {
+  send(entries: readonly BatchEntry[], writer: Writer): void {
     const now = this.#clock.now();
     for (const entry of entries) {
       entry.holder = this;
@@ -137,21 +137,21 @@ export class BatchStream implements EntryHolder {
     this.#isBlocked = !sendMessage(this.#wire, writeBatchRequest(writer, entries, this.#clock.wallNow()));
   }
 
-  abandon(entry: Entry): void {
+  abandon(entry: BatchEntry): void {
     if (this.#pending.delete(entry.id)) {
-      this.#givenUp.add(entry.id, entry.deadline.at, this.#clock.now());
+      this.#abandoned.add(entry.id, entry.deadline.at, this.#clock.now());
     }
     this.#endIfDone();
   }
 
   /** See {@linkcode AbandonedCommands.expire}. */
   expire(now: number): number {
-    return this.#givenUp.expire(now);
+    return this.#abandoned.expire(now);
   }
 
   /** Half-closes the stream. */
   retire(): void {
-    this.#isOver = true;
+    this.#isClosed = true;
     this.#wire.end();
   }
 
@@ -162,60 +162,60 @@ export class BatchStream implements EntryHolder {
 
   /** Returns a sink for a message that exceeds the limit for one response. */
   #receiveLarge(size: number): (chunk: Uint8Array) => void {
-    const batch = new LargeBatch(size, this.#maxAnswerBytes, ({ message, refused }) => {
-      this.#receive(message, refused);
+    const batch = new LargeBatch(size, this.#maxResponseBytes, ({ message, skipped }) => {
+      this.#receive(message, skipped);
     });
     return (chunk) => {
       if (this.#corruption !== undefined) return;
       try {
         batch.take(chunk);
       } catch (cause) {
-        this.#giveUp(cause);
+        this.#failCorrupt(cause);
       }
     };
   }
 
-  #receive(message: Uint8Array, refused?: ReadonlyMap<number, number>): void {
-    if (this.#isOver && this.#pending.size === 0) return;
-    const answers = this.#answers;
+  #receive(message: Uint8Array, skipped?: ReadonlyMap<number, number>): void {
+    if (this.#isClosed && this.#pending.size === 0) return;
+    const responses = this.#responses;
     const reader = new Reader(message);
     try {
-      answers.read(reader);
+      responses.read(reader);
     } catch (cause) {
-      this.#giveUp(cause);
+      this.#failCorrupt(cause);
       return;
     }
-    this.#hasAnswered = true;
+    this.#hasResponded = true;
     const isOwn = message === this.#assembled;
     this.#assembled = undefined;
     const sliced: PendingResponse[] | undefined = isOwn && message.length > SLICE_BYTES ? [] : undefined;
-    for (let index = 0; index < answers.count; index++) {
-      const id = answers.ids[index] as number;
+    for (let index = 0; index < responses.count; index++) {
+      const id = responses.ids[index] as number;
       const entry = this.#pending.get(id);
       if (entry === undefined) {
-        if (this.#givenUp.answer(id)) this.#owner.onLateAnswer();
+        if (this.#abandoned.remove(id)) this.#owner.onLate();
         else this.#owner.onUnknownId(id);
         continue;
       }
       this.#pending.delete(id);
-      const size = refused?.get(index);
+      const size = skipped?.get(index);
       if (size !== undefined) {
-        entry.refuse(size, this.#maxAnswerBytes);
+        entry.failTooLarge(size, this.#maxResponseBytes);
         continue;
       }
-      reader.pos = answers.starts[index] as number;
-      reader.end = answers.ends[index] as number;
+      reader.pos = responses.starts[index] as number;
+      reader.end = responses.ends[index] as number;
       if (sliced === undefined) deliver(entry, reader);
       else sliced.push(new PendingResponse(entry, reader));
     }
     if (sliced !== undefined) void deliverInSlices(sliced, reader).then(() => returnBuffer(message));
     this.#endIfDone();
-    this.#owner.onAnswers(answers);
+    this.#owner.onResponses(responses);
     if (isOwn && sliced === undefined) returnBuffer(message);
   }
 
   // A malformed message may have contained any pending response, so the whole stream must fail.
-  #giveUp(cause: unknown): void {
+  #failCorrupt(cause: unknown): void {
     this.#corruption = TikvError.is(cause)
       ? cause
       : new TikvError("protocol", "Cannot read the batch", { cause });
@@ -223,20 +223,20 @@ export class BatchStream implements EntryHolder {
   }
 
   #endIfDone(): void {
-    if (!this.#isOutdated || this.#isOver || this.#pending.size > 0) return;
+    if (!this.#isOutdated || this.#isClosed || this.#pending.size > 0) return;
     // An abandoned command may be blocked by flow control forever, and a half-close with it.
-    if (this.#givenUp.unanswered > 0) {
+    if (this.#abandoned.total > 0) {
       this.#wire.cancel(new TikvError("connection", "The stream was replaced"));
     } else this.retire();
   }
 
   #close(status: WireStatus): void {
-    this.#isOver = true;
+    this.#isClosed = true;
     const entries = this.#pending.values();
-    const carried: Carried = { entries, isSingle: entries.length + this.#givenUp.unanswered <= 1 };
+    const inFlight: InFlight = { entries, isSingle: entries.length + this.#abandoned.total <= 1 };
     this.#pending.clear();
-    this.#givenUp.clear();
-    this.#owner.onBroken(this, this.#reasonOf(status), carried);
+    this.#abandoned.clear();
+    this.#owner.onBroken(this, this.#reasonOf(status), inFlight);
   }
 
   // Cancelling over a malformed message yields `origin: "caller"`; report it as a transport failure.

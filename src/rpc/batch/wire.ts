@@ -62,7 +62,7 @@ function copiedBytes({ context, body }: BatchItem): number {
 }
 
 /** A decoded `HealthFeedback`. */
-export interface HealthReport {
+export interface HealthFeedback {
   readonly storeId: bigint;
   readonly sequence: bigint;
   /** From 1 (healthy) to 100 (slowest). */
@@ -73,7 +73,7 @@ export interface HealthReport {
  * The request IDs and byte ranges of the responses in one message. Reused across messages to avoid
  * allocation.
  */
-export class BatchAnswers {
+export class BatchResponses {
   /** Number of responses; the arrays may be longer. */
   count = 0;
   readonly ids: number[] = [];
@@ -86,7 +86,7 @@ export class BatchAnswers {
 
   /** Parses a `BatchCommandsResponse`. Throws a `protocol` error if it is malformed. */
   read(reader: Reader): void {
-    let answers = 0;
+    let responses = 0;
     let ids = 0;
     this.count = 0;
     this.transportLayerLoad = 0;
@@ -95,8 +95,8 @@ export class BatchAnswers {
       const tag = reader.tag();
       if (tag === RESPONSES) {
         const outer = reader.enter();
-        this.starts[answers] = reader.pos;
-        this.ends[answers++] = reader.end;
+        this.starts[responses] = reader.pos;
+        this.ends[responses++] = reader.end;
         reader.leave(outer);
       } else if (tag === REQUEST_IDS) {
         const outer = reader.enter();
@@ -108,15 +108,15 @@ export class BatchAnswers {
       else if (tag === HEALTH) this.health = reader.bytes();
       else reader.skip(tag);
     }
-    if (ids !== answers) {
-      throw new TikvError("protocol", `Cannot read the batch: it has ${answers} responses for ${ids} ids`);
+    if (ids !== responses) {
+      throw new TikvError("protocol", `Cannot read the batch: it has ${responses} responses for ${ids} ids`);
     }
-    this.count = answers;
+    this.count = responses;
   }
 }
 
 /** store_id 1, feedback_seq_no 2, slow_score 3. */
-export function readHealthReport(bytes: Uint8Array): HealthReport {
+export function readHealthFeedback(bytes: Uint8Array): HealthFeedback {
   const reader = new Reader(bytes);
   let storeId = 0n;
   let sequence = 0n;

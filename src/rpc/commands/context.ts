@@ -113,7 +113,7 @@ export function encodeRegionContext(region: RegionContext): Uint8Array {
 
 /** Encodes the per-request part, deterministically. */
 export function encodeFields(fields: ContextFields): Uint8Array {
-  const writer = ADDED;
+  const writer = SCRATCH;
   writer.reset();
   writeUint32(writer, 6 << 3 | VARINT, fields.priority);
   writeUint32(writer, 7 << 3 | VARINT, fields.isolationLevel);
@@ -151,7 +151,7 @@ function putResourceGroup(writer: Writer, fields: ContextFields): void {
 }
 
 // Write-only scratch space, so clients can share it.
-const ADDED = new Writer(4 * 1024);
+const SCRATCH = new Writer(4 * 1024);
 
 const PEER_ROLES: Readonly<Record<PeerRoleName, number>> = {
   "voter": 0,

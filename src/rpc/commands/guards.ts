@@ -30,7 +30,9 @@ export function largest(
   let largest = 0n;
   for (const ts of fromPd) if (ts !== undefined && ts > largest && ts !== MAX_TS) largest = ts;
   for (const ts of fromStores) {
-    if (ts !== undefined && ts !== MAX_TS && ts - FROM_STORES > largest) largest = ts - FROM_STORES;
+    if (ts !== undefined && ts !== MAX_TS && ts - STORE_TS_TOLERANCE > largest) {
+      largest = ts - STORE_TS_TOLERANCE;
+    }
   }
   return largest;
 }
@@ -103,10 +105,10 @@ function notMax(name: string, ts: bigint | undefined): string | undefined {
  * a scheduler thread (`components/concurrency_manager/src/lock_table.rs`).
  */
 function uniqueKeys(mutations: readonly MutationBody[]): string | undefined {
-  const isRising = mutations.every(({ key = EMPTY }, index) =>
+  const isSorted = mutations.every(({ key = EMPTY }, index) =>
     index === 0 || compareBytes(mutations[index - 1]?.key ?? EMPTY, key) < 0
   );
-  if (isRising || new KeySet(mutations.map(({ key = EMPTY }) => key)).size === mutations.length) {
+  if (isSorted || new KeySet(mutations.map(({ key = EMPTY }) => key)).size === mutations.length) {
     return undefined;
   }
   return "its keys must be unique";
@@ -129,7 +131,7 @@ const MAX_TS = 0xffff_ffff_ffff_ffffn;
  * One second. Commit timestamps and versions reported by stores may be ahead of this client's last timestamp,
  * though never of PD. Within this margin, they are not validated with PD.
  */
-const FROM_STORES = 1_000n << 18n;
+const STORE_TS_TOLERANCE = 1_000n << 18n;
 
 /** `From<kvrpcpb::Mutation>` in `components/txn_types/src/types.rs`. */
 const WRITES: ReadonlySet<Op> = new Set([

@@ -19,7 +19,7 @@ import {
   unpadded,
 } from "./frames.ts";
 import { assertHeadersWithin, encodeHeaders, HpackDecoder, MAX_HEADER_BYTES } from "./hpack.ts";
-import { Stream, type StreamOwner } from "./stream.ts";
+import { Stream, type StreamHost } from "./stream.ts";
 
 interface Listeners {
   remoteSettings(): void;
@@ -34,7 +34,7 @@ interface OpenBlock {
 }
 
 /** The protocol state of one connection. The session above it enforces the peer's stream limit. */
-export class Connection implements Http2Peer, StreamOwner {
+export class Connection implements Http2Peer, StreamHost {
   readonly remoteSettings = { maxConcurrentStreams: Infinity, initialWindowSize: INITIAL_WINDOW_BYTES };
   destroyed = false;
   readonly #onOutput: () => void;

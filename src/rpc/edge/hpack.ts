@@ -8,7 +8,7 @@ import { ProtocolViolation } from "./frames.ts";
 import { decodeHuffman } from "./huffman.ts";
 
 /** A header name and its value, with one character per byte. */
-export type Field = readonly [name: string, value: string];
+export type HeaderField = readonly [name: string, value: string];
 
 /** The limit of a header list, both encoded and decoded. */
 export const MAX_HEADER_BYTES: number = 256 * 1024;
@@ -45,17 +45,17 @@ function literal(text: string): string {
 /** Decodes the header blocks of one connection, in order. */
 export class HpackDecoder {
   /** The dynamic table, newest first. */
-  readonly #table: Field[] = [];
+  readonly #table: HeaderField[] = [];
   #tableBytes = 0;
   #maxTableBytes = TABLE_BYTES;
   #block: Uint8Array = new Uint8Array(0);
   #at = 0;
 
   /** Throws a {@linkcode ProtocolViolation}, after which the decoder is unusable. */
-  decode(block: Uint8Array): Field[] {
+  decode(block: Uint8Array): HeaderField[] {
     this.#block = block;
     this.#at = 0;
-    const fields: Field[] = [];
+    const fields: HeaderField[] = [];
     let listBytes = 0;
     while (this.#at < block.length) {
       const first = block[this.#at] ?? 0;
@@ -79,12 +79,12 @@ export class HpackDecoder {
     return fields;
   }
 
-  #literal(indexBits: number): Field {
+  #literal(indexBits: number): HeaderField {
     const index = this.#integer(indexBits);
     return [index === 0 ? this.#string() : this.#entry(index)[0], this.#string()];
   }
 
-  #entry(index: number): Field {
+  #entry(index: number): HeaderField {
     const field = STATIC_TABLE[index - 1] ?? this.#table[index - 1 - STATIC_TABLE.length];
     if (field === undefined) throw invalid("index");
     return field;
@@ -130,7 +130,7 @@ export function assertHeadersWithin(bytes: number): void {
   throw new ProtocolViolation(`its headers exceed ${MAX_HEADER_BYTES} bytes`, H2_ERROR.ENHANCE_YOUR_CALM);
 }
 
-function sizeOf([name, value]: Field): number {
+function sizeOf([name, value]: HeaderField): number {
   return name.length + value.length + 32;
 }
 
@@ -142,7 +142,7 @@ function invalid(what: string): ProtocolViolation {
 const TABLE_BYTES = 4096;
 
 /** RFC 7541 Appendix A. */
-const STATIC_TABLE: readonly Field[] = /* @__PURE__ */ parseTable(
+const STATIC_TABLE: readonly HeaderField[] = /* @__PURE__ */ parseTable(
   ":authority|:method=GET|:method=POST|:path=/|:path=/index.html|:scheme=http|:scheme=https|:status=200|" +
     ":status=204|:status=206|:status=304|:status=400|:status=404|:status=500|accept-charset|" +
     "accept-encoding=gzip, deflate|accept-language|accept-ranges|accept|access-control-allow-origin|age|allow|" +
@@ -153,7 +153,7 @@ const STATIC_TABLE: readonly Field[] = /* @__PURE__ */ parseTable(
     "strict-transport-security|transfer-encoding|user-agent|vary|via|www-authenticate",
 );
 
-function parseTable(text: string): Field[] {
+function parseTable(text: string): HeaderField[] {
   return text.split("|").map((entry) => {
     const [name = "", value = ""] = entry.split("=");
     return [name, value];

@@ -3,9 +3,9 @@
 import { microtask } from "../../async/time/clock.ts";
 import { END_STREAM, H2_ERROR, type Http2Stream, type ResponseHeaders } from "../http2/connector.ts";
 import { FRAME, frameHead, MAX_PAYLOAD_BYTES } from "./frames.ts";
-import type { Field } from "./hpack.ts";
+import type { HeaderField } from "./hpack.ts";
 
-export interface StreamOwner {
+export interface StreamHost {
   /** The stream may have data to send. */
   wake(stream: Stream): void;
   /** The stream has closed. A `resetCode` must be sent to the peer. */
@@ -31,7 +31,7 @@ export class Stream implements Http2Stream {
   sendWindow: number;
   /** Received bytes for which no WINDOW_UPDATE was sent yet. */
   unacknowledgedBytes = 0;
-  readonly #owner: StreamOwner;
+  readonly #owner: StreamHost;
   readonly #listeners: Partial<Listeners> = {};
   #queue: Uint8Array[] = [];
   #queueStart = 0;
@@ -39,7 +39,7 @@ export class Stream implements Http2Stream {
   #hasResponse = false;
   #isClosed = false;
 
-  constructor(owner: StreamOwner, { id, sendWindow }: { readonly id: number; readonly sendWindow: number }) {
+  constructor(owner: StreamHost, { id, sendWindow }: { readonly id: number; readonly sendWindow: number }) {
     this.#owner = owner;
     this.id = id;
     this.sendWindow = sendWindow;
@@ -106,7 +106,7 @@ export class Stream implements Http2Stream {
     return size;
   }
 
-  receiveHeaders(fields: readonly Field[], flags: number): void {
+  receiveHeaders(fields: readonly HeaderField[], flags: number): void {
     const isLast = (flags & END_STREAM) !== 0;
     const all: Record<string, string> = Object.create(null);
     for (const [name, value] of fields) all[name] = name in all ? `${all[name]}, ${value}` : value;

@@ -113,9 +113,9 @@ export class StreamDial implements Dialing {
     const canSend = this.#stage === "connected" && code !== H2_ERROR.NO_ERROR;
     this.#stage = "over";
     this.#connection.destroy(code);
-    const farewell = canSend ? this.#connection.takeOutput() : undefined;
+    const goaway = canSend ? this.#connection.takeOutput() : undefined;
     // Best effort: the connection closes whether or not the GOAWAY is delivered.
-    if (farewell !== undefined) this.#channel?.write(farewell).catch(() => {});
+    if (goaway !== undefined) this.#channel?.write(goaway).catch(() => {});
     this.#ending.abort();
   }
 }

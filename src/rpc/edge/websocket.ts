@@ -58,14 +58,14 @@ function streamsOf(
 ): Promise<Duplex> {
   const { promise, resolve, reject } = Promise.withResolvers<Duplex>();
   let isOpen = false;
-  let isOver = false;
+  let isClosed = false;
   socket.binaryType = "arraybuffer";
   // A WebSocket cannot pause its input. HTTP/2 flow control bounds it instead.
   const readable = new ReadableStream<Uint8Array>({
     start(controller): void {
       const end = (loss: ConnectionLost | undefined): void => {
-        if (isOver) return;
-        isOver = true;
+        if (isClosed) return;
+        isClosed = true;
         reject(loss ?? new ConnectionLost(`the connection to the relay at ${relay} was closed`));
         if (loss === undefined) controller.close();
         else controller.error(loss);
@@ -73,7 +73,7 @@ function streamsOf(
       };
       socket.addEventListener("message", ({ data }) => {
         if (typeof data === "string") end(new ConnectionLost(`${relay} is not a TiKV relay: it sent text`));
-        else if (!isOver) controller.enqueue(new Uint8Array(data));
+        else if (!isClosed) controller.enqueue(new Uint8Array(data));
       });
       socket.addEventListener("close", (event) => end(lossOfClose(relay, event)));
       socket.addEventListener("error", (event) => {
@@ -89,7 +89,7 @@ function streamsOf(
       // The readable side reports why a socket has closed.
       if (socket.readyState === OPEN) socket.send(chunk as Uint8Array<ArrayBuffer>);
       // There is no drain event.
-      while (!isOver && socket.bufferedAmount > MAX_BUFFERED_BYTES) {
+      while (!isClosed && socket.bufferedAmount > MAX_BUFFERED_BYTES) {
         await new Promise<void>((resume) => systemClock.timer(POLL_MS, resume));
       }
     },

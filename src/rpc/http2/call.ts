@@ -19,8 +19,8 @@ import type {
 import type { ConnectionLost } from "./connection_lost.ts";
 import { lossOfError } from "./connection_lost.ts";
 import { END_STREAM, H2_ERROR, type Http2Stream, type ResponseHeaders } from "./connector.ts";
-import type { Lane, Waiter } from "./lane.ts";
-import type { Session, SessionCall } from "./session.ts";
+import type { Lane, LaneWaiter } from "./lane.ts";
+import type { Http2ClientSession, SessionCall } from "./session.ts";
 
 export interface CallPlan {
   readonly path: string;
@@ -34,7 +34,7 @@ export interface CallPlan {
 }
 
 /** One gRPC call. It waits in its lane for a session, then runs on one HTTP/2 stream. */
-export class Http2Call implements WireStream, Waiter, SessionCall {
+export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   readonly #lane: Lane;
   readonly #plan: CallPlan;
   readonly #handlers: StreamHandlers;
@@ -44,18 +44,18 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
   /** Messages sent before the stream opened. */
   #backlog: Encoding[] = [];
   #backlogBytes = 0;
-  #session: Session | undefined;
+  #session: Http2ClientSession | undefined;
   #stream: Http2Stream | undefined;
   #isHalfClosed = false;
   #isDrainWanted = false;
-  #isDrainHeard = false;
+  #hasDrainListener = false;
   #hasHeaders = false;
   /** Deno can deliver data before the headers, whose HTTP status explains a body that is not gRPC. */
   #earlyError: unknown;
   /** The header block with the gRPC status: the trailers, or the headers of a trailers-only response. */
   #final: ResponseHeaders | undefined;
   #hasEnded = false;
-  #isOver = false;
+  #isFinished = false;
   /** The async context in which to open the stream; by default the current one. */
   #callFrom: CallFrom | undefined;
 
@@ -67,7 +67,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     // A stream without a deadline outlives the operation that opened it.
     if (options.deadline.at === Infinity) this.#callFrom = outside;
     const onMessage = (message: Uint8Array): void => {
-      if (!this.#isOver) handlers.onMessage(message);
+      if (!this.#isFinished) handlers.onMessage(message);
     };
     const onLarge = handlers.onLargeMessage?.bind(handlers);
     this.#decoder = new FrameDecoder(
@@ -96,7 +96,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
   }
 
   send(message: Encoding): boolean {
-    if (this.#isOver || this.#isHalfClosed) return false;
+    if (this.#isFinished || this.#isHalfClosed) return false;
     const stream = this.#stream;
     if (stream === undefined) {
       this.#backlog.push(message);
@@ -107,20 +107,20 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
       if (
         writeFrame(stream, message, this.#plan.gzip) || stream.writableLength <= this.#plan.sendBufferBytes
       ) return true;
-      this.#hearDrain(stream);
+      this.#listenForDrain(stream);
     }
     this.#isDrainWanted = true;
     return false;
   }
 
   end(): void {
-    if (this.#isOver || this.#isHalfClosed) return;
+    if (this.#isFinished || this.#isHalfClosed) return;
     this.#isHalfClosed = true;
     this.#stream?.end();
   }
 
   cancel(cause: unknown): void {
-    if (this.#isOver) return;
+    if (this.#isFinished) return;
     this.#abandon(cause);
   }
 
@@ -128,8 +128,8 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     this.#callFrom ??= here();
   }
 
-  start(session: Session): boolean {
-    if (this.#isOver) return true;
+  start(session: Http2ClientSession): boolean {
+    if (this.#isFinished) return true;
     this.#session = session;
     const open = (): boolean => session.open(this, this.#headers(session.id.address));
     if (this.#callFrom === undefined ? open() : this.#callFrom(open)) return true;
@@ -159,12 +159,12 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     stream.on("error", () => {});
     stream.on("close", () => this.#closed(session, stream));
     // The call was cancelled while the stream was opening.
-    if (this.#isOver) stream.close(H2_ERROR.CANCEL);
+    if (this.#isFinished) stream.close(H2_ERROR.CANCEL);
     else this.#flushBacklog(stream);
   }
 
   notOpened(): void {
-    if (this.#isOver) return;
+    if (this.#isFinished) return;
     this.#session = undefined;
     this.#lane.submit(this);
   }
@@ -174,7 +174,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
   }
 
   windowGrew(): void {
-    if (!this.#isOver && !this.#isHalfClosed) this.#handlers.onOutdated?.();
+    if (!this.#isFinished && !this.#isHalfClosed) this.#handlers.onOutdated?.();
   }
 
   lost(loss: ConnectionLost): void {
@@ -214,25 +214,25 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     }
     this.#backlog = [];
     if (!this.#isDrainWanted) return;
-    if (!hasRoom) this.#hearDrain(stream);
+    if (!hasRoom) this.#listenForDrain(stream);
     else microtask(() => this.#drained());
   }
 
-  #hearDrain(stream: Http2Stream): void {
-    if (this.#isDrainHeard) return;
-    this.#isDrainHeard = true;
+  #listenForDrain(stream: Http2Stream): void {
+    if (this.#hasDrainListener) return;
+    this.#hasDrainListener = true;
     stream.on("drain", () => this.#drained());
   }
 
   #drained(): void {
-    if (!this.#isDrainWanted || this.#isOver) return;
+    if (!this.#isDrainWanted || this.#isFinished) return;
     this.#isDrainWanted = false;
     this.#handlers.onDrain?.();
   }
 
   #gotHeaders(headers: ResponseHeaders, flags: number): void {
     if (this.#stream !== undefined) this.#session?.noteRead(this.#stream);
-    if (this.#isOver) return;
+    if (this.#isFinished) return;
     if (headers["grpc-status"] !== undefined) {
       this.#final = headers;
       if ((flags & END_STREAM) !== 0) this.#finishByPeer();
@@ -253,7 +253,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
   }
 
   #gotData(chunk: Uint8Array): void {
-    if (this.#isOver || this.#earlyError) return;
+    if (this.#isFinished || this.#earlyError) return;
     try {
       // A plain view: slice() of the runtime's Buffer would not copy.
       this.#decoder.push(new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength));
@@ -264,7 +264,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
   }
 
   #finishByPeer(): void {
-    if (this.#isOver || this.#final === undefined) return;
+    if (this.#isFinished || this.#final === undefined) return;
     const { code, message } = statusOfHeaders(this.#final) ?? NO_STATUS;
     if (code === NO_STATUS.code) return this.#fail(GRPC.UNKNOWN, MISSING_STATUS);
     if (code === GRPC.OK) {
@@ -290,11 +290,11 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
   }
 
   /** Handles the stream's final event. */
-  #closed(session: Session, stream: Http2Stream): void {
-    if (!this.#isOver && this.#final === undefined) {
+  #closed(session: Http2ClientSession, stream: Http2Stream): void {
+    if (!this.#isFinished && this.#final === undefined) {
       // The session may report a lost connection just after its streams close.
       this.#options.deadline.clock.timer(0, () => {
-        if (!this.#isOver) this.#judge(session, stream);
+        if (!this.#isFinished) this.#failByReset(session, stream);
         session.release(this);
       });
       return;
@@ -303,7 +303,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
     this.#finishByPeer();
   }
 
-  #judge(session: Session, stream: Http2Stream): void {
+  #failByReset(session: Http2ClientSession, stream: Http2Stream): void {
     const { loss } = session;
     if (loss !== undefined) return this.lost(loss);
     const code = stream.rstCode ?? H2_ERROR.NO_ERROR;
@@ -342,7 +342,7 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
 
   /** Cancels the call after an abort or an expired deadline. */
   #abandon(cause: unknown): void {
-    if (this.#isOver) return;
+    if (this.#isFinished) return;
     const { deadline } = this.#options;
     const isTimeout = !deadline.isAborted && TikvError.is(cause) && cause.kind === "timeout";
     const waitsFor = this.#stream === undefined ? this.#lane.waitsFor : undefined;
@@ -367,8 +367,8 @@ export class Http2Call implements WireStream, Waiter, SessionCall {
 
   /** Calls `onClose` exactly once, in a microtask to prevent reentrancy. */
   #finish(status: WireStatus): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+    if (this.#isFinished) return;
+    this.#isFinished = true;
     this.#stopDeadline();
     this.#backlog = [];
     microtask(() => this.#handlers.onClose(status));

@@ -103,17 +103,19 @@ class DialAttempt implements Dialing {
     socket.on("connect", () => {
       if (this.#stage !== "socket") return;
       socket.setNoDelay(true);
-      if (material === undefined) this.#speak(socket, target, material);
+      if (material === undefined) this.#startHttp2(socket, target, material);
       else this.#stage = "handshake";
     });
     if (material !== undefined) {
       socket.on("secureConnect", () => {
-        if (this.#stage === "socket" || this.#stage === "handshake") this.#speak(socket, target, material);
+        if (this.#stage === "socket" || this.#stage === "handshake") {
+          this.#startHttp2(socket, target, material);
+        }
       });
     }
   }
 
-  #speak(socket: Socket, target: DialTarget, material: PemMaterial | undefined): void {
+  #startHttp2(socket: Socket, target: DialTarget, material: PemMaterial | undefined): void {
     this.#stage = "settings";
     const scheme = material === undefined ? "http" : "https";
     coalesceFrames(socket);
@@ -158,7 +160,7 @@ class DialAttempt implements Dialing {
     if (material !== undefined && error !== undefined && !isNetworkCode(codeOf(error))) {
       this.#fail(describeTlsFailure(error, target, { material, wallMs: this.#plan.clock.wallNow() }));
     } else if (stage === "settings") {
-      this.#explain(error, target, material);
+      this.#diagnose(error, target, material);
     } else {
       const seen = error === undefined ? closedByPeer() : lossOfError(error);
       // PD and TiKV without TLS close the connection on a ClientHello, without an alert.
@@ -169,7 +171,7 @@ class DialAttempt implements Dialing {
   }
 
   /** The peer accepted the connection but sent no SETTINGS. Identifies its protocol for the error message. */
-  #explain(error: unknown, target: DialTarget, material: PemMaterial | undefined): void {
+  #diagnose(error: unknown, target: DialTarget, material: PemMaterial | undefined): void {
     this.#stage = "over";
     const seen = error === undefined ? closedByPeer() : lossOfError(error);
     this.#discard(seen);

@@ -38,19 +38,22 @@ interface Dialled {
 export async function callHttp(plan: HttpPlan, request: HttpRequest, deadline: Deadline): Promise<HttpReply> {
   const { address, clock, closing } = plan;
   const name = `${request.method} ${request.target}`;
-  const over = new AbortController();
+  const controller = new AbortController();
   const end = deadline.withSignal(closing);
-  const stop = end.onExpired(`call ${name}`, (reason) => over.abort(reason));
+  const stop = end.onExpired(`call ${name}`, (reason) => controller.abort(reason));
   let dialled: Dialled | undefined;
   try {
-    over.signal.throwIfAborted();
+    controller.signal.throwIfAborted();
     dialled = await end.race(prepare(plan), `call ${name}`);
     const headers = headersOf(plan, request);
     const { maxBodyBytes, connector } = plan;
-    return await connector.exchange({ ...dialled, headers, maxBodyBytes, signal: over.signal }, request);
+    return await connector.exchange(
+      { ...dialled, headers, maxBodyBytes, signal: controller.signal },
+      request,
+    );
   } catch (error) {
     if (deadline.isAborted) throw deadline.signal?.reason;
-    if (over.signal.aborted && !closing.aborted) {
+    if (controller.signal.aborted && !closing.aborted) {
       throw errorOfStatus(
         {
           code: GRPC.DEADLINE_EXCEEDED,
@@ -58,7 +61,7 @@ export async function callHttp(plan: HttpPlan, request: HttpRequest, deadline: D
           trailers: {},
           origin: "caller",
           isMaybeExecuted: dialled !== undefined,
-          cause: over.signal.reason,
+          cause: controller.signal.reason,
         },
         name,
         address,

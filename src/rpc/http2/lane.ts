@@ -6,14 +6,14 @@ import type { Observer } from "../../observe/events.ts";
 import type { ConnectionId } from "../transport.ts";
 import { ConnectionLost } from "./connection_lost.ts";
 import type { SessionOwner, SessionPlan } from "./session.ts";
-import { Session } from "./session.ts";
+import { Http2ClientSession } from "./session.ts";
 
 /** A call that is waiting for a session. */
-export interface Waiter {
+export interface LaneWaiter {
   /** Called when it is queued. `start()` or `reject()` follows later. */
   waits?(): void;
   /** Opens its stream. Returns false if the session cannot accept it, so that another must be dialed. */
-  start(session: Session): boolean;
+  start(session: Http2ClientSession): boolean;
   /** No connection is available. */
   refuse(loss: ConnectionLost, connection: ConnectionId | undefined): void;
 }
@@ -40,18 +40,18 @@ export interface LanePlan {
 export class Lane implements SessionOwner {
   readonly #plan: LanePlan;
   /** In FIFO order. */
-  readonly #waiting: Set<Waiter> = new Set();
-  readonly #sessions: Set<Session> = new Set();
+  readonly #waiting: Set<LaneWaiter> = new Set();
+  readonly #sessions: Set<Http2ClientSession> = new Set();
   /** Callbacks from `watchDial`. */
-  readonly #dials = new Map<Session, (failure: Error | undefined) => void>();
-  #current: Session | undefined;
+  readonly #dials = new Map<Http2ClientSession, (failure: Error | undefined) => void>();
+  #current: Http2ClientSession | undefined;
   #failures = 0;
   #retryAt = 0;
   #dialedAt = 0;
   #lostAt: number | undefined;
   // Set while closing deliberately, so that events do not report an error.
   #isEnding = false;
-  readonly #drained = new WeakSet<Session>();
+  readonly #drained = new WeakSet<Http2ClientSession>();
   #lastFailure: { readonly loss: ConnectionLost; readonly id: ConnectionId } | undefined;
   /** The peer's stream window when the latest connection became ready; 0 before the first. */
   firstWindowBytes = 0;
@@ -60,7 +60,7 @@ export class Lane implements SessionOwner {
     this.#plan = plan;
   }
 
-  get sessions(): Iterable<Session> {
+  get sessions(): Iterable<Http2ClientSession> {
     return this.#sessions;
   }
 
@@ -79,7 +79,7 @@ export class Lane implements SessionOwner {
   }
 
   /** Starts the call on the current session, or queues it until one is ready. */
-  submit(waiter: Waiter): void {
+  submit(waiter: LaneWaiter): void {
     const session = this.#current;
     if (session !== undefined && this.#waiting.size === 0 && session.canOpen() && waiter.start(session)) {
       return;
@@ -105,7 +105,7 @@ export class Lane implements SessionOwner {
   }
 
   /** Removes a cancelled call from the queue. */
-  leave(waiter: Waiter): void {
+  leave(waiter: LaneWaiter): void {
     this.#waiting.delete(waiter);
   }
 
@@ -120,11 +120,11 @@ export class Lane implements SessionOwner {
   /** Rejects the waiting calls and closes all sessions. */
   close(loss: ConnectionLost): void {
     this.#isEnding = true;
-    this.#refuseAll(loss, undefined);
+    this.#rejectAll(loss, undefined);
     for (const session of [...this.#sessions]) session.finish(loss);
   }
 
-  sessionHasRoom(session: Session): void {
+  sessionHasRoom(session: Http2ClientSession): void {
     if (session !== this.#current) return;
     for (const waiter of this.#waiting) {
       if (!session.canOpen()) return;
@@ -136,7 +136,7 @@ export class Lane implements SessionOwner {
     }
   }
 
-  sessionMoved(session: Session, reason: string | undefined): void {
+  sessionMoved(session: Http2ClientSession, reason: string | undefined): void {
     const { state } = session;
     if (state === "connecting") return;
     const { address, observer } = this.#plan;
@@ -170,7 +170,7 @@ export class Lane implements SessionOwner {
   }
 
   #dial(): void {
-    const session = new Session(this.#plan.sessionPlan(), this);
+    const session = new Http2ClientSession(this.#plan.sessionPlan(), this);
     this.#current = session;
     this.#sessions.add(session);
     this.#dialedAt = this.#now();
@@ -179,14 +179,14 @@ export class Lane implements SessionOwner {
     if (watchDial !== undefined) this.#dials.set(session, watchDial(address));
   }
 
-  #dialFailed(session: Session, loss: ConnectionLost): void {
+  #dialFailed(session: Http2ClientSession, loss: ConnectionLost): void {
     this.#failures++;
     this.#lastFailure = { loss, id: session.id };
-    this.#retryAt = this.#now() + pauseMs(this.#failures, this.#plan.random);
-    this.#refuseAll(loss, session.id);
+    this.#retryAt = this.#now() + redialBackoffMs(this.#failures, this.#plan.random);
+    this.#rejectAll(loss, session.id);
   }
 
-  #refuseAll(loss: ConnectionLost, connection: ConnectionId | undefined): void {
+  #rejectAll(loss: ConnectionLost, connection: ConnectionId | undefined): void {
     const waiting = [...this.#waiting];
     this.#waiting.clear();
     for (const waiter of waiting) waiter.refuse(loss, connection);
@@ -198,13 +198,13 @@ export class Lane implements SessionOwner {
 }
 
 /** Returns the redial backoff: 0 after the first failure, then exponential with ±20% jitter. */
-export function pauseMs(failures: number, random: Random): number {
+export function redialBackoffMs(failures: number, random: Random): number {
   if (failures <= 1) return 0;
-  const base = Math.min(MAX_PAUSE_MS, FIRST_PAUSE_MS * PAUSE_FACTOR ** (failures - 2));
+  const base = Math.min(MAX_BACKOFF_MS, BASE_BACKOFF_MS * BACKOFF_FACTOR ** (failures - 2));
   return base * (0.8 + 0.4 * random.next());
 }
 
 // client-go's values, except that the first retry is immediate.
-const FIRST_PAUSE_MS = 100;
-const PAUSE_FACTOR = 1.6;
-const MAX_PAUSE_MS = 3000;
+const BASE_BACKOFF_MS = 100;
+const BACKOFF_FACTOR = 1.6;
+const MAX_BACKOFF_MS = 3000;

@@ -11,28 +11,28 @@ export type PemContent = "certificates" | "private key";
  * the option and never includes its content.
  */
 export function readPem(name: string, value: unknown, wanted: PemContent): string {
-  const refuse: Refuse = (seen) => {
+  const fail: Fail = (seen) => {
     throw new TypeError(`Cannot use "${name}": ${seen}`);
   };
   const text = textOf(name, value);
-  if (text.trim() === "") refuse(`it is empty, expected PEM: the contents of a file with ${wanted}`);
-  if (!text.includes(BEGIN)) refuse(withoutPem(text));
-  if (/-----(\\r)?\\n/.test(text)) refuse('its line breaks are written as "\\n", expected real ones');
+  if (text.trim() === "") fail(`it is empty, expected PEM: the contents of a file with ${wanted}`);
+  if (!text.includes(BEGIN)) fail(withoutPem(text));
+  if (/-----(\\r)?\\n/.test(text)) fail('its line breaks are written as "\\n", expected real ones');
   const { label: expected, fitting } = WANTED[wanted];
-  const blocks = blocksOf(text, refuse);
+  const blocks = blocksOf(text, fail);
   const found = blocks.filter(({ label }) => fitting.test(label));
   if (found.length === 0) {
     const seen = blocks.map(({ label }) => `"${label}"`).join(", ");
-    refuse(`it has ${seen}, expected "${expected}"`);
+    fail(`it has ${seen}, expected "${expected}"`);
   }
   // Like OpenSSL, use the first key.
   const used = wanted === "private key" ? found.slice(0, 1) : found;
   return used.map((block, index) => {
     const what = wanted === "private key" ? "its key" : `certificate ${index + 1} of ${used.length}`;
     if (/ENCRYPTED/.test(block.label + block.headers)) {
-      refuse('it is encrypted with a passphrase, expected a plain key, as "openssl pkey -in FILE" writes it');
+      fail('it is encrypted with a passphrase, expected a plain key, as "openssl pkey -in FILE" writes it');
     }
-    const body = structureOf(block.body) ?? refuse(`${what} is damaged`);
+    const body = structureOf(block.body) ?? fail(`${what} is damaged`);
     return pemOf(wanted === "certificates" ? "CERTIFICATE" : block.label, body);
   }).join("");
 }
@@ -70,7 +70,7 @@ function withoutPem(text: string): string {
     : "it is not PEM but looks like a path, expected the contents of the file";
 }
 
-type Refuse = (seen: string) => never;
+type Fail = (seen: string) => never;
 
 interface Block {
   readonly label: string;
@@ -80,15 +80,15 @@ interface Block {
 }
 
 /** Parses the PEM blocks, ignoring explanatory text between them. */
-function blocksOf(text: string, refuse: Refuse): Block[] {
+function blocksOf(text: string, fail: Fail): Block[] {
   const blocks: Block[] = [];
   let open: { readonly label: string; readonly headers: string[]; readonly body: string[] } | undefined;
   const endOf = (label: string): string => `-----END ${label}-----`;
   for (const line of text.split(/\r\n|\r|\n/).map((one) => one.trim())) {
     if (line.includes(BEGIN)) {
-      if (open !== undefined) refuse(`it has no line "${endOf(open.label)}" before the next block`);
+      if (open !== undefined) fail(`it has no line "${endOf(open.label)}" before the next block`);
       const label = /^-----BEGIN ([A-Z0-9 ]+)-----$/.exec(line)?.[1] ??
-        refuse("its line breaks are missing, expected one after each line of the file");
+        fail("its line breaks are missing, expected one after each line of the file");
       open = { label, headers: [], body: [] };
     } else if (open !== undefined && line === endOf(open.label)) {
       blocks.push({ label: open.label, headers: open.headers.join(), body: open.body.join("") });
@@ -97,7 +97,7 @@ function blocksOf(text: string, refuse: Refuse): Block[] {
       open?.[line.includes(":") ? "headers" : "body"].push(line);
     }
   }
-  if (open !== undefined) refuse(`it ends before the line "${endOf(open.label)}"`);
+  if (open !== undefined) fail(`it ends before the line "${endOf(open.label)}"`);
   return blocks;
 }
 

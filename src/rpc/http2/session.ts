@@ -28,9 +28,9 @@ export interface SessionCall {
 }
 
 export interface SessionOwner {
-  sessionMoved(session: Session, reason: string | undefined): void;
+  sessionMoved(session: Http2ClientSession, reason: string | undefined): void;
   /** A stream can be opened again: below the stream limit, or after a successful ping. */
-  sessionHasRoom(session: Session): void;
+  sessionHasRoom(session: Http2ClientSession): void;
 }
 
 /** Dialing, until the peer's SETTINGS, a failure or the connect timeout. */
@@ -60,7 +60,7 @@ type State = Connecting | Ready | Draining | Closed;
 
 export type SessionState = State["t"];
 
-export const SESSION_MOVES: Readonly<Record<SessionState, readonly SessionState[]>> = {
+export const SESSION_TRANSITIONS: Readonly<Record<SessionState, readonly SessionState[]>> = {
   connecting: ["ready", "closed"],
   ready: ["draining", "closed"],
   draining: ["closed"],
@@ -68,7 +68,7 @@ export const SESSION_MOVES: Readonly<Record<SessionState, readonly SessionState[
 };
 
 /** One HTTP/2 connection, from dial to close. */
-export class Session {
+export class Http2ClientSession {
   readonly id: ConnectionId;
   readonly #plan: SessionPlan;
   readonly #owner: SessionOwner;
@@ -87,7 +87,7 @@ export class Session {
   #isVerifying = false;
   #pingTimer: Timer | undefined;
   #wakeTimer: Timer | undefined;
-  #farewellTimer: Timer | undefined;
+  #lingerTimer: Timer | undefined;
   #wakeAt = Infinity;
 
   /** Starts dialing. `owner` is never called before the constructor returns. */
@@ -192,7 +192,7 @@ export class Session {
   /** Rejects new streams and closes after the last open one. */
   drain(reason: string): void {
     if (this.#state.t !== "ready") return;
-    this.#move({ ...this.#state, t: "draining" }, reason);
+    this.#transition({ ...this.#state, t: "draining" }, reason);
     if (this.#calls.size === 0) this.close(drained());
   }
 
@@ -203,7 +203,7 @@ export class Session {
     const isEnding = this.#calls.size > 0 && [...this.#calls].every((call) => call.isEnding);
     if (this.#state.t !== "ready" || !isEnding) return this.close(loss);
     this.drain(loss.message);
-    this.#farewellTimer = this.#clock.timer(FAREWELL_MS, () => this.close(loss), { background: true });
+    this.#lingerTimer = this.#clock.timer(LINGER_MS, () => this.close(loss), { background: true });
   }
 
   /** Closes the connection and fails its calls. */
@@ -212,9 +212,9 @@ export class Session {
     if (state.t === "closed") return;
     this.#wakeTimer?.cancel();
     this.#pingTimer?.cancel();
-    this.#farewellTimer?.cancel();
+    this.#lingerTimer?.cancel();
     // Transition first: Bun emits the close event synchronously from destroy().
-    this.#move({ t: "closed", loss }, loss.message);
+    this.#transition({ t: "closed", loss }, loss.message);
     if (state.t === "connecting") {
       state.timer.cancel();
       state.dialing.cancel();
@@ -263,7 +263,7 @@ export class Session {
       this.drain(`the peer sent GOAWAY with code ${code}`);
     });
     this.#lastReadAt = this.#lastUsedAt = this.#clock.now();
-    this.#move({ t: "ready", h2, link, socket }, undefined);
+    this.#transition({ t: "ready", h2, link, socket }, undefined);
     this.#wakeWithin(this.#plan.limits.idleCloseMs);
   }
 
@@ -277,9 +277,9 @@ export class Session {
   }
 
   /** All state changes happen here. */
-  #move(next: State, reason: string | undefined): void {
+  #transition(next: State, reason: string | undefined): void {
     const from = this.#state.t;
-    if (!SESSION_MOVES[from].includes(next.t)) throw new Error(`Cannot move from ${from} to ${next.t}`);
+    if (!SESSION_TRANSITIONS[from].includes(next.t)) throw new Error(`Cannot move from ${from} to ${next.t}`);
     this.#state = next;
     this.#owner.sessionMoved(this, reason);
   }
@@ -346,7 +346,7 @@ export class Session {
 }
 
 /** Allows one round trip. */
-const FAREWELL_MS = 100;
+const LINGER_MS = 100;
 
 /** Enough for a turn of the event loop. */
 const GRACE_MS = 5;

@@ -38,7 +38,7 @@ export function sniffPeer(
   socket.on("error", () => report(undefined));
   socket.on("close", () => report(undefined));
   socket.on("data", (bytes: Uint8Array) => report(describePeer(bytes)));
-  socket.on(material === undefined ? "connect" : "secureConnect", () => socket.write(OPENING));
+  socket.on(material === undefined ? "connect" : "secureConnect", () => socket.write(PREFACE));
   return stop;
 }
 
@@ -62,7 +62,7 @@ export function describePeer(bytes: Uint8Array): string | undefined {
 const SNIFF_MS = 500;
 
 /** The HTTP/2 client preface and an empty SETTINGS frame (RFC 9113 3.4). */
-const OPENING = Uint8Array.from([
+const PREFACE = Uint8Array.from([
   ...new TextEncoder().encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"),
   ...[0, 0, 0, 4, 0, 0, 0, 0, 0],
 ]);

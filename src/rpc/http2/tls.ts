@@ -205,7 +205,7 @@ const WRONG_NAME: Explain = (name, error) =>
 
 const EXPIRED: Explain = () => "the server's certificate is not valid at this time";
 
-const CLIENT_REFUSED: Explain = (_name, _error, material) =>
+const CLIENT_REJECTED: Explain = (_name, _error, material) =>
   material.cert === undefined
     ? 'the server requires a client certificate, set "cert" and "key"'
     : "the server refused the client certificate";
@@ -235,14 +235,14 @@ const FAILURES: Readonly<Record<string, Explain>> = {
 const ALERT = /_ALERT_([A-Z_]+)$/;
 
 const ALERTS: Readonly<Record<string, Explain>> = {
-  CERTIFICATE_REQUIRED: CLIENT_REFUSED,
-  UNKNOWN_CA: CLIENT_REFUSED,
-  BAD_CERTIFICATE: CLIENT_REFUSED,
-  UNSUPPORTED_CERTIFICATE: CLIENT_REFUSED,
-  CERTIFICATE_UNKNOWN: CLIENT_REFUSED,
-  CERTIFICATE_EXPIRED: CLIENT_REFUSED,
-  CERTIFICATE_REVOKED: CLIENT_REFUSED,
-  ACCESS_DENIED: CLIENT_REFUSED,
+  CERTIFICATE_REQUIRED: CLIENT_REJECTED,
+  UNKNOWN_CA: CLIENT_REJECTED,
+  BAD_CERTIFICATE: CLIENT_REJECTED,
+  UNSUPPORTED_CERTIFICATE: CLIENT_REJECTED,
+  CERTIFICATE_UNKNOWN: CLIENT_REJECTED,
+  CERTIFICATE_EXPIRED: CLIENT_REJECTED,
+  CERTIFICATE_REVOKED: CLIENT_REJECTED,
+  ACCESS_DENIED: CLIENT_REJECTED,
   HANDSHAKE_FAILURE: () => "the server refused the handshake",
   UNRECOGNIZED_NAME: (name) => `the server does not serve the name "${name}"`,
 };

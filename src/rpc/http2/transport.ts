@@ -139,10 +139,10 @@ export function createHttp2Transport(
 
 /** Creates the transport over a custom connector instead of the runtime's sockets. */
 export function createTransportOver(connector: Connector, options: Http2TransportOptions): Http2Transport {
-  return new Transport2(options, connector);
+  return new PooledTransport(options, connector);
 }
 
-class Transport2 implements Http2Transport {
+class PooledTransport implements Http2Transport {
   readonly waitsForEnds = true;
   readonly #options: Http2TransportOptions;
   readonly #connector: Connector;

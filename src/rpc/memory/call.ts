@@ -70,7 +70,7 @@ export class MemoryCall implements WireStream {
     this.#toClient = new Pipe<ToClient>(link.reply, (item) => this.#receive(item));
     this.#server = new MemoryServerCall(target, options, link, this.#toClient);
     this.#toServer.push("open");
-    this.#stopDeadline = watch(options.deadline, `call ${target.path}`, (reason) => this.#over(reason));
+    this.#stopDeadline = watch(options.deadline, `call ${target.path}`, (reason) => this.#expire(reason));
   }
 
   send(message: Uint8Array): boolean {
@@ -97,7 +97,7 @@ export class MemoryCall implements WireStream {
   cut(message: string, cause?: unknown): void {
     if (this.#isClosed) return;
     this.#toServer.clear();
-    this.#server.lose();
+    this.#server.disconnect();
     this.#close({ code: GRPC.UNAVAILABLE, message, origin: "transport", cause });
   }
 
@@ -107,7 +107,7 @@ export class MemoryCall implements WireStream {
     this.#toClient.resume();
   }
 
-  #over(reason: unknown): void {
+  #expire(reason: unknown): void {
     if (this.#isClosed) return;
     this.#toServer.push("cancel");
     const isAbort = this.#options.deadline.isAborted;
@@ -124,9 +124,9 @@ export class MemoryCall implements WireStream {
       const service = this.#link.serviceOf();
       if (service === undefined) return this.#refuse();
       this.#server.open(service);
-    } else if (item === "end") this.#server.hearEnd();
-    else if (item === "cancel") this.#server.lose();
-    else this.#server.hear(item);
+    } else if (item === "end") this.#server.receiveEnd();
+    else if (item === "cancel") this.#server.disconnect();
+    else this.#server.receive(item);
     if (this.#isBlocked && this.#toServer.length === 0 && !this.#isClosed) {
       this.#isBlocked = false;
       this.#handlers.onDrain?.();
@@ -220,7 +220,7 @@ class MemoryServerCall implements ServerCall {
   #handlers: ServerHandlers | undefined;
   // Created lazily, since most services never read the signal.
   #controller: AbortController | undefined;
-  #isOver = false;
+  #isFinished = false;
   #isLost = false;
   #isBlocked = false;
 
@@ -240,15 +240,15 @@ class MemoryServerCall implements ServerCall {
   }
 
   send(message: Uint8Array): boolean {
-    if (this.#isOver) return false;
+    if (this.#isFinished) return false;
     this.#toClient.push(this.#link.copiesMessages ? message.slice() : message);
     this.#isBlocked = this.#toClient.length >= this.#link.windowMessages;
     return !this.#isBlocked;
   }
 
   end(status?: ServerStatus): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+    if (this.#isFinished) return;
+    this.#isFinished = true;
     this.#toClient.push({ status: status ?? { code: GRPC.OK, message: "" } });
   }
 
@@ -261,24 +261,24 @@ class MemoryServerCall implements ServerCall {
     });
   }
 
-  hear(message: Uint8Array): void {
-    if (!this.#isOver) this.#guard(() => this.#handlers?.onMessage(message));
+  receive(message: Uint8Array): void {
+    if (!this.#isFinished) this.#guard(() => this.#handlers?.onMessage(message));
   }
 
-  hearEnd(): void {
-    if (!this.#isOver) this.#guard(() => this.#handlers?.onEnd?.());
+  receiveEnd(): void {
+    if (!this.#isFinished) this.#guard(() => this.#handlers?.onEnd?.());
   }
 
   /** Called when the client cancels or disconnects. */
-  lose(): void {
+  disconnect(): void {
     if (this.#isLost) return;
     this.#isLost = true;
-    this.#isOver = true;
+    this.#isFinished = true;
     this.#controller?.abort(lostReason());
   }
 
   drained(): void {
-    if (!this.#isBlocked || this.#toClient.length > 0 || this.#isOver) return;
+    if (!this.#isBlocked || this.#toClient.length > 0 || this.#isFinished) return;
     this.#isBlocked = false;
     this.#guard(() => this.#handlers?.onDrain?.());
   }

@@ -8,7 +8,7 @@ import { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC } from "../grpc_status.ts";
 import type { CallLink } from "./call.ts";
 import { MemoryCall } from "./call.ts";
-import { Turns } from "./turns.ts";
+import { DeliveryScheduler } from "./turns.ts";
 import { HTTP_STATUS, type Listener, type Service } from "../server.ts";
 import type {
   ConnectionId,
@@ -133,14 +133,14 @@ class MemoryTransport implements Transport {
   readonly #siteOf: (address: string) => Site;
   readonly #options: MemoryNetworkOptions;
   readonly #links = new Map<string, CallLink>();
-  readonly #turns: Turns;
+  readonly #scheduler: DeliveryScheduler;
   // This transport's calls, by connection.
   readonly #connections = new Map<string, { readonly id: ConnectionId; readonly calls: Set<MemoryCall> }>();
   #isClosed = false;
 
   constructor(environment: Environment, siteOf: (address: string) => Site, options: MemoryNetworkOptions) {
     this.#environment = environment;
-    this.#turns = new Turns(environment.clock);
+    this.#scheduler = new DeliveryScheduler(environment.clock);
     this.#siteOf = siteOf;
     this.#options = options;
   }
@@ -245,7 +245,7 @@ class MemoryTransport implements Transport {
     const isHeld = (): boolean => site.state === "silent";
     const towards = (direction: MemoryLink["direction"]) => {
       const from: MemoryLink = { address, direction };
-      const defer = (deliver: () => void): void => this.#turns.defer(deliver);
+      const defer = (deliver: () => void): void => this.#scheduler.defer(deliver);
       return { clock, delayMs: () => latencyMs(from), defer, isHeld };
     };
     link = {

@@ -7,27 +7,27 @@ import { type Clock, microtask } from "../../async/time/clock.ts";
  * request loop would then starve timers, so on the system clock it yields to the event loop every few
  * milliseconds.
  */
-export class Turns {
+export class DeliveryScheduler {
   readonly #clock: Clock;
-  #turnedAt: number;
+  #yieldedAt: number;
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    this.#turnedAt = clock.now();
+    this.#yieldedAt = clock.now();
   }
 
   defer(deliver: () => void): void {
     const clock = this.#clock;
-    if (clock.turn === undefined || clock.now() - this.#turnedAt < LONGEST_MS) {
+    if (clock.turn === undefined || clock.now() - this.#yieldedAt < YIELD_INTERVAL_MS) {
       microtask(deliver);
       return;
     }
     clock.turn(() => {
-      this.#turnedAt = clock.now();
+      this.#yieldedAt = clock.now();
       deliver();
     });
   }
 }
 
 /** Below the usual timer jitter. */
-const LONGEST_MS = 4;
+const YIELD_INTERVAL_MS = 4;

@@ -3,7 +3,7 @@
 import { Deadline } from "../../async/time/deadline.ts";
 import type { Encoding } from "../../bytes/chunks.ts";
 import { TikvError } from "../../errors.ts";
-import type { Entry } from "../batch/entry.ts";
+import type { BatchEntry } from "../batch/entry.ts";
 import {
   BatchLanes,
   type LaneLimits,
@@ -11,22 +11,22 @@ import {
   MAX_BATCH_BYTES,
   type UnexplainedEnd,
 } from "../batch/lane.ts";
-import type { BatchAnswers, HealthReport } from "../batch/wire.ts";
+import type { BatchResponses, HealthFeedback } from "../batch/wire.ts";
 import type { RequestPurpose } from "../batch/request_purpose.ts";
-import { messageSize, readHealthReport, wholeMessage } from "../batch/wire.ts";
+import { messageSize, readHealthFeedback, wholeMessage } from "../batch/wire.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import * as COMMANDS from "../commands/descriptors.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { Transport } from "../transport.ts";
 import { isRecorded, recordAttempt, type Recorders } from "./ended_request.ts";
-import { HungRequests, type UnansweredRequest } from "./hung_requests.ts";
+import { HungRequests, type PendingRequest } from "./hung_requests.ts";
 
 /** The dependencies shared by all channels of a client. */
 export interface ChannelShared extends Recorders {
   readonly transport: Transport;
   readonly limits: LaneLimits;
   readonly maxRequestBytes: number;
-  readonly onHealthFeedback: ((address: string, report: HealthReport) => void) | undefined;
+  readonly onHealthFeedback: ((address: string, report: HealthFeedback) => void) | undefined;
 }
 
 export interface ChannelRequest {
@@ -71,7 +71,7 @@ export class StoreChannel implements LanesOwner {
   #unaryCalls = 0;
   #unaryInFlight = 0;
   // In-flight unary calls, tracked only if they are recorded.
-  readonly #alone = new Set<UnansweredRequest>();
+  readonly #pendingUnary = new Set<PendingRequest>();
   readonly #hung = new HungRequests();
   #unknownIds = 0;
   #unknownSinceWarning = 0;
@@ -92,7 +92,7 @@ export class StoreChannel implements LanesOwner {
     const isBatched = command.batchTag !== undefined && this.#shared.limits.maxBatchSize > 0 &&
       !command.quirks.isUnary && !this.#unbatched.has(command.name);
     const lanes = isBatched && !this.#isUnsupported ? this.#lanesFor(request, size) : undefined;
-    if (lanes === undefined) return this.#sendAlone(request);
+    if (lanes === undefined) return this.#sendUnary(request);
     return new Promise((resolve, reject) => lanes.submit(request, resolve, reject));
   }
 
@@ -134,12 +134,12 @@ export class StoreChannel implements LanesOwner {
     for (const lanes of this.#lanes.values()) lanes.close(cause);
   }
 
-  onAnswers(answers: BatchAnswers): void {
-    if (answers.transportLayerLoad > 0) this.#transportLayerLoad = answers.transportLayerLoad;
+  onResponses(responses: BatchResponses): void {
+    if (responses.transportLayerLoad > 0) this.#transportLayerLoad = responses.transportLayerLoad;
     const { onHealthFeedback } = this.#shared;
-    if (answers.health === undefined || onHealthFeedback === undefined) return;
+    if (responses.health === undefined || onHealthFeedback === undefined) return;
     try {
-      onHealthFeedback(this.address, readHealthReport(answers.health));
+      onHealthFeedback(this.address, readHealthFeedback(responses.health));
     } catch (cause) {
       // Malformed feedback must not fail the responses in the same message.
       this.#warn("a store's health feedback was ignored", cause);
@@ -154,7 +154,7 @@ export class StoreChannel implements LanesOwner {
     this.#shared.observer?.({ type: "batch-blocked", address: this.address, waiting });
   }
 
-  onLateAnswer(): void {
+  onLate(): void {
     this.#shared.observer?.({ type: "late-answer", address: this.address });
   }
 
@@ -168,10 +168,10 @@ export class StoreChannel implements LanesOwner {
     this.#unknownSinceWarning = 0;
   }
 
-  onSettled(entry: Entry, isError: boolean, outcome: unknown): void {
+  onSettled(entry: BatchEntry, isError: boolean, outcome: unknown): void {
     const { purpose } = entry;
     if (!isRecorded(this.#shared, purpose)) return;
-    const { command, context, body, plain, startedAt, answerBytes } = entry;
+    const { command, context, body, plain, startedAt, replyBytes } = entry;
     const sentBytes = context.length + body.length;
     const sentAt = entry.isSent ? entry.sentAt : undefined;
     recordAttempt({
@@ -182,7 +182,7 @@ export class StoreChannel implements LanesOwner {
       startedAt,
       sentAt,
       sentBytes,
-      answerBytes,
+      answerBytes: replyBytes,
       isError,
       isBatched: true,
       outcome,
@@ -190,62 +190,65 @@ export class StoreChannel implements LanesOwner {
   }
 
   /** Emits `hung-request` events for requests pending longer than the threshold. */
-  tellHung(longerThanMs: number): void {
+  emitHung(longerThanMs: number): void {
     const { observer, clock } = this.#shared;
     if (observer === undefined) return;
-    const waiting: UnansweredRequest[] = [...this.#alone];
-    for (const lanes of this.#lanes.values()) waiting.push(...lanes.unanswered());
+    const waiting: PendingRequest[] = [...this.#pendingUnary];
+    for (const lanes of this.#lanes.values()) waiting.push(...lanes.pending());
     for (const event of this.#hung.find(waiting, { address: this.address, now: clock.now(), longerThanMs })) {
       observer(event);
     }
   }
 
   onUnimplemented(
-    entries: Entry[],
-    { hasAnswered, forwardedHost }: {
-      readonly hasAnswered: boolean;
+    entries: BatchEntry[],
+    { hasResponded, forwardedHost }: {
+      readonly hasResponded: boolean;
       readonly forwardedHost: string | undefined;
     },
   ): void {
-    if (hasAnswered) {
+    if (hasResponded) {
       this.#warn(`${this.address} does not support a batched command: falling back to unary calls`);
     } else {
       this.#isUnsupported = true;
       this.#warn(`${this.address} does not support batching: using unary calls from now on`);
     }
-    for (const entry of entries) void this.#sendAgain(entry, forwardedHost);
+    for (const entry of entries) void this.#resend(entry, forwardedHost);
   }
 
-  onUnexplained(entries: Entry[], end: UnexplainedEnd): void {
-    void this.#explain(entries, end);
+  onUnexplained(entries: BatchEntry[], end: UnexplainedEnd): void {
+    void this.#diagnose(entries, end);
   }
 
   /**
    * Sends a unary probe, for which TiKV reports a cluster ID mismatch explicitly, and then rejects the
    * entries.
    */
-  async #explain(entries: readonly Entry[], { errorFor, forwardedHost }: UnexplainedEnd): Promise<void> {
+  async #diagnose(
+    entries: readonly BatchEntry[],
+    { errorFor, forwardedHost }: UnexplainedEnd,
+  ): Promise<void> {
     const { clock } = this.#shared;
     const context = entries.find((entry) => entry.context.length > 0)?.context ?? NO_BYTES;
-    const at = Math.min(clock.now() + EXPLAIN_MS, ...entries.map(({ deadline }) => deadline.at));
+    const at = Math.min(clock.now() + DIAGNOSE_MS, ...entries.map(({ deadline }) => deadline.at));
     const deadline = new Deadline(clock, at);
-    const ask = { command: COMMANDS.RawGet, context, body: NO_BYTES, deadline, priority: 0, forwardedHost };
+    const probe = { command: COMMANDS.RawGet, context, body: NO_BYTES, deadline, priority: 0, forwardedHost };
     let reason: unknown;
     try {
-      await this.#unary(ask);
+      await this.#unary(probe);
     } catch (error) {
       // Other errors from the probe do not explain the stream's end.
       if (error instanceof RpcError && error.kind === "cluster-mismatch") reason = error;
     }
     for (const entry of entries) {
-      entry.reject(reason === undefined ? errorFor(entry) : entry.misdirect(reason));
+      entry.reject(reason === undefined ? errorFor(entry) : entry.mismatchError(reason));
     }
   }
 
   /**
    * Resends a command of a failed batch as a unary call, which reveals whether it is the unimplemented one.
    */
-  async #sendAgain(entry: Entry, forwardedHost: string | undefined): Promise<void> {
+  async #resend(entry: BatchEntry, forwardedHost: string | undefined): Promise<void> {
     const { command, context, body, deadline } = entry;
     try {
       entry.resolve(await this.#unary({ command, context, body, deadline, priority: 0, forwardedHost }));
@@ -282,32 +285,32 @@ export class StoreChannel implements LanesOwner {
   }
 
   /** Sends a unary call and records it like a batched command. */
-  async #sendAlone(request: ChannelRequest): Promise<unknown> {
+  async #sendUnary(request: ChannelRequest): Promise<unknown> {
     const { clock } = this.#shared;
     const { command, purpose, context, body } = request;
     if (!isRecorded(this.#shared, purpose)) return await this.#unary(request);
     const startedAt = clock.now();
-    const waiting: UnansweredRequest = { command, purpose, startedAt };
-    this.#alone.add(waiting);
-    const answer = { bytes: 0 };
+    const waiting: PendingRequest = { command, purpose, startedAt };
+    this.#pendingUnary.add(waiting);
+    const received = { bytes: 0 };
     let isError = true;
     let outcome: unknown;
     try {
-      outcome = await this.#unary(request, answer);
+      outcome = await this.#unary(request, received);
       isError = false;
       return outcome;
     } catch (error) {
       outcome = error;
       throw error;
     } finally {
-      this.#alone.delete(waiting);
+      this.#pendingUnary.delete(waiting);
       recordAttempt({
         ...waiting,
         address: this.address,
         plain: request.plain,
         sentAt: startedAt,
         sentBytes: context.length + body.length,
-        answerBytes: answer.bytes,
+        answerBytes: received.bytes,
         isError,
         isBatched: false,
         outcome,
@@ -316,7 +319,7 @@ export class StoreChannel implements LanesOwner {
   }
 
   /** @param received receives the size of the response */
-  async #unary(request: ChannelRequest, answer?: { bytes: number }): Promise<unknown> {
+  async #unary(request: ChannelRequest, received?: { bytes: number }): Promise<unknown> {
     const { command, context, body, deadline, forwardedHost } = request;
     const { transport, limits } = this.#shared;
     if (command.path === "") {
@@ -341,7 +344,7 @@ export class StoreChannel implements LanesOwner {
           ...(forwardedHost === undefined ? {} : { metadata: { "tikv-forwarded-host": forwardedHost } }),
         },
       );
-      if (answer !== undefined) answer.bytes = reply.message.length;
+      if (received !== undefined) received.bytes = reply.message.length;
       return this.#decode(command, reply.message);
     } finally {
       this.#unaryInFlight--;
@@ -393,7 +396,7 @@ const WARNING_INTERVAL_MS = 1_000;
 
 const NO_BYTES = new Uint8Array(0);
 /** Timeout of the probe in `#diagnose()`. */
-const EXPLAIN_MS = 1_000;
+const DIAGNOSE_MS = 1_000;
 
 /** HTTP/2's initial stream window. A larger request may block its stream while it waits for a window update. */
 const MAX_SMALL_BYTES = 65_535;

@@ -10,7 +10,7 @@ import type { DialTimes } from "../../observe/dial_times.ts";
 import { noObserver, type Observer } from "../../observe/events.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { BatchWaitSettings } from "../batch/wait.ts";
-import type { HealthReport } from "../batch/wire.ts";
+import type { HealthFeedback } from "../batch/wire.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import type { RequestPurpose } from "../batch/request_purpose.ts";
 import { intercept, type InterceptedCall, type Interceptor } from "../interceptor.ts";
@@ -51,7 +51,7 @@ export interface StoreClientOptions {
   /** Validates request timestamps against PD; see `timestamps.ts`. */
   readonly time?: ClusterTime | undefined;
   /** Receives the health feedback that stores attach to batch responses. */
-  readonly onHealthFeedback?: ((address: string, report: HealthReport) => void) | undefined;
+  readonly onHealthFeedback?: ((address: string, report: HealthFeedback) => void) | undefined;
 }
 
 export interface StoreRef {
@@ -197,8 +197,8 @@ export class StoreClient {
   ): Promise<O> {
     if (this.#isClosed) return Promise.reject(closedError());
     // Every request passes through here, after interceptors have modified it.
-    const harm = command.guard?.(request.plain, this.#settings.apiVersion);
-    if (harm !== undefined) return Promise.reject(harmError(command, harm, store.address));
+    const violation = command.guard?.(request.plain, this.#settings.apiVersion);
+    if (violation !== undefined) return Promise.reject(guardError(command, violation, store.address));
     const needed = command.needs?.(request.plain);
     if (needed !== undefined) {
       const route = { store, region: options.region, isForwarded: options.forwardedHost !== undefined };
@@ -227,13 +227,13 @@ export class StoreClient {
       purpose: isRecorded(this.#shared, options) || options.onSent !== undefined ? options : undefined,
     };
     if (command.quirks.needsTtl && this.#settings.apiVersion === "v1ttl") {
-      return this.#sendTtlQuestion(store.address, sent) as Promise<O>;
+      return this.#sendAfterTtlCheck(store.address, sent) as Promise<O>;
     }
     const channel = this.#channelOf(store.address);
     return channel.send(sent) as Promise<O>;
   }
 
-  async #sendTtlQuestion(address: string, request: ChannelRequest): Promise<unknown> {
+  async #sendAfterTtlCheck(address: string, request: ChannelRequest): Promise<unknown> {
     await this.#ttlChecks.before(address, request);
     return await this.#channelOf(address).send(request);
   }
@@ -280,13 +280,13 @@ export class StoreClient {
       const sent = plain === request.plain ? request : { ...request, plain, body: command.encode(plain) };
       return this.#send(store, command, sent, options);
     });
-    return this.#inTime(startIntercepted(send, call) as Promise<O>, command, { store, options });
+    return this.#withDeadline(startIntercepted(send, call) as Promise<O>, command, { store, options });
   }
 
   // An interceptor may never settle, so enforce the deadline, the signal and `close()` around it. The request
   // may have been sent in that case.
-  #inTime<I, O>(
-    answer: Promise<O>,
+  #withDeadline<I, O>(
+    response: Promise<O>,
     command: Descriptor<I, O>,
     { store, options }: { readonly store: StoreRef; readonly options: StoreCallOptions },
   ): Promise<O> {
@@ -315,7 +315,7 @@ export class StoreClient {
       const { clock, at, signal, startedAt } = options.deadline;
       const late = new Deadline(clock, at + GRACE_MS, signal, startedAt);
       stop = late.onExpired("wait for an interceptor", end);
-      answer.then((reply) => {
+      response.then((reply) => {
         leave();
         if (reply !== undefined) return resolve(reply);
         reject(
@@ -349,7 +349,7 @@ export class StoreClient {
     if (this.#shared.observer === undefined) return;
     this.#hungWatch = this.#shared.clock.timer(hungRequestMs / 2, () => {
       this.#hungWatch = undefined;
-      for (const channel of this.#channels.values()) channel.tellHung(hungRequestMs);
+      for (const channel of this.#channels.values()) channel.emitHung(hungRequestMs);
       if (this.#channels.size > 0 && !this.#isClosed) this.#watchHung();
     }, { background: true });
   }
@@ -398,8 +398,12 @@ async function startIntercepted(
   return await send(call);
 }
 
-function harmError({ name, quirks }: Descriptor<unknown, unknown>, harm: string, address: string): RpcError {
-  const message = `Cannot send ${name}: ${harm}; otherwise TiKV crashes or hangs`;
+function guardError(
+  { name, quirks }: Descriptor<unknown, unknown>,
+  violation: string,
+  address: string,
+): RpcError {
+  const message = `Cannot send ${name}: ${violation}; otherwise TiKV crashes or hangs`;
   return new RpcError(quirks.needsTtl ? "unsupported" : "misuse", message, {
     code: GRPC.INVALID_ARGUMENT,
     origin: "caller",

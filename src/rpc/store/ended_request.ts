@@ -9,7 +9,7 @@ import type { RequestPurpose } from "../batch/request_purpose.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import { type MeasuredReply, readCostOf, storeMsOf } from "../commands/exec_details.ts";
 
-export interface RequestEnd {
+export interface FinishedAttempt {
   readonly command: Descriptor<unknown, unknown>;
   readonly address: string;
   readonly plain: unknown;
@@ -42,7 +42,7 @@ export function isRecorded({ observer }: Recorders, purpose: RequestPurpose | un
 }
 
 /** Creates the record of an attempt and passes it to its consumers. */
-export function recordAttempt(end: RequestEnd, recorders: Recorders): void {
+export function recordAttempt(end: FinishedAttempt, recorders: Recorders): void {
   const { address, startedAt, purpose, isError, outcome } = end;
   const now = recorders.clock.now();
   const event = eventOf(end, { now, zone: recorders.zone });
@@ -52,7 +52,7 @@ export function recordAttempt(end: RequestEnd, recorders: Recorders): void {
 }
 
 function eventOf(
-  end: RequestEnd,
+  end: FinishedAttempt,
   { now, zone }: { readonly now: number; readonly zone: string | undefined },
 ): RpcEvent {
   const { command, address, purpose = NO_PURPOSE, startedAt, sentAt = now, isError, outcome } = end;

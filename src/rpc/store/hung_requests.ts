@@ -4,7 +4,7 @@ import type { ClientEvent } from "../../observe/events.ts";
 import type { RequestPurpose } from "../batch/request_purpose.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 
-export interface UnansweredRequest {
+export interface PendingRequest {
   readonly command: Descriptor<unknown, unknown>;
   readonly purpose: RequestPurpose | undefined;
   readonly startedAt: number;
@@ -18,17 +18,17 @@ type HungEvent = Extract<ClientEvent, { type: "hung-request" }>;
  */
 export class HungRequests {
   /** By command name, the oldest request's age at the last event. */
-  readonly #told = new Map<string, number>();
+  readonly #reported = new Map<string, number>();
 
   find(
-    waiting: Iterable<UnansweredRequest>,
+    waiting: Iterable<PendingRequest>,
     { address, now, longerThanMs }: {
       readonly address: string;
       readonly now: number;
       readonly longerThanMs: number;
     },
   ): HungEvent[] {
-    const found = new Map<string, { oldest: UnansweredRequest; count: number }>();
+    const found = new Map<string, { oldest: PendingRequest; count: number }>();
     for (const request of waiting) {
       const { command: { name, isLong }, startedAt } = request;
       if (now - startedAt < (isLong === true ? LONG_FACTOR : 1) * longerThanMs) continue;
@@ -39,12 +39,12 @@ export class HungRequests {
         if (startedAt < kind.oldest.startedAt) kind.oldest = request;
       }
     }
-    for (const name of [...this.#told.keys()]) if (!found.has(name)) this.#told.delete(name);
+    for (const name of [...this.#reported.keys()]) if (!found.has(name)) this.#reported.delete(name);
     const events: HungEvent[] = [];
     for (const [method, { oldest, count }] of found) {
       const waitedMs = now - oldest.startedAt;
-      if (waitedMs < 2 * (this.#told.get(method) ?? 0)) continue;
-      this.#told.set(method, waitedMs);
+      if (waitedMs < 2 * (this.#reported.get(method) ?? 0)) continue;
+      this.#reported.set(method, waitedMs);
       const { operation, storeId, regionId } = oldest.purpose ?? {};
       events.push({
         type: "hung-request",

@@ -33,18 +33,18 @@ export class TtlChecks {
     if (this.#passed.has(target)) return;
     const reply = await this.#send(address, {
       command: COMMANDS.RawPut,
-      context: NOWHERE,
+      context: NO_REGION,
       body: COMMANDS.RawPut.encode({ key: Uint8Array.of(0), value: EMPTY, ttl: 1n }),
       deadline,
       priority: 0,
       forwardedHost,
     }) as ReplyOf<"RawPut">;
-    if (reply.error !== "") throw refusal(command.name, target, reply.error);
+    if (reply.error !== "") throw ttlDisabledError(command.name, target, reply.error);
     this.#passed.add(target);
   }
 }
 
-function refusal(method: string, address: string, text: string): RpcError {
+function ttlDisabledError(method: string, address: string, text: string): RpcError {
   const message = `Cannot send ${method}: "apiVersion" is "v1ttl", ` +
     `but the store at ${address} has TTL disabled ("${text}") and would crash; set "storage.enable-ttl" there`;
   return new RpcError("unsupported", message, {
@@ -55,7 +55,7 @@ function refusal(method: string, address: string, text: string): RpcError {
   });
 }
 
-const NOWHERE = encodeRegionContext({
+const NO_REGION = encodeRegionContext({
   regionId: 0n,
   confVer: 0n,
   version: 0n,

@@ -17,7 +17,7 @@ import { TikvError, withContext, WriteConflictError } from "../../errors.ts";
 import { runParts } from "../../plan/run.ts";
 import { cutByBytes, halvesOf, shardItems } from "../../plan/shard.ts";
 import type { Region } from "../../region/cache/region.ts";
-import type { LateAnswers } from "../../region/request.ts";
+import type { LateResponses } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
 import type { PessimisticLockBody, PessimisticLockReply } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
@@ -224,7 +224,7 @@ async function lockUntilDone(
   operation: Operation,
 ): Promise<LockPart[] | undefined> {
   const { session, context } = call.txn;
-  const late: LateAnswers = {
+  const late: LateResponses = {
     // After that the lock has expired, and other transactions can resolve it.
     withinMs: MANAGED_LOCK_TTL_MS,
     take: (answer) => call.leave(part.targets, answer as Promise<PessimisticLockReply>),

@@ -93,7 +93,7 @@ export class SnapshotContext {
     if (firstAttemptTimeoutMs === undefined && route === undefined) {
       return context === undefined ? NO_OPTIONS : { context };
     }
-    return { context, firstAttemptTimeoutMs, route, onAnswer: this.settings.details?.addAnswer };
+    return { context, firstAttemptTimeoutMs, route, onServed: this.settings.details?.addAnswer };
   }
 
   /** Sends a request and records it in `details`, if set. */

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { briefArray } from "../../bytes/brief_bytes.ts";
+import { pooledArray } from "../../bytes/brief_bytes.ts";
 import { copyInto } from "../../bytes/concat.ts";
 
 /** A cached read; `value` is undefined if the key does not exist. */
@@ -18,7 +18,7 @@ export class PackedReads {
 
   /** `sizeBytes` is the total size of the keys and values to be added. */
   constructor(sizeBytes: number) {
-    this.#bytes = briefArray(sizeBytes);
+    this.#bytes = pooledArray(sizeBytes);
   }
 
   add(key: Uint8Array, read: CachedRead | undefined): void {

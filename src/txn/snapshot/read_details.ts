@@ -4,7 +4,7 @@ import type { ExecDetailsV2 } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { jsonFieldsOf } from "../../bytes/json_form.ts";
 import type { RetryCause } from "../../errors.ts";
-import type { ReadAnswer } from "../../region/request.ts";
+import type { ServedRead } from "../../region/request.ts";
 import { trafficOf, type TrafficStats } from "../../region/traffic.ts";
 import type { DetailedReply } from "../../rpc/commands/bodies.ts";
 import { execDetailsOf, type MeasuredReply } from "../../rpc/commands/exec_details.ts";
@@ -258,7 +258,7 @@ export class ReadDetails {
   }
 
   /** @internal */
-  readonly addAnswer: (response: ReadAnswer) => void = ({ isLeader, isStale, isFirst }) => {
+  readonly addAnswer: (response: ServedRead) => void = ({ isLeader, isStale, isFirst }) => {
     this.#replicas = sumOf(this.#replicas, {
       leaders: isLeader ? 1 : 0,
       followers: isLeader ? 0 : 1,

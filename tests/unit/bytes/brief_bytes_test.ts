@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
-import { briefBytes, briefCopy } from "../../../src/bytes/brief_bytes.ts";
+import { pooledBytes, pooledCopy } from "../../../src/bytes/brief_bytes.ts";
 import { concatBytes, EMPTY } from "../../../src/bytes/concat.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 
@@ -12,16 +12,16 @@ const PREFIX = Uint8Array.of(0, 0xff, 1);
 test("briefBytes() makes a prefix with a text, and what it made stays as it is", () => {
   // More than one block of memory has room for.
   const texts = Array.from({ length: 2_000 }, (_, i) => "key/".repeat(i % 60) + i);
-  const made = texts.map((text) => briefBytes(PREFIX, text));
+  const made = texts.map((text) => pooledBytes(PREFIX, text));
   assert.deepEqual(made, texts.map((text) => concatBytes(PREFIX, utf8Encode(text))));
-  assert.deepEqual(briefBytes(new Uint8Array(0), ""), new Uint8Array(0));
+  assert.deepEqual(pooledBytes(new Uint8Array(0), ""), new Uint8Array(0));
 });
 
 test("briefBytes() leaves long texts and those that are not ASCII to others", () => {
-  assert.equal(briefBytes(PREFIX, "x".repeat(254)), undefined);
-  assert.equal(briefBytes(PREFIX, "x".repeat(253))?.length, 256);
-  for (const text of ["ä", "a key with a 🔑", "\ud800"]) assert.equal(briefBytes(PREFIX, text), undefined);
-  assert.deepEqual(briefBytes(PREFIX, "next"), concatBytes(PREFIX, utf8Encode("next")));
+  assert.equal(pooledBytes(PREFIX, "x".repeat(254)), undefined);
+  assert.equal(pooledBytes(PREFIX, "x".repeat(253))?.length, 256);
+  for (const text of ["ä", "a key with a 🔑", "\ud800"]) assert.equal(pooledBytes(PREFIX, text), undefined);
+  assert.deepEqual(pooledBytes(PREFIX, "next"), concatBytes(PREFIX, utf8Encode("next")));
 });
 
 test("briefCopy() copies a Buffer of any length, with and without a prefix", () => {
@@ -29,7 +29,7 @@ test("briefCopy() copies a Buffer of any length, with and without a prefix", () 
     for (const length of [0, 1, 12, 13, 32, 33, 2_045, 2_046, 2_048, 2_049]) {
       const content = Uint8Array.from({ length }, (_, i) => i % 255 + 1);
       const source = Buffer.from([9, ...content, 9]).subarray(1, -1);
-      const copy = briefCopy(prefix, source);
+      const copy = pooledCopy(prefix, source);
       source.fill(0);
       assert.deepEqual(copy, concatBytes(prefix, content));
     }

@@ -26,7 +26,7 @@ import { TikvError } from "../../../src/errors.ts";
 import { readAtomicWrite, readSnapshotRead } from "../../../src/kv_connect/messages.ts";
 import { parsePdAddresses } from "../../../src/pd/connection/address.ts";
 import { decodeTsoResponse } from "../../../src/pd/tso_codec.ts";
-import { BatchAnswers } from "../../../src/rpc/batch/wire.ts";
+import { BatchResponses } from "../../../src/rpc/batch/wire.ts";
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";
 import { encodeFrame, FrameDecoder } from "../../../src/rpc/grpc_frame.ts";
 import { readPem } from "../../../src/rpc/http2/pem.ts";
@@ -114,7 +114,7 @@ const TARGETS: Readonly<Record<string, Target>> = {
         }),
       )
     ),
-    read: (bytes) => new BatchAnswers().read(new Reader(bytes)),
+    read: (bytes) => new BatchResponses().read(new Reader(bytes)),
   },
   "answers to KvGet": answers(kvrpc.GetResponseSchema, COMMANDS.KvGet.decode),
   "answers to KvScan": answers(kvrpc.ScanResponseSchema, COMMANDS.KvScan.decode),

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import { BusyRegions } from "../../../src/region/cache/busy_regions.ts";
+import { HotRegions } from "../../../src/region/cache/busy_regions.ts";
 import { type PeerContext, peerOf, Region } from "../../../src/region/cache/region.ts";
 import { CachedStore } from "../../../src/region/cache/store.ts";
 import { bytes, peerMeta, regionMeta } from "../../helpers/region_world.ts";
@@ -19,22 +19,22 @@ function contextOf(store: CachedStore): PeerContext {
 
 describe("BusyRegions", () => {
   it("keeps one context for each store of a region, the latest", () => {
-    const [busy, one] = [new BusyRegions(), region()];
+    const [busy, one] = [new HotRegions(), region()];
     const [first, second] = [new CachedStore(1n), new CachedStore(2n)];
     const contexts = [first, second, first].map(contextOf);
     for (const context of contexts) busy.keep(one, context);
-    assert.deepEqual(one.atHand?.contexts, contexts.slice(1));
+    assert.deepEqual(one.hot?.contexts, contexts.slice(1));
     assert.deepEqual([one.start, one.end], [bytes("a"), bytes("b")]);
   });
 
   it("forgets those of the region that came first when there are too many", () => {
-    const busy = new BusyRegions();
+    const busy = new HotRegions();
     const regions = Array.from({ length: 2_050 }, region);
     for (const one of regions) busy.keep(one, contextOf(one.leader.store));
-    const isForgotten = regions.map(({ atHand }) => atHand === undefined);
+    const isForgotten = regions.map(({ hot }) => hot === undefined);
     assert.deepEqual([isForgotten.indexOf(false), isForgotten.lastIndexOf(true)], [2, 1]);
     assert.deepEqual(regions[0]?.start, bytes("a"));
     busy.clear();
-    assert.ok(regions.every(({ atHand }) => atHand === undefined));
+    assert.ok(regions.every(({ hot }) => hot === undefined));
   });
 });

@@ -14,7 +14,7 @@ describe("PackedRange", () => {
   it("has the borders that it was made with, and hands out copies", () => {
     const packed = new PackedRange(range("b", "dd"));
     packed.start[0] = 0;
-    assert.deepEqual([packed.start, packed.end, packed.borderBytes], [bytes("b"), bytes("dd"), 3]);
+    assert.deepEqual([packed.start, packed.end, packed.keyBytes], [bytes("b"), bytes("dd"), 3]);
   });
 
   it("moveTo() writes a border once that two neighbours share, and another one behind it", () => {
@@ -65,9 +65,9 @@ describe("PackedRange", () => {
         assert.equal(packed.contains(at), contains(plain, at));
         assert.equal(packed.containsByEnd(at), containsByEnd(plain, at));
         assert.equal(Math.sign(packed.compareStart(at)), Math.sign(order));
-        const same = packed.sameBytes(at, 0);
-        assert.equal(packed.sameBytes(at, same), same);
-        assert.equal(Math.sign(packed.compareStartBehind(at, same)), Math.sign(order));
+        const same = packed.commonPrefixLength(at, 0);
+        assert.equal(packed.commonPrefixLength(at, same), same);
+        assert.equal(Math.sign(packed.compareStartFrom(at, same)), Math.sign(order));
       }
     }
   });

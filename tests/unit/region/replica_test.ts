@@ -5,7 +5,7 @@ import { describe, it } from "node:test";
 import { peerOf, Region } from "../../../src/region/cache/region.ts";
 import {
   ReplicaSelector,
-  SELECTOR_MOVES,
+  SELECTOR_TRANSITIONS,
   type SelectorState,
   type Target,
 } from "../../../src/region/replica/selector.ts";
@@ -137,34 +137,34 @@ describe("ReplicaSelector", () => {
   it("[REG-075] two doubts about the leader make another peer be asked, once", () => {
     const { selector } = setup();
     const { replica } = next(selector);
-    selector.onDoubt(replica);
-    assert.equal(selector.canGoElsewhere(), false);
+    selector.suspect(replica);
+    assert.equal(selector.hasAlternative(), false);
     assert.equal(shown(selector.next()), "leader 1");
-    selector.onDoubt(replica);
-    assert.equal(selector.canGoElsewhere(), true);
+    selector.suspect(replica);
+    assert.equal(selector.hasAlternative(), true);
     assert.equal(next(selector).state, "suspect");
     assert.equal(shown(selector.next()), "leader 1", "the other one did not know better");
-    selector.onDoubt(replica);
-    selector.onDoubt(replica);
+    selector.suspect(replica);
+    selector.suspect(replica);
     assert.equal(shown(selector.next()), "leader 1");
   });
 
   it("[REG-072] a doubtful leader is asked again when nobody else can be", () => {
     const { region, selector } = setup();
     const { replica } = next(selector);
-    selector.onDoubt(replica);
-    selector.onDoubt(replica);
+    selector.suspect(replica);
+    selector.suspect(replica);
     for (const index of [1, 2]) storeOf(region, index).liveness = "unreachable";
     assert.equal(shown(selector.next()), "leader 1");
   });
 
   it("[REG-074] largestOwed() is the wait with the largest base", () => {
     const { selector } = setup();
-    assert.equal(selector.largestOwed(), undefined);
-    next(selector).replica.owed = { backoff: "regionScheduling", cause: 1 };
+    assert.equal(selector.maxPending(), undefined);
+    next(selector).replica.pending = { backoff: "regionScheduling", cause: 1 };
     selector.leader.isNotLeader = true;
-    next(selector).replica.owed = { backoff: "tikvServerBusy", cause: 2 };
-    assert.deepEqual(selector.largestOwed(), { backoff: "tikvServerBusy", cause: 2 });
+    next(selector).replica.pending = { backoff: "tikvServerBusy", cause: 2 };
+    assert.deepEqual(selector.maxPending(), { backoff: "tikvServerBusy", cause: 2 });
   });
 
   it("[REG-070] forwards through another store while the leader cannot be reached", () => {
@@ -199,13 +199,13 @@ describe("ReplicaSelector", () => {
   });
 
   it("nothing leads out of the final state, and every state can be reached and left", () => {
-    assert.deepEqual(SELECTOR_MOVES.exhausted, []);
-    const states = Object.keys(SELECTOR_MOVES) as SelectorState[];
+    assert.deepEqual(SELECTOR_TRANSITIONS.exhausted, []);
+    const states = Object.keys(SELECTOR_TRANSITIONS) as SelectorState[];
     for (const state of states.filter((one) => one !== "exhausted")) {
-      const moves: readonly SelectorState[] = SELECTOR_MOVES[state];
+      const moves: readonly SelectorState[] = SELECTOR_TRANSITIONS[state];
       assert.ok(moves.includes("exhausted"), `${state} ends`);
       assert.ok(
-        states.some((from) => (SELECTOR_MOVES[from] as readonly SelectorState[]).includes(state)),
+        states.some((from) => (SELECTOR_TRANSITIONS[from] as readonly SelectorState[]).includes(state)),
         state,
       );
     }

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import { Slowness } from "../../../src/region/cache/slow_score.ts";
+import { SlowScores } from "../../../src/region/cache/slow_score.ts";
 import { inWorld } from "../../helpers/region_world.ts";
 import { routeOf, send, TXN_GET } from "./sending.ts";
 
@@ -10,7 +10,7 @@ const TICK = 15_000;
 
 /** Reads in each interval, and how long each took; tells after which intervals the store was slow. */
 function watch(intervals: readonly (readonly [count: number, ms: number])[]): boolean[] {
-  const slowness = new Slowness(0);
+  const slowness = new SlowScores(0);
   return intervals.map(([count, ms], index) => {
     for (let i = 0; i < count; i++) slowness.record(ms, index * TICK + 1);
     return slowness.isSlow((index + 1) * TICK);
@@ -34,7 +34,7 @@ describe("Slowness", () => {
   });
 
   it("[REG-036] one read that took half a minute is enough, and it recovers with time", () => {
-    const slowness = new Slowness(0);
+    const slowness = new SlowScores(0);
     slowness.record(30_000, 1);
     assert.equal(slowness.isSlow(1), true);
     assert.equal(slowness.isSlow(10 * TICK), true, "at 80");
@@ -42,7 +42,7 @@ describe("Slowness", () => {
   });
 
   it("[REG-036] reads that are fast again let it recover faster than silence", () => {
-    const slowness = new Slowness(0);
+    const slowness = new SlowScores(0);
     slowness.markSlow(0);
     // Ever more reads: three points each time, and not two.
     for (let tick = 0; tick < 8; tick++) {
@@ -53,7 +53,7 @@ describe("Slowness", () => {
   });
 
   it("[REG-037] [REG-038] 80 of 100 is slow; others that come right after are not taken", () => {
-    const slowness = new Slowness(0);
+    const slowness = new SlowScores(0);
     slowness.report(79, 0);
     assert.equal(slowness.isSlow(1), false);
     slowness.report(80, 99);
@@ -65,7 +65,7 @@ describe("Slowness", () => {
   });
 
   it("[REG-037] what the store said of itself fades when it says nothing more", () => {
-    const slowness = new Slowness(0);
+    const slowness = new SlowScores(0);
     slowness.report(100, 0);
     assert.equal(slowness.isSlow(60_000), true, "at 80");
     assert.equal(slowness.isSlow(62_000), false, "at 79");
@@ -119,7 +119,7 @@ describe("StoreCache.isSlow()", () => {
       world.stores.onSlowScore(1n, 1);
       world.stores.onSlowScore(77n, 100);
       await send(world, [], TXN_GET, undefined, { route: routeOf() });
-      assert.equal(store.slowness, undefined);
+      assert.equal(store.scores, undefined);
     }),
   );
 
@@ -130,9 +130,9 @@ describe("StoreCache.isSlow()", () => {
       for (const mode of ["mixed", "follower", "leader"] as const) {
         await send(world, [], TXN_GET, undefined, { route: routeOf({ mode }) });
       }
-      assert.equal(store.slowness, undefined);
+      assert.equal(store.scores, undefined);
       await send(world, [], TXN_GET, undefined, { route: routeOf({ mode: "prefer-leader" }) });
-      assert.notEqual(store.slowness, undefined);
+      assert.notEqual(store.scores, undefined);
     }),
   );
 });

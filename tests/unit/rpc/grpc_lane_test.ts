@@ -2,21 +2,21 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { pauseMs } from "../../../src/rpc/http2/lane.ts";
-import { SESSION_MOVES } from "../../../src/rpc/http2/session.ts";
+import { redialBackoffMs } from "../../../src/rpc/http2/lane.ts";
+import { SESSION_TRANSITIONS } from "../../../src/rpc/http2/session.ts";
 import { parseAddress } from "../../../src/rpc/http2/address.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 
 test("[RPC-004] pauseMs() is none after the first failed dial, then grows from 100 ms by 1.6 to 3 s, ± 20 %", () => {
   const middle = { next: (): number => 0.5 };
-  const pauses = [1, 2, 3, 4, 9, 50].map((failures) => Math.round(pauseMs(failures, middle)));
+  const pauses = [1, 2, 3, 4, 9, 50].map((failures) => Math.round(redialBackoffMs(failures, middle)));
   assert.deepEqual(pauses, [0, 100, 160, 256, 2684, 3000]);
-  assert.equal(pauseMs(2, { next: () => 0 }), 80);
-  assert.ok(Math.abs(pauseMs(2, { next: () => 1 }) - 120) < 1e-9);
+  assert.equal(redialBackoffMs(2, { next: () => 0 }), 80);
+  assert.ok(Math.abs(redialBackoffMs(2, { next: () => 1 }) - 120) < 1e-9);
 });
 
 test("a session only ever moves towards its end", () => {
-  assert.deepEqual(SESSION_MOVES, {
+  assert.deepEqual(SESSION_TRANSITIONS, {
     connecting: ["ready", "closed"],
     ready: ["draining", "closed"],
     draining: ["closed"],

@@ -2,19 +2,19 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Entry } from "../../../../src/rpc/batch/entry.ts";
+import type { BatchEntry } from "../../../../src/rpc/batch/entry.ts";
 import { EntryTable } from "../../../../src/rpc/batch/entry_table.ts";
 import { SeededRandom } from "../../../../src/testing/mod.ts";
 
-function entryOf(id: number): Entry {
-  return { id } as Entry;
+function entryOf(id: number): BatchEntry {
+  return { id } as BatchEntry;
 }
 
 test("the table of commands has what a map would have, however ids collide", () => {
   for (let seed = 1; seed <= 40; seed++) {
     const random = new SeededRandom(seed);
     const table = new EntryTable();
-    const model = new Map<number, Entry>();
+    const model = new Map<number, BatchEntry>();
     // Also ids that have more than 32 bits, and some that stay while the others go on.
     let id = seed % 2 === 0 ? 1 : 2 ** 32 - 700;
     const share = 2 + random.int(4);
@@ -51,7 +51,7 @@ test("an answer looks at few commands, however many wait, also when a stream has
           looks++;
           return id;
         },
-      } as Entry);
+      } as BatchEntry);
     }
     looks = 0;
     for (const id of ids) assert.ok(table.delete(id));

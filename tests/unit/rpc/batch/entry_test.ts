@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers";
 import { Deadline } from "../../../../src/async/time/deadline.ts";
-import { Entry } from "../../../../src/rpc/batch/entry.ts";
+import { BatchEntry } from "../../../../src/rpc/batch/entry.ts";
 import { COMMANDS } from "../../../../src/rpc/commands/table.ts";
 import type { Descriptor } from "../../../../src/rpc/commands/descriptor.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
@@ -15,8 +15,8 @@ const NOTHING = new Uint8Array(0);
 const OWNER = { address: "store-1:20160", onSettled: () => {} };
 
 /** An entry with the promise of its caller, which nobody else holds. */
-function called(): { readonly entry: Entry; readonly caller: WeakRef<object> } {
-  let parts: ConstructorParameters<typeof Entry> | undefined;
+function called(): { readonly entry: BatchEntry; readonly caller: WeakRef<object> } {
+  let parts: ConstructorParameters<typeof BatchEntry> | undefined;
   const answer = new Promise<unknown>((resolve, reject) => {
     const request = {
       command: COMMANDS.RawGet as Descriptor<unknown, unknown>,
@@ -29,7 +29,7 @@ function called(): { readonly entry: Entry; readonly caller: WeakRef<object> } {
   });
   answer.catch(() => {});
   assert.ok(parts !== undefined);
-  return { entry: new Entry(...parts), caller: new WeakRef(answer) };
+  return { entry: new BatchEntry(...parts), caller: new WeakRef(answer) };
 }
 
 for (const end of ["resolve", "reject"] as const) {

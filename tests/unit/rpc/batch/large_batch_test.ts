@@ -44,10 +44,10 @@ test("a large message keeps everything but the answers over the limit, however i
       const size = toBinary(BatchCommandsResponseSchema, alone).length;
       return size - (size > 0x80 + 1 ? 3 : 2);
     });
-    const { message, refused } = read(toBinary(BatchCommandsResponseSchema, whole), () => 1 + below(seed));
+    const { message, skipped } = read(toBinary(BatchCommandsResponseSchema, whole), () => 1 + below(seed));
     const large = sizes.flatMap((size, index) => size > LIMIT ? [[index, size] as const] : []);
-    assert.deepEqual([...refused], large, `seed ${seed}`);
-    const responses = values.map((value, index) => refused.has(index) ? {} : response(value));
+    assert.deepEqual([...skipped], large, `seed ${seed}`);
+    const responses = values.map((value, index) => skipped.has(index) ? {} : response(value));
     const expected = create(BatchCommandsResponseSchema, { ...facts, responses });
     assert.deepEqual(fromBinary(BatchCommandsResponseSchema, message), expected, `seed ${seed}`);
   }

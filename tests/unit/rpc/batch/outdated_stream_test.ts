@@ -55,9 +55,9 @@ function setUp(): Setup {
     maxQueuedBytes: 1_000_000,
     maxMessageBytes: 1_000_000,
   }, {
-    onAnswers: () => {},
+    onResponses: () => {},
     onBatch: () => {},
-    onLateAnswer: () => {},
+    onLate: () => {},
     onUnknownId: (id) => assert.fail(`nobody knows ${id}`),
     onSettled: () => {},
     onUnimplemented: () => assert.fail("batches are supported"),

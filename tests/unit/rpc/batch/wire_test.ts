@@ -12,9 +12,9 @@ import { concatBytes } from "../../../../src/bytes/concat.ts";
 import { Reader } from "../../../../src/bytes/reader.ts";
 import { Writer } from "../../../../src/bytes/writer.ts";
 import {
-  BatchAnswers,
+  BatchResponses,
   messageSize,
-  readHealthReport,
+  readHealthFeedback,
   wholeMessage,
   writeBatchRequest,
 } from "../../../../src/rpc/batch/wire.ts";
@@ -118,7 +118,7 @@ test("wholeMessage() puts the context in front of the body", () => {
   }));
 });
 
-function read(bytes: Uint8Array, answers: BatchAnswers = new BatchAnswers()): BatchAnswers {
+function read(bytes: Uint8Array, answers: BatchResponses = new BatchResponses()): BatchResponses {
   answers.read(new Reader(bytes));
   return answers;
 }
@@ -128,7 +128,7 @@ test("[RPC-014] the answers of a batch are found where the generated code put th
     fc.tuple(ids, arbitraryMessage(tikv.BatchCommandsResponse_ResponseSchema, { depth: 2 })),
   );
   const health = fc.option(arbitraryMessage(kvrpc.HealthFeedbackSchema), { nil: undefined });
-  const answers = new BatchAnswers();
+  const answers = new BatchResponses();
   fc.assert(fc.property(shape, health, fc.nat(), unknownFields, (pairs, health, load, unknown) => {
     const message = create(tikv.BatchCommandsResponseSchema, {
       responses: pairs.map(([, response]) => response as tikv.BatchCommandsResponse_Response),
@@ -150,7 +150,7 @@ test("[RPC-014] the answers of a batch are found where the generated code put th
     if (answers.health !== undefined) {
       const { storeId, feedbackSeqNo, slowScore } = fromBinary(kvrpc.HealthFeedbackSchema, answers.health);
       const report = { storeId, sequence: feedbackSeqNo, slowScore };
-      assert.deepEqual(readHealthReport(answers.health), report);
+      assert.deepEqual(readHealthFeedback(answers.health), report);
     }
   }));
 });
