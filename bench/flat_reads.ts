@@ -16,7 +16,9 @@ import { type RegionRequest, RegionSender } from "../src/region/send.ts";
 import * as COMMANDS from "../src/rpc/commands/descriptors.ts";
 import { SCAN_RAW_ENTRIES } from "../src/rpc/commands/entry_scans.ts";
 import { checkSnapshotOptions } from "../src/txn/snapshot/snapshot_options.ts";
-import { type SnapshotParts, SnapshotReads, type Versioned } from "../src/txn/snapshot/snapshot_reads.ts";
+import type { SnapshotDependencies } from "../src/txn/snapshot/moment.ts";
+import { SnapshotReads } from "../src/txn/snapshot/snapshot_reads.ts";
+import type { Versioned } from "../src/txn/snapshot/snapshot_cache.ts";
 import type { Timestamp } from "../src/types.ts";
 
 /** Reads one page of raw data. */
@@ -34,7 +36,7 @@ export async function flatScan(session: Session, from: Uint8Array, rows: number)
 
 /** Reads keys from a new snapshot, checks the GC safe point, and fills a result map and the cache. */
 export async function flatBatchGet(
-  parts: SnapshotParts,
+  parts: SnapshotDependencies,
   ts: Timestamp,
   given: readonly Uint8Array[],
 ): Promise<unknown> {

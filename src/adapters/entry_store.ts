@@ -10,7 +10,7 @@ import { layoutOf } from "../expiry/definition.ts";
 import { ExpiringEntries, ExpiringWrites, readLatest } from "../expiry/entries.ts";
 import type { ExpiringLayout, ExpiringValue } from "../expiry/layout.ts";
 import { liveKeys } from "../expiry/live_keys.ts";
-import { startSweeper } from "../expiry/sweeper.ts";
+import { startSweeper } from "../expiry/sweep.ts";
 import type { ExpiryOptions, Sweeper } from "../expiry/types.ts";
 import { checkMethods, checkNumber } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";

@@ -11,8 +11,7 @@ import type { Timestamp } from "../types.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { ExpiringEntries, ExpiringWrites, readLatest } from "./entries.ts";
 import type { ExpiringLayout } from "./layout.ts";
-import { sweep } from "./sweep.ts";
-import { startSweeper } from "./sweeper.ts";
+import { startSweeper, sweep } from "./sweep.ts";
 import type { Expiring, ExpiringOptions } from "./types.ts";
 
 /**

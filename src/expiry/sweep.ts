@@ -2,18 +2,19 @@
 // One pass over the expiry index. Sweepers need no coordination: a race with a writer or another sweeper is a write
 // conflict, after which the page is split until only the contested key is left for the next pass.
 
+import type { Timer } from "../async/time/clock.ts";
 import { keyAfter } from "../bytes/key_range.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
 import { internalsOf } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import { bytes } from "../codec/scalars.ts";
-import { TikvError } from "../errors.ts";
-import { checkCallEnd } from "../config/checks.ts";
+import { kindOf, TikvError } from "../errors.ts";
+import { checkCallEnd, checkMethods } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
 import { decodeExpiring, endOfDue, entryKeyOf, type ExpiringLayout, SHARDS } from "./layout.ts";
-import type { SweepClient, SweepOptions, SweepResult } from "./types.ts";
+import type { SweepClient, Sweeper, SweeperOptions, SweepOptions, SweepResult } from "./types.ts";
 
 export type AnyLayout = ExpiringLayout<KeyCodec<unknown>, Codec<unknown>>;
 
@@ -161,8 +162,7 @@ export class IndexSweep {
   }
 }
 
-/** The schema of {@linkcode SweepOptions}. */
-export const SWEEP: schema.Of<SweepOptions, schema.Call> = schema.call<SweepOptions>({
+const SWEEP = schema.call<SweepOptions>({
   within: schema.any(),
 });
 
@@ -173,3 +173,54 @@ const BATCH_GET_KEYS = 32;
 const COMMIT_LAG_MS = 30_000;
 /** Finds keys that appeared below a watermark: imports, long transactions, past expiry times of other processes. */
 const FULL_SCAN_EVERY_MS = 3_600_000;
+
+/** Sweeps periodically until the sweeper or its client is closed. */
+export function startSweeper(layout: AnyLayout, client: SweepClient, options: SweeperOptions = {}): Sweeper {
+  const checked = SWEEPER.read("the options of the sweeper", options);
+  checkMethods("client", client, ["transaction"]);
+  const { warn, environment: ofClient } = internalsOf(client);
+  const { everyMs, onError, environment = ofClient, ...call } = checked;
+  const { clock, random } = environment;
+  const end = new AbortController();
+  const signal = call.signal === undefined ? end.signal : AbortSignal.any([call.signal, end.signal]);
+  const sweep = new IndexSweep(layout, client, { ...call, signal });
+  let running: Promise<void> = Promise.resolve();
+  let timer: Timer | undefined;
+  const report = async (error: unknown): Promise<void> => {
+    if (kindOf(error) === "closed") end.abort();
+    else warn("The expiry sweep failed and will be retried", error);
+    try {
+      await onError?.(error);
+    } catch (cause) {
+      warn('The "onError" callback of an expiry sweeper threw', cause);
+    }
+  };
+  const run = async (): Promise<void> => {
+    try {
+      await sweep.run();
+    } catch (error) {
+      // Not awaited: the callback may wait for `close()`.
+      if (!signal.aborted) void report(error);
+    }
+    wait();
+  };
+  const wait = (): void => {
+    if (signal.aborted) return;
+    const ms = everyMs * (0.5 + random.next());
+    timer = clock.timer(ms, () => void (running = run()), { background: true });
+  };
+  const close = async (): Promise<void> => {
+    end.abort();
+    timer?.cancel();
+    await running;
+  };
+  wait();
+  return { close, [Symbol.asyncDispose]: close };
+}
+
+const SWEEPER = schema.call<SweeperOptions>({
+  ...SWEEP.fields,
+  everyMs: schema.number(1, 1_000_000_000).default(30_000),
+  onError: schema.callback(),
+  environment: schema.any(),
+});

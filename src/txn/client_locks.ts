@@ -17,7 +17,7 @@ import { scanWholeKeys } from "./locks/lock_scan.ts";
 import { fateOf } from "./locks/txn_status.ts";
 import type { ResolvingLock } from "./locks/lock_registry.ts";
 import { checkReadTs } from "./snapshot/snapshot_options.ts";
-import type { SnapshotParts } from "./snapshot/snapshot_reads.ts";
+import type { SnapshotDependencies } from "./snapshot/moment.ts";
 
 /** Options of {@linkcode Locks.resolve}. */
 export interface ResolveLocksOptions extends CallOptions {
@@ -130,7 +130,7 @@ export interface Locks {
 }
 
 /** Implements `client.locks`. */
-export function createLocks({ session, locks, clock }: SnapshotParts, defaults: CallOptions): Locks {
+export function createLocks({ session, locks, clock }: SnapshotDependencies, defaults: CallOptions): Locks {
   async function* pagesOf(
     range: KeyRange,
     given: Timestamp | undefined,

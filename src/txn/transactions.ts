@@ -23,7 +23,8 @@ import type { Pipelining } from "./pipelined/pipelining.ts";
 import { runTransaction } from "./retry.ts";
 import { transactionReads } from "./snapshot/snapshot_options.ts";
 import { fateOf } from "./locks/txn_status.ts";
-import { type SnapshotParts, SnapshotReads } from "./snapshot/snapshot_reads.ts";
+import type { SnapshotDependencies } from "./snapshot/moment.ts";
+import { SnapshotReads } from "./snapshot/snapshot_reads.ts";
 import { createTransactionView } from "./transaction/view.ts";
 import type { Transaction } from "./transaction/api.ts";
 import { TransactionCore } from "./transaction/core.ts";
@@ -33,7 +34,7 @@ import type { TxnSession } from "./session.ts";
 export type { TransactionOptions };
 
 /** What transactions are made with. */
-export interface TransactionsParts extends SnapshotParts {
+export interface TransactionsParts extends SnapshotDependencies {
   readonly session: TxnSession;
   /** Absent in a client of `connectTxn()`. */
   readonly pipelining?: Pipelining | undefined;

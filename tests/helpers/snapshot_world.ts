@@ -18,7 +18,7 @@ import { ManualClock } from "../../src/testing/mod.ts";
 import type { LockResolver } from "../../src/txn/locks/lock_resolver.ts";
 import { openSnapshot, type Snapshot } from "../../src/txn/snapshot/snapshot.ts";
 import type { SnapshotOptions } from "../../src/txn/snapshot/snapshot_options.ts";
-import type { SnapshotParts } from "../../src/txn/snapshot/snapshot_reads.ts";
+import type { SnapshotDependencies } from "../../src/txn/snapshot/moment.ts";
 import type { TxnSession } from "../../src/txn/session.ts";
 import type { Timestamp } from "../../src/types.ts";
 
@@ -39,7 +39,7 @@ export class SnapshotWorld implements AsyncDisposable {
   readonly cluster: Playground;
   readonly clock: ManualClock;
   readonly parts: ClientParts;
-  readonly snapshotParts: SnapshotParts;
+  readonly snapshotParts: SnapshotDependencies;
   /** Attempts of requests, in order. */
   readonly calls: InterceptedCall[];
   readonly events: ClientEvent[];

@@ -5,7 +5,8 @@ import type { KeyRange } from "../../bytes/key_range.ts";
 import { ByteArena } from "./byte_arena.ts";
 import { DELETED, EMPTY_VALUE, EntryStates } from "./entry_states.ts";
 import { IntList } from "./int_list.ts";
-import { type IndexPosition, KeyIndex } from "./key_index.ts";
+import { KeyIndex } from "./key_index.ts";
+import type { IndexPosition } from "./key_order.ts";
 import type { UndoLog } from "./undo_log.ts";
 
 /**

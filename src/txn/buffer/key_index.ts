@@ -5,8 +5,6 @@ import { KeyList } from "./key_list.ts";
 import { type IndexPosition, KeyOrder } from "./key_order.ts";
 import { KeyHashTable } from "./key_table.ts";
 
-export type { IndexPosition } from "./key_order.ts";
-
 /**
  * Assigns keys the IDs 1, 2, 3, … in insertion order, and supports lookup and ordered iteration. Keys are
  * sorted lazily, usually once at commit, and are never removed.

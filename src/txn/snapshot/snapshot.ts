@@ -32,7 +32,8 @@ import {
   type SnapshotOptions,
   type SnapshotScanOptions,
 } from "./snapshot_options.ts";
-import { type SnapshotParts, SnapshotReads } from "./snapshot_reads.ts";
+import type { SnapshotDependencies } from "./moment.ts";
+import { SnapshotReads } from "./snapshot_reads.ts";
 import { SnapshotViewSource } from "./view_source.ts";
 
 /** A value with its commit timestamp. */
@@ -115,7 +116,7 @@ export interface Snapshot<K extends KeyCodec<unknown> = ByteKeys, V extends Code
 
 /** Opens a snapshot, calling `timestamp` unless the options determine the read timestamp. */
 export async function openSnapshot(
-  parts: SnapshotParts,
+  parts: SnapshotDependencies,
   options: SnapshotOptions,
   { defaults, timestamp }: {
     readonly defaults: CallOptions;

@@ -1,15 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
 // Get and BatchGet at a snapshot. Both resolve the locks they encounter and retry.
 
+import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
+import { KeySet } from "../../bytes/key_map.ts";
 import { TikvError } from "../../errors.ts";
 import { sendToCached, sendToKey } from "../../plan/dispatch.ts";
+import { ItemsSource } from "../../plan/part_source.ts";
+import { runParts } from "../../plan/run.ts";
+import { halvesOf, type ItemsPart, shardItems } from "../../plan/shard.ts";
 import type { RegionRequest } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
+import type { BatchGetReply } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { BodyOf, ReplyOf } from "../../rpc/commands/table.ts";
 import { locksInError } from "../locks/key_error.ts";
-import type { SnapshotContext } from "./moment.ts";
+import type { ReadHints, SnapshotContext } from "./moment.ts";
 import type { Versioned } from "./snapshot_cache.ts";
 import { LockedRead } from "./snapshot_locks.ts";
 
@@ -47,7 +53,7 @@ export async function getFromStore(
 }
 
 /** Throws `unsupported` if the commit timestamp was requested but the store did not return it. */
-export function versionedOf(
+function versionedOf(
   { value, commitTs }: { readonly value: Uint8Array; readonly commitTs: bigint },
   needsCommitTs: boolean,
 ): Versioned {
@@ -68,3 +74,136 @@ async function send(
   const first = await sendToCached(routing, key, request, operation);
   return first === STALE ? await sendToKey(routing, key, { request, operation }) : first;
 }
+
+/** The keys of one BatchGet request. */
+interface KeyBatch extends ItemsPart<Uint8Array> {
+  /** Set when the batch is resent after a region error or an oversized response. */
+  readonly isRetry?: boolean | undefined;
+}
+
+interface BatchRead extends ReadHints {
+  /** Receives the values of existing keys. */
+  readonly found: { set(key: Uint8Array, value: Versioned): unknown };
+}
+
+/** Reads keys with concurrent BatchGet requests, grouped by region. */
+export function batchGetFromStores(
+  snapshot: SnapshotContext,
+  keys: readonly Uint8Array[],
+  read: BatchRead,
+  operation: Operation,
+): Promise<void> {
+  const { regions, concurrency } = snapshot.parts.session.routing;
+  const isRetry = operation.attempts > 0;
+  const region = keys[0] && regions.peek(keys[0]);
+  const isOneRequest = region !== undefined && keys.length <= KEYS_PER_REQUEST &&
+    keys.every((key) => regions.peek(key) === region);
+  const parts = isOneRequest
+    ? [{ region, items: keys }]
+    : new ItemsSource({ regions, items: keys, keyOf, most: KEYS_PER_REQUEST, sizeOf });
+  return runParts<KeyBatch>(
+    parts,
+    (part, batchOperation) =>
+      readBatch(snapshot, isRetry ? { ...part, isRetry } : part, { read, operation: batchOperation }),
+    { operation, concurrency },
+  );
+}
+
+/** Regroups keys by region after a region error. */
+async function regroup(
+  snapshot: SnapshotContext,
+  keys: readonly Uint8Array[],
+  operation: Operation,
+): Promise<KeyBatch[]> {
+  const { regions } = snapshot.parts.session.routing;
+  const parts = await shardItems(keys, { regions, operation, keyOf, cut: (items) => [items] });
+  return parts.map((part) => ({ ...part, isRetry: true }));
+}
+
+function keyOf(key: Uint8Array): Uint8Array {
+  return key;
+}
+
+function sizeOf(): number {
+  return 1;
+}
+
+/** Reads one batch, resolving locks and retrying the locked keys. */
+async function readBatch(
+  snapshot: SnapshotContext,
+  { region, items, isRetry = false }: KeyBatch,
+  { read, operation }: { readonly read: BatchRead; readonly operation: Operation },
+): Promise<KeyBatch[] | undefined> {
+  const { sender } = snapshot.parts.session.routing;
+  const { needsCommitTs = false, hasMetLock = false } = read;
+  let pending: readonly Uint8Array[] = items;
+  let locked: LockedRead | undefined;
+  try {
+    for (;;) {
+      const attempt = {
+        isFirst: !isRetry && locked === undefined,
+        keys: pending.length,
+        hasMetLock: hasMetLock || locked !== undefined,
+      };
+      const request = sender.request(COMMANDS.KvBatchGet, {
+        keys: pending,
+        version: snapshot.ts,
+        needCommitTs: needsCommitTs,
+      }, snapshot.requestOptions(attempt));
+      const send = () => sender.send(region, request, operation);
+      let reply: BatchGetReply | typeof STALE;
+      try {
+        reply = await snapshot.record(request, operation, send);
+      } catch (error) {
+        // If the response was too large, split the batch in half. Other errors are rethrown.
+        return halvesOf({ region, items: pending }, error).map((half) => ({ ...half, isRetry: true }));
+      }
+      if (reply === STALE) return await regroup(snapshot, pending, operation);
+      const { locks, lockedKeys } = collectResponse(snapshot, reply, read);
+      if (locks.length === 0) return undefined;
+      // After a response-level error the pairs are incomplete, so all keys are retried.
+      if (reply.error === undefined) {
+        const stillLocked = new KeySet(lockedKeys);
+        pending = pending.filter((key) => stillLocked.has(key));
+      }
+      locked ??= new LockedRead(snapshot, {
+        known: snapshot.known,
+        isLite: false,
+        needsCleanUp: needsCommitTs,
+      });
+      await locked.resolve(locks, operation);
+    }
+  } finally {
+    locked?.done();
+  }
+}
+
+/** Stores the values of a response and returns the locks that blocked the other keys. */
+function collectResponse(
+  snapshot: SnapshotContext,
+  { error, pairs }: BatchGetReply,
+  { found, needsCommitTs = false }: BatchRead,
+): { readonly locks: readonly LockInfo[]; readonly lockedKeys: readonly Uint8Array[] } {
+  const lockedKeys: Uint8Array[] = [];
+  if (error !== undefined) {
+    const locks = locksInError(error);
+    if (locks.length === 0) throw snapshot.errorOf("KvBatchGet", error);
+    return { locks, lockedKeys };
+  }
+  const locks: LockInfo[] = [];
+  for (const pair of pairs) {
+    if (pair.error === undefined) {
+      found.set(pair.key, needsCommitTs ? versionedOf(pair, true) : pair);
+      continue;
+    }
+    const ofPair = locksInError(pair.error);
+    const { locked } = pair.error;
+    if (locked === undefined || ofPair.length === 0) throw snapshot.errorOf("KvBatchGet", pair.error);
+    lockedKeys.push(locked.key);
+    locks.push(...ofPair);
+  }
+  return { locks, lockedKeys };
+}
+
+/** client-go's `batchGetSize`. */
+const KEYS_PER_REQUEST = 5120;

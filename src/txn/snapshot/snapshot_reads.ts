@@ -10,15 +10,11 @@ import type { PageCalls } from "../../plan/scan.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import type { Timestamp } from "../../types.ts";
 import { type ReadHints, SnapshotContext, type SnapshotDependencies } from "./moment.ts";
-import { batchGetFromStores } from "./snapshot_batch.ts";
 import { SnapshotCache, type Versioned } from "./snapshot_cache.ts";
 import { computeChecksum } from "./snapshot_checksum.ts";
-import { getFromStore } from "./snapshot_get.ts";
+import { batchGetFromStores, getFromStore } from "./snapshot_get.ts";
 import type { SnapshotSettings } from "./snapshot_options.ts";
 import { scanSnapshot, type SnapshotScan } from "./snapshot_scan.ts";
-
-export type { ReadHints as ReadFacts, SnapshotDependencies as SnapshotParts } from "./moment.ts";
-export type { Versioned } from "./snapshot_cache.ts";
 
 /** The byte-level reads of one snapshot, with its cache. */
 export class SnapshotReads extends SnapshotContext {

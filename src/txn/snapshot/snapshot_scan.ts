@@ -19,7 +19,7 @@ import { type EntriesReply, SCAN_ENTRIES, type ScannedEntry } from "../../rpc/co
 import type { Entry } from "../../types.ts";
 import { locksInError } from "../locks/key_error.ts";
 import type { SnapshotContext } from "./moment.ts";
-import { batchGetFromStores } from "./snapshot_batch.ts";
+import { batchGetFromStores } from "./snapshot_get.ts";
 import type { Versioned } from "./snapshot_cache.ts";
 import { LockedRead } from "./snapshot_locks.ts";
 import type { SnapshotScanOptions } from "./snapshot_options.ts";

@@ -11,7 +11,9 @@ import { runOperation } from "../../plan/session.ts";
 import { type ByteSource, type ReadNames, readNamesOf, type ScanPass } from "../../plan/typed_reader.ts";
 import type { CallOptions } from "../../types.ts";
 import { ISOLATION_LEVELS, SNAPSHOT_SCAN } from "./snapshot_options.ts";
-import type { ReadFacts, SnapshotReads, Versioned } from "./snapshot_reads.ts";
+import type { ReadHints } from "./moment.ts";
+import type { SnapshotReads } from "./snapshot_reads.ts";
+import type { Versioned } from "./snapshot_cache.ts";
 import type { SnapshotScan } from "./snapshot_scan.ts";
 
 /** Runs the reads of a snapshot as public calls, with the defaults of one view. */
@@ -34,7 +36,7 @@ export class SnapshotViewSource implements ByteSource {
     key: Uint8Array,
     name: string,
     options: CallOptions | undefined,
-    hints?: ReadFacts,
+    hints?: ReadHints,
   ): Promise<Versioned | undefined> {
     return this.#run(name, options, (operation) => this.reads.getVersioned(key, operation, hints));
   }
@@ -43,7 +45,7 @@ export class SnapshotViewSource implements ByteSource {
     keys: Iterable<T>,
     encode: (key: T) => Uint8Array,
     options: CallOptions | undefined,
-    hints?: ReadFacts,
+    hints?: ReadHints,
   ): Promise<KeyMap<Versioned | undefined>> {
     const name = hints?.needsCommitTs === true ? "snapshot.batchGetVersioned" : NAMES.batchGet;
     const encoded = encodeAll(keys, encode, this.clock);

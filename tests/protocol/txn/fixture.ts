@@ -20,7 +20,7 @@ import { SafePoint } from "../../../src/txn/snapshot/safe_point.ts";
 import { openSnapshot, type Snapshot } from "../../../src/txn/snapshot/snapshot.ts";
 import { StaleTime } from "../../../src/txn/snapshot/stale_time.ts";
 import type { SnapshotOptions } from "../../../src/txn/snapshot/snapshot_options.ts";
-import type { SnapshotParts } from "../../../src/txn/snapshot/snapshot_reads.ts";
+import type { SnapshotDependencies } from "../../../src/txn/snapshot/moment.ts";
 import type { TxnSession } from "../../../src/txn/session.ts";
 import { type Timestamp, timestampOf } from "../../../src/types.ts";
 import { FakeRegions, type SentRequest } from "../../helpers/fake_regions.ts";
@@ -64,7 +64,7 @@ export interface Scene {
   readonly safePoint: { ts: bigint; asked: number; fails: boolean; isCollecting: boolean };
   readonly locks: LockResolver;
   /** What transactions are made with. */
-  readonly parts: SnapshotParts & { readonly session: TxnSession };
+  readonly parts: SnapshotDependencies & { readonly session: TxnSession };
   operation(timeoutMs?: number): Operation;
   snapshot(options?: SnapshotOptions): Promise<Snapshot>;
 }
