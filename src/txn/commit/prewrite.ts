@@ -190,8 +190,10 @@ async function prewritePart(
       if (assertion !== undefined) run.assertionError ??= assertion;
       const [blocker] = found;
       if (blocker === undefined) return undefined;
+      // If this is the only batch, the transaction has no prewrite lock that blocks others.
+      const hasOtherBatches = part.mutations.length < run.options.mutations.length;
       if (lockInserts !== undefined) {
-        await lockInserts(found.map(({ key }) => key), operation);
+        await lockInserts({ keys: found.map(({ key }) => key), hasOtherBatches }, operation);
         continue;
       }
       if (watch === undefined) {
@@ -201,12 +203,10 @@ async function prewritePart(
       watch.update(found);
       const waitMs = await locks.breakLocks(found, { startTs, context, releasesRegion: true }, operation);
       if (waitMs > 0) {
-        // If this is the only batch, the transaction has no prewrite lock that blocks others.
-        const hasOthers = part.mutations.length < run.options.mutations.length;
         // A new holder means that pessimistic waiters are queued, and a prewrite cannot join the queue.
         const isQueued = run.options.isContended === true ||
           (holderTs ??= blocker.lockVersion) !== blocker.lockVersion;
-        if (run.options.yieldsToLocks === true && (hasOthers || isQueued)) {
+        if (run.options.yieldsToLocks === true && (hasOtherBatches || isQueued)) {
           throw conflictWithLock(run.options.txn, blocker);
         }
         const cause = lockWaitError(run.options.txn, blocker, "the prewrite is blocked");

@@ -64,7 +64,10 @@ export interface CommitterOptions {
   readonly commitWait?: CommitWait | undefined;
   /** Acquires pessimistic locks on keys that block the prewrite. Pessimistic transactions only. */
   readonly lockInserts?:
-    | ((keys: readonly Uint8Array[], operation: Operation) => Promise<void>)
+    | ((
+      blocked: { readonly keys: readonly Uint8Array[]; readonly hasOtherBatches: boolean },
+      operation: Operation,
+    ) => Promise<void>)
     | undefined;
   /** Fail with a write conflict on any lock, without resolving it. */
   readonly failsOnLock: boolean;

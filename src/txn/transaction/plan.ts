@@ -96,23 +96,26 @@ export async function planOf(
     validate === undefined;
   // A failed CheckNotExists writes nothing, so async commit recovery would find all locks and commit.
   const isRecoverable = mutations.every(({ op }) => op !== "check-not-exists");
-  // Bound the wait: readers block on a validated commit's prewrite locks, invisibly to the deadlock detector,
-  // and the lock holder may be such a reader.
-  const waitMs = validate === undefined ? Infinity : MAX_LOCK_WAIT_MS;
+  const canUseAsyncCommit = canCommitInPrewrite && isRecoverable && fitsAsyncCommit(data, mutations) &&
+    (commit === "auto" || commit === "async");
+  // Readers cannot push the prewrite locks of a validated or async commit, so they block on them, invisibly to
+  // the deadlock detector. The holder of a lazy insert's key may be such a reader.
+  const waitMsOf = (hasOtherBatches: boolean): number =>
+    validate !== undefined || (canUseAsyncCommit && hasOtherBatches) ? MAX_LOCK_WAIT_MS : Infinity;
   const primary = primaryOf(data, mutations);
   if (data.commitsLocked) data.locks.usePrimary(primary);
   return {
     ...YOUNG,
     mutations,
     primary,
-    canUseAsyncCommit: canCommitInPrewrite && isRecoverable && fitsAsyncCommit(data, mutations) &&
-      (commit === "auto" || commit === "async"),
+    canUseAsyncCommit,
     canUseOnePc: canCommitInPrewrite && (commit === "auto" || commit === "1pc"),
     stashedError,
     validate,
     stamp: stamped?.stamp,
     lockInserts: data.commitsLocked
-      ? (keys, batchOperation) => lockLazyInserts(data, { keys, waitMs }, batchOperation)
+      ? ({ keys, hasOtherBatches }, batchOperation) =>
+        lockLazyInserts(data, { keys, waitMs: waitMsOf(hasOtherBatches) }, batchOperation)
       : undefined,
   };
 }
