@@ -6,9 +6,8 @@ import { UsageError } from "./arguments.ts";
 import { encodeField, type Encodings } from "./dump.ts";
 import { parseDuration } from "./duration.ts";
 import { withInterrupt } from "./interrupt.ts";
-import { type CommandLine, numberOf, textOf } from "./options.ts";
+import { type CommandLine, numberOf, rangeOf, textOf } from "./options.ts";
 import { json } from "./output.ts";
-import { rangeOf } from "./range.ts";
 import { spillDirectory } from "./spill_directory.ts";
 import type { ClientWork } from "./work.ts";
 

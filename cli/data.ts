@@ -6,13 +6,11 @@ import { type Client, type PutOptions, type RangeInput, TikvError } from "../mod
 import { joinBytes } from "../src/bytes/concat.ts";
 import { keyAfter } from "../src/bytes/key_range.ts";
 import { UsageError } from "./arguments.ts";
-import { assertSafeValue, checkDataMode, writeOf } from "./data_mode.ts";
+import { assertSafeValue, checkDataMode, otherModeHint, writeOf } from "./data_mode.ts";
 import { type Encoding, parseBytes, printable, showBytes, showInLine, tryDecodeUtf8 } from "./encoding.ts";
 import { limitsOf } from "./load_check.ts";
-import { type CommandLine, numberOf, textOf } from "./options.ts";
+import { type CommandLine, numberOf, rangeOf, textOf } from "./options.ts";
 import { json, type Print, table } from "./output.ts";
-import { otherModeHint } from "./other_kind.ts";
-import { rangeOf } from "./range.ts";
 import { rawOf, storeOf } from "./store.ts";
 
 /** 0 for success; 1 if a key is not found or a comparison fails. */

@@ -5,14 +5,13 @@
 // timestamp, and on raw data in the lock and write column families (`sink_txn_put` in TiKV's
 // `components/cdc/src/delegate.rs`, v8.5.7).
 
-import { type Client, connect, type RangeInput, TikvError } from "../mod.ts";
+import { type Client, connect, type Entry, type RangeInput, TikvError } from "../mod.ts";
 import { toRange } from "../src/bytes/key_range.ts";
 import { UsageError } from "./arguments.ts";
 import { DataProbe, isMvccKey, QUICK, THOROUGH, TIMESTAMP_BYTES } from "./data_probe.ts";
 import { quoted, showBytes } from "./encoding.ts";
 import { InputError } from "./input.ts";
 import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf, textOf } from "./options.ts";
-import { hasRawData, isUnreadable, otherModeHint } from "./other_kind.ts";
 import { warn } from "./warn.ts";
 
 /** The kind of access that a command needs. */
@@ -190,6 +189,65 @@ function hazardOf(
     `a raw key shorter than ${TIMESTAMP_BYTES} bytes, such as ${quoted(showBytes(short, "typed"))}, ` +
       "crashes a store that serves a change feed";
 }
+
+/**
+ * Returns a hint if the range has data of the other mode: raw data with `--txn`, transactional data without.
+ * Reading in the wrong mode returns nothing, or MVCC internals. Throws if the cluster does not respond.
+ */
+export async function otherModeHint(
+  line: CommandLine,
+  range: RangeInput,
+  timeoutMs?: number,
+): Promise<string | undefined> {
+  const isTxn = line.values.txn === true;
+  const options = {
+    ...await connectOptionsOf(line),
+    mode: isTxn ? "raw" : "txn",
+    ...timeoutMs === undefined ? {} : { timeoutMs },
+  } as const;
+  try {
+    const client = await connect(pdAddressesOf(line), options);
+    try {
+      if (isTxn) {
+        // A raw scan returns the deleted long values of transactions until GC removes them.
+        const keys = await client.raw.scanKeys(range, { limit: RAW_KEYS }).toArray();
+        if (!areMvccKeys(keys.map((key) => ({ key })))) {
+          return "the range has raw data: omit --txn";
+        }
+      } else {
+        const keys = await (await client.snapshot()).scanKeys(range, { limit: 1 }).toArray();
+        if (keys.length > 0) return "the range has transactional data: pass --txn";
+      }
+    } finally {
+      await client.close();
+    }
+  } catch (error) {
+    // API V1TTL has no transactions, and regions split at raw keys cannot be read transactionally.
+    if (!isUnreadable(error)) throw error;
+  }
+  return undefined;
+}
+
+/** Whether a range has raw data, for commands that always work on transactional data. */
+export async function hasRawData(line: CommandLine, range: RangeInput): Promise<boolean> {
+  return await otherModeHint({ ...line, values: { ...line.values, txn: true } }, range) !== undefined;
+}
+
+/**
+ * Whether all keys are MVCC-encoded. On API V1, a raw scan returns the long values of transactions under such
+ * keys; short values are inlined in the write column family.
+ */
+export function areMvccKeys(entries: readonly Pick<Entry, "key">[]): boolean {
+  return entries.every(({ key }) => isMvccKey(key));
+}
+
+/** Whether an error means that the stores do not serve this mode in the range. */
+export function isUnreadable(error: unknown): boolean {
+  return TikvError.is(error) && UNREADABLE.has(error.kind);
+}
+
+const UNREADABLE: ReadonlySet<TikvError["kind"]> = new Set(["unsupported", "mixed-mode", "codec", "server"]);
+const RAW_KEYS = 64;
 
 const MIXED_MODE_WARNING = "the modes can corrupt each other (--allow-mixed skips this check)";
 /** The type bytes that start the write and lock records of transactions. */

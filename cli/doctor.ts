@@ -1,21 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 // `tikv doctor`: checks connectivity, configuration and health, and suggests fixes.
 
-import { type ApiVersion, connect, TikvError } from "../mod.ts";
+import { type ApiVersion, type Client, connect, physicalMsOf, TikvError, type Timestamp } from "../mod.ts";
 import { Pd, type PdStore } from "../src/pd/mod.ts";
 import { isEncodedBoundary } from "../src/pd/metadata/key_mode.ts";
 import { parsePdAddresses } from "../src/pd/connection/address.ts";
 import { adviceOf, type CheckContext } from "./advice.ts";
 import { DataProbe, THOROUGH } from "./data_probe.ts";
-import { gcFindings } from "./doctor_gc.ts";
-import { stateNameOf, storeFindings } from "./doctor_stores.ts";
+import { reserveBytesOf, stateNameOf, storeFindings } from "./doctor_stores.ts";
 import { printable, quoted, showBytes } from "./encoding.ts";
-import type { CommandLine, LineConnectOptions } from "./options.ts";
-import { connectOptionsOf, pdAddressesOf } from "./options.ts";
-import { isUnreadable } from "./other_kind.ts";
+import { type CommandLine, connectOptionsOf, type LineConnectOptions, pdAddressesOf } from "./options.ts";
+import { isUnreadable } from "./data_mode.ts";
 import { json, type Print, table } from "./output.ts";
 import { connectErrorOf, hostPortOf, resolves, speaksTls } from "./probe.ts";
-import { reserveBytesOf } from "./store_config.ts";
+import { showDuration, showTimestamp } from "./duration.ts";
+import { globalBarriersOf } from "./gc.ts";
 
 /** One row of the report. The field names are part of the `--json` output. */
 interface Finding {
@@ -341,3 +340,48 @@ async function show(findings: readonly Finding[], line: CommandLine, print: Prin
     await print(`\n${printable(`${[...context].join(", ")}: ${advice}`)}`);
   }
 }
+
+/** A row; one with advice is a warning. */
+export interface GcFinding {
+  readonly what: string;
+  readonly says: string;
+  readonly answer: string;
+  readonly advice: string | undefined;
+}
+
+/** Reports the age of the GC safe point, and barriers that block GC or hold old history. */
+async function gcFindings(
+  client: Client,
+  { isTxn }: { readonly isTxn: boolean },
+): Promise<GcFinding[]> {
+  const { txnSafePoint, gcSafePoint, barriers } = await client.pd.safePoints.state();
+  const all = [...barriers, ...await globalBarriersOf(client)];
+  const nowMs = physicalMsOf(await client.pd.timestamp());
+  const ageOf = (ts: Timestamp): number => Math.max(0, nowMs - physicalMsOf(ts));
+  const held = all.filter(({ ts, ttlMs }) => ttlMs > 0 && (ts <= txnSafePoint || ageOf(ts) > OLD_BARRIER_MS));
+  const hasRun = physicalMsOf(gcSafePoint) > 0;
+  // A cluster with only raw data needs no GC.
+  const isLate = hasRun ? ageOf(gcSafePoint) > OLD_SAFE_POINT_MS && held.length === 0 : isTxn;
+  return [
+    {
+      what: "GC safe point",
+      says: showTimestamp(gcSafePoint),
+      answer: hasRun ? `${showDuration(ageOf(gcSafePoint))} old` : "GC has never run",
+      advice: isLate
+        ? "old versions accumulate: schedule GC, such as tikv gc --keep 24h --every 10m"
+        : undefined,
+    },
+    ...held.map(({ name, ts, ttlMs }) => ({
+      what: `GC barrier ${name}`,
+      says: showTimestamp(ts),
+      answer: `${ts <= txnSafePoint ? "blocks GC" : "holds history"}, ${showDuration(ageOf(ts))} old, ${
+        ttlMs === Infinity ? "never expires" : `expires in ${showDuration(ttlMs)}`
+      }`,
+      advice: "GC cannot pass it: resume the job that set it, or delete it with client.pd.gc.deleteBarrier()",
+    })),
+  ];
+}
+
+/** A healthy feed or backup moves its barrier every minute. */
+const OLD_BARRIER_MS = 3_600_000;
+const OLD_SAFE_POINT_MS = 7 * 86_400_000;

@@ -5,12 +5,10 @@ import { type Client, connect, type Entry, type RangeInput, type Raw } from "../
 import { UsageError } from "./arguments.ts";
 import { type Encoding, type NamedEncoding, showBytes, tryDecodeUtf8 } from "./encoding.ts";
 import { heldScan } from "./held_scan.ts";
-import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf } from "./options.ts";
+import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf, rangeOf } from "./options.ts";
 import { json, type Print } from "./output.ts";
-import { areMvccKeys, otherModeHint } from "./other_kind.ts";
-import { rangeOf } from "./range.ts";
-import { rawOf, storeOf, timestampOf } from "./store.ts";
-import { supportsTtl } from "./ttl_support.ts";
+import { areMvccKeys, otherModeHint } from "./data_mode.ts";
+import { rawOf, storeOf, supportsTtl, timestampOf } from "./store.ts";
 
 /**
  * One line of a dump.

@@ -3,12 +3,13 @@
 // file holds only entries, so that other programs can read it.
 
 import { readFile, rename, rm, writeFile } from "node:fs/promises";
-import type { Timestamp } from "../mod.ts";
+import type { Entry, Timestamp } from "../mod.ts";
 import { hex, parseHex } from "../src/bytes/hex.ts";
 import type { KeyRange } from "../src/bytes/key_range.ts";
 import { showTimestamp } from "./duration.ts";
 import type { ExportFormat } from "./export_form.ts";
 import { InputError } from "./input.ts";
+import { crc64 } from "../src/bytes/crc64.ts";
 
 /** The source cluster and keyspace. */
 export interface ClusterScope {
@@ -130,6 +131,11 @@ function parseManifest(fields: Partial<Record<string, unknown>>): ExportManifest
     barrier: text("holder"),
     next: fields["isWhole"] === true ? undefined : parseHex(text("nextHex")),
   };
+}
+
+/** Adds entries to a range checksum as TiKV computes it: an XOR of CRC-64s, independent of order. */
+export function addToChecksum(checksum: bigint, entries: readonly Entry[]): bigint {
+  return entries.reduce((sum, { key, value }) => sum ^ crc64(value, crc64(key)), checksum);
 }
 
 const VERSION = 1;

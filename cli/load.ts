@@ -7,23 +7,19 @@ import process from "node:process";
 import type { Client } from "../mod.ts";
 import { UsageError } from "./arguments.ts";
 import { checkDataMode, writeOf } from "./data_mode.ts";
-import { quoted } from "./encoding.ts";
-import { RowMapper, type RowMapping } from "./entries.ts";
-import { EscapeDetector } from "./escape_clues.ts";
-import { InputError, type InputSource, sourceOf } from "./input.ts";
+import { ENCODINGS, quoted } from "./encoding.ts";
+import { EscapeDetector, RowMapper, type RowMapping } from "./entries.ts";
+import { InputError, type InputSource, sourceOf, type TextPosition } from "./input.ts";
 import { INTERRUPTED, withInterrupt } from "./interrupt.ts";
 import { limitsOf, Preview, RowValidator, type SizeLimits } from "./load_check.ts";
-import { hintsOf, mappingOf } from "./load_options.ts";
-import { LoadWriter } from "./load_writer.ts";
 import { LineNotes } from "./non_data.ts";
 import { type CommandLine, numberOf, pdAddressesOf, textOf } from "./options.ts";
 import { json, type Print } from "./output.ts";
 import { Progress } from "./progress.ts";
-import { Rewindable } from "./rewindable.ts";
-import { type FileHints, type FileRow, rowsOf } from "./rows.ts";
-import { storeOf } from "./store.ts";
+import { type FileFormat, type FileHints, type FileRow, rowsOf } from "./rows.ts";
+import { type DataStore, type StoredEntry, storeOf, supportsTtl } from "./store.ts";
 import type { TableLayout } from "./table_form.ts";
-import { supportsTtl } from "./ttl_support.ts";
+import { readExportManifest } from "./export_info.ts";
 
 /** How much of a stream is validated before its first row is written. */
 const ROWS_AHEAD = 10_000;
@@ -242,3 +238,186 @@ function reportHeader({ headerLine, names, isHeaderUncertain }: TableLayout): vo
   if (headerLine === undefined || (isOrdinary && process.stderr.isTTY !== true)) return;
   console.error(`(using line ${headerLine} as the header: ${quoted(names.join(", "))})`);
 }
+
+/** Batch limits, small enough for one transaction. */
+const CHUNK_ROWS = 1_024;
+const CHUNK_BYTES = 1 << 20;
+
+/** An entry, and when it expires in Unix milliseconds. */
+export interface LoadedEntry extends StoredEntry {
+  readonly expiresAtMs: number | undefined;
+}
+
+/** Writes entries in batches and in order, so that the last one of a key wins. */
+export class LoadWriter {
+  readonly #store: DataStore;
+  readonly #skippedRows: number;
+  #toSkip: number;
+  #chunk: LoadedEntry[] = [];
+  #bytes = 0;
+  #last: TextPosition | undefined;
+  #writtenTo: TextPosition | undefined;
+
+  /** Rows that are known to be written. */
+  written = 0;
+  /** Rows that were skipped because their TTL had expired. */
+  expired = 0;
+  /** Whether a write has begun. */
+  hasStarted = false;
+
+  constructor(store: DataStore, skippedRows: number) {
+    this.#store = store;
+    this.#skippedRows = skippedRows;
+    this.#toSkip = skippedRows;
+  }
+
+  async add(entry: LoadedEntry, position: TextPosition): Promise<void> {
+    if (this.#toSkip-- > 0) return;
+    // Write a large value alone, so that it commits with 1PC. Otherwise its lock also needs room for the
+    // primary key.
+    if (entry.value.length >= CHUNK_BYTES) await this.flush();
+    this.#chunk.push(entry);
+    this.#bytes += entry.key.length + entry.value.length;
+    this.#last = position;
+    if (this.#chunk.length >= CHUNK_ROWS || this.#bytes >= CHUNK_BYTES) await this.flush();
+  }
+
+  async flush(): Promise<void> {
+    if (this.#chunk.length === 0) return;
+    const now = Date.now();
+    const live = this.#chunk.filter(({ expiresAtMs = Infinity }) => expiresAtMs > now)
+      .map(({ key, value, ttlSeconds, expiresAtMs }) => ({
+        key,
+        value,
+        ttlSeconds: expiresAtMs === undefined ? ttlSeconds : Math.ceil((expiresAtMs - now) / 1_000),
+      }));
+    this.hasStarted = true;
+    await this.#store.restore(live);
+    this.written += live.length;
+    this.expired += this.#chunk.length - live.length;
+    this.#writtenTo = this.#last;
+    this.#chunk = [];
+    this.#bytes = 0;
+  }
+
+  /** The progress so far and how to resume, for error messages. */
+  get state(): string {
+    if (this.#writtenTo === undefined) {
+      return this.hasStarted ? "some of the first rows may be written" : "nothing is written";
+    }
+    const rows = this.#skippedRows + this.written + this.expired;
+    return `${this.written} rows are written, up to line ${this.#writtenTo.line}; ` +
+      `resume with --skip-rows ${rows}`;
+  }
+}
+
+/** Reads the column and encoding options. */
+export async function mappingOf(line: CommandLine, maxEntryBytes: number): Promise<RowMapping> {
+  const columns = {
+    keyColumn: textOf(line, "key-column"),
+    keyTemplate: textOf(line, "key-template"),
+    valueColumn: textOf(line, "value-column"),
+  };
+  const format = formatOf(line);
+  const isDescribed = [format, ...Object.values(columns)].some((one) => one !== undefined);
+  return {
+    ...columns,
+    keys: ENCODINGS.find((encoding) => encoding === line.keys),
+    values: ENCODINGS.find((encoding) => encoding === line.valuesAs),
+    origin: format === "dump" || format === "export" ? format : isDescribed ? "other" : await originOf(line),
+    hasEmptyValues: line.values.txn !== true,
+    maxEntryBytes,
+  };
+}
+
+/** An export is recognized by its manifest. */
+async function originOf({ operands: [path = ""] }: CommandLine): Promise<"export" | undefined> {
+  const info = await readExportManifest(path).catch((error) => {
+    // FILE.info may belong to another program.
+    if (!(error instanceof InputError)) throw error;
+  });
+  if (info?.format === "binary") {
+    throw new InputError(`"${path}" is a binary export: restore it with tikv txn import`);
+  }
+  return info === undefined ? undefined : "export";
+}
+
+/** Reads the parser options. */
+function hintsOf(line: CommandLine, { origin }: RowMapping): Omit<FileHints, "columns"> {
+  const format = formatOf(line);
+  const given = textOf(line, "separator");
+  const separator = given === "\\t" || given === "tab" ? "\t" : given;
+  if (separator !== undefined && (separator.length !== 1 || /["\r\n]/.test(separator))) {
+    throw new UsageError(`--separator is "${given}", expected one character, or tab`);
+  }
+  const isHeadless = line.values["no-header"] === true;
+  const headerLine = numberOf(line, "header-line");
+  if (isHeadless && headerLine !== undefined) {
+    throw new UsageError("--header-line cannot be combined with --no-header");
+  }
+  return {
+    format: format === undefined ? undefined : FORMATS[format],
+    separator: separator ?? (format === "tsv" ? "\t" : undefined),
+    encoding: textOf(line, "encoding"),
+    isUnquoted: line.values["no-quotes"] === true,
+    isHeadless,
+    headerLine,
+    keepsEmptyRows: origin === "export",
+  };
+}
+
+function formatOf(line: CommandLine): string | undefined {
+  const format = textOf(line, "format")?.toLowerCase();
+  if (format === undefined || Object.hasOwn(FORMATS, format)) return format;
+  throw new UsageError(`--format is "${format}", expected ${Object.keys(FORMATS).join(", ")}`);
+}
+
+/** Lets the start of a stream be read twice, by buffering its bytes outside the heap. */
+export class Rewindable {
+  readonly #chunks: AsyncIterator<Uint8Array>;
+  /** Holds promises, because the first reader may stop while a read is in flight. */
+  readonly #buffered: Promise<IteratorResult<Uint8Array>>[] = [];
+  #isRewound = false;
+  /** Bytes that the first reader has consumed. */
+  bufferedBytes = 0;
+
+  constructor(source: InputSource) {
+    this.#chunks = source.read()[Symbol.asyncIterator]();
+  }
+
+  /** The first pass, which may stop anywhere. */
+  async *peek(): AsyncGenerator<Uint8Array, void, undefined> {
+    while (!this.#isRewound) {
+      const next = this.#chunks.next();
+      this.#buffered.push(next);
+      const { done, value } = await next;
+      if (done === true) return;
+      this.bufferedBytes += value.length;
+      yield value;
+    }
+  }
+
+  /** The second pass, from the start to the end. */
+  async *read(): AsyncGenerator<Uint8Array, void, undefined> {
+    this.#isRewound = true;
+    for (;;) {
+      const { done, value } = await (this.#buffered.shift() ?? this.#chunks.next());
+      if (done === true) return;
+      yield value;
+    }
+  }
+
+  async close(): Promise<void> {
+    await this.#chunks.return?.();
+  }
+}
+
+const FORMATS: Readonly<Record<string, FileFormat | undefined>> = {
+  json: "json",
+  jsonl: "json",
+  csv: "csv",
+  tsv: "csv",
+  dump: "json",
+  // Either JSON or CSV.
+  export: undefined,
+};

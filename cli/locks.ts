@@ -6,9 +6,8 @@ import { type LockInfo, Op } from "../gen/kvrpcpb_pb.ts";
 import { UsageError } from "./arguments.ts";
 import { showDuration, showTimestamp } from "./duration.ts";
 import { parseBytes, showBytes, showInLine } from "./encoding.ts";
-import { type CommandLine, numberOf } from "./options.ts";
+import { type CommandLine, numberOf, rangeOf } from "./options.ts";
 import { json, type Print, table } from "./output.ts";
-import { rangeOf } from "./range.ts";
 import type { ClientWork } from "./work.ts";
 
 const LOCK_LIMIT = 100;

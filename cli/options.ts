@@ -2,13 +2,16 @@
 // Reads typed values, key ranges and `connect()` options from a parsed command line.
 
 import process from "node:process";
-import type { ApiVersion, ConnectOptions } from "../mod.ts";
+import type { ApiVersion, ConnectOptions, RangeInput } from "../mod.ts";
 import { splitTikvUrl, type TikvUrl } from "../src/client/url.ts";
 import { UsageError } from "./arguments.ts";
 import type { OptionName } from "./commands.ts";
-import { createConnectionLog } from "./connection_log.ts";
-import type { Encoding } from "./encoding.ts";
-import { loadTlsFiles } from "./tls_files.ts";
+import { createConnectionLog, createWarningLog } from "./warn.ts";
+import { type Encoding, parseBytes, showBytes } from "./encoding.ts";
+import { equalBytes } from "../src/bytes/compare.ts";
+import { type KeyRange, prefixEnd } from "../src/bytes/key_range.ts";
+import { readFile, stat } from "node:fs/promises";
+import { readTlsMaterial, type TlsMaterial, type TlsOptions } from "../src/rpc/http2/tls.ts";
 
 /** A parsed command line. */
 export interface CommandLine {
@@ -114,3 +117,84 @@ function apiVersionOf(line: CommandLine): ApiVersion | undefined {
       throw new UsageError(`--api-version is "${text}", expected v1, v1ttl or v2`);
   }
 }
+
+/** The range of `--prefix`, or of `--start` and `--end`; undefined when none of them was given. */
+export function rangeOf(line: CommandLine): RangeInput | undefined {
+  const prefix = textOf(line, "prefix");
+  const start = textOf(line, "start");
+  const end = textOf(line, "end");
+  if (prefix !== undefined) {
+    if (start !== undefined || end !== undefined) {
+      throw new UsageError("--prefix cannot be combined with --start and --end");
+    }
+    return { prefix: parseBytes(prefix, line.keys) };
+  }
+  if (start === undefined && end === undefined) return undefined;
+  return {
+    ...(start === undefined ? {} : { start: parseBytes(start, line.keys) }),
+    ...(end === undefined ? {} : { end: parseBytes(end, line.keys) }),
+  };
+}
+
+/** For example `prefix "order/"`. */
+export function showRange({ start, end }: KeyRange): string {
+  const [from, to] = [start, end].map((key) => `"${showBytes(key, "typed")}"`);
+  if (equalBytes(prefixEnd(start), end)) return start.length === 0 ? "all keys" : `prefix ${from}`;
+  return end.length === 0 ? `the keys from ${from}` : `the keys from ${from} to ${to}`;
+}
+
+/** The paths of `--tls-ca`, `--tls-cert` and `--tls-key`. */
+export type TlsPaths = Readonly<Record<"ca" | "cert" | "key", string | undefined>>;
+
+/**
+ * Reads the files, and reloads them for each new connection. A certificate renewal replaces them one by one,
+ * so the last valid set stays in use while they are missing or mismatched.
+ */
+async function loadTlsFiles(paths: TlsPaths): Promise<TlsOptions> {
+  const first = await readFiles(paths);
+  const renewable = { ...paths };
+  for (const name of NAMES) {
+    const path = paths[name];
+    // A pipe, such as `<(vault read …)`, can be read only once.
+    if (path !== undefined && !(await stat(path).catch(() => undefined))?.isFile()) {
+      renewable[name] = undefined;
+    }
+  }
+  const warn = createWarningLog();
+  let current = first;
+  const reload = async (): Promise<TlsMaterial> => {
+    try {
+      const next = { ...first, ...await readFiles(renewable) };
+      if (NAMES.some((name) => next[name] !== current[name])) readTlsMaterial(next);
+      current = next;
+    } catch (error) {
+      warn(`keeping the previous certificates: ${error instanceof Error ? error.message : error}`);
+    }
+    return current;
+  };
+  try {
+    readTlsMaterial(first);
+  } catch {
+    // Without `reload`, `connect()` fails immediately with the same error.
+    return first;
+  }
+  return { ...first, reload };
+}
+
+async function readFiles(paths: TlsPaths): Promise<Partial<Record<keyof TlsPaths, string>>> {
+  const texts: Partial<Record<keyof TlsPaths, string>> = {};
+  for (const name of NAMES) {
+    const path = paths[name];
+    if (path === undefined) continue;
+    try {
+      texts[name] = await readFile(path, "utf8");
+    } catch (cause) {
+      throw new UsageError(
+        `--tls-${name}: cannot read "${path}": ${cause instanceof Error ? cause.message : cause}`,
+      );
+    }
+  }
+  return texts;
+}
+
+const NAMES = ["ca", "cert", "key"] as const;

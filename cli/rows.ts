@@ -4,8 +4,7 @@
 import { csvParser } from "./csv.ts";
 import { ENCODINGS, type NamedEncoding, quoted } from "./encoding.ts";
 import { decodeText, InputError, type InputSource, type TextPosition } from "./input.ts";
-import { describeTokenAt } from "./json_fault.ts";
-import { type JsonObject, jsonParser, sourceOfMember } from "./json_rows.ts";
+import { describeTokenAt, type JsonObject, jsonParser, sourceOfMember } from "./json_rows.ts";
 import { type LineNote, NonDataFilter } from "./non_data.ts";
 import { locateAtEnd, positionIn, recordsOf } from "./records.ts";
 import { columnOf, detectLayout, type TableHints, type TableLayout } from "./table_form.ts";

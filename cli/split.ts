@@ -6,9 +6,8 @@ import { compareBytes } from "../src/bytes/compare.ts";
 import { UsageError } from "./arguments.ts";
 import { checkDataMode } from "./data_mode.ts";
 import { parseBytes, showBytes } from "./encoding.ts";
-import { type CommandLine, numberOf } from "./options.ts";
+import { type CommandLine, numberOf, rangeOf } from "./options.ts";
 import { json, type Print } from "./output.ts";
-import { rangeOf } from "./range.ts";
 import type { ClientWork } from "./work.ts";
 
 /** The number of regions per ScatterRegion request. */

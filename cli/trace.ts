@@ -4,13 +4,11 @@
 import type { Client, TracerLike } from "../mod.ts";
 import { UsageError } from "./arguments.ts";
 import { parseBytes } from "./encoding.ts";
-import { type CommandLine, numberOf } from "./options.ts";
+import { type CommandLine, numberOf, rangeOf } from "./options.ts";
 import { json, type Print } from "./output.ts";
-import { rangeOf } from "./range.ts";
 import { type RecordedSpan, SpanRecorder } from "./span_recorder.ts";
 import { storeOf } from "./store.ts";
-import { waterfall } from "./waterfall.ts";
-import { endOf, latencyBreakdown } from "./where_time_went.ts";
+import { endOf, latencyBreakdown, waterfall } from "./waterfall.ts";
 
 /** Performs the read and returns whether it found data. */
 type Read = (client: Client) => Promise<boolean>;

@@ -4,9 +4,8 @@
 import { type Client, connect, type ConnectOptions } from "../mod.ts";
 import { checkDataMode } from "./data_mode.ts";
 import { Pd, v1Codec, v2Codec } from "../src/pd/mod.ts";
-import { type CommandLine, connectOptionsOf, pdAddressesOf } from "./options.ts";
+import { type CommandLine, connectOptionsOf, pdAddressesOf, rangeOf } from "./options.ts";
 import type { Print } from "./output.ts";
-import { rangeOf } from "./range.ts";
 
 /** The part of a command that needs a client. Returns the exit code. */
 export type ClientWork = (client: Client, print: Print) => Promise<number>;

@@ -23,8 +23,7 @@ import type { Gap } from "./manifest.ts";
 import { findOmissions, showOmission } from "./omissions.ts";
 import { Retention } from "./retention.ts";
 import { retrying } from "./retrying.ts";
-import { checkSnapshot } from "./snapshot_check.ts";
-import { SnapshotWriter } from "./snapshot_writer.ts";
+import { checkSnapshot, SnapshotWriter } from "./snapshot_writer.ts";
 import { SourceMonitor } from "./source_watch.ts";
 import { allFilesOfChain, chainTo, latestTs } from "./windows.ts";
 

@@ -13,7 +13,7 @@ import { type Backup, type BackupFile, bytesOf, type LogFile } from "./manifest.
 import { isFormat1, TAIL } from "./names.ts";
 import { checkpointOf, decodeEntries, readHeader } from "./payloads.ts";
 import { FileFault, type Frame, SegmentReader } from "./segment.ts";
-import type { Fault } from "./windows.ts";
+import { type Chain, chainTo, type Fault, type Faults, filesOfChain, intactPart } from "./windows.ts";
 
 export interface ReadOptions {
   /** Stop reading a log at this timestamp, so that later damage does not matter. */
@@ -166,6 +166,27 @@ async function* readFormat1(
 
 function sizeFault(path: string, size: number, { bytes }: BackupFile): FileFault {
   return new FileFault(path, `is damaged: it has ${size} bytes, expected ${bytes}`);
+}
+
+/**
+ * Finds a verified chain that restores `ts`, falling back to older snapshots. Also returns the faults found.
+ */
+export async function intactChain(
+  backup: Backup,
+  ts: Timestamp,
+  { signal }: { readonly signal: AbortSignal },
+): Promise<{ readonly chain: Chain | undefined; readonly faults: Faults }> {
+  const faults = new Map<string, Fault>();
+  for (;;) {
+    const chain = chainTo(intactPart(backup.manifest, faults), ts);
+    if (chain === undefined) return { chain, faults };
+    const found = await faultsOf(backup, filesOfChain(chain), { untilTs: ts, signal });
+    if (found.size === 0) return { chain, faults };
+    // A log that fails verification twice is dropped entirely.
+    for (const [name, fault] of found) {
+      faults.set(name, faults.has(name) ? { message: fault.message } : fault);
+    }
+  }
 }
 
 const CHUNK_BYTES = 1 << 18;

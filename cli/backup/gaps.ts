@@ -2,7 +2,7 @@
 // The recorded gaps of a log.
 
 import { showTimestamp } from "../duration.ts";
-import { showRange } from "../range.ts";
+import { showRange } from "../options.ts";
 import type { Gap, Manifest, Notes } from "./manifest.ts";
 
 /** Merges notes. If a gap was recorded twice, the longer record wins. */

@@ -6,17 +6,17 @@ import { join } from "node:path";
 import type { Entry, Timestamp } from "../../mod.ts";
 import type { Write } from "../txn_write.ts";
 import type { BackupDirectory } from "./directory.ts";
-import { logRecord } from "./log_record.ts";
-import type { LogFile, Notes } from "./manifest.ts";
-import { logName, TAIL } from "./names.ts";
 import {
   BLOCK_BYTES,
   checkpointPayload,
   entriesPayload,
   headerPayload,
   jsonPayload,
+  logRecord,
   recentNotes,
 } from "./payloads.ts";
+import type { LogFile, Notes } from "./manifest.ts";
+import { logName, TAIL } from "./names.ts";
 import { renameDurably, SegmentWriter } from "./segment.ts";
 import { scanSegment } from "./segment_scan.ts";
 

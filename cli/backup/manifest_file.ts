@@ -7,9 +7,8 @@ import { join } from "node:path";
 import { parseHex } from "../../src/bytes/hex.ts";
 import { type Backup, filesOf, type Gap, type Manifest } from "./manifest.ts";
 import { MANIFEST, parseName, TAIL } from "./names.ts";
-import { tooNew } from "./payloads.ts";
+import { FORMAT_VERSION, parseStored, storedText, tooNew } from "./payloads.ts";
 import { FileFault, renameDurably, temporaryPath } from "./segment.ts";
-import { FORMAT_VERSION, parseStored, storedText } from "./stored_json.ts";
 import { holesOf } from "./windows.ts";
 
 /** A manifest read from disk. */

@@ -9,7 +9,7 @@ import { encodeBinary } from "../export_form.ts";
 import { InputError } from "../input.ts";
 import type { BackupFile, BackupSource, Manifest, Notes } from "./manifest.ts";
 import type { SegmentReader } from "./segment.ts";
-import { FORMAT_VERSION, parseStored, storedText } from "./stored_json.ts";
+import { hex, parseHex } from "../../src/bytes/hex.ts";
 
 /** The type of a segment, with its type-specific header fields. */
 export type Content =
@@ -122,5 +122,52 @@ function viewOf(bytes: Uint8Array): DataView {
 
 /** The uncompressed size at which a frame of entries is written. */
 export const BLOCK_BYTES: number = 1 << 18;
+
+/**
+ * Encodes the value of a log entry: the commit timestamp (8 bytes), then 1 and the value for a put, or 0 for
+ * a delete.
+ */
+export function logRecord(commitTs: bigint, value: Uint8Array | undefined): Uint8Array {
+  const record = new Uint8Array(RECORD_HEADER_BYTES + (value?.length ?? 0));
+  for (let at = 7, rest = commitTs; at >= 0; at--, rest >>= 8n) record[at] = Number(rest & 0xffn);
+  if (value === undefined) return record;
+  record[8] = 1;
+  record.set(value, RECORD_HEADER_BYTES);
+  return record;
+}
+
+export function commitTsOf(record: Uint8Array): bigint {
+  return new DataView(record.buffer, record.byteOffset, RECORD_HEADER_BYTES).getBigUint64(0);
+}
+
+/** The value of a log record; undefined for a delete. */
+export function logValueOf(record: Uint8Array): Uint8Array | undefined {
+  return record[8] === 0 ? undefined : record.subarray(RECORD_HEADER_BYTES);
+}
+
+/** The format version that is written. */
+export const FORMAT_VERSION = 2;
+
+/**
+ * Serializes as compact format 2 JSON: timestamps and the cluster ID are decimal strings, and keys are hex.
+ */
+export function storedText(value: object): string {
+  return JSON.stringify(value, function (this: Record<string, unknown>, name, converted: unknown): unknown {
+    // Read the original field, because `Buffer.toJSON()` has already run.
+    const field = this[name];
+    return field instanceof Uint8Array ? hex(field) : typeof field === "bigint" ? String(field) : converted;
+  });
+}
+
+/** Parses text whose checksum has been verified. */
+export function parseStored<T>(text: string): T {
+  return JSON.parse(text, (name, value) => {
+    if (/^(?:ts|.*Ts|clusterId)$/.test(name)) return BigInt(value);
+    return name === "start" || name === "end" || name === "prefix" ? parseHex(value) : value;
+  });
+}
+
+const RECORD_HEADER_BYTES = 9;
+
 const LEVEL = 4;
 const KEY_SLAB_BYTES = 1 << 15;

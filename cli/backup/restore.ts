@@ -24,10 +24,9 @@ import { heldScan } from "../held_scan.ts";
 import { InputError } from "../input.ts";
 import { InterruptedError, withShutdown } from "../interrupt.ts";
 import { limitsOf, sizeErrorOf } from "../load_check.ts";
-import { type CommandLine, connectOptionsOf, textOf } from "../options.ts";
+import { type CommandLine, connectOptionsOf, rangeOf, showRange, textOf } from "../options.ts";
 import { json } from "../output.ts";
 import { Status } from "../progress.ts";
-import { rangeOf, showRange } from "../range.ts";
 import { commitPages, type Write } from "../txn_write.ts";
 import { warn } from "../warn.ts";
 import type { ClientWork } from "../work.ts";
@@ -35,9 +34,8 @@ import { directoryOf, readBackup } from "./catalog.ts";
 import { UNCONFIRMED } from "./gaps.ts";
 import type { Backup, Manifest, Omission } from "./manifest.ts";
 import { companionsOf, findOmissions, showOmission } from "./omissions.ts";
-import { restorePoint, verifiedChain } from "./restore_point.ts";
+import { parseUntil, restorePoint, verifiedChain } from "./restore_point.ts";
 import { RestoredState } from "./restored_state.ts";
-import { parseUntil } from "./until.ts";
 import { type Chain, unconfirmedOf } from "./windows.ts";
 
 /** Selects the files for `--until`, and returns the work that restores them. */

@@ -1,15 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Entry } from "../../mod.ts";
+import { type Entry, KeyMap } from "../../mod.ts";
 import { contains, covers, type KeyRange } from "../../src/bytes/key_range.ts";
 import { joinEntries, type Pages } from "../compare.ts";
 import { Status } from "../progress.ts";
 import { spillDirectory } from "../spill_directory.ts";
-import { ChangeSorter } from "./change_sorter.ts";
 import { readEntries } from "./files.ts";
-import { commitTsOf, logValueOf } from "./log_record.ts";
+import { commitTsOf, logValueOf } from "./payloads.ts";
 import { type Backup, dataFilesOf } from "./manifest.ts";
 import type { Chain } from "./windows.ts";
+import { systemRandom } from "../../src/async/time/clock.ts";
+import { compareBytes } from "../../src/bytes/compare.ts";
+import { copyBytes } from "../../src/bytes/concat.ts";
+import { SpillFile } from "../../src/changes/spill_file.ts";
+import { decodeBinary, encodeBinary } from "../export_form.ts";
 
 export interface StateOptions {
   readonly chain: Chain;
@@ -92,3 +96,92 @@ export class RestoredState {
     });
   }
 }
+
+interface SortedRun {
+  readonly file: SpillFile;
+  /** The number of merge passes that produced the run. */
+  readonly level: number;
+}
+
+/** An external merge sort by key that keeps the last entry of each key. */
+export class ChangeSorter {
+  readonly #directory: string;
+  readonly #maxBytes: number;
+  /** Oldest first; levels never ascend. */
+  readonly #runs: SortedRun[] = [];
+  #buffer = new KeyMap<Uint8Array>();
+  #bytes = 0;
+
+  constructor(directory: string, maxBytes: number = BUFFER_BYTES) {
+    this.#directory = directory;
+    this.#maxBytes = maxBytes;
+  }
+
+  async add(entries: readonly Entry[]): Promise<void> {
+    for (const { key, value } of entries) {
+      const before = this.#buffer.get(key);
+      this.#bytes += value.length + (before === undefined ? ENTRY_BYTES + 2 * key.length : -before.length);
+      // Copy: a view would retain its whole file chunk.
+      this.#buffer.set(key, copyBytes(value));
+      if (this.#bytes >= this.#maxBytes) await this.#spill();
+    }
+  }
+
+  /** The entries in key order. It can be called repeatedly. */
+  sorted(): Pages {
+    return merged([...this.#runs.map(readRun), pagesOf(this.#buffer)]);
+  }
+
+  close(): void {
+    for (const { file } of this.#runs.splice(0)) file.close();
+  }
+
+  async #spill(): Promise<void> {
+    await this.#write(pagesOf(this.#buffer), 0);
+    [this.#buffer, this.#bytes] = [new KeyMap(), 0];
+    for (let level = 0; this.#runs.at(-FAN_IN)?.level === level; level++) {
+      const runs = this.#runs.splice(-FAN_IN);
+      try {
+        await this.#write(merged(runs.map(readRun)), level + 1);
+      } finally {
+        for (const { file } of runs) file.close();
+      }
+    }
+  }
+
+  async #write(pages: Pages, level: number): Promise<void> {
+    const file = new SpillFile(this.#directory, systemRandom);
+    this.#runs.push({ file, level });
+    for await (const page of pages) file.append(encodeBinary(page));
+  }
+}
+
+/** Merges streams; of entries with the same key, that of the later stream wins. */
+async function* merged(streams: readonly Pages[]): Pages {
+  if (streams.length <= 1) return yield* streams[0] ?? [];
+  const half = streams.length >>> 1;
+  for await (const pairs of joinEntries(merged(streams.slice(0, half)), merged(streams.slice(half)))) {
+    yield pairs.map(([older, newer]) => older === undefined ? newer : newer ?? older);
+  }
+}
+
+async function* pagesOf(buffer: KeyMap<Uint8Array>): Pages {
+  const entries = Array.from(buffer, ([key, value]) => ({ key, value }));
+  entries.sort((a, b) => compareBytes(a.key, b.key));
+  for (let at = 0; at < entries.length; at += PAGE_ENTRIES) yield entries.slice(at, at + PAGE_ENTRIES);
+}
+
+function readRun({ file }: SortedRun): Pages {
+  return decodeBinary(async function* (): AsyncGenerator<Uint8Array, void, undefined> {
+    for (let at = 0; at < file.size; at += CHUNK_BYTES) {
+      yield file.read(at, Math.min(CHUNK_BYTES, file.size - at));
+    }
+  }());
+}
+
+const BUFFER_BYTES = 24 * 1024 * 1024;
+/** The heap overhead of a buffered entry. */
+const ENTRY_BYTES = 500;
+const FAN_IN = 8;
+const PAGE_ENTRIES = 1_024;
+const CHUNK_BYTES = 1 << 15;

@@ -1,7 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { copyRange, isPrefixInput, type KeyRange, orderedRange } from "../bytes/key_range.ts";
-import type { BoundsInput, PrefixInput } from "../bytes/key_range.ts";
+import {
+  type BoundsInput,
+  copyRange,
+  isPrefixInput,
+  type KeyRange,
+  orderedRange,
+  type PrefixInput,
+} from "../bytes/key_range.ts";
 import { toOwnBytes } from "../bytes/ownership.ts";
 
 /**

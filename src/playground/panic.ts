@@ -1,5 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { create } from "@bufbuild/protobuf";
+import { type Error as RegionErrorMessage, ErrorSchema } from "../../gen/errorpb_pb.ts";
+import type { RegionErrorInit } from "./faults.ts";
+
 /**
  * A TiKV panic, such as a failed assertion. A panic in any thread exits the process (`set_panic_hook` in
  * `components/tikv_util/src/lib.rs`).
@@ -32,3 +36,14 @@ export interface StoreCrash {
  * the request.
  */
 export type CrashAction = "stop" | "restart" | "refuse";
+
+/** Thrown to reject a request with a region error (`errorpb.Error`). */
+export class RaftStoreError extends Error {
+  readonly error: RegionErrorMessage;
+
+  constructor(error: RegionErrorInit) {
+    super(error.message ?? "region error");
+    this.name = "RegionRefusal";
+    this.error = create(ErrorSchema, error);
+  }
+}

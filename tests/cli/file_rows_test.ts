@@ -7,8 +7,7 @@ import { gzipSync } from "node:zlib";
 import fc from "fast-check";
 import { type CsvDialect, csvParser } from "../../cli/csv.ts";
 import { decodeText, InputError, type InputSource } from "../../cli/input.ts";
-import { findJsonError } from "../../cli/json_fault.ts";
-import { jsonParser } from "../../cli/json_rows.ts";
+import { findJsonError, jsonParser } from "../../cli/json_rows.ts";
 import { type RecordParser, recordsOf } from "../../cli/records.ts";
 import { type FileHints, rowsOf } from "../../cli/rows.ts";
 

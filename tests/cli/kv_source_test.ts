@@ -5,7 +5,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { InputError } from "../../cli/input.ts";
-import { entriesOfServer } from "../../cli/kv_source.ts";
+import { entriesOfServer } from "../../cli/import_kv.ts";
 
 test("a server that has no KV database is named as such", async () => {
   const answers = ["<html>", "{}", '{"endpoints":[]}'];

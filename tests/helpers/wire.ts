@@ -8,10 +8,12 @@ import { Deadline } from "../../src/async/time/deadline.ts";
 import { loadSessionKeeper } from "../../src/rpc/connect_node/session_keeper.ts";
 import { createStreamTransport } from "../../src/rpc/edge/transport.ts";
 import { GRPC, RpcError } from "../../src/rpc/grpc_status.ts";
-import type { Http2Transport, Http2TransportOptions } from "../../src/rpc/http2/transport.ts";
-import { createHttp2Transport } from "../../src/rpc/http2/transport.ts";
-import type { ListenOptions } from "../../src/server/server.ts";
-import { listenHttp2 } from "../../src/server/server.ts";
+import {
+  createHttp2Transport,
+  type Http2Transport,
+  type Http2TransportOptions,
+} from "../../src/rpc/http2/transport.ts";
+import { listenHttp2, type ListenOptions } from "../../src/server/server.ts";
 import type { Listener, ServerCall, Service } from "../../src/rpc/server.ts";
 import type { Endpoint, WireOptions, WireStatus, WireStream } from "../../src/rpc/transport.ts";
 import { isOverConnectNode } from "./connect_node.ts";

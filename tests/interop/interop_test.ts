@@ -4,8 +4,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Playground } from "../../src/playground/mod.ts";
-import type { PlaygroundOptions } from "../../src/playground/mod.ts";
+import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
 import { goProgram } from "../../tools/native_programs.ts";
 import { clusterActions } from "./cluster_actions.ts";
 import { runGoSession, type SessionResult } from "./go_session.ts";

@@ -9,7 +9,7 @@ export const COMMAND_LINE: readonly KnownBug[] = [
     effect: "tikv load turns the text \\x86 into a byte in JSON that is not a dump",
     from: "2a91027",
     changes: [{
-      file: "cli/escape_clues.ts",
+      file: "cli/entries.ts",
       text: "const isDump = this.#looksLikeDump && ",
       by: "const isDump = ",
     }],

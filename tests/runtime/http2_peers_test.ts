@@ -6,10 +6,8 @@ import assert from "node:assert/strict";
 import http from "node:http";
 import net from "node:net";
 import { test } from "node:test";
-import { GRPC } from "../../src/rpc/grpc_status.ts";
-import type { RpcError } from "../../src/rpc/grpc_status.ts";
-import type { PeerConnection } from "../helpers/h2_peer.ts";
-import { FRAME, startPeer, uint32 } from "../helpers/h2_peer.ts";
+import { GRPC, type RpcError } from "../../src/rpc/grpc_status.ts";
+import { FRAME, type PeerConnection, startPeer, uint32 } from "../helpers/h2_peer.ts";
 import { until } from "../helpers/until.ts";
 import {
   assertLost,

@@ -6,7 +6,7 @@ import { basename, join, relative, sep } from "node:path";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
 import { rowAt } from "../../cli/csv.ts";
 import { decodeText, InputError, type InputSource, sourceOf } from "../../cli/input.ts";
-import { findJsonError } from "../../cli/json_fault.ts";
+import { findJsonError } from "../../cli/json_rows.ts";
 import { locateError, ParseError } from "../../cli/records.ts";
 import { detectLayout } from "../../cli/table_form.ts";
 

@@ -7,12 +7,14 @@ import { Writer } from "../../bytes/writer.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerCall, ServerStatus, Service } from "../../rpc/server.ts";
 import { DataDirectory } from "../../server/data_directory.ts";
-import type { PlaygroundOptions, PlaygroundPlan } from "../options.ts";
+import { planOf, type PlaygroundOptions, type PlaygroundPlan } from "../options.ts";
 import type { Cluster } from "../state/cluster.ts";
-import { IDENTITY, newPlan, resumedPlan } from "./identity.ts";
 import type { StoredStore } from "./rows.ts";
 import { StoredCluster } from "./stored_cluster.ts";
 import type { Log, Table } from "./table.ts";
+import { systemRandom } from "../../async/time/clock.ts";
+import { checkApiVersion } from "../../config/checks.ts";
+import { choice, type Codec, struct, U64, UINT } from "./codecs.ts";
 
 type Phase =
   | { readonly kind: "starting" | "open" | "closed" }
@@ -209,6 +211,46 @@ function directoryError(action: "open" | "write to", dataDir: string | undefined
   if (action === "open" && cause instanceof RangeError) return new RangeError(message);
   return new Error(message, { cause });
 }
+
+/** The options that are fixed when a data directory is created. They are the first record of its log. */
+export type Identity = Pick<PlaygroundPlan, "clusterId" | "apiVersion" | "stores" | "replicas">;
+
+const IDENTITY: Codec<Identity> = struct<Identity>({
+  clusterId: U64,
+  apiVersion: choice({ v1: 0, v1ttl: 1, v2: 2 }),
+  stores: UINT,
+  replicas: UINT,
+});
+
+/** Resolves the options for a new directory. */
+function newPlan(options: PlaygroundOptions): PlaygroundPlan {
+  // Not the playground's RNG: directories that share a seed must not share an ID.
+  const clusterId = options.clusterId ?? (7n << 60n) + BigInt(Math.floor(systemRandom.next() * 2 ** 53));
+  return planOf({ ...options, clusterId });
+}
+
+/**
+ * Resolves the options for an existing directory. Omitted options take the stored value; others must equal
+ * it.
+ */
+function resumedPlan(options: PlaygroundOptions, stored: Identity): PlaygroundPlan {
+  const requested = { ...options, apiVersion: checkApiVersion(options.apiVersion) };
+  for (const [name, label] of Object.entries(LABELS) as [keyof Identity, string][]) {
+    if (options[name] === undefined || requested[name] === stored[name]) continue;
+    throw new RangeError(
+      `it was created with ${label} ${stored[name]}, not ${requested[name]}; ` +
+        "omit the option or use another directory",
+    );
+  }
+  return planOf({ ...options, ...stored });
+}
+
+const LABELS: Readonly<Record<keyof Identity, string>> = {
+  clusterId: "cluster ID",
+  apiVersion: "API version",
+  stores: "store count",
+  replicas: "replica count",
+};
 
 /** The frequent RPCs, which cannot change PD's tables and so skip polling them. */
 const DATA_PATH = /^\/(tikvpb|cdcpb)\.|\/Tso$/;

@@ -15,8 +15,7 @@ import type { WatchedMap } from "../watched_map.ts";
 import { BYTES, json, NOTHING, U64, UINT, VALUE } from "./codecs.ts";
 import type { BarrierKey, Counters, StoredStore } from "./rows.ts";
 import * as rows from "./rows.ts";
-import type { Rows, Table } from "./table.ts";
-import { table } from "./table.ts";
+import { type Rows, type Table, table } from "./table.ts";
 
 export class StoredCluster {
   /** The tables that any request can change. */

@@ -2,15 +2,13 @@
 // Converts writes to CDC event rows (`components/cdc/src/delegate.rs` and `initializer.rs` of TiKV).
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import type { Event_RowSchema } from "../../../gen/cdcpb_pb.ts";
-import { Event_LogType, Event_Row_OpType } from "../../../gen/cdcpb_pb.ts";
+import { Event_LogType, Event_Row_OpType, type Event_RowSchema } from "../../../gen/cdcpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { contains } from "../../bytes/key_range.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import { rawKey } from "../mvcc/lock_info.ts";
-import type { Lock, Write } from "../mvcc/records.ts";
-import { isShared } from "../mvcc/records.ts";
+import { isShared, type Lock, type Write } from "../mvcc/records.ts";
 import type { ColumnFamilies, Modify } from "../mvcc/tables.ts";
 import { latestPut, valueOf } from "../mvcc/versions.ts";
 import type { SortedRange } from "../sorted_map.ts";

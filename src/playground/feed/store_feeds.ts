@@ -2,29 +2,30 @@
 // The CDC service of one store (`components/cdc/src/endpoint.rs` and `service.rs` of TiKV).
 
 import { create } from "@bufbuild/protobuf";
-import type { ChangeDataEvent, ChangeDataRequest } from "../../../gen/cdcpb_pb.ts";
-import { ChangeData, ChangeDataRequest_KvAPI, Event_LogType } from "../../../gen/cdcpb_pb.ts";
+import {
+  ChangeData,
+  type ChangeDataEvent,
+  type ChangeDataRequest,
+  ChangeDataRequest_KvAPI,
+  Event_LogType,
+} from "../../../gen/cdcpb_pb.ts";
 import { ContextSchema } from "../../../gen/kvrpcpb_pb.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { decodeBytes } from "../../bytes/memcomparable.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
-import { Panic } from "../panic.ts";
+import { Panic, RaftStoreError } from "../panic.ts";
 import { CONNECTION_LOST } from "../service/deliver.ts";
 import type { ReplyStream, RequestSink, ServiceTable } from "../service/table.ts";
-import type { SortedRange } from "../sorted_map.ts";
+import { SortedMap, type SortedRange } from "../sorted_map.ts";
 import type { Cluster } from "../state/cluster.ts";
 import type { AppliedWrite } from "../state/observers.ts";
 import type { RawChange } from "../state/raw_log.ts";
 import { checkRegion, peerMessage, regionMessage } from "../state/region_check.ts";
-import { RaftStoreError } from "../state/region_refusal.ts";
-import type { Region, RegionChange } from "../state/regions.ts";
-import { clampToRegion, peerOn } from "../state/regions.ts";
-import { Conn } from "./connection.ts";
-import { LockTracker } from "./lock_tracker.ts";
-import type { FeedRow } from "./rows.ts";
-import { liveRows, rawRow, scanRows } from "./rows.ts";
-import type { FeedErrorInit } from "./subscription.ts";
-import { Downstream } from "./subscription.ts";
+import { clampToRegion, peerOn, type Region, type RegionChange } from "../state/regions.ts";
+import { Conn, Downstream, type FeedErrorInit } from "./subscription.ts";
+import { type FeedRow, liveRows, rawRow, scanRows } from "./rows.ts";
+import { isShared } from "../mvcc/records.ts";
+import type { ColumnFamilies, Modify } from "../mvcc/tables.ts";
 
 export interface CdcHost {
   readonly cluster: Cluster;
@@ -371,6 +372,44 @@ function feedErrorOf({ error }: RaftStoreError, regionId: bigint): FeedErrorInit
 
 function notFound(regionId: bigint): FeedErrorInit {
   return { regionNotFound: { regionId } };
+}
+
+/**
+ * Tracks the locks of a region for its resolved timestamp (`LockTracker` in
+ * `components/cdc/src/delegate.rs`). It lives from the first downstream to the last. Only a commit or
+ * rollback record removes an entry, so a lock that is deleted without one blocks the resolved timestamp.
+ */
+export class LockTracker {
+  readonly #startTs = new SortedMap<bigint>();
+
+  constructor(cfs: ColumnFamilies, region: SortedRange) {
+    for (const { key, value: lock } of cfs.locks.ascending(region)) {
+      this.apply([{ column: "lock", key, lock }]);
+    }
+  }
+
+  /** Applies the writes of a command that is not a one-phase commit. */
+  apply(changes: readonly Modify[]): void {
+    for (const change of changes) {
+      const { key } = change;
+      if (change.column === "lock") {
+        const { lock } = change;
+        if (lock === undefined || isShared(lock)) continue;
+        if (lock.kind === "put" || lock.kind === "delete") this.#startTs.set(key, lock.startTs);
+      } else if (change.column === "write" && change.write !== undefined) {
+        // A GC fence marks an overlapped rollback of the transaction that started at this commit timestamp.
+        const startTs = change.write.gcFence === undefined ? change.write.startTs : change.commitTs;
+        if (this.#startTs.get(key) === startTs) this.#startTs.delete(key);
+      }
+    }
+  }
+
+  /** The start timestamp of the oldest lock in the range, or `now` if that is earlier. */
+  resolve(range: SortedRange, now: bigint): bigint {
+    let ts = now;
+    for (const { value } of this.#startTs.ascending(range)) if (value < ts) ts = value;
+    return ts;
+  }
 }
 
 const MULTIPLEXING = "stream-multiplexing";

@@ -1,10 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { MessageInitShape } from "@bufbuild/protobuf";
-import type { ErrorSchema, EventSchema } from "../../../gen/cdcpb_pb.ts";
-import { Event_LogType } from "../../../gen/cdcpb_pb.ts";
-import type { FeedRow, RowFilter, RowInit } from "./rows.ts";
-import { passesFilter, rowBytes } from "./rows.ts";
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
+import {
+  type ChangeDataEvent,
+  ChangeDataEventSchema,
+  type ErrorSchema,
+  Event_LogType,
+  type EventSchema,
+} from "../../../gen/cdcpb_pb.ts";
+import { type FeedRow, passesFilter, rowBytes, type RowFilter, type RowInit } from "./rows.ts";
+import type { ReplyStream } from "../service/table.ts";
 
 export type EventInit = MessageInitShape<typeof EventSchema>;
 export type FeedErrorInit = MessageInitShape<typeof ErrorSchema>;
@@ -82,6 +87,104 @@ export class Downstream {
       event: { case: "entries", value: { entries } },
     }));
   }
+}
+
+/**
+ * One EventFeed stream (`Conn` in TiKV's `components/cdc/src/service.rs`). The TiCDC version in its first
+ * request selects its features.
+ */
+export class Conn {
+  readonly #stream: ReplyStream<ChangeDataEvent>;
+  /** Whether a region may be subscribed under several request IDs (`stream-multiplexing`). */
+  readonly isMultiplexed: boolean;
+  #downstreams = new Map<string, Downstream>();
+  #version: Version | undefined;
+
+  constructor(stream: ReplyStream<ChangeDataEvent>, isMultiplexed: boolean) {
+    this.#stream = stream;
+    this.isMultiplexed = isMultiplexed;
+  }
+
+  /** Records the TiCDC version of the first request; an invalid one counts as 0.0.0. */
+  setVersion(version: string): void {
+    this.#version ??= parseVersion(version);
+  }
+
+  /** Whether the cluster ID of each request is validated. */
+  get validatesClusterId(): boolean {
+    return isAtLeast(this.#version, [5, 3, 0]);
+  }
+
+  /**
+   * Whether the client accepts batched `ResolvedTs` messages. A multiplexed stream gets resolved timestamps
+   * in no other form.
+   */
+  get supportsBatchResolvedTs(): boolean {
+    return isAtLeast(this.#version, [4, 0, 8]);
+  }
+
+  all(): Downstream[] {
+    return [...this.#downstreams.values()];
+  }
+
+  /** Adds a downstream; returns false if one exists for this region and request ID. */
+  add(downstream: Downstream): boolean {
+    const { requestId, regionId } = downstream.options;
+    const id = `${requestId}/${regionId}`;
+    if (this.#downstreams.has(id)) return false;
+    this.#downstreams.set(id, downstream);
+    return true;
+  }
+
+  remove(downstream: Downstream): void {
+    const { requestId, regionId } = downstream.options;
+    const id = `${requestId}/${regionId}`;
+    if (this.#downstreams.get(id) === downstream) this.#downstreams.delete(id);
+  }
+
+  send(events: readonly EventInit[]): void {
+    for (let i = 0; i < events.length; i += MAX_EVENTS) {
+      this.#stream.send(create(ChangeDataEventSchema, { events: events.slice(i, i + MAX_EVENTS) }));
+    }
+  }
+
+  /** Sends one resolved timestamp for a group of regions: their minimum. */
+  sendResolvedTs(requestId: bigint, regions: readonly Downstream[], ts: bigint): void {
+    const ids = regions.map(({ options }) => options.regionId);
+    if (this.supportsBatchResolvedTs) {
+      const resolvedTs = { requestId, regions: ids, ts };
+      this.#stream.send(create(ChangeDataEventSchema, { resolvedTs }));
+    } else if (!this.isMultiplexed) {
+      this.send(regions.map(({ options, resolvedTs }) => ({
+        regionId: options.regionId,
+        requestId: options.requestId,
+        event: { case: "resolvedTs", value: resolvedTs },
+      })));
+    }
+  }
+}
+
+/** `CDC_MSG_MAX_BATCH_SIZE` of TiKV. */
+const MAX_EVENTS = 64;
+
+interface Version {
+  readonly numbers: readonly number[];
+  readonly isPreRelease: boolean;
+}
+
+function parseVersion(text: string): Version {
+  const match = /^(\d+)\.(\d+)\.(\d+)(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?$/.exec(text);
+  if (match === null) return { numbers: [0, 0, 0], isPreRelease: false };
+  return { numbers: match.slice(1, 4).map(Number), isPreRelease: match[4] !== undefined };
+}
+
+function isAtLeast(version: Version | undefined, wanted: readonly number[]): boolean {
+  if (version === undefined) return false;
+  for (const [index, number] of version.numbers.entries()) {
+    const other = wanted[index] ?? 0;
+    if (number !== other) return number > other;
+  }
+  return !version.isPreRelease;
 }
 
 /** `CDC_EVENT_MAX_BYTES` of TiKV. */

@@ -5,13 +5,11 @@ import type { SortedRange } from "../sorted_map.ts";
 import { WatchedMap } from "../watched_map.ts";
 import { collectGarbage } from "./gc.ts";
 import { LockManager } from "./lock_waits.ts";
-import type { CheckMaxTs, MaxTsUpdate } from "./max_timestamp.ts";
-import { MaxTimestamp } from "./max_timestamp.ts";
+import { type CheckMaxTs, MaxTimestamp, type MaxTsUpdate } from "./max_timestamp.ts";
 import { MvccTxn } from "./mvcc_txn.ts";
-import { losePessimisticLocks } from "./pessimistic_rollback.ts";
-import { oldestLock } from "./scan_locks.ts";
+import { losePessimisticLocks } from "./pessimistic_lock.ts";
+import { oldestLock } from "./read.ts";
 import { ColumnFamilies } from "./tables.ts";
-import { TxnStatusCache } from "./txn_status_cache.ts";
 
 export interface MvccEngineOptions {
   readonly clock: Clock;
@@ -130,5 +128,35 @@ export class MvccEngine {
       this.#stores.set(storeId, state);
     }
     return state;
+  }
+}
+
+/** `CACHE_ITEMS_REQUIRED_KEEP_TIME`. */
+const KEEP_MS = 30_000;
+
+/**
+ * The transactions that a store has recently seen commit. A late duplicate prewrite of one is treated as a
+ * retry, so that it does not skip the constraint check.
+ */
+export class TxnStatusCache {
+  readonly #clock: Clock;
+  readonly #committed = new Map<bigint, { readonly commitTs: bigint; readonly at: number }>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  add(startTs: bigint, commitTs: bigint): void {
+    const now = this.#clock.now();
+    this.#committed.delete(startTs);
+    this.#committed.set(startTs, { commitTs, at: now });
+    for (const [oldest, { at }] of this.#committed) {
+      if (now - at < KEEP_MS) break;
+      this.#committed.delete(oldest);
+    }
+  }
+
+  commitTs(startTs: bigint): bigint | undefined {
+    return this.#committed.get(startTs)?.commitTs;
   }
 }

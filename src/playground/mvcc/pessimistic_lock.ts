@@ -3,14 +3,25 @@
 // `commands/acquire_pessimistic_lock.rs` and `commands/pessimistic_rollback*.rs`).
 
 import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
-import { checkDataConstraint } from "./constraint.ts";
+import { checkDataConstraint, lastChangeAfter, latestPut, valueOf } from "./versions.ts";
 import { lockInfoOf, rawKey } from "./lock_info.ts";
-import type { LockInfoInit } from "./mvcc_error.ts";
-import { mvccAbort, MvccError, otherAbort } from "./mvcc_error.ts";
+import { type LockInfoInit, mvccAbort, MvccError, otherAbort } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
-import type { Lock, SharedLocks, Version } from "./records.ts";
-import { isBeforeGcFence, isShared, makeLock, MAX_TS, previousTs, withSharedLock } from "./records.ts";
-import { lastChangeAfter, latestPut, valueOf } from "./versions.ts";
+import {
+  isBeforeGcFence,
+  isShared,
+  type Lock,
+  lockOf,
+  makeLock,
+  MAX_TS,
+  previousTs,
+  type SharedLocks,
+  type Version,
+  withoutSharedLock,
+  withSharedLock,
+} from "./records.ts";
+import type { SortedRange } from "../sorted_map.ts";
+import type { ColumnFamilies } from "./tables.ts";
 
 /** The parameters shared by all keys of a request. */
 export interface LockParameters {
@@ -257,4 +268,34 @@ function conflictError({ startTs, primary }: LockParameters, key: Uint8Array, co
     primary,
     reason: WriteConflict_Reason.PessimisticRetry,
   });
+}
+
+/**
+ * Releases the transaction's pessimistic locks up to `forUpdateTs`. No rollback record is written, so the
+ * transaction may lock the keys again.
+ */
+export function rollbackPessimistic(txn: MvccTxn, keys: readonly Uint8Array[], forUpdateTs: bigint): void {
+  for (const key of keys) {
+    const record = txn.cfs.lock(key);
+    const lock = lockOf(record, txn.startTs);
+    if (record === undefined || lock?.kind !== "pessimistic" || lock.forUpdateTs > forUpdateTs) continue;
+    txn.putSharedLocks(key, isShared(record) ? withoutSharedLock(record, txn.startTs) : undefined);
+  }
+}
+
+/** Like {@linkcode rollbackPessimistic}, for all locks in a range. */
+export function rollbackPessimisticRange(txn: MvccTxn, range: SortedRange, forUpdateTs: bigint): void {
+  const keys = [...txn.cfs.locks.ascending(range)].map(({ key }) => key);
+  rollbackPessimistic(txn, keys, forUpdateTs);
+}
+
+/**
+ * Drops the pessimistic locks of a range, as a leader crash does: TiKV keeps them only in memory. Their
+ * transactions detect the loss at prewrite.
+ */
+export function losePessimisticLocks(cfs: ColumnFamilies, range: SortedRange): void {
+  const keys = [...cfs.locks.ascending(range)].flatMap(({ key, value }) =>
+    !isShared(value) && value.kind === "pessimistic" ? [key] : []
+  );
+  cfs.apply(keys.map((key) => ({ column: "lock", key, lock: undefined })));
 }

@@ -4,11 +4,14 @@
 import { compareBytes } from "../../bytes/compare.ts";
 import { concatBytes } from "../../bytes/concat.ts";
 import { isPrimary } from "./lock_info.ts";
-import type { ErrorInner } from "./mvcc_error.ts";
-import { innerOf, MvccError, otherAbort } from "./mvcc_error.ts";
+import { type ErrorInner, innerOf, MvccError, otherAbort } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
-import { GenerationOutOfOrder, prewriteKey } from "./prewrite_key.ts";
-import type { PrewriteMutation, PrewriteProperties } from "./prewrite_types.ts";
+import {
+  GenerationOutOfOrder,
+  prewriteKey,
+  type PrewriteMutation,
+  type PrewriteProperties,
+} from "./prewrite_key.ts";
 import { writeOfLock } from "./records.ts";
 import { commitRecordOf } from "./versions.ts";
 

@@ -1,17 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 // Prewrites one key (`src/storage/txn/actions/prewrite.rs`).
 
-import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
-import { checkAssertion } from "./assertion.ts";
-import { checkDataConstraint } from "./constraint.ts";
+import { Assertion, WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
+import { checkDataConstraint, lastChangeAfter, latestPut } from "./versions.ts";
 import { lockInfoOf, rawKey } from "./lock_info.ts";
 import { mvccAbort, MvccError, otherAbort } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
-import type { PrewriteMutation, PrewriteProperties } from "./prewrite_types.ts";
-import { isPessimistic } from "./prewrite_types.ts";
-import type { LastChange, Lock, SharedLocks, Version } from "./records.ts";
-import { isShared, makeLock, MAX_TS, nextTs, SHORT_VALUE_MAX_BYTES, withSharedLock } from "./records.ts";
-import { lastChangeAfter } from "./versions.ts";
+import {
+  isShared,
+  type LastChange,
+  type Lock,
+  makeLock,
+  MAX_TS,
+  nextTs,
+  type SharedLocks,
+  SHORT_VALUE_MAX_BYTES,
+  type Version,
+  withSharedLock,
+} from "./records.ts";
 
 export interface PrewriteContext {
   readonly txn: MvccTxn;
@@ -319,4 +325,85 @@ function pessimisticLockNotFound(
 
 function max(a: bigint, b: bigint): bigint {
   return a > b ? a : b;
+}
+
+/** The result of the constraint check, which the assertion check reuses. */
+export interface AssertionInput {
+  /** The newest version, if `isLoaded`. */
+  readonly newest: Version | undefined;
+  readonly isLoaded: boolean;
+  /** Runs the skipped constraint check, because a write conflict takes precedence over a failed assertion. */
+  readonly checkNewer: () => void;
+}
+
+/** Throws AssertionFailed if the key contradicts the mutation's assertion (`check_assertion`). */
+function checkAssertion(
+  txn: MvccTxn,
+  { startTs, assertionLevel }: PrewriteProperties,
+  { assertion, key }: PrewriteMutation,
+  { newest, isLoaded, checkNewer }: AssertionInput,
+): void {
+  if (assertion === "none" || assertionLevel === "off") return;
+  if (assertionLevel !== "strict" && !isLoaded) return;
+  const isCollected = newest?.write.gcFence !== undefined && newest.write.gcFence !== 0n;
+  let version = isCollected ? undefined : newest;
+  const isData = version === undefined || version.write.kind === "put" || version.write.kind === "delete";
+  if (!isLoaded || !isData) version = latestPut(txn.cfs, key, version?.commitTs ?? MAX_TS, startTs);
+  const exists = version !== undefined && version.write.kind === "put";
+  if (assertion === "exist" ? exists : !exists) return;
+  checkNewer();
+  throw new MvccError({
+    kind: "assertion-failed",
+    startTs,
+    key: rawKey(key),
+    assertion: assertion === "exist" ? Assertion.Exist : Assertion.NotExist,
+    existingStartTs: version?.write.startTs ?? 0n,
+    existingCommitTs: version?.commitTs ?? 0n,
+  });
+}
+
+/** The `Op` of a prewrite mutation. */
+export type PrewriteOp = "put" | "delete" | "lock" | "shared-lock" | "insert" | "check-not-exists";
+
+/** `PrewriteRequest.PessimisticAction`: the check for a key of a pessimistic transaction. */
+export type PessimisticAction = "skip" | "pessimistic-check" | "constraint-check";
+
+/** `kvrpcpb.Assertion`. */
+export type AssertionKind = "none" | "exist" | "not-exist";
+
+export interface PrewriteMutation {
+  readonly op: PrewriteOp;
+  readonly key: Uint8Array;
+  readonly value: Uint8Array | undefined;
+  readonly assertion: AssertionKind;
+  readonly action: PessimisticAction;
+  /** The exact `for_update_ts` that the pessimistic lock must have. */
+  readonly expectedForUpdateTs?: bigint | undefined;
+}
+
+/** The commit protocol. */
+export type CommitKind =
+  | { readonly kind: "2pc" }
+  | { readonly kind: "1pc" | "async"; readonly maxCommitTs: bigint };
+
+export type TransactionKind =
+  | { readonly kind: "optimistic"; readonly skipsConstraintCheck: boolean }
+  | { readonly kind: "pessimistic"; readonly forUpdateTs: bigint };
+
+/** The properties shared by all mutations of a prewrite. */
+export interface PrewriteProperties {
+  readonly startTs: bigint;
+  readonly mode: TransactionKind;
+  readonly commit: CommitKind;
+  readonly primary: Uint8Array;
+  readonly txnSize: bigint;
+  readonly lockTtlMs: bigint;
+  readonly minCommitTs: bigint;
+  readonly isRetry: boolean;
+  readonly assertionLevel: "off" | "fast" | "strict";
+  readonly txnSource: bigint;
+}
+
+export function isPessimistic({ mode }: PrewriteProperties): boolean {
+  return mode.kind === "pessimistic";
 }

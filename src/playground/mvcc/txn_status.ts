@@ -3,13 +3,19 @@
 // `check_secondary_locks.rs` and `txn_heart_beat.rs`).
 
 import { isPrimary, lockInfoOf, rawKey } from "./lock_info.ts";
-import { MvccError } from "./mvcc_error.ts";
+import { type LockInfoInit, MvccError } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
-import type { Lock } from "./records.ts";
-import { isShared, MAX_TS, physicalOf } from "./records.ts";
-import type { MissingLockStatus } from "./rollback.ts";
-import { checkTxnStatusMissingLock, rollbackLock, statusOfRecord } from "./rollback.ts";
-import { commitRecordOf } from "./versions.ts";
+import { isShared, type Lock, MAX_TS, physicalOf } from "./records.ts";
+import {
+  checkTxnStatusMissingLock,
+  collapsePrevRollback,
+  markRollbackOnMismatchingLock,
+  type MissingLockStatus,
+  putRollback,
+  rollbackLock,
+  statusOfRecord,
+} from "./rollback.ts";
+import { type CommitRecord, commitRecordOf } from "./versions.ts";
 
 /** The status of a transaction according to its primary key. */
 export type TxnStatus =
@@ -121,4 +127,45 @@ export function heartBeat(
   if (isPipelined && minCommitTs > 0n && lock.minCommitTs < minCommitTs) lock = { ...lock, minCommitTs };
   if (lock !== record) txn.putLock(key, lock, false);
   return lock;
+}
+
+/** Either all keys are locked, or one of them determines the outcome of the transaction. */
+export type SecondaryStatus =
+  | { readonly kind: "locked"; readonly locks: readonly LockInfoInit[] }
+  | { readonly kind: "committed"; readonly commitTs: bigint }
+  | { readonly kind: "rolled-back" };
+
+/**
+ * CheckSecondaryLocks for async commit recovery. Stops at the first key that is not prewritten, and rolls it
+ * back unless it has a record of the transaction.
+ */
+export function checkSecondaryLocks(txn: MvccTxn, keys: readonly Uint8Array[]): SecondaryStatus {
+  txn.raiseMaxTs(txn.startTs, "check_secondary_locks");
+  const locks: LockInfoInit[] = [];
+  for (const key of keys) {
+    const record = txn.cfs.lock(key);
+    const exclusive = record === undefined || isShared(record) ? undefined : record;
+    const own = exclusive?.startTs === txn.startTs ? exclusive : undefined;
+    if (own !== undefined && own.kind !== "pessimistic") {
+      locks.push(lockInfoOf(key, own));
+      continue;
+    }
+    if (own !== undefined) txn.unlock(key);
+    const status = checkSecondaryWithoutLock(txn, key, own === undefined ? exclusive : undefined);
+    return status.kind === "committed" ? status : { kind: "rolled-back" };
+  }
+  return { kind: "locked", locks };
+}
+
+function checkSecondaryWithoutLock(
+  txn: MvccTxn,
+  key: Uint8Array,
+  other: Lock | undefined,
+): MissingLockStatus {
+  const record: CommitRecord = commitRecordOf(txn.cfs, key, txn.startTs);
+  if (record.kind !== "none") return statusOfRecord(record);
+  if (other !== undefined) markRollbackOnMismatchingLock(txn, key, other, true);
+  putRollback(txn, key, true, record);
+  collapsePrevRollback(txn, key);
+  return { kind: "rolled-back" };
 }

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // Lookups in the versions of a key (`src/storage/mvcc/reader/reader.rs`).
 
-import { mvccAbort } from "./mvcc_error.ts";
-import type { LastChange, Version, Write } from "./records.ts";
-import { isBeforeGcFence, MAX_TS } from "./records.ts";
+import { mvccAbort, MvccError } from "./mvcc_error.ts";
+import { isBeforeGcFence, type LastChange, MAX_TS, previousTs, type Version, type Write } from "./records.ts";
 import type { ColumnFamilies } from "./tables.ts";
+import { rawKey } from "./lock_info.ts";
 
 /** The outcome of a transaction on a key according to the write CF. */
 export type CommitRecord =
@@ -76,4 +76,22 @@ export function lastChangeAfter(cfs: ColumnFamilies, key: Uint8Array, version: V
     other.commitTs > found.commitTs && other.commitTs <= commitTs
   );
   return { kind: "exists", ts: found.commitTs, versions: BigInt(between.length) + 1n };
+}
+
+/**
+ * Throws AlreadyExist if `shouldNotExist` and the key exists as of its newest version
+ * (`check_data_constraint`).
+ */
+export function checkDataConstraint(
+  cfs: ColumnFamilies,
+  key: Uint8Array,
+  { commitTs, write }: Version,
+  startTs: bigint,
+  shouldNotExist: boolean,
+): void {
+  const isCollected = write.gcFence !== undefined && write.gcFence !== 0n;
+  if (!shouldNotExist || write.kind === "delete" || isCollected) return;
+  const existing = write.kind === "put" ? write : latestPut(cfs, key, previousTs(commitTs), startTs)?.write;
+  if (existing === undefined) return;
+  throw new MvccError({ kind: "already-exists", key: rawKey(key), existingStartTs: existing.startTs });
 }

@@ -1,18 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 // PD's GC RPCs: the GC state API, and the legacy safe point API on top of it.
 
-import type { MessageInitShape } from "@bufbuild/protobuf";
-import { create } from "@bufbuild/protobuf";
-import type { GCBarrierInfoSchema, GCStateSchema, KeyspaceScope } from "../../../gen/pdpb_pb.ts";
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import {
   AdvanceGCSafePointResponseSchema,
   AdvanceTxnSafePointResponseSchema,
   DeleteGCBarrierResponseSchema,
   DeleteGlobalGCBarrierResponseSchema,
   ErrorType,
+  type GCBarrierInfoSchema,
+  type GCStateSchema,
   GetAllKeyspacesGCStatesResponseSchema,
   GetGCSafePointResponseSchema,
   GetGCStateResponseSchema,
+  type KeyspaceScope,
   PD,
   SetGCBarrierResponseSchema,
   SetGlobalGCBarrierResponseSchema,
@@ -22,14 +23,14 @@ import {
 import { toBytes } from "../../bytes/utf8.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { Cluster } from "../state/cluster.ts";
-import type { GcBarrier } from "../state/gc_states.ts";
-import { FOREVER_SECONDS, GC_WORKER_ID, GcError, NULL_KEYSPACE } from "../state/gc_states.ts";
+import { FOREVER_SECONDS, GC_WORKER_ID, type GcBarrier, GcError, NULL_KEYSPACE } from "../state/gc_states.ts";
 import { loadGcSafePoint, updateGcSafePoint, updateServiceSafePoint } from "../state/service_safe_points.ts";
-import type { PdScope } from "./call.ts";
-import { errorHeader, okHeader, pdUnary } from "./call.ts";
-import type { ServiceTable } from "../service/table.ts";
-import { GrpcStatusError } from "../service/table.ts";
-import { collectKeyspace } from "../store/txn_gc.ts";
+import { errorHeader, okHeader, type PdScope, pdUnary } from "./call.ts";
+import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
+import { prefixEnd } from "../../bytes/key_range.ts";
+import { encodeBytes } from "../../bytes/memcomparable.ts";
+import { EMPTY } from "../../bytes/concat.ts";
+import type { SortedRange } from "../sorted_map.ts";
 
 export function addGcMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
@@ -312,4 +313,18 @@ function barrierInfo(
 
 function describe({ id, ts }: GcBarrier): string {
   return `GCBarrier { BarrierID: "${id}", BarrierTS: ${ts} }`;
+}
+
+/**
+ * Runs GC immediately when a GC safe point advances. TiKV applies the null keyspace's safe point to all keys,
+ * even in keyspaces with keyspace-level GC.
+ */
+function collectKeyspace(cluster: Cluster, keyspaceId: number, safePoint: bigint): void {
+  const range = keyspaceId === NULL_KEYSPACE ? { start: EMPTY, end: EMPTY } : rangeOf(cluster, keyspaceId);
+  cluster.mvcc.collectGarbage(range, safePoint);
+}
+
+function rangeOf(cluster: Cluster, id: number): SortedRange {
+  const prefix = cluster.keyspacePrefix(id, "txn");
+  return { start: encodeBytes(prefix), end: encodeBytes(prefixEnd(prefix)) };
 }

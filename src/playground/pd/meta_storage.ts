@@ -1,22 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 // The MetaStorage service and the global config RPCs, both backed by PD's etcd.
 
-import type { MessageInitShape } from "@bufbuild/protobuf";
-import { create } from "@bufbuild/protobuf";
-import type { EventSchema, KeyValueSchema } from "../../../gen/meta_storagepb_pb.ts";
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import {
   DeleteResponseSchema,
   ErrorType as MetaErrorType,
   Event_EventType,
+  type EventSchema,
   GetResponseSchema,
+  type KeyValueSchema,
   MetaStorage as MetaStorageService,
   PutResponseSchema,
   WatchResponseSchema,
 } from "../../../gen/meta_storagepb_pb.ts";
-import type { GlobalConfigItemSchema } from "../../../gen/pdpb_pb.ts";
 import {
   ErrorType,
   EventType,
+  type GlobalConfigItemSchema,
   LoadGlobalConfigResponseSchema,
   PD,
   StoreGlobalConfigResponseSchema,
@@ -26,12 +26,9 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { prefixEnd } from "../../bytes/key_range.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
-import type { MetaEntry, MetaEvent, MetaStorage } from "../state/meta_storage.ts";
-import { metaRange } from "../state/meta_storage.ts";
-import type { PdScope } from "./call.ts";
-import { okHeader, pdUnary } from "./call.ts";
-import type { ServiceTable } from "../service/table.ts";
-import { GrpcStatusError } from "../service/table.ts";
+import { type MetaEntry, type MetaEvent, metaRange, type MetaStorage } from "../state/meta_storage.ts";
+import { okHeader, type PdScope, pdUnary } from "./call.ts";
+import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
 
 export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;

@@ -1,9 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The PD RPCs for region lookups, splitting and scattering.
 
-import type { MessageInitShape } from "@bufbuild/protobuf";
-import { create } from "@bufbuild/protobuf";
-import type { RegionResponseSchema, RegionSchema as PdRegionSchema } from "../../../gen/pdpb_pb.ts";
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import {
   BatchScanRegionsResponseSchema,
   ErrorType,
@@ -12,6 +10,8 @@ import {
   OperatorStatus,
   PD,
   QueryRegionResponseSchema,
+  type RegionResponseSchema,
+  type RegionSchema as PdRegionSchema,
   ScanRegionsResponseSchema,
   ScatterRegionResponseSchema,
   SplitAndScatterRegionsResponseSchema,
@@ -22,13 +22,10 @@ import { compareBytes } from "../../bytes/compare.ts";
 import { compareEnds } from "../../bytes/key_range.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { Cluster } from "../state/cluster.ts";
-import { checkCluster, errorHeader, okHeader, pdStream, pdUnary } from "./call.ts";
-import type { PdRole, PdScope } from "./call.ts";
+import { checkCluster, errorHeader, okHeader, type PdRole, type PdScope, pdStream, pdUnary } from "./call.ts";
 import { peerMessage, regionMessage } from "../state/region_check.ts";
-import type { Region } from "../state/regions.ts";
-import { indexOfKey, peerOn, regionsIn } from "../state/regions.ts";
-import type { ServiceTable } from "../service/table.ts";
-import { GrpcStatusError } from "../service/table.ts";
+import { indexOfKey, peerOn, type Region, regionsIn } from "../state/regions.ts";
+import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
 import type { SortedRange } from "../sorted_map.ts";
 
 /** Registers the region lookups of the router microservice, which shares PD's view of the regions. */

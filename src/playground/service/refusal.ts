@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // Converts errors to store responses, which carry them in `region_error`, in `error` or in a pair.
 
-import type { DescMessage, Message, MessageInitShape } from "@bufbuild/protobuf";
-import { create } from "@bufbuild/protobuf";
+import { create, type DescMessage, type Message, type MessageInitShape } from "@bufbuild/protobuf";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import { StorageError } from "../state/api_version.ts";
-import { RaftStoreError } from "../state/region_refusal.ts";
+import { RaftStoreError } from "../panic.ts";
 import { GrpcStatusError } from "./table.ts";
 
 /** Converts a region or storage error to a response, and rethrows any other error. */

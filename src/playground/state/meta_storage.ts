@@ -3,8 +3,7 @@
 
 import { EMPTY } from "../../bytes/concat.ts";
 import { contains, keyAfter } from "../../bytes/key_range.ts";
-import type { SortedRange } from "../sorted_map.ts";
-import { SortedMap } from "../sorted_map.ts";
+import { SortedMap, type SortedRange } from "../sorted_map.ts";
 import { WatchedMap } from "../watched_map.ts";
 
 /** etcd's `KeyValue`. */

@@ -4,17 +4,15 @@
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { Context } from "../../../gen/kvrpcpb_pb.ts";
-import type { RegionSchema } from "../../../gen/metapb_pb.ts";
-import { PeerRole } from "../../../gen/metapb_pb.ts";
+import { PeerRole, type RegionSchema } from "../../../gen/metapb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { compareEnds, contains } from "../../bytes/key_range.ts";
 import { hex } from "../../bytes/hex.ts";
 import { StorageError } from "./api_version.ts";
 import type { Cluster } from "./cluster.ts";
-import type { Peer, Region } from "./regions.ts";
-import { peerOn } from "./regions.ts";
+import { type Peer, peerOn, type Region } from "./regions.ts";
 import type { SortedRange } from "../sorted_map.ts";
-import { RaftStoreError } from "./region_refusal.ts";
+import { RaftStoreError } from "../panic.ts";
 
 export interface RegionAccess {
   readonly isWrite: boolean;

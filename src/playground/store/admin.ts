@@ -2,11 +2,10 @@
 // Store RPCs for region splits, health feedback and the safe timestamp, and RPCs that TiKV does not
 // implement.
 
-import { create } from "@bufbuild/protobuf";
-import type { MessageInitShape } from "@bufbuild/protobuf";
-import type { HealthFeedbackSchema } from "../../../gen/kvrpcpb_pb.ts";
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import {
   GetHealthFeedbackResponseSchema,
+  type HealthFeedbackSchema,
   SplitRegionResponseSchema,
   StoreSafeTSResponseSchema,
 } from "../../../gen/kvrpcpb_pb.ts";
@@ -16,13 +15,11 @@ import { ALL_KEYS } from "../../bytes/key_range.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import { InternalFailure } from "../service/deliver.ts";
-import { Panic } from "../panic.ts";
+import { Panic, RaftStoreError } from "../panic.ts";
 import { checkKeyInRegion, peerMessage, regionMessage } from "../state/region_check.ts";
-import { RaftStoreError } from "../state/region_refusal.ts";
 import { peerOn } from "../state/regions.ts";
 import { storeSafeTs } from "../state/replicas.ts";
-import type { StoreCommand, StoreScope } from "./command.ts";
-import { storeCommand } from "./command.ts";
+import { type StoreCommand, storeCommand, type StoreScope } from "./command.ts";
 import { checkFlashback } from "./txn_access.ts";
 
 export const ADMIN_COMMANDS: readonly StoreCommand[] = [

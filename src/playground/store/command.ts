@@ -4,6 +4,7 @@ import type { DescMessage, DescMethodUnary, Message, MessageShape } from "@bufbu
 import type { Context } from "../../../gen/kvrpcpb_pb.ts";
 import type { Cluster } from "../state/cluster.ts";
 import { StorageError } from "../state/api_version.ts";
+import { RaftStoreError } from "../panic.ts";
 
 /** The store on which a command runs. */
 export interface StoreScope {
@@ -81,4 +82,20 @@ export function checkKeySizes({ cluster: { limits } }: StoreScope, keys: readonl
 export function isForOtherCluster({ clusterId }: Cluster, request: Message): boolean {
   const wanted = contextOf(request)?.clusterId ?? 0n;
   return wanted !== 0n && wanted !== clusterId;
+}
+
+/**
+ * Rejects a read with ServerIsBusy if the store's estimated wait exceeds the request's `busy_threshold_ms`.
+ */
+export function checkBusy(
+  { cluster, storeId }: StoreScope,
+  { usesReadPool }: StoreCommand,
+  request: Message,
+): void {
+  const estimatedWaitMs = cluster.stores.get(storeId)?.estimatedWaitMs ?? 0;
+  if (estimatedWaitMs === 0 || !usesReadPool) return;
+  const thresholdMs = contextOf(request)?.busyThresholdMs ?? 0;
+  if (thresholdMs === 0 || estimatedWaitMs <= thresholdMs) return;
+  const reason = "estimated wait time exceeds threshold";
+  throw new RaftStoreError({ serverIsBusy: { reason, estimatedWaitMs } });
 }

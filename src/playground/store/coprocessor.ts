@@ -14,10 +14,9 @@ import { Reader } from "../../bytes/reader.ts";
 import { Writer } from "../../bytes/writer.ts";
 import { MvccError } from "../mvcc/mvcc_error.ts";
 import { scanKeys } from "../mvcc/read.ts";
-import { RaftStoreError } from "../state/region_refusal.ts";
+import { RaftStoreError } from "../panic.ts";
 import type { SortedRange } from "../sorted_map.ts";
-import type { StoreCommand, StoreScope } from "./command.ts";
-import { readPoolCommand } from "./command.ts";
+import { readPoolCommand, type StoreCommand, type StoreScope } from "./command.ts";
 import { openForRead, viewOf } from "./txn_access.ts";
 import { scanRange } from "./txn_read.ts";
 

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Message } from "@bufbuild/protobuf";
-import { toBinary } from "@bufbuild/protobuf";
+import { type Message, toBinary } from "@bufbuild/protobuf";
 import { isPromise } from "../../async/is_promise.ts";
 import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
@@ -11,15 +10,18 @@ import type { FaultTarget } from "../faults.ts";
 import { addCdcService } from "../feed/store_feeds.ts";
 import { addHealth } from "../service/health.ts";
 import { CONNECTION_LOST, deliver, unarySink } from "../service/deliver.ts";
-import type { StoreCrash } from "../panic.ts";
-import { Hang, Panic } from "../panic.ts";
+import { Hang, Panic, type StoreCrash } from "../panic.ts";
 import { GrpcStatusError, ServiceTable } from "../service/table.ts";
 import { ADMIN_COMMANDS } from "./admin.ts";
-import type { BatchHost } from "./batch.ts";
-import { serveBatch } from "./batch.ts";
-import { checkBusy } from "./busy.ts";
-import type { StoreCommand, StoreScope } from "./command.ts";
-import { contextOf, isForOtherCluster, keysOf } from "./command.ts";
+import { type BatchHost, serveBatch } from "./batch.ts";
+import {
+  checkBusy,
+  contextOf,
+  isForOtherCluster,
+  keysOf,
+  type StoreCommand,
+  type StoreScope,
+} from "./command.ts";
 import { COPROCESSOR } from "./coprocessor.ts";
 import { RAW_READS } from "./raw_read.ts";
 import { RAW_WRITES } from "./raw_write.ts";

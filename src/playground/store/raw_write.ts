@@ -3,8 +3,8 @@
 // between commands.
 
 import { create } from "@bufbuild/protobuf";
-import type { Context } from "../../../gen/kvrpcpb_pb.ts";
 import {
+  type Context,
   RawBatchDeleteResponseSchema,
   RawBatchPutResponseSchema,
   RawCASResponseSchema,
@@ -16,14 +16,12 @@ import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { StorageError } from "../state/api_version.ts";
 import type { Cluster } from "../state/cluster.ts";
-import { Panic } from "../panic.ts";
+import { Panic, RaftStoreError } from "../panic.ts";
 import type { ColumnFamily } from "../state/raw_engine.ts";
 import { checkEntrySize, checkKeyInRegion, checkRangeInRegion, checkRegion } from "../state/region_check.ts";
-import { RaftStoreError } from "../state/region_refusal.ts";
 import type { Region } from "../state/regions.ts";
 import { checkRawReadInRegion } from "./raw_read.ts";
-import type { StoreCommand, StoreScope } from "./command.ts";
-import { checkKeySizes, storeCommand } from "./command.ts";
+import { checkKeySizes, type StoreCommand, storeCommand, type StoreScope } from "./command.ts";
 
 export const RAW_WRITES: readonly StoreCommand[] = [
   storeCommand(Tikv.method.rawPut, "RawPut", (scope, { context, cf, key, value, ttl, forCas }) => {

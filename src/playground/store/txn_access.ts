@@ -9,24 +9,24 @@ import type {
   MessageShape,
 } from "@bufbuild/protobuf";
 import { isPromise } from "../../async/is_promise.ts";
-import type { Context, ExecDetailsV2Schema } from "../../../gen/kvrpcpb_pb.ts";
-import { IsolationLevel, RequestOrigin } from "../../../gen/kvrpcpb_pb.ts";
+import {
+  type Context,
+  type ExecDetailsV2Schema,
+  IsolationLevel,
+  RequestOrigin,
+} from "../../../gen/kvrpcpb_pb.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { StorageError } from "../state/api_version.ts";
 import type { Isolation, ReadView } from "../mvcc/lock_check.ts";
-import type { KeyErrorInit } from "../mvcc/mvcc_error.ts";
-import { extractKeyError, MvccError } from "../mvcc/mvcc_error.ts";
+import { extractKeyError, type KeyErrorInit, MvccError } from "../mvcc/mvcc_error.ts";
 import type { MaxTsUpdate } from "../mvcc/max_timestamp.ts";
 import type { MvccTxn } from "../mvcc/mvcc_txn.ts";
 import { MAX_TS } from "../mvcc/records.ts";
-import { Panic } from "../panic.ts";
+import { Panic, RaftStoreError } from "../panic.ts";
 import { checkEntrySize, checkReadInRegion, checkRegion } from "../state/region_check.ts";
-import { RaftStoreError } from "../state/region_refusal.ts";
-import type { Region } from "../state/regions.ts";
-import { peerOn } from "../state/regions.ts";
+import { peerOn, type Region } from "../state/regions.ts";
 import { safeTsOf, waitForReadIndex } from "../state/replicas.ts";
-import type { StoreCommand, StoreScope } from "./command.ts";
-import { contextOf, storeCommand } from "./command.ts";
+import { contextOf, type StoreCommand, storeCommand, type StoreScope } from "./command.ts";
 import { build } from "../service/refusal.ts";
 
 /** The store and region of a command that has passed the region checks. */

@@ -1,22 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 // The RPCs for pessimistic locks, heartbeats and transaction status.
 
-import type { MessageInitShape } from "@bufbuild/protobuf";
-import { create } from "@bufbuild/protobuf";
-import type {
-  CheckTxnStatusResponse,
-  PessimisticLockKeyResultSchema,
-  PessimisticLockRequest,
-  PessimisticLockResponse,
-} from "../../../gen/kvrpcpb_pb.ts";
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import {
   Action,
   Assertion,
   CheckSecondaryLocksResponseSchema,
+  type CheckTxnStatusResponse,
   CheckTxnStatusResponseSchema,
   GetLockWaitInfoResponseSchema,
   Op,
+  type PessimisticLockKeyResultSchema,
   PessimisticLockKeyResultType,
+  type PessimisticLockRequest,
+  type PessimisticLockResponse,
   PessimisticLockResponseSchema,
   PessimisticLockWakeUpMode,
   PessimisticRollbackResponseSchema,
@@ -26,18 +23,18 @@ import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { lockInfoOf } from "../mvcc/lock_info.ts";
-import { WAIT_FOR_LOCK_TIMEOUT_MS } from "../mvcc/lock_waits.ts";
-import type { LockInfoInit } from "../mvcc/mvcc_error.ts";
-import { extractKeyError, MvccError } from "../mvcc/mvcc_error.ts";
-import type { LockKey, LockParameters, LockResult } from "../mvcc/pessimistic_lock.ts";
-import { acquirePessimisticLocks } from "../mvcc/pessimistic_lock.ts";
-import { rollbackPessimistic, rollbackPessimisticRange } from "../mvcc/pessimistic_rollback.ts";
-import { checkSecondaryLocks } from "../mvcc/secondary_locks.ts";
-import type { TxnStatus } from "../mvcc/txn_status.ts";
-import { checkTxnStatus, heartBeat } from "../mvcc/txn_status.ts";
-import type { ResumeOutcome } from "../mvcc/wait_queue.ts";
-import { Panic } from "../panic.ts";
-import { RaftStoreError } from "../state/region_refusal.ts";
+import { type ResumeOutcome, WAIT_FOR_LOCK_TIMEOUT_MS } from "../mvcc/lock_waits.ts";
+import { extractKeyError, type LockInfoInit, MvccError } from "../mvcc/mvcc_error.ts";
+import {
+  acquirePessimisticLocks,
+  type LockKey,
+  type LockParameters,
+  type LockResult,
+  rollbackPessimistic,
+  rollbackPessimisticRange,
+} from "../mvcc/pessimistic_lock.ts";
+import { checkSecondaryLocks, checkTxnStatus, heartBeat, type TxnStatus } from "../mvcc/txn_status.ts";
+import { Panic, RaftStoreError } from "../panic.ts";
 import { checkKeySizes, type StoreCommand, type StoreScope } from "./command.ts";
 import {
   applyWrites,

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // The transactional reads.
 
-import type { MessageInitShape } from "@bufbuild/protobuf";
-import { create } from "@bufbuild/protobuf";
-import type { ExecDetailsV2Schema, KvPairSchema } from "../../../gen/kvrpcpb_pb.ts";
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import {
   BatchGetResponseSchema,
   BufferBatchGetResponseSchema,
+  type ExecDetailsV2Schema,
   GetResponseSchema,
+  type KvPairSchema,
   MvccGetByKeyResponseSchema,
   MvccGetByStartTsResponseSchema,
   ScanLockResponseSchema,
@@ -21,13 +21,10 @@ import { StorageError } from "../state/api_version.ts";
 import { mvccInfoOf, rawKey } from "../mvcc/lock_info.ts";
 import { extractKeyError, MvccError } from "../mvcc/mvcc_error.ts";
 import type { MaxTsUpdate } from "../mvcc/max_timestamp.ts";
-import type { ScanItem } from "../mvcc/read.ts";
-import { readFlushed, readKey, scanKeys } from "../mvcc/read.ts";
-import { scanLocks } from "../mvcc/scan_locks.ts";
+import { readFlushed, readKey, type ScanItem, scanKeys, scanLocks } from "../mvcc/read.ts";
 import type { ColumnFamilies } from "../mvcc/tables.ts";
 import { checkSeekInRegion } from "../state/region_check.ts";
-import type { Region } from "../state/regions.ts";
-import { clampToRegion } from "../state/regions.ts";
+import { clampToRegion, type Region } from "../state/regions.ts";
 import type { SortedRange } from "../sorted_map.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
 import {

@@ -2,7 +2,6 @@
 // The RPCs that prewrite, commit, roll back and resolve locks.
 
 import { create } from "@bufbuild/protobuf";
-import type { Mutation, PrewriteRequest } from "../../../gen/kvrpcpb_pb.ts";
 import {
   Assertion,
   AssertionLevel,
@@ -11,7 +10,9 @@ import {
   CommitResponseSchema,
   CommitRole,
   FlushResponseSchema,
+  type Mutation,
   Op,
+  type PrewriteRequest,
   PrewriteRequest_PessimisticAction,
   PrewriteResponseSchema,
   ResolveLockResponseSchema,
@@ -30,7 +31,7 @@ import type {
   PrewriteOp,
   PrewriteProperties,
   TransactionKind,
-} from "../mvcc/prewrite_types.ts";
+} from "../mvcc/prewrite_key.ts";
 import { nextTs } from "../mvcc/records.ts";
 import { cleanup } from "../mvcc/rollback.ts";
 import { Panic } from "../panic.ts";

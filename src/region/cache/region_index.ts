@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { KeyRange } from "../../bytes/key_range.ts";
-import { compareEnds } from "../../bytes/key_range.ts";
+import { compareEnds, type KeyRange } from "../../bytes/key_range.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { type Compact, compact } from "./compact.ts";
 import type { Region } from "./region.ts";

@@ -8,15 +8,12 @@ import type { PessimisticLockReply } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { RpcError } from "../../rpc/grpc_status.ts";
 import { startInBackground } from "../background.ts";
-import { releaseLocks } from "./lock_releases.ts";
-import { type Release } from "./lock_releases.ts";
-import { CLEANUP_MS } from "./lock_releases.ts";
+import { CLEANUP_MS, LockReleases, type Release, releaseLocks } from "./lock_releases.ts";
 import { writeErrorOf } from "../locks/write_error.ts";
 import { sendKeys } from "../key_requests.ts";
 import type { TxnIdentity } from "../identity.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 import { repeating } from "../locks/lock_calls.ts";
-import { LockReleases } from "./lock_releases.ts";
 import { lockedAt } from "./pessimistic_request.ts";
 
 /** A lock request whose caller stopped waiting for the response. */

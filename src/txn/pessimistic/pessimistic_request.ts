@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // Sends PessimisticLock requests, with retries, lock waits and lock resolution.
 
-import type { KeyError, LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import {
   Assertion,
+  type KeyError,
+  type LockInfo,
   Op,
   PessimisticLockKeyResultType,
   PessimisticLockWakeUpMode,

@@ -4,8 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { RecordedSpan } from "../../../cli/span_recorder.ts";
-import { waterfall } from "../../../cli/waterfall.ts";
-import { latencyBreakdown } from "../../../cli/where_time_went.ts";
+import { latencyBreakdown, waterfall } from "../../../cli/waterfall.ts";
 import { connect } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 import { tikv } from "../../helpers/command_line.ts";

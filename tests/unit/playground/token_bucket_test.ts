@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import test from "node:test";
 import { create } from "@bufbuild/protobuf";
 import { TokenLimitSettingsSchema } from "../../../gen/resource_manager_pb.ts";
-import { TokenBucket } from "../../../src/playground/state/token_bucket.ts";
+import { TokenBucket } from "../../../src/playground/state/resource_groups.ts";
 
 const PERIOD = { periodMs: 5_000 };
 

@@ -10,14 +10,12 @@ import { MvccEngine } from "../../../../src/playground/mvcc/engine.ts";
 import type { ReadView } from "../../../../src/playground/mvcc/lock_check.ts";
 import { MvccError } from "../../../../src/playground/mvcc/mvcc_error.ts";
 import type { MvccTxn } from "../../../../src/playground/mvcc/mvcc_txn.ts";
-import { prewrite } from "../../../../src/playground/mvcc/prewrite.ts";
-import type { PrewriteResult } from "../../../../src/playground/mvcc/prewrite.ts";
-import type { CommitKind } from "../../../../src/playground/mvcc/prewrite_types.ts";
+import { prewrite, type PrewriteResult } from "../../../../src/playground/mvcc/prewrite.ts";
+import type { CommitKind } from "../../../../src/playground/mvcc/prewrite_key.ts";
 import { readKey } from "../../../../src/playground/mvcc/read.ts";
 import { makeWrite } from "../../../../src/playground/mvcc/records.ts";
-import { checkSecondaryLocks } from "../../../../src/playground/mvcc/secondary_locks.ts";
+import { checkSecondaryLocks, checkTxnStatus } from "../../../../src/playground/mvcc/txn_status.ts";
 import { ColumnFamilies } from "../../../../src/playground/mvcc/tables.ts";
-import { checkTxnStatus } from "../../../../src/playground/mvcc/txn_status.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { bytes, text } from "../../../helpers/gen_client.ts";
 
