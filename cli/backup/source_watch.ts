@@ -2,7 +2,7 @@
 // Keeps the backup's registration in PD up to date, and derives gaps from it.
 
 import { type Client, type Timestamp, timestampOf } from "../../mod.ts";
-import { BackupRegistry, type Deletion, type Registration } from "../../src/admin/backup_registry.ts";
+import { type BackupRegistration, BackupRegistry, type Deletion } from "../../src/admin/backup_registry.ts";
 import { warn } from "../warn.ts";
 import type { BackupDirectory } from "./directory.ts";
 import { mergeNotes, showGap } from "./gaps.ts";
@@ -21,7 +21,7 @@ export class SourceMonitor {
   /** PD has acknowledged at least this `seenTs`; 0 before the backup is registered. */
   #seenTs: Timestamp;
   /** The latest gap registered in PD, which retention may have dropped from the directory. */
-  #knownGap: Registration["gap"];
+  #knownGap: BackupRegistration["gap"];
   #syncing: Promise<unknown> = Promise.resolve();
   /** A range deletion was running at the last {@linkcode sync}. */
   isDeleting = false;
@@ -91,7 +91,7 @@ export class SourceMonitor {
     }
   }
 
-  #reverted(found: Registration | undefined, nowTs: Timestamp): Gap[] {
+  #reverted(found: BackupRegistration | undefined, nowTs: Timestamp): Gap[] {
     if ((found?.seenTs ?? 0n) >= this.#seenTs) return [];
     const { checkpointTs: fromTs } = this.#backup.manifest;
     return [{ cause: "source-reverted", fromTs, toTs: nowTs > fromTs ? nowTs : fromTs + 1n as Timestamp }];
@@ -99,7 +99,7 @@ export class SourceMonitor {
 
   /** Gaps from range deletions, and gaps that PD has but this (older) copy of the directory lacks. */
   #missed(
-    found: Registration | undefined,
+    found: BackupRegistration | undefined,
     { deletions, nowTs }: { readonly deletions: readonly Deletion[]; readonly nowTs: Timestamp },
   ): Gap[] {
     const { gaps, checkpointTs, snapshots } = this.#backup.manifest;
@@ -137,7 +137,7 @@ export class SourceMonitor {
 
   #put(
     { seenTs = this.#seenTs, heldMs, signal }: { seenTs?: Timestamp; heldMs: number; signal?: AbortSignal },
-  ): Promise<Registration | undefined> {
+  ): Promise<BackupRegistration | undefined> {
     const { barrier: name, keyspace, range, checkpointTs, gaps } = this.#backup.manifest;
     const last = gaps.at(-1);
     const gap = last === undefined || last.toTs < (this.#knownGap?.toTs ?? 0n)

@@ -8,7 +8,7 @@ import { ALL_KEYS, intersect, type KeyRange } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
 import type { TxnSession } from "../txn/session.ts";
 import { type CallOptions, physicalMsOf, type Timestamp } from "../types.ts";
-import type { BackupRegistry, Deletion, Registration } from "./backup_registry.ts";
+import type { BackupRegistration, BackupRegistry, Deletion } from "./backup_registry.ts";
 
 /** Access to the backup registry, and to the commits that a backup has not logged. */
 export interface BackupAccess {
@@ -38,7 +38,7 @@ export async function guardBackups<T>(removal: Removal, remove: () => Promise<T>
   const done = new AbortController();
   const renewals = (async (): Promise<void> => {
     const deadline = Deadline.after(clock, Infinity, done.signal);
-    while (await deadline.sleep(LEASE_MS / 3, WHAT).then(() => true, () => false)) {
+    while (await deadline.sleep(LEASE_MS / 3, ACTION).then(() => true, () => false)) {
       await guard.announce(LEASE_MS).catch(warn);
     }
   })();
@@ -92,12 +92,12 @@ class BackupGuard {
     }
   }
 
-  async #backups(): Promise<Registration[]> {
+  async #backups(): Promise<BackupRegistration[]> {
     const { session: { settings: { keyspace, observe } }, range, ignoreBackups, operation } = this.#removal;
     const onDamaged = (key: string, cause: unknown): void =>
       observe({ type: "warning", message: `Ignoring the damaged backup record "${key}" in PD`, cause });
     const all = await this.#registry.list(this.#call(), onDamaged).catch((cause) => {
-      operation.deadline.throwIfExpired(WHAT);
+      operation.deadline.throwIfExpired(ACTION);
       if (!TikvError.is(cause)) throw cause;
       // A PD without meta storage has no backups.
       if (cause.kind === "unsupported") return [];
@@ -114,21 +114,21 @@ class BackupGuard {
   }
 
   /** Returns the timestamp up to which the deletion erases no unlogged commit. */
-  async #safeTs(backup: Registration, nowTs: Timestamp): Promise<Timestamp> {
+  async #safeTs(backup: BackupRegistration, nowTs: Timestamp): Promise<Timestamp> {
     const { operation: { deadline }, ignoreBackups } = this.#removal;
-    const quietTs = await this.#quietUntil(backup, nowTs);
+    const unchangedTs = await this.#unchangedUntil(backup, nowTs);
     // After GC has passed the checkpoint, the backup cannot catch up anyway.
-    if (quietTs === undefined) return backup.checkpointTs;
-    if (quietTs >= nowTs) return nowTs;
+    if (unchangedTs === undefined) return backup.checkpointTs;
+    if (unchangedTs >= nowTs) return nowTs;
     let { checkpointTs } = backup;
     for (let idleMs = 0; idleMs < IDLE_MS; idleMs += POLL_MS) {
       const latest = await this.#registry.get(backup.name, this.#call()) ?? backup;
       if (latest.checkpointTs >= nowTs) return nowTs;
       if (latest.checkpointTs > checkpointTs) [checkpointTs, idleMs] = [latest.checkpointTs, 0];
       if (ignoreBackups) break;
-      await deadline.sleep(POLL_MS, WHAT);
+      await deadline.sleep(POLL_MS, ACTION);
     }
-    if (ignoreBackups) return quietTs > checkpointTs ? quietTs : checkpointTs;
+    if (ignoreBackups) return unchangedTs > checkpointTs ? unchangedTs : checkpointTs;
     const time = new Date(physicalMsOf(checkpointTs)).toISOString();
     throw new TikvError(
       "misuse",
@@ -141,25 +141,27 @@ class BackupGuard {
    * Returns the timestamp up to which the range has no commit after the checkpoint; undefined if GC has
    * passed the checkpoint.
    */
-  async #quietUntil(backup: Registration, nowTs: Timestamp): Promise<Timestamp | undefined> {
+  async #unchangedUntil(backup: BackupRegistration, nowTs: Timestamp): Promise<Timestamp | undefined> {
     const { backups, range, operation: { deadline } } = this.#removal;
-    let quietTs = backup.checkpointTs;
-    const over = new AbortController();
-    const stop = deadline.within(FEED_MS).onExpired(WHAT, (reason) => over.abort(reason));
+    let unchangedTs = backup.checkpointTs;
+    const controller = new AbortController();
+    const stop = deadline.within(FEED_MS).onExpired(ACTION, (reason) => controller.abort(reason));
     try {
       const shared = intersect(backup.range, range) ?? range;
-      for await (const { kind, ts } of backups.changes(shared, { since: quietTs, signal: over.signal })) {
-        quietTs = kind === "resolved" ? ts : ts - 1n as Timestamp;
-        if (kind !== "resolved" || quietTs >= nowTs) break;
+      for await (
+        const { kind, ts } of backups.changes(shared, { since: unchangedTs, signal: controller.signal })
+      ) {
+        unchangedTs = kind === "resolved" ? ts : ts - 1n as Timestamp;
+        if (kind !== "resolved" || unchangedTs >= nowTs) break;
       }
     } catch (error) {
-      deadline.throwIfExpired(WHAT);
+      deadline.throwIfExpired(ACTION);
       if (!TikvError.is(error)) throw error;
       if (error.kind === "snapshot-too-old") return undefined;
     } finally {
       stop();
     }
-    return quietTs;
+    return unchangedTs;
   }
 
   #now(): Promise<Timestamp> {
@@ -169,12 +171,12 @@ class BackupGuard {
 
   #call(): CallOptions {
     const { session: { settings }, operation: { deadline } } = this.#removal;
-    deadline.throwIfExpired(WHAT);
+    deadline.throwIfExpired(ACTION);
     return { signal: deadline.signal, timeoutMs: Math.min(settings.timeoutMs, deadline.remainingMs()) };
   }
 }
 
-const WHAT = "wait for the backups of the range";
+const ACTION = "wait for the backups of the range";
 const LEASE_MS = 30_000;
 const FEED_MS = 30_000;
 /** A running backup writes a checkpoint about once a second. */

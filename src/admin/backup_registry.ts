@@ -11,7 +11,7 @@ import { PdStorage } from "../pd/api/storage.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 
 /** The position of a backup. Only that backup writes it. */
-export interface Registration {
+export interface BackupRegistration {
   /** The name of its GC barrier. */
   readonly name: string;
   /** Undefined on API V1. */
@@ -58,11 +58,14 @@ export class BackupRegistry {
   }
 
   /** Skips empty records, since PD 7.5 cannot delete one, and reports those that do not parse. */
-  async list(call: CallOptions, onDamaged: (key: string, cause: unknown) => void): Promise<Registration[]> {
+  async list(
+    call: CallOptions,
+    onDamaged: (key: string, cause: unknown) => void,
+  ): Promise<BackupRegistration[]> {
     const { entries } = await this.#storage.list({ prefix: BACKUPS }, call);
     return entries.flatMap(({ key, value }) => {
       try {
-        return value.length === 0 ? [] : [parse<Registration>(value)];
+        return value.length === 0 ? [] : [parse<BackupRegistration>(value)];
       } catch (cause) {
         onDamaged(utf8Decode(key), cause);
         return [];
@@ -70,16 +73,19 @@ export class BackupRegistry {
     });
   }
 
-  async get(name: string, call: CallOptions): Promise<Registration | undefined> {
+  async get(name: string, call: CallOptions): Promise<BackupRegistration | undefined> {
     const value = await this.#storage.get(BACKUPS + name, call);
-    return value?.length ? parse<Registration>(value) : undefined;
+    return value?.length ? parse<BackupRegistration>(value) : undefined;
   }
 
   /** Returns the previous registration. */
-  async put({ range, ...rest }: Registration, call: CallOptions): Promise<Registration | undefined> {
+  async put(
+    { range, ...rest }: BackupRegistration,
+    call: CallOptions,
+  ): Promise<BackupRegistration | undefined> {
     const options = { ...call, withPrevious: true };
-    const { previous } = await this.#storage.put(BACKUPS + rest.name, textOf(range, rest), options);
-    return previous?.length ? parse<Registration>(previous) : undefined;
+    const { previous } = await this.#storage.put(BACKUPS + rest.name, serialize(range, rest), options);
+    return previous?.length ? parse<BackupRegistration>(previous) : undefined;
   }
 
   async deletions(name: string, call: CallOptions): Promise<Deletion[]> {
@@ -88,7 +94,7 @@ export class BackupRegistry {
   }
 
   async announce(name: string, { range, ...rest }: Deletion, call: CallOptions): Promise<void> {
-    await this.#storage.put(`${DELETIONS}${name}/${rest.id}`, textOf(range, rest), call);
+    await this.#storage.put(`${DELETIONS}${name}/${rest.id}`, serialize(range, rest), call);
   }
 
   async acknowledge(name: string, { id }: Deletion, call: CallOptions): Promise<void> {
@@ -101,7 +107,7 @@ export class BackupRegistry {
   }
 }
 
-function textOf({ start, end }: KeyRange, fields: object): string {
+function serialize({ start, end }: KeyRange, fields: object): string {
   const all = { ...fields, startHex: hex(start), endHex: hex(end) };
   return JSON.stringify(all, (_, value: unknown) => typeof value === "bigint" ? String(value) : value);
 }

@@ -34,7 +34,7 @@ export interface FlashbackRegions {
 }
 
 /** The timestamp to restore, and the timestamps of the transaction that rewrites the data. */
-export interface FlashbackTimes {
+export interface FlashbackTimestamps {
   readonly to: Timestamp;
   readonly startTs: Timestamp;
   readonly commitTs: Timestamp;
@@ -49,11 +49,15 @@ export async function closeRegions(
   startTs: Timestamp,
   operation: Operation,
 ): Promise<void> {
-  await eachRegion(regions, async (region, { start }, ofRegion) => {
+  await forEachRegion(regions, async (region, { start }, regionOperation) => {
     // The whole region closes regardless of the range. TiKV rolls back the locks in the range, so it is
     // empty.
     const body = { startKey: start, endKey: start, version: startTs, startTs };
-    return await ask(regions, { region, command: COMMANDS.KvPrepareFlashbackToVersion, body }, ofRegion);
+    return await sendWithRetry(
+      regions,
+      { region, command: COMMANDS.KvPrepareFlashbackToVersion, body },
+      regionOperation,
+    );
   }, operation);
 }
 
@@ -64,9 +68,13 @@ export async function haveLocks(
   operation: Operation,
 ): Promise<boolean> {
   let isLocked = false;
-  await eachRegion(regions, async (region, range, ofRegion) => {
+  await forEachRegion(regions, async (region, range, regionOperation) => {
     const found = isLocked ||
-      await hasLock(regions.parts.session, { region, range, keyPrefix: regions.keyPrefix, ts }, ofRegion);
+      await hasLock(
+        regions.parts.session,
+        { region, range, keyPrefix: regions.keyPrefix, ts },
+        regionOperation,
+      );
     if (found === STALE) return STALE;
     isLocked ||= found;
     return undefined;
@@ -81,16 +89,20 @@ export async function haveLocks(
  */
 export async function prepareRegions(
   regions: FlashbackRegions,
-  { to, startTs }: Omit<FlashbackTimes, "commitTs">,
+  { to, startTs }: Omit<FlashbackTimestamps, "commitTs">,
   operation: Operation,
 ): Promise<boolean> {
   let isCertain = true;
-  await eachRegion(regions, async (region, { start, end }, ofRegion) => {
+  await forEachRegion(regions, async (region, { start, end }, regionOperation) => {
     const body = { startKey: start, endKey: end, version: to, startTs };
     try {
-      return await ask(regions, { region, command: COMMANDS.KvPrepareFlashbackToVersion, body }, ofRegion);
+      return await sendWithRetry(
+        regions,
+        { region, command: COMMANDS.KvPrepareFlashbackToVersion, body },
+        regionOperation,
+      );
     } finally {
-      if (ofRegion.pastDoubt === "open") isCertain = false;
+      if (regionOperation.pastDoubt === "open") isCertain = false;
     }
   }, operation);
   return isCertain;
@@ -105,25 +117,29 @@ export class AbandonedFlashback extends TikvError {}
  */
 export async function restoreRegions(
   regions: FlashbackRegions,
-  { to, startTs, commitTs }: FlashbackTimes,
+  { to, startTs, commitTs }: FlashbackTimestamps,
   operation: Operation,
 ): Promise<void> {
-  await eachRegion(regions, async (region, range, ofRegion) => {
+  await forEachRegion(regions, async (region, range, regionOperation) => {
     // TiKV panics if it finds the flashback's lock next to a newer write (`flashback_to_version_read_write`),
     // so a region that was reopened gets no request. An older closedTs comes from a delayed close request.
-    const closedTs = await closedAt(regions, { region, range }, ofRegion);
+    const closedTs = await closedAt(regions, { region, range }, regionOperation);
     if (closedTs === STALE) return STALE;
-    if (closedTs === undefined) await rollBackFlashbackLocks(regions, range, ofRegion);
+    if (closedTs === undefined) await rollBackFlashbackLocks(regions, range, regionOperation);
     else if (closedTs <= startTs) {
       const body = { startKey: range.start, endKey: range.end, version: to, startTs, commitTs };
       try {
-        return await ask(regions, { region, command: COMMANDS.KvFlashbackToVersion, body }, ofRegion);
+        return await sendWithRetry(
+          regions,
+          { region, command: COMMANDS.KvFlashbackToVersion, body },
+          regionOperation,
+        );
       } catch (error) {
         if (!isRegionError(error, "FlashbackNotPrepared")) throw error;
       }
     }
     // The region was either restored earlier or reopened; compare its data to distinguish the two.
-    const reads = { signal: operation.deadline.signal, timeoutMs: REGION_MS };
+    const reads = { signal: operation.deadline.signal, timeoutMs: REGION_TIMEOUT_MS };
     const isRestored = await hasSameEntries(regions.parts, { range, at: [to, commitTs] }, reads).catch(
       (error) => {
         if (isRegionError(error, "FlashbackInProgress")) return false;
@@ -146,9 +162,9 @@ export async function openRegions(
 ): Promise<number> {
   const { oracle } = regions.parts.session;
   const opened = new Set<bigint>();
-  await eachRegion(regions, async (region, range, ofRegion) => {
+  await forEachRegion(regions, async (region, range, regionOperation) => {
     for (let round = 0;; round++) {
-      const closedTs = await closedAt(regions, { region, range }, ofRegion);
+      const closedTs = await closedAt(regions, { region, range }, regionOperation);
       if (closedTs === STALE) return STALE;
       if (closedTs === undefined) break;
       if (round > 0) {
@@ -157,20 +173,24 @@ export async function openRegions(
           `Region ${region.id} was closed again by a flashback`,
         );
         operation.deadline.throwIfExpired("reopen a range");
-        await ofRegion.backoffs.wait("regionMiss", cause);
+        await regionOperation.backoffs.wait("regionMiss", cause);
       }
       regions.onClosedBy?.(closedTs);
       opened.add(region.id);
       // FlashbackToVersion on an empty range reopens the region and changes no data. The bounds need a
       // non-empty key, since empty ones would mean the whole region.
       const start = range.start.length > 0 ? range.start : Uint8Array.of(0);
-      const startTs = await oracle.timestamp(ofRegion);
-      const commitTs = await oracle.timestamp(ofRegion);
+      const startTs = await oracle.timestamp(regionOperation);
+      const commitTs = await oracle.timestamp(regionOperation);
       const body = { startKey: start, endKey: start, version: startTs, startTs, commitTs };
-      const done = await ask(regions, { region, command: COMMANDS.KvFlashbackToVersion, body }, ofRegion);
+      const done = await sendWithRetry(
+        regions,
+        { region, command: COMMANDS.KvFlashbackToVersion, body },
+        regionOperation,
+      );
       if (done === STALE) return STALE;
     }
-    await rollBackFlashbackLocks(regions, range, ofRegion);
+    await rollBackFlashbackLocks(regions, range, regionOperation);
     return undefined;
   }, operation);
   return opened.size;
@@ -232,7 +252,7 @@ async function rollBackFlashbackLocks(
  * Runs `work` on each region's part of the range. In-flight requests are awaited even if the caller aborts:
  * an abandoned request could close a region after all others were reopened.
  */
-async function eachRegion(
+async function forEachRegion(
   { parts: { session }, range, concurrency, onDone }: FlashbackRegions,
   work: (region: Region, range: KeyRange, operation: Operation) => Promise<Stale | undefined>,
   operation: Operation,
@@ -243,14 +263,14 @@ async function eachRegion(
     regionsPerTask: 1,
     concurrency,
     lookUpMs: settings.timeoutMs,
-    work: async (share, ofShare) => {
-      ofShare.deadline.throwIfExpired("flash a region back");
-      const deadline = Deadline.after(settings.environment.clock, REGION_MS);
-      const ofRegion = ofShare.fork({ deadline, isolatesUndetermined: true });
+    work: async (share, child) => {
+      child.deadline.throwIfExpired("flash a region back");
+      const deadline = Deadline.after(settings.environment.clock, REGION_TIMEOUT_MS);
+      const regionOperation = child.fork({ deadline, isolatesUndetermined: true });
       try {
-        await runByRegion(regions, { range: share.range, work }, ofRegion);
+        await runByRegion(regions, { range: share.range, work }, regionOperation);
       } finally {
-        ofShare.join(ofRegion);
+        child.join(regionOperation);
       }
     },
     onDone: (share) => onDone?.(share.regions),
@@ -258,7 +278,7 @@ async function eachRegion(
 }
 
 /** Retries a request until it succeeds. TiKV resumes where the failed attempt stopped. */
-async function ask<I, O extends { readonly error: string }>(
+async function sendWithRetry<I, O extends { readonly error: string }>(
   { parts: { session: { routing: { sender } } } }: FlashbackRegions,
   { region, command, body }: {
     readonly region: Region;
@@ -276,4 +296,4 @@ async function ask<I, O extends { readonly error: string }>(
 }
 
 /** TiDB's `flashbackTimeout`. */
-const REGION_MS = 180_000;
+const REGION_TIMEOUT_MS = 180_000;

@@ -55,15 +55,15 @@ export async function checksumRange(
   input: RangeInput,
   options: RangeChecksumOptions = {},
 ): Promise<RangeChecksum> {
-  const { ts: given } = OPTIONS.ofCall(options);
+  const { ts: givenTs } = OPTIONS.ofCall(options);
   const range = toRange(input);
   const { session } = parts;
   const start = startOfLongCall(session, { name: "ranges.checksum", options, defaults });
   return await runOperation(session, start, async (operation) => {
-    const ts = given ?? await session.oracle.timestamp(operation);
-    const moment = new SnapshotContext(parts, ts, transactionReads(undefined, undefined));
-    moment.assertFixedTs("checksum a range");
-    return withJson({ ...await computeChecksum(moment, { range, keyPrefix }, operation), ts });
+    const ts = givenTs ?? await session.oracle.timestamp(operation);
+    const snapshot = new SnapshotContext(parts, ts, transactionReads(undefined, undefined));
+    snapshot.assertFixedTs("checksum a range");
+    return withJson({ ...await computeChecksum(snapshot, { range, keyPrefix }, operation), ts });
   });
 }
 

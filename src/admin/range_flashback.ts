@@ -15,13 +15,13 @@ import { runShares } from "../plan/range_task.ts";
 import { runOperation, startOfLongCall } from "../plan/session.ts";
 import { isRegionError } from "../region/failure/region_error.ts";
 import type { Hold, HoldRequest } from "./gc/barriers.ts";
-import { endLocks } from "../txn/locks/lock_scan.ts";
+import { forceResolveRange } from "../txn/locks/lock_scan.ts";
 import { boundedRange, type Concurrency, CONCURRENT } from "./range_removal.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import {
   AbandonedFlashback,
   closeRegions,
-  type FlashbackTimes,
+  type FlashbackTimestamps,
   haveLocks,
   openRegions,
   prepareRegions,
@@ -92,7 +92,7 @@ export interface FlashbackContext {
   readonly place: string;
 }
 
-interface Run extends FlashbackContext {
+interface FlashbackRun extends FlashbackContext {
   readonly range: KeyRange;
   readonly concurrency: number;
   readonly to: Timestamp;
@@ -100,7 +100,7 @@ interface Run extends FlashbackContext {
 }
 
 /** The state that a cursor stores. */
-interface Resumable extends FlashbackTimes {
+interface Resumable extends FlashbackTimestamps {
   /** Names the GC barrier. It equals `startTs`, which closed regions report, except in cursors of older versions. */
   readonly id: Timestamp;
 }
@@ -118,17 +118,17 @@ export async function flashbackRange(
   const { parts: { session, clock }, defaults } = context;
   const { to, cursor, onProgress, concurrency = session.routing.concurrency } = FLASHBACK.ofCall(options);
   const range = boundedRange(input, "flash back");
-  const begun = cursor === undefined ? undefined : readCursor({ ...context, range, to }, cursor);
+  const resumed = cursor === undefined ? undefined : readCursor({ ...context, range, to }, cursor);
   const start = startOfLongCall(session, { name: "ranges.flashback", options, defaults });
-  return await runOperation(session, start, async (whole) => {
+  return await runOperation(session, start, async (parent) => {
     // The caller gets the outcome for the whole range, not the undetermined state of single requests.
-    const operation = whole.fork({ isolatesUndetermined: true });
+    const operation = parent.fork({ isolatesUndetermined: true });
     await clock.assertPast(to, operation, "flash a range back to");
     if (isEmptyRange(range)) return withJsonWithin({ regions: 0, beforeTs: to });
-    const run: Run = { ...context, range, concurrency, to, onProgress };
-    const prepared = begun === undefined
+    const run: FlashbackRun = { ...context, range, concurrency, to, onProgress };
+    const prepared = resumed === undefined
       ? await prepare(run, operation)
-      : { ...begun, hold: await holdForResume(run, begun.id, operation) };
+      : { ...resumed, hold: await holdForResume(run, resumed.id, operation) };
     const regions = await restore(run, prepared, operation);
     return withJsonWithin({ regions, beforeTs: prepared.commitTs - 1n as Timestamp });
   });
@@ -144,9 +144,9 @@ export async function reopenRange(
   const { concurrency = session.routing.concurrency } = REOPEN.ofCall(options);
   const range = toRange(input);
   const start = startOfLongCall(session, { name: "ranges.reopen", options, defaults });
-  return await runOperation(session, start, async (whole) => {
+  return await runOperation(session, start, async (parent) => {
     // Reopening is idempotent and changes no data, so it is never undetermined.
-    const operation = whole.fork({ isolatesUndetermined: true });
+    const operation = parent.fork({ isolatesUndetermined: true });
     const abandoned = new Set<bigint>();
     const onClosedBy = (startTs: bigint): void => void abandoned.add(startTs);
     try {
@@ -158,28 +158,31 @@ export async function reopenRange(
 }
 
 /** Closes the range. Until then there is nothing to resume, so the client's shared barrier holds the history. */
-async function prepare(run: Run, operation: Operation): Promise<Prepared> {
-  const hold = await acquire(run, { name: undefined, ts: run.to, ttlMs: CLOSING_HISTORY_MS }, operation);
+async function prepare(run: FlashbackRun, operation: Operation): Promise<Prepared> {
+  const hold = await acquire(run, { name: undefined, ts: run.to, ttlMs: CLOSING_BARRIER_TTL_MS }, operation);
   try {
     return await close(run, operation);
   } catch (error) {
-    throw operation.deadline.isAbortReason(error) ? error : unchanged(error);
+    throw operation.deadline.isAbortReason(error) ? error : unchangedDataError(error);
   } finally {
     await release(run, hold);
   }
 }
 
 /** Acquires or takes over the GC barrier that lets another process resume the flashback. */
-function holdForResume(run: Run, id: Timestamp, operation: Operation): Promise<Hold> {
+function holdForResume(run: FlashbackRun, id: Timestamp, operation: Operation): Promise<Hold> {
   return acquire(
     run,
-    { name: barrierName(id), ts: run.to, ttlMs: HISTORY_MS, outlivesClient: true },
+    { name: barrierName(id), ts: run.to, ttlMs: BARRIER_TTL_MS, outlivesClient: true },
     operation,
   );
 }
 
-function acquire({ parts }: Run, request: HoldRequest, operation: Operation): Promise<Hold> {
-  return parts.barriers.acquire(request, operation.fork({ deadline: operation.deadline.within(HOLD_MS) }));
+function acquire({ parts }: FlashbackRun, request: HoldRequest, operation: Operation): Promise<Hold> {
+  return parts.barriers.acquire(
+    request,
+    operation.fork({ deadline: operation.deadline.within(BARRIER_TIMEOUT_MS) }),
+  );
 }
 
 function barrierName(id: bigint): string {
@@ -191,34 +194,34 @@ function barrierName(id: bigint): string {
  * including secondaries of committed transactions. That would lose committed writes: of a transaction with
  * keys outside the range, of one that committed before `to`, or of any if the flashback is abandoned.
  */
-async function close(run: Run, operation: Operation): Promise<Prepared> {
+async function close(run: FlashbackRun, operation: Operation): Promise<Prepared> {
   const { parts: { session: { oracle } }, range } = run;
   for (let round = 0; round < MAX_ROUNDS; round++) {
-    await endTransactions(run, operation);
+    await resolveRangeLocks(run, operation);
     // Split at the bounds, so that adjacent keys stay available.
     if (round === 0) await splitAt(run, [range.start, range.end], operation);
     try {
       let done = 0;
-      const tell = (regions: number): void => {
+      const report = (regions: number): void => {
         done += regions;
         run.onProgress?.(withJsonWithin({ step: "close", regions: done, cursor: undefined }));
       };
-      tell(0);
+      report(0);
       await closeRegions(run, await oracle.timestamp(operation), operation);
       // Every existing lock has an earlier startTs. A read ignores locks whose min_commit_ts exceeds its
       // timestamp, and min_commit_ts can be the latest timestamp plus 1, so skip one timestamp.
       await oracle.timestamp(operation);
       const now = await oracle.timestamp(operation);
       await closeRegions(run, now, operation);
-      if (!await haveLocks({ ...run, onDone: tell }, now - 1n as Timestamp, operation)) {
+      if (!await haveLocks({ ...run, onDone: report }, now - 1n as Timestamp, operation)) {
         return await begin(run, operation);
       }
     } catch (error) {
-      await giveUp(run, error);
+      await abandon(run, error);
       throw error;
     }
     const cause = new TikvError("region-unavailable", "Transactions are being committed in the range");
-    await giveUp(run, cause);
+    await abandon(run, cause);
     await operation.backoffs.wait("txnLock", cause);
   }
   throw new TikvError(
@@ -228,7 +231,7 @@ async function close(run: Run, operation: Operation): Promise<Prepared> {
 }
 
 /** Runs the flashback's prewrite on the closed regions, and returns its timestamps. */
-async function begin(run: Run, operation: Operation): Promise<Prepared> {
+async function begin(run: FlashbackRun, operation: Operation): Promise<Prepared> {
   const { to, parts: { session: { oracle } } } = run;
   for (let round = 0; round < MAX_ROUNDS; round++) {
     const startTs = await oracle.timestamp(operation);
@@ -246,8 +249,8 @@ async function begin(run: Run, operation: Operation): Promise<Prepared> {
 }
 
 /** Force-resolves the transactions that have locks in the range. */
-async function endTransactions(
-  { parts: { session: { oracle, routing, settings }, locks }, range, concurrency }: Run,
+async function resolveRangeLocks(
+  { parts: { session: { oracle, routing, settings }, locks }, range, concurrency }: FlashbackRun,
   operation: Operation,
 ): Promise<void> {
   const maxTs = await oracle.timestamp(operation);
@@ -257,8 +260,8 @@ async function endTransactions(
       regionsPerTask: 1,
       concurrency,
       lookUpMs: settings.timeoutMs,
-      work: async (share, ofShare) =>
-        void await endLocks({ routing, locks }, { range: share.range, maxTs }, ofShare),
+      work: async (share, child) =>
+        void await forceResolveRange({ routing, locks }, { range: share.range, maxTs }, child),
     }, operation);
   } catch (error) {
     if (operation.deadline.isAbortReason(error) || !isRegionError(error, "FlashbackInProgress")) throw error;
@@ -270,21 +273,23 @@ async function endTransactions(
 }
 
 /** Reopens the regions unchanged. Uses a separate deadline, because the caller's may have expired. */
-async function giveUp(run: Run, reason: unknown): Promise<void> {
+async function abandon(run: FlashbackRun, reason: unknown): Promise<void> {
   const { environment, observe } = run.parts.session.settings;
-  const deadline = Deadline.after(environment.clock, GIVE_UP_MS);
+  const deadline = Deadline.after(environment.clock, ABANDON_TIMEOUT_MS);
   const operation = new Operation("ranges.reopen", { deadline, environment, observer: observe });
   try {
     await openRegions(run, operation);
   } catch (error) {
-    const why = [reason, error].map((each) => each instanceof Error ? each.message : String(each)).join("; ");
+    const reasons = [reason, error].map((each) => each instanceof Error ? each.message : String(each)).join(
+      "; ",
+    );
     const hint = "Some regions refuse reads and writes until ranges.reopen() has opened them";
-    throw new TikvError("region-unavailable", `${hint}: ${why}`, { cause: reason });
+    throw new TikvError("region-unavailable", `${hint}: ${reasons}`, { cause: reason });
   }
 }
 
 /** Wraps the error of a flashback that changed no data. */
-function unchanged(error: unknown): unknown {
+function unchangedDataError(error: unknown): unknown {
   if (!TikvError.is(error)) return error;
   const message = `Flashback failed without changing data: ${error.message}`;
   const options = { cause: error, context: error.context };
@@ -292,25 +297,25 @@ function unchanged(error: unknown): unknown {
   return new TikvError(error.kind === "undetermined" ? "region-unavailable" : error.kind, message, options);
 }
 
-async function restore(run: Run, times: Prepared, operation: Operation): Promise<number> {
+async function restore(run: FlashbackRun, times: Prepared, operation: Operation): Promise<number> {
   const cursor = cursorOf(run, times);
   let regions = 0;
-  const tell = (more: number): void => {
+  const report = (more: number): void => {
     regions += more;
     run.onProgress?.(withJsonWithin({ step: "restore", regions, cursor }));
   };
   try {
-    tell(0);
-    await restoreRegions({ ...run, onDone: tell }, times, operation);
+    report(0);
+    await restoreRegions({ ...run, onDone: report }, times, operation);
   } catch (error) {
-    const seen = error instanceof Error ? error.message : String(error);
+    const detail = error instanceof Error ? error.message : String(error);
     const isAbandoned = error instanceof AbandonedFlashback;
     if (isAbandoned) await release(run, times.hold);
     else run.parts.barriers.drop(times.hold);
     throw new UnfinishedFlashbackError(
       isAbandoned
-        ? `Flashback cannot be finished: ${seen}`
-        : `Flashback stopped after ${regions} regions: ${seen}; ` +
+        ? `Flashback cannot be finished: ${detail}`
+        : `Flashback stopped after ${regions} regions: ${detail}; ` +
           "the others reject reads and writes until the call is repeated with this error's cursor",
       {
         startTs: times.startTs,
@@ -324,40 +329,40 @@ async function restore(run: Run, times: Prepared, operation: Operation): Promise
   return regions;
 }
 
-async function release({ parts: { barriers } }: Run, hold: Hold): Promise<void> {
+async function release({ parts: { barriers } }: FlashbackRun, hold: Hold): Promise<void> {
   barriers.drop(hold);
   await barriers.cleanUp(hold.name);
 }
 
-type Place = Pick<Run, "place" | "range" | "to">;
+type FlashbackScope = Pick<FlashbackRun, "place" | "range" | "to">;
 
 function cursorOf(
-  { place, range, to }: Place,
+  { place, range, to }: FlashbackScope,
   { id, startTs, commitTs }: Resumable,
 ): string {
   const body = new Uint8Array(CURSOR_BYTES);
   const view = new DataView(body.buffer);
-  for (const [index, part] of [ownerOf(place), to, id, startTs, commitTs].entries()) {
+  for (const [index, part] of [scopeHash(place), to, id, startTs, commitTs].entries()) {
     view.setBigUint64(8 * index, part);
   }
   return encodeCursor({ range, isReverse: false }, body);
 }
 
-function readCursor({ place, range, to }: Place, cursor: string): Resumable {
+function readCursor({ place, range, to }: FlashbackScope, cursor: string): Resumable {
   const body = decodeCursor({ range, isReverse: false }, cursor);
   const view = new DataView(body.buffer, body.byteOffset, body.byteLength);
-  if (body.length !== CURSOR_BYTES || view.getBigUint64(0) !== ownerOf(place)) {
+  if (body.length !== CURSOR_BYTES || view.getBigUint64(0) !== scopeHash(place)) {
     throw new RangeError('Invalid "cursor": not from a flashback in this cluster and keyspace');
   }
   const timestampAt = (index: number): Timestamp => view.getBigUint64(8 * index) as Timestamp;
-  const then = timestampAt(1);
-  if (then !== to) {
-    throw new RangeError(`Invalid "cursor": it belongs to a flashback to ${then}, expected one to ${to}`);
+  const cursorTo = timestampAt(1);
+  if (cursorTo !== to) {
+    throw new RangeError(`Invalid "cursor": it belongs to a flashback to ${cursorTo}, expected one to ${to}`);
   }
   return { to, id: timestampAt(2), startTs: timestampAt(3), commitTs: timestampAt(4) };
 }
 
-function ownerOf(place: string): bigint {
+function scopeHash(place: string): bigint {
   return crc64(utf8Encode(`flashback/${place}`));
 }
 
@@ -365,10 +370,10 @@ function ownerOf(place: string): bigint {
 const MAX_ROUNDS = 16;
 const CURSOR_BYTES = 40;
 /** Long enough for an operator to notice an unfinished flashback. */
-const HISTORY_MS = 24 * 3_600_000;
-const GIVE_UP_MS = 60_000;
-const CLOSING_HISTORY_MS = 300_000;
-const HOLD_MS = 120_000;
+const BARRIER_TTL_MS = 24 * 3_600_000;
+const ABANDON_TIMEOUT_MS = 60_000;
+const CLOSING_BARRIER_TTL_MS = 300_000;
+const BARRIER_TIMEOUT_MS = 120_000;
 const REOPEN = schema.call<ReopenRangeOptions, Concurrency>(CONCURRENT.fields);
 const FLASHBACK = schema.call<FlashbackOptions, Concurrency>({
   ...CONCURRENT.fields,

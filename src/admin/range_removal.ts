@@ -81,7 +81,8 @@ export async function deleteRange(
   const range = boundedRange(input, "delete");
   const start = startOfLongCall(session, { name: "ranges.delete", options, defaults });
   return await runOperation(session, start, async (operation) => {
-    const remove = (): Promise<number> => askRegions(session, { range, notifyOnly, concurrency }, operation);
+    const remove = (): Promise<number> =>
+      deleteInRegions(session, { range, notifyOnly, concurrency }, operation);
     const removal = { session, backups, range, ignoreBackups, operation };
     return withJsonWithin({ regions: await (notifyOnly ? remove() : guardBackups(removal, remove)) });
   });
@@ -102,7 +103,7 @@ export async function destroyRange(
       { session, backups, range, ignoreBackups, operation },
       () => destroyOnAll({ session, stores }, { range, concurrency }, operation),
     );
-    const regions = await askRegions(session, { range, notifyOnly: true, concurrency }, operation);
+    const regions = await deleteInRegions(session, { range, notifyOnly: true, concurrency }, operation);
     return withJsonWithin({ stores: count, regions });
   });
 }
@@ -118,21 +119,21 @@ async function destroyOnAll(
     throw error;
   });
   const failures: { readonly store: PlanStore; readonly error: unknown }[] = [];
-  const doubts: Doubt[] = [];
-  await runParts(all, async (store, ofPart) => {
+  const undetermined: Doubt[] = [];
+  await runParts(all, async (store, child) => {
     try {
-      await destroyOn(store, { stores, range }, ofPart);
+      await destroyOn(store, { stores, range }, child);
     } catch (error) {
       session.settings.observe({ type: "destroy-failure", storeId: store.id });
-      ofPart.deadline.throwIfExpired("destroy a range");
+      child.deadline.throwIfExpired("destroy a range");
       // Continue, so that the other stores still free their space.
       failures.push({ store, error });
-      if (ofPart.doubt !== undefined) doubts.push(ofPart.doubt);
+      if (child.doubt !== undefined) undetermined.push(child.doubt);
     }
     return undefined;
   }, { operation, concurrency });
   // `runParts` clears the undetermined state of tasks that do not throw, so restore it.
-  for (const doubt of doubts) operation.markUndetermined(doubt);
+  for (const state of undetermined) operation.markUndetermined(state);
   if (failures.length > 0) throw failureOf(failures, all.length);
   return all.length;
 }
@@ -156,13 +157,13 @@ function failureOf(
   const [first] = failures;
   if (!failures.every(({ error }) => TikvError.is(error))) return first?.error;
   const cause = first?.error as TikvError;
-  const seen = failures.map(({ store, error }) => `store ${store.id}: ${(error as TikvError).message}`);
+  const details = failures.map(({ store, error }) => `store ${store.id}: ${(error as TikvError).message}`);
   const message = `Cannot destroy the range on ${failures.length} of ${stores} stores, ` +
-    `so repeat the call: ${seen.join("; ")}`;
+    `so repeat the call: ${details.join("; ")}`;
   return new TikvError(cause.kind, message, { cause, context: cause.context });
 }
 
-async function askRegions(
+async function deleteInRegions(
   { routing, settings }: TxnSession,
   { range, notifyOnly, concurrency }: {
     readonly range: KeyRange;
@@ -177,9 +178,9 @@ async function askRegions(
     regionsPerTask: 1,
     concurrency,
     lookUpMs: settings.timeoutMs,
-    work: async (share, ofShare) => {
+    work: async (share, child) => {
       // A per-region timeout, so that an unavailable region cannot block the call forever.
-      const ofRegion = ofShare.fork({ deadline: ofShare.deadline.within(REGION_MS) });
+      const regionOperation = child.fork({ deadline: child.deadline.within(REGION_MS) });
       try {
         await sendRange(routing, {
           range: share.range,
@@ -189,9 +190,9 @@ async function askRegions(
             if (error !== "") throw serverError("KvDeleteRange", error);
             regions++;
           },
-        }, ofRegion);
+        }, regionOperation);
       } finally {
-        ofShare.join(ofRegion);
+        child.join(regionOperation);
       }
     },
   }, operation);

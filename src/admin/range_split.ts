@@ -13,8 +13,8 @@ import { runShares } from "../plan/range_task.ts";
 import { runOperation, sessionOfBegun, startOfLongCall } from "../plan/session.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 import type { CallOptions, RegionId } from "../types.ts";
-import { cutByWeight, cutEvenly, joinPairs, type Piece, weighEntries } from "./range_pieces.ts";
-import { untilScattered } from "./region_splitter.ts";
+import { cutByWeight, cutEvenly, joinPairs, sampleEntries, type Segment } from "./range_pieces.ts";
+import { waitForScatter } from "./region_splitter.ts";
 import { splitOnStores } from "./store_split.ts";
 import type { TxnLayers } from "./txn_layers.ts";
 
@@ -80,7 +80,7 @@ export async function splitRange(
     if (isEmptyRange(range)) {
       return withJsonWithin({ boundaries: [], borders: [], regions: 0, failedRegionIds: [] });
     }
-    const pieces = await weighRange(context, { range, isBySize: target.regions === undefined }, operation);
+    const pieces = await sampleRange(context, { range, isBySize: target.regions === undefined }, operation);
     const cuts = target.regions === undefined
       ? cutBySize(pieces, target.regionBytes)
       : cutEvenly(pieces, target.regions);
@@ -113,10 +113,10 @@ export async function scatterRange(
     let rest: KeyRange | undefined = isEmptyRange(range) ? undefined : range;
     while (rest !== undefined) {
       const of: KeyRange = rest;
-      const page = await pdStep(operation, STEP_MS, (call) => meta.scanRegions(of, PAGE, call));
+      const page = await pdStep(operation, STEP_MS, (call) => meta.scanRegions(of, PAGE_REGIONS, call));
       failedRegionIds.push(...await scatterRegions(context, page.map(({ id }) => id), operation));
       regions += page.length;
-      const end = page.length < PAGE ? undefined : page.at(-1)?.end;
+      const end = page.length < PAGE_REGIONS ? undefined : page.at(-1)?.end;
       rest = end === undefined || end.length === 0 || isEmptyRange({ start: end, end: range.end })
         ? undefined
         : { start: end, end: range.end };
@@ -126,15 +126,15 @@ export async function scatterRange(
 }
 
 /** Samples all regions of a range, and returns the segments in key order. */
-async function weighRange(
+async function sampleRange(
   { parts, defaults }: SplitContext,
   { range, isBySize }: { readonly range: KeyRange; readonly isBySize: boolean },
   operation: Operation,
-): Promise<readonly Piece[]> {
+): Promise<readonly Segment[]> {
   const { session } = parts;
   const { routing: { regions, concurrency }, settings } = session;
-  const begun = { ...parts, session: sessionOfBegun(session) };
-  let found: { readonly start: Uint8Array; pieces: readonly Piece[] }[] = [];
+  const layers = { ...parts, session: sessionOfBegun(session) };
+  let found: { readonly start: Uint8Array; pieces: readonly Segment[] }[] = [];
   let size = 0;
   await runShares(regions, {
     range,
@@ -144,11 +144,11 @@ async function weighRange(
     work: async (share, { deadline }) => {
       const signal = deadline.signal;
       // One snapshot per region: the whole scan may outlast the GC lifetime.
-      const snapshot = await openSnapshot(begun, { signal }, {
+      const snapshot = await openSnapshot(layers, { signal }, {
         defaults,
-        timestamp: (ofSnapshot) => session.oracle.timestamp(ofSnapshot),
+        timestamp: (child) => session.oracle.timestamp(child),
       });
-      const pieces = await weighEntries(
+      const pieces = await sampleEntries(
         share.range,
         (part, options) =>
           isBySize ? snapshot.scan(part, options).pages() : snapshot.scanKeys(part, options)
@@ -157,7 +157,7 @@ async function weighRange(
       );
       found.push({ start: share.range.start, pieces });
       size += pieces.length;
-      while (size > MOST_PIECES && size > 2 * found.length) {
+      while (size > MAX_TOTAL_SEGMENTS && size > 2 * found.length) {
         found = found.map(({ start, pieces }) => ({ start, pieces: joinPairs(pieces) }));
         size = found.reduce((sum, { pieces }) => sum + pieces.length, 0);
       }
@@ -182,30 +182,30 @@ async function scatterRegions(
   operation: Operation,
 ): Promise<RegionId[]> {
   const failed = new Set<RegionId>();
-  for (let at = 0; at < ids.length; at += PAGE) {
-    const some = ids.slice(at, at + PAGE);
+  for (let at = 0; at < ids.length; at += PAGE_REGIONS) {
+    const page = ids.slice(at, at + PAGE_REGIONS);
     const { failedRegionIds } = await pdStep(
       operation,
       STEP_MS,
-      (call) => context.parts.meta.scatterRegions(some, call),
+      (call) => context.parts.meta.scatterRegions(page, call),
     );
     for (const id of failedRegionIds) failed.add(id as RegionId);
   }
   const operatorOf = (id: RegionId): Promise<PdOperator | undefined> =>
     pdStep(operation, STEP_MS, (call) => context.parts.meta.operator(id, call));
   for (const id of ids) {
-    if (!failed.has(id)) await untilScattered(operatorOf, id, operation);
+    if (!failed.has(id)) await waitForScatter(operatorOf, id, operation);
   }
   return [...failed];
 }
 
 /** Rejects a size that yields too many regions, which suggests a wrong unit. */
-function cutBySize(pieces: readonly Piece[], regionBytes: number): Uint8Array[] {
+function cutBySize(pieces: readonly Segment[], regionBytes: number): Uint8Array[] {
   const bytes = pieces.reduce((sum, { weight }) => sum + weight, 0);
   const regions = Math.ceil(bytes / regionBytes);
-  if (regions <= MOST_REGIONS) return cutByWeight(pieces, regionBytes);
+  if (regions <= MAX_REGIONS) return cutByWeight(pieces, regionBytes);
   throw new RangeError(
-    `Cannot split the range: its ${bytes} bytes would make ${regions} regions, expected at most ${MOST_REGIONS}`,
+    `Cannot split the range: its ${bytes} bytes would make ${regions} regions, expected at most ${MAX_REGIONS}`,
   );
 }
 
@@ -216,19 +216,19 @@ function checkTarget(into: SplitTarget): SplitTarget {
     throw new TypeError('Cannot split the range: expected either "regions" or "regionBytes"');
   }
   if (regions !== undefined) {
-    return { regions: checkNumber("regions", regions, { min: 1, max: MOST_REGIONS, isWhole: true }) };
+    return { regions: checkNumber("regions", regions, { min: 1, max: MAX_REGIONS, isWhole: true }) };
   }
   return { regionBytes: checkNumber("regionBytes", regionBytes, { min: 1, max: Number.MAX_SAFE_INTEGER }) };
 }
 
 /** A sanity limit: a store leads tens of thousands of regions. */
-const MOST_REGIONS = 2 ** 17;
+const MAX_REGIONS = 2 ** 17;
 /** Regions per PD request. */
-const PAGE = 256;
+const PAGE_REGIONS = 256;
 /** client-go's limit for a split (`maxSplitRegionsBackoff`). */
 const STEP_MS = 120_000;
 /** Bounds the segments kept in memory across all regions. */
-const MOST_PIECES = 2 ** 18;
+const MAX_TOTAL_SEGMENTS = 2 ** 18;
 const TARGET_NAMES = namesOf<SplitTarget>({ regions: true, regionBytes: true });
 const SCATTER = schema.call<ScatterRangeOptions>({});
 const SPLIT = schema.call<SplitRangeOptions>({ scatter: schema.boolean.default(true).orNull() });

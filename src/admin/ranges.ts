@@ -217,11 +217,11 @@ export function createRanges(
 ): Ranges {
   const backups = { registry: () => parts.backups(), changes };
   // A cursor is valid for one cluster and keyspace.
-  const placeOf = ({ settings: { keyspace = "", apiVersion } }: Session): string =>
+  const scopeIdOf = ({ settings: { keyspace = "", apiVersion } }: Session): string =>
     `${parts.clusterId}/${apiVersion}/${keyspace}`;
   const flashbackContext = (): FlashbackContext => {
     const txn = parts.txn();
-    const place = placeOf(txn.session);
+    const place = scopeIdOf(txn.session);
     return { parts: txn, defaults, keyPrefix: parts.txnKeyPrefix(), place };
   };
   const unsafeDestroy: Ranges["unsafeDestroy"] = async (range, options) =>
@@ -252,7 +252,7 @@ export function createRanges(
         {
           session,
           defaults,
-          place: placeOf(session),
+          place: scopeIdOf(session),
           countRegions: async (of, { deadline }) => {
             let regions = 0;
             const page = { timeoutMs: session.settings.timeoutMs, signal: deadline.signal };

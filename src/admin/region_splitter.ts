@@ -30,13 +30,13 @@ export function createRegionSplitter({ pd: { core, meta }, regions }: {
         if (region !== undefined) regions.invalidate(region, "epoch-not-match");
       }
       const operatorOf = (id: RegionId) => run("pd.operator", options(), (call) => meta.operator(id, call));
-      for (const id of regionIds) await untilScattered(operatorOf, id as RegionId, operation);
+      for (const id of regionIds) await waitForScatter(operatorOf, id as RegionId, operation);
     },
   };
 }
 
 /** Waits for a region's scatter operator to finish. PD times out slow operators. */
-export async function untilScattered(
+export async function waitForScatter(
   operatorOf: (id: RegionId) => Promise<PdOperator | undefined>,
   id: RegionId,
   operation: Operation,

@@ -35,15 +35,15 @@ export async function splitOnStores(
   const { meta, regions } = routing;
   const ids: RegionId[] = [];
   for (let at = 0; at < keys.length; at += PAGE) {
-    let left = keys.slice(at, at + PAGE);
-    const part = operation.fork({ deadline: operation.deadline.within(STEP_MS) });
+    let remaining = keys.slice(at, at + PAGE);
+    const child = operation.fork({ deadline: operation.deadline.within(STEP_MS) });
     for (let round = 0;; round++) {
-      const [first, last] = [left[0], left.at(-1)];
+      const [first, last] = [remaining[0], remaining.at(-1)];
       if (first === undefined || last === undefined) break;
       const range = { start: first, end: keyAfter(last) };
-      const known = await meta.scanRegions(range, 0, { operation: part, deadline: part.deadline });
+      const known = await meta.scanRegions(range, 0, { operation: child, deadline: child.deadline });
       const starts = new KeyMap(known.map(({ start, id }) => [start, id]));
-      for (const key of left) {
+      for (const key of remaining) {
         const id = starts.get(key);
         if (id !== undefined) ids.push(id);
         const cached = regions.peek(key);
@@ -51,37 +51,37 @@ export async function splitOnStores(
           regions.invalidate(cached, "epoch-not-match");
         }
       }
-      left = left.filter((key) => !starts.has(key));
-      if (left.length === 0) break;
+      remaining = remaining.filter((key) => !starts.has(key));
+      if (remaining.length === 0) break;
       if (round > 0) {
         const cause = new TikvError(
           "region-unavailable",
-          `PD has not yet seen the split at ${left.length} keys`,
+          `PD has not yet seen the split at ${remaining.length} keys`,
         );
-        await part.backoffs.wait("regionScheduling", cause);
+        await child.backoffs.wait("regionScheduling", cause);
       }
-      await askLeaders(routing, left, part);
+      await sendSplits(routing, remaining, child);
     }
   }
   return ids;
 }
 
-async function askLeaders(
+async function sendSplits(
   { regions, sender, concurrency, isRawKv }: SplitRouting,
   keys: readonly Uint8Array[],
   operation: Operation,
 ): Promise<void> {
-  const shard = (items: readonly Uint8Array[], ofPart: Operation) =>
-    shardItems(items, { regions, operation: ofPart, keyOf: (key) => key, cut: (all) => [all] });
-  await runParts(await shard(keys, operation), async ({ region, items }, ofPart) => {
+  const shard = (items: readonly Uint8Array[], batchOperation: Operation) =>
+    shardItems(items, { regions, operation: batchOperation, keyOf: (key) => key, cut: (all) => [all] });
+  await runParts(await shard(keys, operation), async ({ region, items }, batchOperation) => {
     const splitKeys = items.filter((key) => compareBytes(key, region.start) > 0);
     if (splitKeys.length === 0) return undefined;
     const reply = await sender.send(
       region,
       sender.request(COMMANDS.SplitRegion, { splitKeys, isRawKv }),
-      ofPart,
+      batchOperation,
     );
-    return reply === STALE ? await shard(splitKeys, ofPart) : undefined;
+    return reply === STALE ? await shard(splitKeys, batchOperation) : undefined;
   }, { operation, concurrency });
 }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Position } from "./cursor.ts";
-import { type CommittedRows, HeldChanges, transactionsAfter } from "./held_changes.ts";
+import { type CommittedRows, PendingChanges, transactionsAfter } from "./held_changes.ts";
 import type { RowChange } from "./row_matcher.ts";
 import type { SpillFile } from "./spill_file.ts";
 import { SpilledChanges } from "./spilled_changes.ts";
@@ -21,7 +21,7 @@ export interface BufferOptions {
 }
 
 /** The transactions up to a resolved timestamp. */
-interface Batch {
+interface ResolvedBatch {
   ts: bigint;
   /** Latest first. */
   txns: CommittedRows[];
@@ -32,9 +32,9 @@ interface Batch {
 /** Sorts one reader's changes by commitTs, and releases them once they are resolved. */
 export class ChangeBuffer {
   readonly #options: BufferOptions;
-  readonly #held = new HeldChanges();
+  readonly #pending = new PendingChanges();
   readonly #spilled: SpilledChanges | undefined;
-  readonly #ready: Batch[] = [];
+  readonly #ready: ResolvedBatch[] = [];
   #readyBytes = 0;
 
   constructor(options: BufferOptions) {
@@ -49,7 +49,9 @@ export class ChangeBuffer {
 
   /** The fraction of `maxBytes` in use; always 0 with spilling, where memory does not limit the feed. */
   get pressure(): number {
-    return this.#spilled === undefined ? (this.#held.bytes + this.#readyBytes) / this.#options.maxBytes : 0;
+    return this.#spilled === undefined
+      ? (this.#pending.bytes + this.#readyBytes) / this.#options.maxBytes
+      : 0;
   }
 
   /** The reader is the bottleneck, and fetching more would only fill the disk. */
@@ -59,8 +61,8 @@ export class ChangeBuffer {
   }
 
   add(change: RowChange): void {
-    this.#held.add(change);
-    if (this.#held.bytes > this.#options.maxBytes / 2) this.#spilled?.write(this.#held.takeAll());
+    this.#pending.add(change);
+    if (this.#pending.bytes > this.#options.maxBytes / 2) this.#spilled?.write(this.#pending.takeAll());
   }
 
   /**
@@ -69,16 +71,16 @@ export class ChangeBuffer {
    */
   shed(resolvedTs: bigint): bigint {
     const room = this.#options.maxBytes / 2 - this.#readyBytes;
-    const last = this.#readyBytes > 0 && room <= 0 ? undefined : this.#held.shrinkTo(room);
-    this.#held.dropAfter(last ?? resolvedTs);
+    const last = this.#readyBytes > 0 && room <= 0 ? undefined : this.#pending.shrinkTo(room);
+    this.#pending.dropAfter(last ?? resolvedTs);
     return last ?? resolvedTs;
   }
 
   /** Releases the changes up to `ts`, all of which must have been added. */
   resolve(ts: bigint): void {
     const isSpilled = this.#spilled?.isEmpty === false;
-    if (isSpilled) this.#spilled?.write(this.#held.takeAll());
-    const txns = this.#queued(this.#held.takeUpTo(ts, this.#options.seen));
+    if (isSpilled) this.#spilled?.write(this.#pending.takeAll());
+    const txns = this.#queued(this.#pending.takeUpTo(ts, this.#options.seen));
     const last = this.#ready.at(-1);
     if (last !== undefined && txns.length === 0 && !isSpilled) last.ts = ts;
     else this.#ready.push({ ts, txns, isSpilled });
@@ -103,7 +105,7 @@ export class ChangeBuffer {
 
   close(): void {
     this.#ready.length = 0;
-    this.#held.dropAfter(0n);
+    this.#pending.dropAfter(0n);
     this.#spilled?.close();
   }
 

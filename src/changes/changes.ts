@@ -108,9 +108,9 @@ class ChangesView<K extends KeyCodec<unknown>, V extends Codec<unknown>> impleme
   [Symbol.asyncIterator](): AsyncIterableIterator<ChangeEvent<KeyOut<K>, ValueOut<V>>> {
     const { load, guard, options } = this.#parts;
     const coding = this.#coding;
-    return new LazyIterator(guard, async (leaving) => {
+    return new LazyIterator(guard, async (startSignal) => {
       const { startReader } = await load();
-      return startReader([this.#range], options, leaving);
+      return startReader([this.#range], options, startSignal);
     }, ({ kind, ts, startTs, rows, cursor }) =>
       withJson({
         kind,

@@ -40,10 +40,10 @@ export class CursorFormat {
     }
     if (!cursor.startsWith(`${this.#scope}-`)) {
       const isOther = !cursor.startsWith(this.#scope.slice(0, this.#scope.lastIndexOf("-")));
-      const whose = isOther ? "cluster" : "key range";
+      const mismatch = isOther ? "cluster" : "key range";
       throw new TikvError(
         "misuse",
-        `The cursor belongs to another ${whose}: resume where it was created, or pass a timestamp`,
+        `The cursor belongs to another ${mismatch}: resume where it was created, or pass a timestamp`,
       );
     }
     return { commitTs: numberOf(match[4]), startTs: numberOf(match[5]) };

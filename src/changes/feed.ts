@@ -11,11 +11,11 @@ import type { Timestamp } from "../types.ts";
 import { MAX_TS } from "../txn/timestamps.ts";
 import { HAS_REQUEST_SCOPES } from "../async/request_scope.ts";
 import { type BufferOptions, ChangeBuffer, type FeedItem } from "./change_buffer.ts";
-import { crashesOnFeeds, type FeedFailure, goneError, messageOf } from "./feed_error.ts";
+import { crashesOnFeeds, type FeedFailure, historyLostError, messageOf } from "./feed_error.ts";
 import { type FeedHub, hubOf } from "./feed_hub.ts";
 import { feedOperation, type FeedParts } from "./feed_parts.ts";
 import { OutOfOrderError } from "./out_of_order_error.ts";
-import { type Piece, Pieces } from "./pieces.ts";
+import { Frontier, type KeySpan } from "./pieces.ts";
 import type { RowChange } from "./row_matcher.ts";
 import { reportStall } from "./stall_report.ts";
 
@@ -35,13 +35,13 @@ export class ChangeFeed {
   readonly #parts: FeedParts;
   readonly #options: FeedOptions;
   readonly #hub: FeedHub;
-  readonly #pieces: Pieces;
+  readonly #frontier: Frontier;
   readonly #buffer: ChangeBuffer;
   readonly #requestId: bigint;
   readonly #ended = new AbortController();
   readonly #stopListening: () => void;
   /** The feed's resolved timestamp: all changes up to it have been released to the reader. */
-  #toldTs: bigint;
+  #resolvedTs: bigint;
   /** `paused` lasts until the reader drains the buffer. `abandoned` is permanent, and the reader polls. */
   #state: "running" | "paused" | "abandoned" = "running";
   #isPollDue = false;
@@ -51,15 +51,15 @@ export class ChangeFeed {
    */
   #horizon: bigint | undefined;
   /** Spans in a region lookup or an incremental scan. */
-  readonly #scanning = new Set<Piece>();
+  readonly #scanning = new Set<KeySpan>();
   #wake: (() => void) | undefined;
   #failure: { readonly error: unknown } | undefined;
   #retry: Timer | undefined;
-  #watch: Timer | undefined;
-  #isTelling = false;
+  #progressTimer: Timer | undefined;
+  #isAdvanceQueued = false;
   /** An incremental scan has finished since the GC safe point was last checked. */
-  #isUnsure = false;
-  #isAsking = false;
+  #needsGcCheck = false;
+  #isCheckingGc = false;
 
   constructor(parts: FeedParts, options: FeedOptions) {
     const { ranges, seen } = options;
@@ -68,11 +68,11 @@ export class ChangeFeed {
     this.#options = options;
     this.#hub = hubOf(parts);
     this.#buffer = new ChangeBuffer(options);
-    this.#toldTs = seen.startTs === MAX_TS ? seen.commitTs : seen.commitTs - 1n;
-    this.#pieces = new Pieces(ranges, this.#toldTs);
+    this.#resolvedTs = seen.startTs === MAX_TS ? seen.commitTs : seen.commitTs - 1n;
+    this.#frontier = new Frontier(ranges, this.#resolvedTs);
     this.#requestId = parts.streams.nextRequestId();
     this.#stopListening = onAborted(closing, () => this.close(closing.reason));
-    this.#watchLater();
+    this.#scheduleProgressCheck();
     if (closing.aborted) this.close(closing.reason);
     else this.#resume();
   }
@@ -94,7 +94,7 @@ export class ChangeFeed {
       const item = this.#buffer.take();
       if (item !== undefined || this.#isPollDue) {
         this.#isPollDue = false;
-        this.#goOnAfterShortage();
+        this.#resumeIfDrained();
         return item;
       }
       await new Promise<void>((resolve) => this.#wake = resolve);
@@ -115,8 +115,8 @@ export class ChangeFeed {
     this.#ended.abort(reason);
     this.#stopListening();
     this.#retry?.cancel();
-    this.#watch?.cancel();
-    for (const piece of this.#pieces.all()) this.#leave(piece);
+    this.#progressTimer?.cancel();
+    for (const span of this.#frontier.all()) this.#unsubscribe(span);
     this.#buffer.close();
     this.#notify();
   }
@@ -138,39 +138,39 @@ export class ChangeFeed {
     this.#retry = undefined;
     const limit = this.#buffer.pressure > 1 / 2 ? 1 : MAX_SCANS;
     let nextAt = Infinity;
-    for (const piece of this.#pieces.all()) {
-      if (piece.state !== "free") continue;
-      if (piece.notBefore > now) nextAt = Math.min(nextAt, piece.notBefore);
-      else if (this.#scanning.size < limit) void this.#subscribe(piece);
+    for (const span of this.#frontier.all()) {
+      if (span.state !== "free") continue;
+      if (span.notBefore > now) nextAt = Math.min(nextAt, span.notBefore);
+      else if (this.#scanning.size < limit) void this.#subscribe(span);
     }
     if (nextAt === Infinity) return;
     this.#retry = this.#hub.timers.at(nextAt, () => this.#subscribeAll(Math.max(nextAt, this.#now)));
   }
 
-  async #subscribe(piece: Piece): Promise<void> {
-    piece.state = "busy";
-    this.#scanning.add(piece);
+  async #subscribe(span: KeySpan): Promise<void> {
+    span.state = "busy";
+    this.#scanning.add(span);
     try {
       const { regions } = this.#parts;
       const { signal } = this.#ended;
-      const region = regions.peek(piece.start) ??
-        await regions.locate(piece.start, feedOperation(this.#parts, signal));
-      piece.region = region;
-      await this.#hub.assertApiVersion(region, piece, signal);
+      const region = regions.peek(span.start) ??
+        await regions.locate(span.start, feedOperation(this.#parts, signal));
+      span.region = region;
+      await this.#hub.assertApiVersion(region, span, signal);
       this.#checkStoreVersion(region);
       if (this.#failure !== undefined) return;
-      this.#pieces.fit(piece, region);
+      this.#frontier.fit(span, region);
       // Changes past the horizon would be dropped, so park the span until the buffer drains.
-      const isBeyond = this.#horizon !== undefined && piece.ts >= this.#horizon;
-      if (isBeyond || this.#state !== "running") this.#park(piece);
-      else this.#register(piece, region);
+      const isBeyond = this.#horizon !== undefined && span.ts >= this.#horizon;
+      if (isBeyond || this.#state !== "running") this.#park(span);
+      else this.#register(span, region);
       this.#subscribeAll();
     } catch (error) {
       if (this.#failure !== undefined) return;
       if (TikvError.is(error) && error.retry === "never" && error.kind !== "protocol") {
         return this.close(error);
       }
-      this.#free(piece, messageOf(error));
+      this.#retryLater(span, messageOf(error));
     }
   }
 
@@ -183,52 +183,52 @@ export class ChangeFeed {
     if (canPoll) this.#suspend("abandoned");
   }
 
-  #register(piece: Piece, region: Region): void {
-    piece.state = "active";
-    piece.subscription = this.#hub.subscribe(region, {
-      range: { start: piece.start, end: piece.end },
-      checkpointTs: piece.ts,
+  #register(span: KeySpan, region: Region): void {
+    span.state = "active";
+    span.subscription = this.#hub.subscribe(region, {
+      range: { start: span.start, end: span.end },
+      checkpointTs: span.ts,
       requestId: this.#requestId,
       // Only timeouts extend the timeout; other errors do not indicate a slow scan.
-      patience: 2 ** Math.min(piece.silences, MAX_PATIENCE),
-      onChanges: (changes) => this.#take(changes, region),
+      patience: 2 ** Math.min(span.timeouts, MAX_TIMEOUT_DOUBLINGS),
+      onChanges: (changes) => this.#onChanges(changes, region),
       onScanned: () => {
-        this.#scanning.delete(piece);
-        this.#isUnsure = true;
+        this.#scanning.delete(span);
+        this.#needsGcCheck = true;
         this.#subscribeAll();
       },
       onResolved: (resolvedTs) => {
         const ts = this.#parts.keys.mode === "raw" ? resolvedTs - RAW_LAG : resolvedTs;
-        if (ts <= piece.ts) return;
-        piece.ts = ts;
-        piece.movedAt = this.#now;
-        piece.lastError = undefined;
-        piece.failures = 0;
-        piece.silences = 0;
-        this.#parkAtHorizon(piece);
-        this.#tellLater();
+        if (ts <= span.ts) return;
+        span.ts = ts;
+        span.advancedAt = this.#now;
+        span.lastError = undefined;
+        span.failures = 0;
+        span.timeouts = 0;
+        this.#parkAtHorizon(span);
+        this.#scheduleAdvance();
       },
-      onFailure: (failure) => this.#onFailure(piece, region, failure),
+      onFailure: (failure) => this.#onFailure(span, region, failure),
     });
   }
 
-  #take(changes: readonly RowChange[], { id: regionId }: Region): void {
+  #onChanges(changes: readonly RowChange[], { id: regionId }: Region): void {
     try {
       for (const change of changes) {
         const { commitTs } = change;
-        if (commitTs <= this.#toldTs) {
-          throw new OutOfOrderError({ regionId, commitTs, resolvedTs: this.#toldTs });
+        if (commitTs <= this.#resolvedTs) {
+          throw new OutOfOrderError({ regionId, commitTs, resolvedTs: this.#resolvedTs });
         }
         this.#options.onCommit?.(change);
         if (this.#horizon === undefined || commitTs <= this.#horizon) this.#buffer.add(change);
       }
-      this.#makeRoom();
+      this.#shedIfFull();
     } catch (error) {
       this.close(error);
     }
   }
 
-  #onFailure(piece: Piece, region: Region, failure: FeedFailure): void {
+  #onFailure(span: KeySpan, region: Region, failure: FeedFailure): void {
     if (this.#failure !== undefined) return;
     if (failure.kind === "refused") return this.close(failure.error);
     const { regions } = this.#parts;
@@ -238,50 +238,50 @@ export class ChangeFeed {
       if (index >= 0) regions.updateLeader(region, index);
       else regions.invalidate(region, "no-leader");
     }
-    if (failure.kind === "silent") piece.silences++;
+    if (failure.kind === "silent") span.timeouts++;
     // Reset the backoff: a frequently interrupted region must resubscribe before the store's next resolved
     // timestamp.
-    if (failure.kind === "changed" && !this.#scanning.has(piece)) piece.failures = 0;
-    this.#free(piece, failure.cause, failure.kind === "busy" ? failure.waitMs : 0);
+    if (failure.kind === "changed" && !this.#scanning.has(span)) span.failures = 0;
+    this.#retryLater(span, failure.cause, failure.kind === "busy" ? failure.waitMs : 0);
   }
 
   /** Schedules a retry with exponential backoff. */
-  #free(piece: Piece, cause: string, minWaitMs: number = 0): void {
-    const stepMs = Math.min(FIRST_WAIT_MS * 2 ** piece.failures, LAST_WAIT_MS) / 2;
-    this.#leave(piece);
-    piece.state = "free";
-    piece.lastError = cause;
-    piece.failures++;
-    piece.notBefore = this.#hub.timers.next(stepMs, Math.max(stepMs, minWaitMs));
+  #retryLater(span: KeySpan, cause: string, minWaitMs: number = 0): void {
+    const stepMs = Math.min(MIN_BACKOFF_MS * 2 ** span.failures, MAX_BACKOFF_MS) / 2;
+    this.#unsubscribe(span);
+    span.state = "free";
+    span.lastError = cause;
+    span.failures++;
+    span.notBefore = this.#hub.timers.next(stepMs, Math.max(stepMs, minWaitMs));
     this.#subscribeAll();
   }
 
-  #park(piece: Piece): void {
-    this.#leave(piece);
-    piece.state = "parked";
+  #park(span: KeySpan): void {
+    this.#unsubscribe(span);
+    span.state = "parked";
   }
 
-  #leave(piece: Piece): void {
-    this.#scanning.delete(piece);
-    piece.subscription?.leave();
-    piece.subscription = undefined;
+  #unsubscribe(span: KeySpan): void {
+    this.#scanning.delete(span);
+    span.subscription?.cancel();
+    span.subscription = undefined;
   }
 
   /** Coalesces the resolved timestamps of all regions in one message. */
-  #tellLater(): void {
-    if (this.#isTelling) return;
-    this.#isTelling = true;
+  #scheduleAdvance(): void {
+    if (this.#isAdvanceQueued) return;
+    this.#isAdvanceQueued = true;
     void Promise.resolve().then(() => {
-      this.#isTelling = false;
-      if (this.#failure === undefined) this.#tell();
+      this.#isAdvanceQueued = false;
+      if (this.#failure === undefined) this.#advance();
     });
   }
 
-  #tell(): void {
-    const { minTs } = this.#pieces;
-    if (minTs <= this.#toldTs || this.#isAsking) return;
-    if (this.#isUnsure) void this.#makeSure(minTs);
-    else this.#tellUpTo(minTs);
+  #advance(): void {
+    const { minTs } = this.#frontier;
+    if (minTs <= this.#resolvedTs || this.#isCheckingGc) return;
+    if (this.#needsGcCheck) void this.#checkGcThenResolve(minTs);
+    else this.#resolveUpTo(minTs);
   }
 
   /**
@@ -289,31 +289,33 @@ export class ChangeFeed {
    * safe point), and the barrier may have expired during a PD outage or a process pause. So a scan's results
    * are released only after PD confirms that the safe point has not passed its start.
    */
-  async #makeSure(minTs: bigint): Promise<void> {
-    this.#isAsking = true;
-    this.#isUnsure = false;
+  async #checkGcThenResolve(minTs: bigint): Promise<void> {
+    this.#isCheckingGc = true;
+    this.#needsGcCheck = false;
     try {
       const safePoint = await this.#options.safePoint(feedOperation(this.#parts, this.#ended.signal));
       if (this.#failure !== undefined) return;
-      if (safePoint > this.#toldTs) return this.close(goneError(this.#toldTs as Timestamp, { safePoint }));
+      if (safePoint > this.#resolvedTs) {
+        return this.close(historyLostError(this.#resolvedTs as Timestamp, { safePoint }));
+      }
       // The frontier may have moved back to a horizon during the request.
-      const { minTs: there } = this.#pieces;
-      this.#tellUpTo(minTs < there ? minTs : there);
+      const { minTs: currentTs } = this.#frontier;
+      this.#resolveUpTo(minTs < currentTs ? minTs : currentTs);
     } catch (cause) {
       if (this.#failure !== undefined) return;
-      this.#isUnsure = true;
+      this.#needsGcCheck = true;
       const message = `Change feed stalled: reading the GC safe point from PD failed: ${messageOf(cause)}`;
       this.#hub.warn("safe point", message, cause);
       return;
     } finally {
-      this.#isAsking = false;
+      this.#isCheckingGc = false;
     }
-    this.#tellLater();
+    this.#scheduleAdvance();
   }
 
-  #tellUpTo(minTs: bigint): void {
-    if (minTs <= this.#toldTs) return;
-    this.#toldTs = minTs;
+  #resolveUpTo(minTs: bigint): void {
+    if (minTs <= this.#resolvedTs) return;
+    this.#resolvedTs = minTs;
     if (this.#state === "running" && this.#buffer.isBackedUp) this.#suspend("paused");
     try {
       this.#buffer.resolve(minTs);
@@ -321,16 +323,16 @@ export class ChangeFeed {
       return this.close(error);
     }
     this.#notify();
-    this.#goOnAfterShortage();
+    this.#resumeIfDrained();
   }
 
   /**
    * When the buffer is full, keeps only the oldest changes and refetches the rest later. Backpressure on the
    * stream would instead exhaust the store's CDC memory quota, which all feeds share.
    */
-  #makeRoom(): void {
+  #shedIfFull(): void {
     if (this.#buffer.pressure <= 1) return;
-    const horizon = this.#buffer.shed(this.#toldTs);
+    const horizon = this.#buffer.shed(this.#resolvedTs);
     const message =
       `Change feed backlog exceeds "maxBufferedBytes" (${this.#options.maxBytes}): the excess is ` +
       "fetched repeatedly, and the feed may never catch up. " +
@@ -341,20 +343,20 @@ export class ChangeFeed {
     if (!this.#options.canPoll) this.#hub.warn("backlog", message);
     if (this.#horizon !== undefined && this.#horizon <= horizon) return;
     this.#horizon = horizon;
-    for (const piece of this.#pieces.all()) this.#parkAtHorizon(piece);
+    for (const span of this.#frontier.all()) this.#parkAtHorizon(span);
     // Parking may have freed scan slots for lagging spans.
     this.#subscribeAll();
-    this.#tellLater();
+    this.#scheduleAdvance();
   }
 
-  #parkAtHorizon(piece: Piece): void {
-    if (this.#horizon === undefined || piece.ts < this.#horizon) return;
-    piece.ts = this.#horizon;
-    if (piece.state !== "busy") this.#park(piece);
+  #parkAtHorizon(span: KeySpan): void {
+    if (this.#horizon === undefined || span.ts < this.#horizon) return;
+    span.ts = this.#horizon;
+    if (span.state !== "busy") this.#park(span);
   }
 
-  #goOnAfterShortage(): void {
-    const isReached = this.#horizon !== undefined && this.#toldTs >= this.#horizon;
+  #resumeIfDrained(): void {
+    const isReached = this.#horizon !== undefined && this.#resolvedTs >= this.#horizon;
     const hasRoom = this.#state === "paused"
       ? !this.#buffer.hasReady
       : isReached && this.#buffer.pressure <= 1 / 4;
@@ -363,37 +365,37 @@ export class ChangeFeed {
 
   #suspend(state: "paused" | "abandoned"): void {
     this.#state = state;
-    for (const piece of this.#pieces.all()) if (piece.state !== "busy") this.#park(piece);
+    for (const span of this.#frontier.all()) if (span.state !== "busy") this.#park(span);
   }
 
   #resume(): void {
     this.#state = "running";
     this.#horizon = undefined;
-    for (const piece of this.#pieces.all()) {
-      if (piece.state === "parked") piece.state = "free";
-      piece.movedAt = this.#now;
+    for (const span of this.#frontier.all()) {
+      if (span.state === "parked") span.state = "free";
+      span.advancedAt = this.#now;
     }
     this.#subscribeAll();
   }
 
-  #watchLater(): void {
+  #scheduleProgressCheck(): void {
     const { timers } = this.#hub;
-    this.#watch = timers.at(timers.next(WATCH_MS), () => {
-      this.#watchLater();
-      this.#tellLater();
+    this.#progressTimer = timers.at(timers.next(PROGRESS_CHECK_MS), () => {
+      this.#scheduleProgressCheck();
+      this.#scheduleAdvance();
       this.#checkProgress();
     });
   }
 
   #checkProgress(): void {
     const now = this.#now;
-    const stuck = this.#pieces.all().filter(({ state, movedAt }) =>
-      state !== "parked" && now - movedAt >= STUCK_MS
+    const stuck = this.#frontier.all().filter(({ state, advancedAt }) =>
+      state !== "parked" && now - advancedAt >= STUCK_MS
     );
     // TiKV does not resolve the locks of crashed clients.
     for (const { subscription } of stuck) subscription?.unblock();
-    const { minTs } = this.#pieces;
-    const stalled = stuck.filter(({ ts, movedAt }) => ts === minTs && now - movedAt >= STALLED_MS);
+    const { minTs } = this.#frontier;
+    const stalled = stuck.filter(({ ts, advancedAt }) => ts === minTs && now - advancedAt >= STALLED_MS);
     reportStall(this.#parts, stalled);
     this.#isPollDue = this.isAbandoned || stalled.length > 0;
     if (this.#isPollDue) this.#notify();
@@ -408,10 +410,10 @@ const MAX_SCANS = 32;
  */
 const RAW_LAG = 3_000n << 18n;
 /** TiCDC's retry backoff (`region_failure_handler.go`). */
-const FIRST_WAIT_MS = 50;
-const LAST_WAIT_MS = 2_000;
-const WATCH_MS = 1_000;
+const MIN_BACKOFF_MS = 50;
+const MAX_BACKOFF_MS = 2_000;
+const PROGRESS_CHECK_MS = 1_000;
 /** TiCDC's delay before it resolves locks (`subscription_client.go`). */
 const STUCK_MS = 4_000;
 const STALLED_MS = 10_000;
-const MAX_PATIENCE = 6;
+const MAX_TIMEOUT_DOUBLINGS = 6;

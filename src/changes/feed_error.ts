@@ -62,20 +62,20 @@ export function failureOfStatus({ code, message }: WireStatus, address: string):
   if (code !== GRPC.UNIMPLEMENTED) {
     return { kind: "changed", cause: `the stream to ${address} ended with gRPC status ${code} (${message})` };
   }
-  const seen = `The store at ${address} does not implement EventFeedV2 ("${message}")`;
+  const detail = `The store at ${address} does not implement EventFeedV2 ("${message}")`;
   return {
     kind: "refused",
-    error: new TikvError("unsupported", `${seen}: ${requirement(CHANGE_FEEDS)}`),
+    error: new TikvError("unsupported", `${detail}: ${requirement(CHANGE_FEEDS)}`),
   };
 }
 
 /** The error for a reader whose position GC has passed. */
-export function goneError(
+export function historyLostError(
   ts: Timestamp,
   { safePoint, cause }: { readonly safePoint: Timestamp; readonly cause?: unknown },
 ): SnapshotTooOldError {
-  const seen = `garbage collection has passed it and is at ${safePoint}`;
-  const message = `Cannot read changes since ${ts}: ${seen}, so some of them may be gone`;
+  const detail = `garbage collection has passed it and is at ${safePoint}`;
+  const message = `Cannot read changes since ${ts}: ${detail}, so some of them may be gone`;
   return new SnapshotTooOldError(message, { ts, safePoint, ...(cause === undefined ? {} : { cause }) });
 }
 

@@ -9,7 +9,7 @@ import { keyErrorOf } from "../txn/locks/key_error.ts";
 import { memoryDefault } from "../config/memory_defaults.ts";
 import { AlignedTimers } from "./aligned_timers.ts";
 import { feedOperation, type FeedParts } from "./feed_parts.ts";
-import { RegionFeed, type Subscriber, type Subscription } from "./region_feed.ts";
+import { RegionFeed, type RegionSubscription, type Subscriber } from "./region_feed.ts";
 import type { MatchBudget } from "./row_matcher.ts";
 
 /** Why a watch reads a snapshot: to start, after a commit, or during a stall. */
@@ -42,7 +42,7 @@ export class FeedHub {
     this.#isApiChecked = parts.keys.mode === "raw";
   }
 
-  subscribe(region: Region, subscriber: Subscriber): Subscription {
+  subscribe(region: Region, subscriber: Subscriber): RegionSubscription {
     const id = `${region.id}/${region.version}/${region.leader.store.address}`;
     const feed = this.#regions.get(id) ?? new RegionFeed(this.#parts, {
       region,

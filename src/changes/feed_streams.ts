@@ -79,7 +79,7 @@ export class FeedStreams {
   }
 }
 
-interface Registration {
+interface StreamRegistration {
   readonly requestId: bigint;
   readonly regionId: bigint;
   /** Undefined while the deregistration awaits the store's confirmation. */
@@ -91,7 +91,7 @@ class FeedStream {
   readonly #wire: WireStream;
   readonly #onEnd: () => void;
   /** Keyed by request ID and region ID. */
-  readonly #registrations = new Map<string, Registration>();
+  readonly #registrations = new Map<string, StreamRegistration>();
   #idle: Timer | undefined;
 
   constructor(options: FeedStreamsOptions, address: string, onEnd: () => void) {
@@ -115,7 +115,7 @@ class FeedStream {
 
   add(requestId: bigint, request: FeedRequest, listener: FeedListener): () => void {
     const { regionId, version, confVer, range, checkpointTs, isRaw } = request;
-    const registration: Registration = { requestId, regionId, listener };
+    const registration: StreamRegistration = { requestId, regionId, listener };
     this.#registrations.set(idOf(requestId, regionId), registration);
     this.#idle?.cancel();
     this.#idle = undefined;
@@ -146,7 +146,7 @@ class FeedStream {
   #send(fields: Parameters<typeof create<typeof compact.cdcpb_ChangeDataRequest>>[1]): void {
     // The version in the first request selects the stream's features (`FeatureGate` in TiKV's
     // `components/cdc`).
-    const header = { clusterId: this.#options.clusterId, ticdcVersion: VERSION };
+    const header = { clusterId: this.#options.clusterId, ticdcVersion: TICDC_VERSION };
     const request = create(compact.cdcpb_ChangeDataRequest, { ...fields, header } as typeof fields);
     this.#wire.send(toBinary(compact.cdcpb_ChangeDataRequest, request));
   }
@@ -179,7 +179,7 @@ class FeedStream {
     }
   }
 
-  #remove({ requestId, regionId }: Registration): void {
+  #remove({ requestId, regionId }: StreamRegistration): void {
     this.#registrations.delete(idOf(requestId, regionId));
     this.#endIfIdle();
   }
@@ -199,7 +199,7 @@ function idOf(requestId: bigint, regionId: bigint): string {
 }
 
 /** The TiCDC version to report. It enables all features; without one, TiKV sends no resolved timestamps. */
-const VERSION = "8.5.0";
+const TICDC_VERSION = "8.5.0";
 /** gRPC's maximum. TiKV chooses the batch size, so a lower limit would fail on every retry. */
 const MAX_MESSAGE_BYTES = 2 ** 31 - 1;
 const IDLE_MS = 2_000;

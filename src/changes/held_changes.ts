@@ -15,7 +15,7 @@ export interface CommittedRows {
 }
 
 /** Committed changes that wait in memory for the resolved timestamp. */
-export class HeldChanges {
+export class PendingChanges {
   /** Keyed by commitTs, in arrival order; may contain duplicates. */
   readonly #rows = new Map<bigint, RowChange[]>();
   #bytes = 0;
@@ -26,10 +26,10 @@ export class HeldChanges {
   }
 
   add(change: RowChange): void {
-    const ofTs = this.#rows.get(change.commitTs);
-    if (ofTs === undefined) this.#rows.set(change.commitTs, [change]);
-    else ofTs.push(change);
-    this.#bytes += sizeOf(change);
+    const group = this.#rows.get(change.commitTs);
+    if (group === undefined) this.#rows.set(change.commitTs, [change]);
+    else group.push(change);
+    this.#bytes += memoryOf(change);
   }
 
   /** Removes and returns the transactions up to `ts` in order, omitting those at or before `seen`. */
@@ -69,7 +69,7 @@ export class HeldChanges {
   #remove(commitTs: bigint): RowChange[] {
     const rows = this.#rows.get(commitTs) ?? [];
     this.#rows.delete(commitTs);
-    for (const row of rows) this.#bytes -= sizeOf(row);
+    for (const row of rows) this.#bytes -= memoryOf(row);
     return rows;
   }
 }
@@ -95,14 +95,14 @@ function transactionsOf(rows: RowChange[]): CommittedRows[] {
     const last = txn.rows.at(-1);
     if (last !== undefined && compareBytes(last.key, row.key) === 0) continue;
     txn.rows.push(row);
-    txn.bytes += sizeOf(row);
+    txn.bytes += memoryOf(row);
   }
   return done;
 }
 
-function sizeOf({ key, value, oldValue }: RowChange): number {
-  return ROW_BYTES + key.length + (value?.length ?? 0) + (oldValue?.length ?? 0);
+function memoryOf({ key, value, oldValue }: RowChange): number {
+  return ROW_OVERHEAD_BYTES + key.length + (value?.length ?? 0) + (oldValue?.length ?? 0);
 }
 
 /** The heap overhead of a row: three arrays, three bigints and the object. */
-const ROW_BYTES = 400;
+const ROW_OVERHEAD_BYTES = 400;

@@ -7,7 +7,7 @@ import type { Running } from "../async/operation/in_flight_calls.ts";
 export type ScopeGuard = Pick<Running, "assertInScope">;
 
 /** An endless stream of items. */
-export interface Source<T> {
+export interface ItemSource<T> {
   next(): Promise<T>;
   /** Releases the source. A pending `next()` rejects. */
   close(): Promise<void>;
@@ -16,16 +16,16 @@ export interface Source<T> {
 /** An async iterator that opens its source on the first `next()`. */
 export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
   readonly #guard: ScopeGuard;
-  readonly #open: (leaving: AbortSignal) => Promise<Source<S>>;
-  readonly #leaving = new AbortController();
+  readonly #open: (signal: AbortSignal) => Promise<ItemSource<S>>;
+  readonly #closed = new AbortController();
   readonly #map: (item: S) => T;
-  #source: Promise<Source<S>> | undefined;
+  #source: Promise<ItemSource<S>> | undefined;
   /** Never rejects. */
   #last: Promise<unknown> = Promise.resolve();
-  #isOver = false;
+  #isDone = false;
 
   /** @param open opens the source; its signal aborts when the iterator is closed */
-  constructor(guard: ScopeGuard, open: (leaving: AbortSignal) => Promise<Source<S>>, map: (item: S) => T) {
+  constructor(guard: ScopeGuard, open: (signal: AbortSignal) => Promise<ItemSource<S>>, map: (item: S) => T) {
     this.#guard = guard;
     this.#open = open;
     this.#map = map;
@@ -46,25 +46,25 @@ export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
 
   async return(): Promise<IteratorResult<T>> {
     this.#guard.assertInScope();
-    this.#isOver = true;
-    this.#leaving.abort();
+    this.#isDone = true;
+    this.#closed.abort();
     // A failure to open was already reported by `next()`.
     const source = await this.#source?.catch(() => undefined);
     await source?.close();
-    return OVER;
+    return DONE;
   }
 
   async #next(): Promise<IteratorResult<T>> {
-    if (this.#isOver) return OVER;
+    if (this.#isDone) return DONE;
     try {
-      const source = await (this.#source ??= this.#open(this.#leaving.signal));
+      const source = await (this.#source ??= this.#open(this.#closed.signal));
       return { done: false, value: this.#map(await source.next()) };
     } catch (error) {
-      if (this.#isOver) return OVER;
+      if (this.#isDone) return DONE;
       await this.return();
       throw withCallerFrames(error);
     }
   }
 }
 
-const OVER: { readonly done: true; readonly value: undefined } = { done: true, value: undefined };
+const DONE: { readonly done: true; readonly value: undefined } = { done: true, value: undefined };

@@ -3,7 +3,7 @@
 import { compareBytes, equalBytes } from "../bytes/compare.ts";
 import { compareEnds, type KeyRange } from "../bytes/key_range.ts";
 import type { Region } from "../region/cache/region.ts";
-import type { Subscription } from "./region_feed.ts";
+import type { RegionSubscription } from "./region_feed.ts";
 
 /**
  * The subscription state of a span:
@@ -12,29 +12,29 @@ import type { Subscription } from "./region_feed.ts";
  * - `active`: subscribed.
  * - `parked`: suspended until the buffer has room.
  */
-export type PieceState = "free" | "busy" | "active" | "parked";
+export type SpanState = "free" | "busy" | "active" | "parked";
 
 /** A key range of a feed, with its resolved timestamp. */
-export class Piece {
+export class KeySpan {
   readonly start: Uint8Array;
   end: Uint8Array;
   /** All changes up to this timestamp have been received. */
   ts: bigint;
-  state: PieceState = "free";
+  state: SpanState = "free";
   /** Failures since it last advanced. */
   failures = 0;
   /** How many of those were timeouts. */
-  silences = 0;
+  timeouts = 0;
   /** The end of the backoff, on the local clock. */
   notBefore = 0;
   /** When it last advanced or was resumed. */
-  movedAt = 0;
+  advancedAt = 0;
   /** The last failure; cleared when it advances. */
   lastError: string | undefined;
   /** Its last known region. */
   region: Region | undefined;
   /** Set while it is active. */
-  subscription: Subscription | undefined;
+  subscription: RegionSubscription | undefined;
 
   constructor({ start, end }: KeyRange, ts: bigint) {
     this.start = start;
@@ -44,15 +44,15 @@ export class Piece {
 }
 
 /** The sorted, disjoint spans that cover a feed's ranges, like TiCDC's span frontier. */
-export class Pieces {
-  readonly #all: Piece[];
+export class Frontier {
+  readonly #all: KeySpan[];
 
   /** @param ranges sorted and disjoint */
   constructor(ranges: readonly KeyRange[], ts: bigint) {
-    this.#all = ranges.map((range) => new Piece(range, ts));
+    this.#all = ranges.map((range) => new KeySpan(range, ts));
   }
 
-  all(): readonly Piece[] {
+  all(): readonly KeySpan[] {
     return this.#all;
   }
 
@@ -67,29 +67,29 @@ export class Pieces {
    * Aligns a span with its region: splits off the part past the region's end, and merges idle successors
    * within the region, keeping the smaller timestamp.
    */
-  fit(piece: Piece, region: KeyRange): void {
-    const index = this.#all.indexOf(piece);
+  fit(span: KeySpan, region: KeyRange): void {
+    const index = this.#all.indexOf(span);
     this.#cutAt(index, region.end);
     for (;;) {
       const next = this.#all[index + 1];
-      const isNext = next !== undefined && next.state === "free" && equalBytes(piece.end, next.start);
-      if (!isNext || piece.end.length === 0 || compareEnds(piece.end, region.end) >= 0) return;
+      const isNext = next !== undefined && next.state === "free" && equalBytes(span.end, next.start);
+      if (!isNext || span.end.length === 0 || compareEnds(span.end, region.end) >= 0) return;
       this.#cutAt(index + 1, region.end);
-      piece.end = next.end;
-      if (next.ts < piece.ts) piece.ts = next.ts;
+      span.end = next.end;
+      if (next.ts < span.ts) span.ts = next.ts;
       this.#all.splice(index + 1, 1);
     }
   }
 
   #cutAt(index: number, key: Uint8Array): void {
-    const piece = this.#all[index];
-    if (piece === undefined || key.length === 0 || compareBytes(key, piece.start) <= 0) return;
-    if (compareEnds(key, piece.end) >= 0) return;
-    const rest = new Piece({ start: key, end: piece.end }, piece.ts);
-    rest.failures = piece.failures;
-    rest.silences = piece.silences;
-    rest.movedAt = piece.movedAt;
-    piece.end = key;
+    const span = this.#all[index];
+    if (span === undefined || key.length === 0 || compareBytes(key, span.start) <= 0) return;
+    if (compareEnds(key, span.end) >= 0) return;
+    const rest = new KeySpan({ start: key, end: span.end }, span.ts);
+    rest.failures = span.failures;
+    rest.timeouts = span.timeouts;
+    rest.advancedAt = span.advancedAt;
+    span.end = key;
     this.#all.splice(index + 1, 0, rest);
   }
 }

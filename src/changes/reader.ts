@@ -14,10 +14,10 @@ import { memoryDefault } from "../config/memory_defaults.ts";
 import type { ChangesOptions } from "./changes_options.ts";
 import { CursorFormat, type Position } from "./cursor.ts";
 import { ChangeFeed } from "./feed.ts";
-import { goneError, RAW_KEYS } from "./feed_error.ts";
+import { historyLostError, RAW_KEYS } from "./feed_error.ts";
 import { hubOf, type ReadKind } from "./feed_hub.ts";
 import type { FeedParts } from "./feed_parts.ts";
-import type { Source } from "./lazy_iterator.ts";
+import type { ItemSource } from "./lazy_iterator.ts";
 import type { RowChange } from "./row_matcher.ts";
 import { SpillFile } from "./spill_file.ts";
 
@@ -64,29 +64,29 @@ export interface FeedStart {
   startReader(
     ranges: readonly KeyRange[],
     options: ReaderOptions,
-    leaving: AbortSignal,
+    startSignal: AbortSignal,
   ): Promise<ChangeReader>;
 }
 
 export function feedStartOf(context: ChangesContext): FeedStart {
   return {
-    startReader: (ranges, options, leaving) => startReader(context, { ranges, options, leaving }),
+    startReader: (ranges, options, startSignal) => startReader(context, { ranges, options, startSignal }),
   };
 }
 
 async function startReader(
   context: ChangesContext,
-  { ranges, options, leaving }: {
+  { ranges, options, startSignal }: {
     readonly ranges: readonly KeyRange[];
     readonly options: ReaderOptions;
-    readonly leaving: AbortSignal;
+    readonly startSignal: AbortSignal;
   },
 ): Promise<ChangeReader> {
   const { feed, clusterId, defaults, hold } = context;
   const { since, historyTtlMs: ttlMs = HISTORY_TTL_MS } = options;
   const signal = eitherOf(defaults.signal, options.signal);
   if (signal?.aborted) throw signal.reason;
-  assertServable(feed, ranges);
+  assertSupported(feed, ranges);
   // Fail now if the directory is unusable, not at the first large backlog.
   spillFilesOf(feed, options)?.().close();
   // Use encoded keys, so that a cursor is specific to its keyspace and data mode.
@@ -95,21 +95,21 @@ async function startReader(
     ? format.read(since)
     : since === undefined
     ? undefined
-    : { commitTs: before(feed, since), startTs: MAX_TS };
-  const ts = position === undefined ? undefined : beginningOf(position) as Timestamp;
+    : { commitTs: checkpointBefore(feed, since), startTs: MAX_TS };
+  const ts = position === undefined ? undefined : checkpointOf(position) as Timestamp;
   const { background, settings: { environment } } = feed.session;
-  const holding = options.hasOwnBarrier && ts !== undefined ? unheld(ts) : hold({ ts, ttlMs });
-  const ending = eitherOf(signal, leaving);
+  const holding = options.hasOwnBarrier && ts !== undefined ? noBarrier(ts) : hold({ ts, ttlMs });
+  const startAbort = eitherOf(signal, startSignal);
   let held: FeedHistory;
   try {
-    held = await new Deadline(environment.clock, Infinity, ending).race(holding, "hold history");
+    held = await new Deadline(environment.clock, Infinity, startAbort).race(holding, "hold history");
   } catch (error) {
-    if (ending?.aborted) {
+    if (startAbort?.aborted) {
       // The request may still reach PD, so release the hold once it resolves.
       const drop = async (late: FeedHistory): Promise<void> => await late[Symbol.asyncDispose]();
       background.start("release the history of changes", () => holding.then(drop, () => {}));
     }
-    throw asReader(error);
+    throw toReaderError(error);
   }
   return new ChangeReader({
     context,
@@ -118,12 +118,12 @@ async function startReader(
     signal,
     options,
     ranges,
-    seen: position ?? { commitTs: before(feed, held.ts), startTs: MAX_TS },
+    seen: position ?? { commitTs: checkpointBefore(feed, held.ts), startTs: MAX_TS },
   });
 }
 
 /** One pass over a change feed, which holds back GC at its position. */
-export class ChangeReader implements Source<ReaderEvent> {
+export class ChangeReader implements ItemSource<ReaderEvent> {
   readonly #feed: ChangeFeed;
   readonly #history: FeedHistory;
   readonly #context: ChangesContext;
@@ -134,7 +134,7 @@ export class ChangeReader implements Source<ReaderEvent> {
   /** The timestamp of the snapshot that the changes apply to. */
   readonly startTs: Timestamp;
   /** The position of the last event returned. */
-  #given: Position;
+  #position: Position;
   #released: Promise<void> | undefined;
 
   constructor({ context, held, format, signal, options, ranges, seen }: {
@@ -151,7 +151,7 @@ export class ChangeReader implements Source<ReaderEvent> {
     this.#format = format;
     this.#exceptSource = exceptSource === undefined ? undefined : BigInt(exceptSource);
     this.#signal = signal;
-    this.#given = seen;
+    this.#position = seen;
     this.startTs = held.ts;
     const { safePoint } = context;
     const createSpillFile = spillFilesOf(context.feed, options);
@@ -187,7 +187,7 @@ export class ChangeReader implements Source<ReaderEvent> {
   /** The next event, or undefined once a second while the feed is stalled. */
   async nextOrStall(): Promise<ReaderEvent | undefined> {
     // Requesting the next event acknowledges the previous one.
-    this.#history.advance(beginningOf(this.#given) as Timestamp);
+    this.#history.advance(checkpointOf(this.#position) as Timestamp);
     for (;;) {
       const item = await this.#feed.next();
       if (item === undefined) {
@@ -196,25 +196,25 @@ export class ChangeReader implements Source<ReaderEvent> {
       }
       if (item.kind === "resolved") {
         const { ts } = item;
-        this.#given = { commitTs: ts, startTs: MAX_TS };
+        this.#position = { commitTs: ts, startTs: MAX_TS };
         return {
           kind: "resolved",
           ts,
           startTs: undefined,
           rows: [],
-          cursor: this.#format.write(this.#given),
+          cursor: this.#format.write(this.#position),
         };
       }
       const { commitTs, startTs, source, rows } = item.txn;
       if (source === this.#exceptSource && source !== 0n) continue;
-      this.#given = { commitTs, startTs };
+      this.#position = { commitTs, startTs };
       const { keys } = this.#context.feed;
       return {
         kind: "transaction",
         ts: commitTs,
         startTs,
         rows: rows.map((row) => ({ ...row, key: keys.decodeKey(row.key) })),
-        cursor: this.#format.write(this.#given),
+        cursor: this.#format.write(this.#position),
       };
     }
   }
@@ -259,11 +259,11 @@ export class ChangeReader implements Source<ReaderEvent> {
     return released;
   }
 
-  readonly #onLost = (): void => this.#feed.close(asReader(this.#history.signal.reason));
+  readonly #onLost = (): void => this.#feed.close(toReaderError(this.#history.signal.reason));
   readonly #onAbort = (): void => this.#feed.close(this.#signal?.reason);
 }
 
-function unheld(ts: Timestamp): Promise<FeedHistory> {
+function noBarrier(ts: Timestamp): Promise<FeedHistory> {
   const { signal } = new AbortController();
   return Promise.resolve({ ts, signal, advance: () => {}, [Symbol.asyncDispose]: () => Promise.resolve() });
 }
@@ -277,38 +277,41 @@ function spillFilesOf(
 }
 
 /** Rewords a barrier's error, since the barrier is internal to the feed. */
-function asReader(error: unknown): unknown {
+function toReaderError(error: unknown): unknown {
   if (!(error instanceof SnapshotTooOldError)) return error;
-  return goneError(error.ts, { safePoint: error.safePoint, cause: error });
+  return historyLostError(error.ts, { safePoint: error.safePoint, cause: error });
 }
 
 /** Returns the checkpoint that covers all writes made after `ts`. */
-function before({ keys }: FeedParts, ts: bigint): bigint {
-  return keys.mode === "raw" ? ts - RAW_AGE : ts;
+function checkpointBefore({ keys }: FeedParts, ts: bigint): bigint {
+  return keys.mode === "raw" ? ts - RAW_TIMESTAMP_AGE : ts;
 }
 
 /** Returns the checkpoint for a position. A partly delivered commitTs is fetched again. */
-function beginningOf({ commitTs, startTs }: Position): bigint {
+function checkpointOf({ commitTs, startTs }: Position): bigint {
   return startTs === MAX_TS ? commitTs : commitTs - 1n;
 }
 
 /** Rejects feeds that would lose changes or crash TiKV. */
-function assertServable({ session: { settings }, keys }: FeedParts, ranges: readonly KeyRange[]): void {
+function assertSupported({ session: { settings }, keys }: FeedParts, ranges: readonly KeyRange[]): void {
   if (keys.apiVersion === "v2") return;
   if (keys.mode === "raw") {
     const message = `Raw change feeds need API version 2: raw data has no timestamps in "${keys.apiVersion}"`;
     throw new TikvError("unsupported", message);
   }
   if (settings.dataMode === "mixed") {
-    const why = "a raw write to a subscribed region can crash TiKV";
+    const reason = "a raw write to a subscribed region can crash TiKV";
     throw new TikvError(
       "unsupported",
-      `Change feeds are unsupported in "dataMode" "mixed" of API version 1: ${why}`,
+      `Change feeds are unsupported in "dataMode" "mixed" of API version 1: ${reason}`,
     );
   }
   if (ranges.some((range) => intersect(range, RAW_KEYS) !== undefined)) {
-    const why = "TiKV loses their changes in API version 1";
-    throw new TikvError("unsupported", `The change feed's range includes keys that begin with "r": ${why}`);
+    const reason = "TiKV loses their changes in API version 1";
+    throw new TikvError(
+      "unsupported",
+      `The change feed's range includes keys that begin with "r": ${reason}`,
+    );
   }
 }
 
@@ -317,7 +320,7 @@ const HISTORY_TTL_MS = 300_000;
  * Raw writes use timestamps that the store has prefetched, which are 3 s old
  * (`causal-ts.alloc-ahead-buffer`), and older under load.
  */
-const RAW_AGE = 10_000n << 18n;
+const RAW_TIMESTAMP_AGE = 10_000n << 18n;
 /** How long `close()` waits for PD. */
 const RELEASE_MS = 1_000;
 const BUFFERED_BYTES = memoryDefault({ usual: 64, inWorkers: 16 });

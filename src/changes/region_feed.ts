@@ -37,8 +37,8 @@ export interface Subscriber {
 }
 
 /** A subscriber's handle on its region. */
-export interface Subscription {
-  leave(): void;
+export interface RegionSubscription {
+  cancel(): void;
   /** Clears locks that block the resolved timestamp, in the background. Rate-limited per region. */
   unblock(): void;
   /** Why the subscriber does not advance. `isGuess` if the cause may also lie in another region. */
@@ -64,8 +64,8 @@ interface Registration {
   readonly members: Set<Member>;
   readonly matcher: RowMatcher;
   readonly patience: number;
-  readonly leave: () => void;
-  heardAt: number;
+  readonly cancel: () => void;
+  receivedAt: number;
 }
 
 /** Distributes the changes of one region epoch on one store. */
@@ -81,12 +81,12 @@ export class RegionFeed {
   readonly #ended = new AbortController();
   #live: Registration | undefined;
   /** The first subscriber, if it covers the region: the live registration's scan is its backfill. */
-  #founder: Member | undefined;
+  #initialMember: Member | undefined;
   #timer: Timer | undefined;
   #resolvedTs = 0n;
   /** The earliest commit that a registration has missed because its transaction exceeded the budget. */
   #missedTs: bigint = MAX_TS;
-  #movedAt = Infinity;
+  #advancedAt = Infinity;
   #nextLockScanAt = -Infinity;
   /** The result of the last lock scan; cleared when the resolved timestamp advances. */
   #blocker: string | undefined;
@@ -97,16 +97,16 @@ export class RegionFeed {
     this.#store = options.region.leader.store;
   }
 
-  subscribe(subscriber: Subscriber): Subscription {
+  subscribe(subscriber: Subscriber): RegionSubscription {
     const { start, end } = this.#parts.keys.encodeRange(subscriber.range);
     const member: Member = { start, end, subscriber, isScanned: false };
     this.#members.add(member);
     this.#index.add(member);
     if (this.#live === undefined) this.#start(member);
-    if (member !== this.#founder) this.#waiting.add(member);
+    if (member !== this.#initialMember) this.#waiting.add(member);
     this.#startBackfills();
     return {
-      leave: () => this.#remove([member]),
+      cancel: () => this.#remove([member]),
       unblock: () => void this.#unblock(),
       diagnose: () => this.#diagnose(member),
     };
@@ -119,8 +119,8 @@ export class RegionFeed {
   #start(member: Member): void {
     const { region } = this.#options;
     const { subscriber } = member;
-    if (covers(subscriber.range, region)) this.#founder = member;
-    const request = member === this.#founder
+    if (covers(subscriber.range, region)) this.#initialMember = member;
+    const request = member === this.#initialMember
       ? subscriber
       : { range: region, checkpointTs: NO_HISTORY, patience: subscriber.patience };
     this.#live = this.#register(this.#members, request);
@@ -136,7 +136,7 @@ export class RegionFeed {
       for (const member of this.#waiting.size > MAX_BACKFILLS ? this.#waiting : [first]) {
         const { range, checkpointTs: ts } = member.subscriber;
         const distance = ts - first.subscriber.checkpointTs;
-        if (distance > SIMILAR || -distance > SIMILAR) continue;
+        if (distance > MAX_CHECKPOINT_DISTANCE || -distance > MAX_CHECKPOINT_DISTANCE) continue;
         if (compareBytes(range.start, start) < 0) start = range.start;
         if (compareEnds(range.end, end) > 0) end = range.end;
         if (ts < checkpointTs) checkpointTs = ts;
@@ -174,7 +174,7 @@ export class RegionFeed {
       checkpointTs,
     }, {
       onRows: (rows) => {
-        registration.heardAt = this.#now;
+        registration.receivedAt = this.#now;
         const outcomes = rows.map((row) => matcher.take(row));
         if (outcomes.includes("lost-prewrite")) {
           return this.#fail(members, {
@@ -187,11 +187,11 @@ export class RegionFeed {
         if (missedTs < this.#missedTs) this.#missedTs = missedTs;
         this.#deliver(changes.splice(0), members);
         if (!outcomes.includes("initialized")) return;
-        if (isLive) this.#movedAt = this.#now;
+        if (isLive) this.#advancedAt = this.#now;
         this.#finishScans();
       },
       onResolved: (ts) => {
-        registration.heardAt = this.#now;
+        registration.receivedAt = this.#now;
         if (isLive && matcher.isInitialized) this.#resolve(ts);
       },
       onError: (error) => this.#fail(members, failureOf(error)),
@@ -207,7 +207,7 @@ export class RegionFeed {
       deregister();
       matcher.close();
     };
-    const registration: Registration = { members, matcher, patience, leave, heardAt: this.#now };
+    const registration: Registration = { members, matcher, patience, cancel: leave, receivedAt: this.#now };
     return registration;
   }
 
@@ -236,8 +236,8 @@ export class RegionFeed {
     const done = [...this.#backfills].filter(({ matcher }) => matcher.isInitialized);
     for (const backfill of done) this.#endBackfill(backfill);
     const scanned = done.flatMap(({ members }) => [...members]);
-    if (this.#founder !== undefined) scanned.push(this.#founder);
-    this.#founder = undefined;
+    if (this.#initialMember !== undefined) scanned.push(this.#initialMember);
+    this.#initialMember = undefined;
     for (const member of scanned) {
       member.isScanned = true;
       if (this.#members.has(member)) member.subscriber.onScanned();
@@ -249,7 +249,7 @@ export class RegionFeed {
     // A batch of regions gets the timestamp of its slowest, so it can regress.
     if (ts > this.#resolvedTs) {
       this.#resolvedTs = ts;
-      this.#movedAt = this.#now;
+      this.#advancedAt = this.#now;
       this.#blocker = undefined;
     }
     const completeTs = ts < this.#missedTs ? ts : this.#missedTs - 1n;
@@ -277,7 +277,7 @@ export class RegionFeed {
       }
     }
     if (this.#members.size > 0) return this.#startBackfills();
-    this.#live?.leave();
+    this.#live?.cancel();
     this.#timer?.cancel();
     this.#ended.abort();
     this.#options.onEnd();
@@ -285,7 +285,7 @@ export class RegionFeed {
 
   #endBackfill(backfill: Registration): void {
     this.#backfills.delete(backfill);
-    backfill.leave();
+    backfill.cancel();
   }
 
   /** A registration can stop without an error. Ending the last one also resets the store's lock tracker. */
@@ -295,10 +295,10 @@ export class RegionFeed {
       this.#checkLater();
       for (const registration of [this.#live, ...this.#backfills]) {
         if (registration === undefined) continue;
-        const { members, heardAt, patience } = registration;
-        const isStill = registration === this.#live &&
-          this.#blocker === undefined && this.#now - this.#movedAt > STILL_MS * patience;
-        if (isStill || this.#now - heardAt > SILENT_MS * patience) {
+        const { members, receivedAt, patience } = registration;
+        const isStalled = registration === this.#live &&
+          this.#blocker === undefined && this.#now - this.#advancedAt > STALL_TIMEOUT_MS * patience;
+        if (isStalled || this.#now - receivedAt > SILENCE_TIMEOUT_MS * patience) {
           this.#fail(members, { kind: "silent", cause: "the subscription timed out without progress" });
         }
       }
@@ -331,8 +331,8 @@ export class RegionFeed {
     }
   }
 
-  #diagnose({ isScanned }: Member): ReturnType<Subscription["diagnose"]> {
-    const isSilent = this.#resolvedTs === 0n || this.#now - (this.#live?.heardAt ?? 0) > 2 * CHECK_MS;
+  #diagnose({ isScanned }: Member): ReturnType<RegionSubscription["diagnose"]> {
+    const isSilent = this.#resolvedTs === 0n || this.#now - (this.#live?.receivedAt ?? 0) > 2 * CHECK_MS;
     if (!isScanned) return { cause: "the incremental scan has not finished", isGuess: false };
     if (isSilent) return { cause: "the store sends no resolved timestamps", isGuess: false };
     return { cause: this.#blocker ?? STALE_LOCK, isGuess: this.#blocker === undefined };
@@ -355,9 +355,9 @@ const STALE_LOCK = "no lock blocks its resolved timestamp, so TiKV may be tracki
 const NO_HISTORY = 2n ** 63n - 1n;
 /** A store runs 6 scans at a time (`cdc.incremental-scan-concurrency`). */
 const MAX_BACKFILLS = 4;
-const SIMILAR = 10_000n << 18n;
+const MAX_CHECKPOINT_DISTANCE = 10_000n << 18n;
 const CHECK_MS = 2_000;
 const LOCK_SCAN_MS = 4_000;
 /** Stores send resolved timestamps every second, but a scan may queue for longer. */
-const SILENT_MS = 15_000;
-const STILL_MS = 30_000;
+const SILENCE_TIMEOUT_MS = 15_000;
+const STALL_TIMEOUT_MS = 30_000;

@@ -62,7 +62,9 @@ export class RowMatcher {
 
   /** The prewrites that have neither committed nor rolled back. */
   *pending(): Generator<Pick<RowChange, "key" | "startTs">, void, undefined> {
-    for (const [startTs, ofTxn] of this.#prewrites) for (const key of ofTxn.keys()) yield { key, startTs };
+    for (const [startTs, txnRows] of this.#prewrites) {
+      for (const key of txnRows.keys()) yield { key, startTs };
+    }
   }
 
   /** Processes one row, whose bytes may be views of a shared buffer. */
@@ -94,11 +96,11 @@ export class RowMatcher {
         return "ok";
       case Event_LogType.COMMIT:
         if (this.#early === undefined) return this.#match(row) ? "ok" : "lost-prewrite";
-        this.#early.push(this.#charged(ownRow(row, false)));
+        this.#early.push(this.#charged(copyRow(row, false)));
         return "ok";
       case Event_LogType.ROLLBACK:
-        if (this.#early === undefined) this.#forget(row);
-        else this.#early.push(this.#charged(ownRow(row, false)));
+        if (this.#early === undefined) this.#removePrewrite(row);
+        else this.#early.push(this.#charged(copyRow(row, false)));
         return "ok";
       case Event_LogType.INITIALIZED:
         return this.#initialize();
@@ -115,29 +117,29 @@ export class RowMatcher {
     for (const row of early) {
       this.#charge(-sizeOf(row));
       if (row.type !== Event_LogType.COMMIT) continue;
-      const isDoubtful = this.#prewrites.get(row.startTs)?.get(row.key) === DOUBTFUL;
+      const isAmbiguous = this.#prewrites.get(row.startTs)?.get(row.key) === AMBIGUOUS;
       // A commit without a prewrite preceded the scan's snapshot, so the scan has delivered it.
-      if (!this.#match(row) && isDoubtful) outcome = "lost-prewrite";
+      if (!this.#match(row) && isAmbiguous) outcome = "lost-prewrite";
     }
-    for (const row of early) if (row.type === Event_LogType.ROLLBACK) this.#forget(row);
+    for (const row of early) if (row.type === Event_LogType.ROLLBACK) this.#removePrewrite(row);
     return outcome;
   }
 
   #prewrite(row: Event_Row): void {
-    let ofTxn = this.#prewrites.get(row.startTs);
-    if (ofTxn === undefined) {
-      ofTxn = new KeyMap();
-      this.#prewrites.set(row.startTs, ofTxn);
+    let txnRows = this.#prewrites.get(row.startTs);
+    if (txnRows === undefined) {
+      txnRows = new KeyMap();
+      this.#prewrites.set(row.startTs, txnRows);
     }
     // TiKV resends a rewritten lock without its long value, for example after a heartbeat.
-    const before = ofTxn.get(row.key);
+    const before = txnRows.get(row.key);
     if (before !== undefined && lacksValue(row)) return;
     // A pipelined transaction can rewrite a key, and scan rows can arrive after newer live rows, so the order
     // is unknown.
-    const isDoubtful = this.#early !== undefined && before !== undefined && !lacksValue(before) &&
+    const isAmbiguous = this.#early !== undefined && before !== undefined && !lacksValue(before) &&
       !isSameWrite(before, row);
     if (before !== undefined) this.#charge(-sizeOf(before));
-    ofTxn.set(row.key, this.#charged(isDoubtful ? DOUBTFUL : ownRow(row, true)));
+    txnRows.set(row.key, this.#charged(isAmbiguous ? AMBIGUOUS : copyRow(row, true)));
   }
 
   #drop(startTs: bigint): void {
@@ -168,19 +170,19 @@ export class RowMatcher {
   }
 
   #match(commit: Event_Row): boolean {
-    const prewrite = this.#forget(commit);
-    if (prewrite === undefined || prewrite === DOUBTFUL) return commit.commitTs <= this.#checkpointTs;
+    const prewrite = this.#removePrewrite(commit);
+    if (prewrite === undefined || prewrite === AMBIGUOUS) return commit.commitTs <= this.#checkpointTs;
     this.#commit(commit, prewrite);
     return true;
   }
 
-  #forget({ startTs, key }: Event_Row): Event_Row | undefined {
-    const ofTxn = this.#prewrites.get(startTs);
-    const found = ofTxn?.get(key);
-    if (ofTxn === undefined || found === undefined) return undefined;
-    ofTxn.delete(key);
+  #removePrewrite({ startTs, key }: Event_Row): Event_Row | undefined {
+    const txnRows = this.#prewrites.get(startTs);
+    const found = txnRows?.get(key);
+    if (txnRows === undefined || found === undefined) return undefined;
+    txnRows.delete(key);
     this.#charge(-sizeOf(found));
-    if (ofTxn.size === 0) this.#prewrites.delete(startTs);
+    if (txnRows.size === 0) this.#prewrites.delete(startTs);
     return found;
   }
 
@@ -205,12 +207,12 @@ function isSameWrite(a: Event_Row, b: Event_Row): boolean {
   return a.opType === b.opType && equalBytes(a.value, b.value);
 }
 
-function ownRow(row: Event_Row, hasValues: boolean): Event_Row {
+function copyRow(row: Event_Row, hasValues: boolean): Event_Row {
   return {
     ...row,
     key: row.key.slice(),
-    value: hasValues ? row.value.slice() : NOTHING,
-    oldValue: hasValues ? row.oldValue.slice() : NOTHING,
+    value: hasValues ? row.value.slice() : NO_BYTES,
+    oldValue: hasValues ? row.oldValue.slice() : NO_BYTES,
   };
 }
 
@@ -220,6 +222,6 @@ function sizeOf({ key, value, oldValue }: Event_Row): number {
 
 /** The heap overhead of an unmatched row, including its map entry. */
 const ROW_BYTES = 800;
-const NOTHING = new Uint8Array(0);
+const NO_BYTES = new Uint8Array(0);
 /** Marks a key with several prewrites whose order is unknown. */
-const DOUBTFUL: Event_Row = create(compact.cdcpb_Event_Row);
+const AMBIGUOUS: Event_Row = create(compact.cdcpb_Event_Row);

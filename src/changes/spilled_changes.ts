@@ -6,7 +6,7 @@ import type { RowChange } from "./row_matcher.ts";
 import type { SpillFile } from "./spill_file.ts";
 
 /** The next unread record of a run. */
-interface Run {
+interface SortedRun {
   readonly file: SpillFile;
   readonly position: number;
   readonly length: number;
@@ -17,7 +17,7 @@ interface Run {
 export class SpilledChanges {
   readonly #createFile: () => SpillFile;
   /** Latest first. */
-  readonly #runs: Run[] = [];
+  readonly #runs: SortedRun[] = [];
   /** Oldest first. A file is closed, which frees its space, when its runs have been read. */
   readonly #files = new Set<SpillFile>();
 
@@ -86,7 +86,7 @@ export class SpilledChanges {
     this.#runs.length = 0;
   }
 
-  #insert(run: Run): void {
+  #insert(run: SortedRun): void {
     let low = 0;
     for (let high = this.#runs.length; low < high;) {
       const middle = (low + high) >>> 1;
@@ -102,7 +102,7 @@ function lengthOf({ key, value, oldValue }: RowChange): number {
 }
 
 /** Appends the record's rows and returns the rest of the run. */
-function readRecord({ file, position, length, commitTs }: Run, rows: RowChange[]): Run {
+function readRecord({ file, position, length, commitTs }: SortedRun, rows: RowChange[]): SortedRun {
   const bytes = file.read(position, length);
   const view = new DataView(bytes.buffer);
   let at = 0;

@@ -4,16 +4,16 @@ import { intersect } from "../bytes/key_range.ts";
 import { RAW_KEYS } from "./feed_error.ts";
 import { hubOf } from "./feed_hub.ts";
 import type { FeedParts } from "./feed_parts.ts";
-import type { Piece } from "./pieces.ts";
+import type { KeySpan } from "./pieces.ts";
 
 /** Warns about a stalled feed, choosing the slowest span with the most specific cause. */
-export function reportStall(parts: FeedParts, slowest: readonly Piece[]): void {
-  const piece = slowest.find(({ lastError }) => lastError !== undefined) ??
+export function reportStall(parts: FeedParts, slowest: readonly KeySpan[]): void {
+  const span = slowest.find(({ lastError }) => lastError !== undefined) ??
     slowest.find(({ subscription }) => subscription?.diagnose().isGuess === false) ?? slowest[0];
-  if (piece === undefined) return;
-  const { region, subscription, lastError, movedAt, ts } = piece;
+  if (span === undefined) return;
+  const { region, subscription, lastError, advancedAt, ts } = span;
   const { clock } = parts.session.settings.environment;
-  const lagMs = Math.max(clock.now() - movedAt, clock.wallNow() - Number(ts >> 18n));
+  const lagMs = Math.max(clock.now() - advancedAt, clock.wallNow() - Number(ts >> 18n));
   const where = region === undefined
     ? "a region lookup"
     : `region ${region.id} on store ${region.leader.storeId}`;

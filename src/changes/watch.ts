@@ -19,7 +19,7 @@ import { eitherOf } from "../plan/session.ts";
 import type { Timestamp } from "../types.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
 import type { ReadKind } from "./feed_hub.ts";
-import { LazyIterator, type ScopeGuard, type Source } from "./lazy_iterator.ts";
+import { type ItemSource, LazyIterator, type ScopeGuard } from "./lazy_iterator.ts";
 import type { ChangeReader, FeedStart } from "./reader.ts";
 import type { RowChange } from "./row_matcher.ts";
 
@@ -66,12 +66,12 @@ export function createWatch<V extends Codec<unknown> = ByteValues>(
     [Symbol.asyncIterator]: () =>
       new LazyIterator<WatchedState<ValueOut<V>>, WatchedState<ValueOut<V>>>(
         context.guard,
-        async (leaving) => {
+        async (startSignal) => {
           const { startReader } = await context.load();
           let watch: Watch<ValueOut<V>> | undefined = undefined;
           // Rows arrive in later tasks than the one that starts the reader.
           const onCommit = (row: RowChange): void => watch?.hint(row);
-          const reader = await startReader(watched.ranges, { signal, canPoll: true, onCommit }, leaving);
+          const reader = await startReader(watched.ranges, { signal, canPoll: true, onCommit }, startSignal);
           return watch = new Watch({ reader, watched, decode, context, signal });
         },
         (state) => state,
@@ -112,10 +112,10 @@ interface WatchParts<V> {
   readonly signal: AbortSignal | undefined;
 }
 
-class Watch<V> implements Source<WatchedState<V>> {
+class Watch<V> implements ItemSource<WatchedState<V>> {
   readonly #options: WatchParts<V>;
   readonly #entries = new KeyMap<V>();
-  readonly #leaving = new AbortController();
+  readonly #closed = new AbortController();
   /** The encoded values, which a poll compares. */
   readonly #stored = new KeyMap<Uint8Array>();
   #changed = new KeyMap<true>();
@@ -159,7 +159,7 @@ class Watch<V> implements Source<WatchedState<V>> {
   }
 
   close(): Promise<void> {
-    this.#leaving.abort();
+    this.#closed.abort();
     return this.#options.reader.close();
   }
 
@@ -178,9 +178,9 @@ class Watch<V> implements Source<WatchedState<V>> {
   async #read(kind: ReadKind): Promise<Timestamp> {
     const { reader, watched: { keys, ranges }, context, signal } = this.#options;
     const ts = kind === "first" ? reader.startTs : undefined;
-    const snapshot = await context.snapshot({ ts, signal: eitherOf(signal, this.#leaving.signal) });
+    const snapshot = await context.snapshot({ ts, signal: eitherOf(signal, this.#closed.signal) });
     const found = new KeyMap<Uint8Array>();
-    const permit = await reader.admitRead(kind, this.#leaving.signal);
+    const permit = await reader.admitRead(kind, this.#closed.signal);
     try {
       if (keys !== undefined) {
         for (const [key, value] of await snapshot.batchGet(keys)) found.set(key, value);

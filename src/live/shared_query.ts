@@ -8,7 +8,7 @@ import type { Clock } from "../async/time/clock.ts";
 import { Pause } from "../async/time/pause.ts";
 import { withJson } from "../bytes/json_form.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
-import type { Source } from "../changes/lazy_iterator.ts";
+import type { ItemSource } from "../changes/lazy_iterator.ts";
 import type { FeedStart } from "../changes/reader.ts";
 import type { RowChange } from "../changes/row_matcher.ts";
 import { internalsOf } from "../client/internals.ts";
@@ -68,7 +68,7 @@ export class SharedQuery<T> {
     return this.#options.ranges;
   }
 
-  subscribe(signal: AbortSignal | undefined): Source<LiveResult<T>> {
+  subscribe(signal: AbortSignal | undefined): ItemSource<LiveResult<T>> {
     const pause = new Pause(this.#clock);
     this.#subscribers.add(pause);
     let delivered: LiveResult<T> | undefined;

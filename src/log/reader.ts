@@ -7,7 +7,7 @@ import { concatBytes } from "../bytes/concat.ts";
 import { hex, parseHex } from "../bytes/hex.ts";
 import { withJson } from "../bytes/json_form.ts";
 import { keyAfter, type KeyRange } from "../bytes/key_range.ts";
-import type { Source } from "../changes/lazy_iterator.ts";
+import type { ItemSource } from "../changes/lazy_iterator.ts";
 import { internalsOf } from "../client/internals.ts";
 import { retrying } from "../client/retrying.ts";
 import type { Codec } from "../codec/codec.ts";
@@ -53,7 +53,7 @@ export async function readLog<V extends Codec<unknown>>(
 export function followLog<V extends Codec<unknown>>(
   log: StoredLog<V>,
   options: { readonly after: string | undefined; readonly pollMs: number; readonly signal: AbortSignal },
-): Source<LogEntry<ValueOut<V>>> {
+): ItemSource<LogEntry<ValueOut<V>>> {
   const { client } = log;
   const { pollMs, signal } = options;
   const pause = new Pause(internalsOf(client).environment.clock);

@@ -3,7 +3,7 @@
 import { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
 import type { BackgroundTask, TxnIdentity } from "./identity.ts";
-import { tellCaller } from "./tell_caller.ts";
+import { invokeCallback } from "./tell_caller.ts";
 
 /** The kind and timeout of a background task. */
 export interface BackgroundWork {
@@ -23,7 +23,7 @@ export function startInBackground(
 ): Promise<void> {
   const { environment, observe: observer, tracer } = session.settings;
   const tracing = tracer?.ofParts;
-  const name = NAMES[kind];
+  const name = OPERATION_NAMES[kind];
   let finish: () => void = () => {};
   const done = new Promise<void>((resolve) => finish = resolve);
   if (session.background.size >= MAX_RUNNING) {
@@ -37,7 +37,7 @@ export function startInBackground(
     const startedAt = environment.clock.now();
     let isError = true;
     try {
-      tellCaller({ session }, { name: "onBackground", callback: onBackground }, { kind, done });
+      invokeCallback({ session }, { name: "onBackground", callback: onBackground }, { kind, done });
       const deadline = Deadline.after(environment.clock, budgetMs, signal);
       const operation = new Operation(name, { deadline, environment, observer, tracing });
       await (tracing === undefined ? work(operation) : tracing.run(name, { work: () => work(operation) }));
@@ -52,7 +52,7 @@ export function startInBackground(
 }
 
 /** Operation names in events. */
-const NAMES: Readonly<Record<BackgroundTask["kind"], string>> = {
+const OPERATION_NAMES: Readonly<Record<BackgroundTask["kind"], string>> = {
   "commit": "txn.commitSecondaries",
   "clean-up": "txn.cleanUp",
   "release": "txn.releaseLocks",

@@ -14,7 +14,7 @@ import { runOperation } from "../plan/session.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import { MAX_TS } from "./timestamps.ts";
 import { scanWholeKeys } from "./locks/lock_scan.ts";
-import { fateOf } from "./locks/txn_status.ts";
+import { toWriteOutcome } from "./locks/txn_status.ts";
 import type { ResolvingLock } from "./locks/lock_registry.ts";
 import { checkReadTs } from "./snapshot/snapshot_options.ts";
 import type { SnapshotDependencies } from "./snapshot/moment.ts";
@@ -131,12 +131,12 @@ export interface Locks {
 
 /** Implements `client.locks`. */
 export function createLocks({ session, locks, clock }: SnapshotDependencies, defaults: CallOptions): Locks {
-  async function* pagesOf(
+  async function* scanPages(
     range: KeyRange,
-    given: Timestamp | undefined,
+    givenTs: Timestamp | undefined,
     options: CallOptions,
   ): AsyncGenerator<LockInfo, void, undefined> {
-    let maxTs = given;
+    let maxTs = givenTs;
     let rest: KeyRange | undefined = isEmptyRange(range) ? undefined : range;
     while (rest !== undefined) {
       const of: KeyRange = rest;
@@ -166,7 +166,7 @@ export function createLocks({ session, locks, clock }: SnapshotDependencies, def
     return await runOperation(
       session,
       start,
-      async (operation) => fateOf(await locks.endOf(txn, operation)),
+      async (operation) => toWriteOutcome(await locks.outcomeOf(txn, operation)),
     );
   };
 
@@ -176,7 +176,7 @@ export function createLocks({ session, locks, clock }: SnapshotDependencies, def
     scan(input, options = {}): AsyncGenerator<LockInfo, void, undefined> {
       const { maxTs: checked, ...call } = SCAN.ofCall(options);
       if (checked === MAX_TS) throw new RangeError('Cannot use "latest" as "maxTs": expected a timestamp');
-      return pagesOf(toRange(input), checked, call);
+      return scanPages(toRange(input), checked, call);
     },
 
     outcome,

@@ -18,14 +18,14 @@ import { writeErrorOf } from "./locks/write_error.ts";
  */
 export const MANAGED_LOCK_TTL_MS = 18_000;
 
-export interface AliveOptions {
+export interface KeepAliveOptions {
   /**
    * The TTL that each heartbeat grants. Heartbeats are sent every half TTL.
    * @default {MANAGED_LOCK_TTL_MS}
    */
   readonly ttlMs?: number | undefined;
   /** Heartbeats are skipped while this returns true. */
-  readonly isHeldUp?: (() => boolean) | undefined;
+  readonly isBlocked?: (() => boolean) | undefined;
 }
 
 /** Options for pipelined transactions. */
@@ -40,7 +40,7 @@ export interface HeartbeatOptions {
    * If set, each heartbeat advances min_commit_ts to the current timestamp, so that readers need not wait,
    * and then calls this with the new value.
    */
-  readonly onAlive?: ((minCommitTs: bigint) => void) | undefined;
+  readonly onRenewed?: ((minCommitTs: bigint) => void) | undefined;
 }
 
 /**
@@ -50,7 +50,7 @@ export interface HeartbeatOptions {
 export class Heartbeat {
   readonly #txn: TxnIdentity;
   readonly #options: HeartbeatOptions;
-  #beat: Beat | undefined;
+  #loop: HeartbeatLoop | undefined;
   #lost: TxnAbortedError | undefined;
   #isClosed = false;
 
@@ -60,7 +60,7 @@ export class Heartbeat {
   }
 
   get isRunning(): boolean {
-    return this.#beat !== undefined;
+    return this.#loop !== undefined;
   }
 
   /** Set once the primary lock is known to be lost or can no longer be extended. */
@@ -69,28 +69,28 @@ export class Heartbeat {
   }
 
   /** Starts heartbeats for `primary`, replacing those for any other key. Idempotent. */
-  start(primary: Uint8Array, options: AliveOptions = {}): void {
+  start(primary: Uint8Array, options: KeepAliveOptions = {}): void {
     const { closing } = this.#txn.session;
     if (this.#isClosed || closing.aborted) return;
-    if (this.#beat !== undefined) {
-      if (equalBytes(this.#beat.primary, primary)) return;
+    if (this.#loop !== undefined) {
+      if (equalBytes(this.#loop.primary, primary)) return;
       this.stop();
     }
-    const beat = new Beat(this.#txn, { ...this.#options, ...options, primary }, (reason) => {
+    const loop = new HeartbeatLoop(this.#txn, { ...this.#options, ...options, primary }, (reason) => {
       // Ignore a loop that has been replaced.
-      if (this.#beat !== beat) return;
+      if (this.#loop !== loop) return;
       this.#lost = reason;
       this.stop();
     });
-    this.#beat = beat;
+    this.#loop = loop;
     this.#lost = undefined;
-    beat.start();
+    loop.start();
   }
 
   /** Stops heartbeats; `start()` may be called again. */
   stop(): void {
-    this.#beat?.stop();
-    this.#beat = undefined;
+    this.#loop?.stop();
+    this.#loop = undefined;
   }
 
   /** Stops permanently, so that a late lock response cannot restart heartbeats for a finished transaction. */
@@ -101,42 +101,42 @@ export class Heartbeat {
 }
 
 /** The heartbeat loop for one primary key. */
-class Beat {
+class HeartbeatLoop {
   readonly primary: Uint8Array;
   readonly #ttlMs: number;
-  readonly #isHeldUp: () => boolean;
+  readonly #isBlocked: () => boolean;
   readonly #maxAgeMs: number;
-  readonly #onAlive: HeartbeatOptions["onAlive"];
+  readonly #onRenewed: HeartbeatOptions["onRenewed"];
   readonly #txn: TxnIdentity;
   readonly #onLost: (reason: TxnAbortedError) => void;
   readonly #controller = new AbortController();
   #stopListening: (() => void) | undefined;
   #timer: Timer | undefined;
-  #aliveAt: number;
+  #renewedAt: number;
   readonly #startedAt: number;
   #isTooOld = false;
 
   constructor(
     txn: TxnIdentity,
-    { primary, ttlMs = MANAGED_LOCK_TTL_MS, isHeldUp = () => false, maxAgeMs, onAlive }:
-      & AliveOptions
+    { primary, ttlMs = MANAGED_LOCK_TTL_MS, isBlocked = () => false, maxAgeMs, onRenewed }:
+      & KeepAliveOptions
       & HeartbeatOptions
       & { readonly primary: Uint8Array },
     onLost: (reason: TxnAbortedError) => void,
   ) {
     this.primary = primary;
     this.#ttlMs = ttlMs;
-    this.#isHeldUp = isHeldUp;
+    this.#isBlocked = isBlocked;
     this.#maxAgeMs = maxAgeMs ?? txn.session.settings.maxTransactionTtlMs;
-    this.#onAlive = onAlive;
+    this.#onRenewed = onRenewed;
     this.#txn = txn;
     this.#onLost = onLost;
-    this.#startedAt = this.#aliveAt = this.#now();
+    this.#startedAt = this.#renewedAt = this.#now();
   }
 
   start(): void {
     this.#stopListening = onAborted(this.#txn.session.closing, () => this.stop());
-    this.#schedule(this.#ttlMs * BEAT);
+    this.#schedule(this.#ttlMs * INTERVAL_RATIO);
   }
 
   stop(): void {
@@ -157,24 +157,24 @@ class Beat {
 
   /** Never rejects. */
   async #tick(): Promise<void> {
-    let nextMs = this.#ttlMs * BEAT;
-    if (this.#isHeldUp()) {
-      this.#aliveAt = this.#now();
+    let nextMs = this.#ttlMs * INTERVAL_RATIO;
+    if (this.#isBlocked()) {
+      this.#renewedAt = this.#now();
       return this.#schedule(nextMs);
     }
     try {
-      const end = await this.#send();
+      const stopReason = await this.#send();
       if (this.#controller.signal.aborted) return;
-      if (end !== undefined) return this.#onLost(end);
-      this.#aliveAt = this.#now();
+      if (stopReason !== undefined) return this.#onLost(stopReason);
+      this.#renewedAt = this.#now();
     } catch (error) {
       if (this.#controller.signal.aborted) return;
       // A TSO failure is retried like any other; client-go stops silently.
-      if (this.#now() - this.#aliveAt > this.#ttlMs * GIVE_UP) {
+      if (this.#now() - this.#renewedAt > this.#ttlMs * MAX_OUTAGE_RATIO) {
         return this.#onLost(this.#lost("the primary key could not be reached", error));
       }
       // Retry early: the lock would expire before the next regular heartbeat.
-      nextMs = this.#ttlMs * AGAIN;
+      nextMs = this.#ttlMs * RETRY_RATIO;
     }
     this.#schedule(nextMs);
   }
@@ -187,7 +187,7 @@ class Beat {
   async #send(): Promise<TxnAbortedError | undefined> {
     const { session, startTs, context } = this.#txn;
     const { environment, observe: observer } = session.settings;
-    const deadline = Deadline.after(environment.clock, this.#ttlMs * SEND, this.#controller.signal);
+    const deadline = Deadline.after(environment.clock, this.#ttlMs * TIMEOUT_RATIO, this.#controller.signal);
     const operation = new Operation("txn.heartbeat", { deadline, environment, observer });
     const now = await session.oracle.timestamp(operation);
     // Use TSO time, as lock resolvers do.
@@ -197,17 +197,17 @@ class Beat {
       return this.#lost(`the transaction is ${uptimeMs} ms old, the limit is ${this.#maxAgeMs} ms`);
     }
     const { minCommitTs } = this.#txn;
-    if (this.#onAlive !== undefined) minCommitTs.raise(now, "heartbeat");
-    const leastTs = this.#onAlive === undefined ? 0n : minCommitTs.value;
+    if (this.#onRenewed !== undefined) minCommitTs.raise(now, "heartbeat");
+    const advisedMinCommitTs = this.#onRenewed === undefined ? 0n : minCommitTs.value;
     const request = session.routing.sender.request(COMMANDS.KvTxnHeartBeat, {
       primaryLock: this.primary,
       startVersion: startTs,
       adviseLockTtl: BigInt(uptimeMs + Math.ceil(this.#ttlMs)),
-      minCommitTs: leastTs,
+      minCommitTs: advisedMinCommitTs,
     }, { context });
     const reply = await sendToKey(session.routing, this.primary, { request, operation });
     if (reply.error === undefined) {
-      if (!this.#controller.signal.aborted) this.#onAlive?.(leastTs);
+      if (!this.#controller.signal.aborted) this.#onRenewed?.(advisedMinCommitTs);
       return undefined;
     }
     return this.#lost(
@@ -216,9 +216,9 @@ class Beat {
     );
   }
 
-  #lost(seen: string, cause?: unknown): TxnAbortedError {
+  #lost(detail: string, cause?: unknown): TxnAbortedError {
     const { startTs } = this.#txn;
-    return new TxnAbortedError(`Transaction heartbeat stopped: ${seen}`, { startTs, cause });
+    return new TxnAbortedError(`Transaction heartbeat stopped: ${detail}`, { startTs, cause });
   }
 }
 
@@ -226,8 +226,8 @@ class Beat {
  * Fractions of the TTL: the heartbeat interval, its timeout, and the retry delay. client-go has only the
  * interval, 10 s, and stops after 10 failures (`maxConsecutiveFailure`).
  */
-const BEAT = 1 / 2;
-const SEND = 1 / 4;
-const AGAIN = 1 / 20;
-const GIVE_UP = 10 * BEAT;
+const INTERVAL_RATIO = 1 / 2;
+const TIMEOUT_RATIO = 1 / 4;
+const RETRY_RATIO = 1 / 20;
+const MAX_OUTAGE_RATIO = 10 * INTERVAL_RATIO;
 const STOPPED = new DOMException("The transaction needs no more heartbeats", "AbortError");

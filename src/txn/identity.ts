@@ -13,7 +13,7 @@ import type { TxnSession } from "./session.ts";
 /** The state that all requests of a transaction share. */
 export interface TxnIdentity {
   readonly session: TxnSession;
-  readonly locks: LockBreaker;
+  readonly locks: WriteLockResolver;
   readonly startTs: Timestamp;
   /** The start time on the local clock. */
   readonly beganAt: number;
@@ -28,17 +28,17 @@ export interface TxnIdentity {
   /** Called when a background task starts. */
   readonly onBackground?: ((task: BackgroundTask) => void) | undefined;
   /** Throws if GC may have removed versions that conflict detection needs. */
-  readonly checkCollected?: ((operation: Operation) => void | Promise<void>) | undefined;
+  readonly checkSafePoint?: ((operation: Operation) => void | Promise<void>) | undefined;
   /** Runs a separate transaction of the same client. `txn` is a `Transaction`, whose module imports this one. */
   readonly runSeparately?: ((body: (txn: object) => Promise<void>) => Promise<void>) | undefined;
   /** Queries the outcome of an undetermined commit. */
-  readonly askFate: (primary: Uint8Array, options?: CallOptions) => Promise<WriteOutcome>;
+  readonly outcome: (primary: Uint8Array, options?: CallOptions) => Promise<WriteOutcome>;
   /** Forces a final outcome after the owner has abandoned the transaction, without waiting for the TTL. */
-  readonly settle: (primary: Uint8Array, operation: Operation) => Promise<WriteOutcome>;
+  readonly abandon: (primary: Uint8Array, operation: Operation) => Promise<WriteOutcome>;
 }
 
 /** The part of the lock resolver that writers use. */
-export interface LockBreaker {
+export interface WriteLockResolver {
   readonly waits: Pick<LockRegistry, "watch">;
   /**
    * Resolves the locks of finished or expired transactions.

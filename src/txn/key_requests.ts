@@ -12,12 +12,14 @@ import { COMMIT_LIMITS } from "./limits.ts";
 import type { TxnIdentity } from "./identity.ts";
 
 /** The keys of one request. */
-export type KeysPart = ItemsPart<Uint8Array>;
+export type RegionKeys = ItemsPart<Uint8Array>;
 
 /** Sends one batch. Returns `STALE` if the keys must be regrouped by region. */
-export type SendKeys = (part: KeysPart, operation: Operation) => Promise<Stale | undefined>;
+export type SendKeys = (batch: RegionKeys, operation: Operation) => Promise<Stale | undefined>;
 
-function partsOf({ session }: Pick<TxnIdentity, "session">): Omit<ItemsSourceOptions<Uint8Array>, "items"> {
+function batchingOf(
+  { session }: Pick<TxnIdentity, "session">,
+): Omit<ItemsSourceOptions<Uint8Array>, "items"> {
   const most = session.limits?.batchBytes ?? COMMIT_LIMITS.batchBytes;
   return {
     regions: session.routing.regions,
@@ -28,13 +30,13 @@ function partsOf({ session }: Pick<TxnIdentity, "session">): Omit<ItemsSourceOpt
 }
 
 /** Groups keys by region and size. */
-function keyParts(
+function groupKeys(
   txn: Pick<TxnIdentity, "session">,
   keys: readonly Uint8Array[],
   operation: Operation,
-): Promise<KeysPart[]> {
-  const { regions, keyOf, most, sizeOf } = partsOf(txn);
-  return shardItems(keys, { regions, operation, keyOf, cut: (some) => cutByBytes(some, sizeOf, most) });
+): Promise<RegionKeys[]> {
+  const { regions, keyOf, most, sizeOf } = batchingOf(txn);
+  return shardItems(keys, { regions, operation, keyOf, cut: (group) => cutByBytes(group, sizeOf, most) });
 }
 
 /**
@@ -47,10 +49,10 @@ export async function sendKeys(
   { operation, send }: { readonly operation: Operation; readonly send: SendKeys },
 ): Promise<void> {
   let failure: { readonly error: unknown } | undefined;
-  const work: PartWork<KeysPart> = async (part, ofPart) => {
+  const work: PartWork<RegionKeys> = async (batch, child) => {
     try {
-      const reply = await send(part, ofPart);
-      return reply === STALE ? await keyParts(txn, part.items, ofPart) : undefined;
+      const reply = await send(batch, child);
+      return reply === STALE ? await groupKeys(txn, batch.items, child) : undefined;
     } catch (error) {
       // The other batches share this deadline.
       if (operation.deadline.isExpired()) throw error;
@@ -59,7 +61,7 @@ export async function sendKeys(
     }
   };
   const { concurrency } = txn.session.routing;
-  await runParts(new ItemsSource({ items: keys, ...partsOf(txn) }), work, { operation, concurrency });
+  await runParts(new ItemsSource({ items: keys, ...batchingOf(txn) }), work, { operation, concurrency });
   if (failure !== undefined) throw failure.error;
 }
 
@@ -69,26 +71,28 @@ export async function sendPrimary(
   { keys, primary }: { readonly keys: readonly Uint8Array[]; readonly primary: Uint8Array },
   { operation, send }: { readonly operation: Operation; readonly send: SendKeys },
 ): Promise<readonly Uint8Array[]> {
-  let candidates = around(keys, keys.findIndex((key) => equalBytes(key, primary)));
+  let candidates = windowAround(keys, keys.findIndex((key) => equalBytes(key, primary)));
   for (;;) {
     operation.deadline.throwIfExpired("send the primary");
-    const parts = await keyParts(txn, candidates, operation);
-    const part = parts.find(({ items }) => items.some((key) => equalBytes(key, primary)));
-    if (part === undefined) throw new TikvError("protocol", "Cannot send the primary: no region contains it");
-    candidates = part.items;
-    if (await send(part, operation) === STALE) continue;
+    const batches = await groupKeys(txn, candidates, operation);
+    const batch = batches.find(({ items }) => items.some((key) => equalBytes(key, primary)));
+    if (batch === undefined) {
+      throw new TikvError("protocol", "Cannot send the primary: no region contains it");
+    }
+    candidates = batch.items;
+    if (await send(batch, operation) === STALE) continue;
     const done = new Set(candidates);
     return keys.filter((key) => !done.has(key));
   }
 }
 
 /** Returns a window of a sorted list around index `at`: the candidates for that item's batch. */
-export function around<T>(items: readonly T[], at: number): readonly T[] {
-  const from = Math.max(0, Math.min(at - NEAR_ITEMS, items.length - 2 * NEAR_ITEMS));
-  return items.slice(from, from + 2 * NEAR_ITEMS);
+export function windowAround<T>(items: readonly T[], at: number): readonly T[] {
+  const from = Math.max(0, Math.min(at - WINDOW_RADIUS, items.length - 2 * WINDOW_RADIUS));
+  return items.slice(from, from + 2 * WINDOW_RADIUS);
 }
 
-const NEAR_ITEMS = 512;
+const WINDOW_RADIUS = 512;
 /**
  * Per request. A commit copies each value of up to 255 bytes into its write record, so a request with short
  * keys becomes a far larger Raft entry, which TiKV rejects above 8 MiB.

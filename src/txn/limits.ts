@@ -35,7 +35,7 @@ export const COMMIT_LIMITS: CommitLimits = Object.freeze({
  * therefore the larger of the mutation's bytes and its lock's bytes, scaled so that a full batch fills half
  * an entry.
  */
-export function lockWeigher(
+export function lockSizer(
   primary: Uint8Array,
   { batchBytes, settings }: {
     readonly batchBytes: number;

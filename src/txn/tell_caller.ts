@@ -3,7 +3,7 @@
 import type { TxnIdentity } from "./identity.ts";
 
 /** Invokes a user callback. An exception becomes a warning event and does not affect the transaction. */
-export function tellCaller<T>(
+export function invokeCallback<T>(
   { session }: Pick<TxnIdentity, "session">,
   { name, callback }: { readonly name: string; readonly callback: ((value: T) => void) | undefined },
   value: T,

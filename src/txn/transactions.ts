@@ -22,7 +22,7 @@ import { measured, measuredLocks, measuredSession } from "./transaction/measured
 import type { Pipelining } from "./pipelined/pipelining.ts";
 import { runTransaction } from "./retry.ts";
 import { transactionReads } from "./snapshot/snapshot_options.ts";
-import { fateOf } from "./locks/txn_status.ts";
+import { toWriteOutcome } from "./locks/txn_status.ts";
 import type { SnapshotDependencies } from "./snapshot/moment.ts";
 import { SnapshotReads } from "./snapshot/snapshot_reads.ts";
 import { createTransactionView } from "./transaction/view.ts";
@@ -198,13 +198,13 @@ export class Transactions {
         hooks.onBackground(task);
         settings.onBackground?.(task);
       },
-      checkCollected: (ofCommit) => {
+      checkSafePoint: (ofCommit) => {
         const ageMs = begun.ageMs + physicalMsOf(startTs) - physicalMsOf(readTs);
         return safePoint.checkCommit(readTs, ageMs, ofCommit);
       },
       runSeparately: (body) => this.#runSeparately(body),
-      askFate: (primary, options) => this.#askFate({ startTs, primary }, options),
-      settle: (primary, operation) => this.#settle({ startTs, primary }, operation),
+      outcome: (primary, options) => this.#askFate({ startTs, primary }, options),
+      abandon: (primary, operation) => this.#settle({ startTs, primary }, operation),
     };
     return new TransactionCore({
       txn,
@@ -244,7 +244,7 @@ export class Transactions {
     txn: { readonly startTs: bigint; readonly primary: Uint8Array },
     operation: Operation,
   ): Promise<WriteOutcome> {
-    return fateOf(await this.#parts.locks.endOf({ ...txn, isGivenUp: true }, operation));
+    return toWriteOutcome(await this.#parts.locks.outcomeOf({ ...txn, isAbandoned: true }, operation));
   }
 }
 

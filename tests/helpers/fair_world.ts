@@ -9,7 +9,7 @@ import { Heartbeat } from "../../src/txn/heartbeat.ts";
 import { MinCommitTs } from "../../src/txn/min_commit_ts.ts";
 import type { HeldLock } from "../../src/txn/pessimistic/held_locks.ts";
 import { PessimisticLocks } from "../../src/txn/pessimistic/pessimistic.ts";
-import type { LockedKey, LockWishes } from "../../src/txn/pessimistic/pessimistic_request.ts";
+import type { LockCallOptions, LockedKey } from "../../src/txn/pessimistic/pessimistic_request.ts";
 import { openWatched, text, type Watched } from "./lock_world.ts";
 import type { World } from "./txn_world.ts";
 
@@ -25,7 +25,7 @@ export interface FairWorld {
   operation(timeoutMs?: number): Operation;
   timestamp(): Promise<bigint>;
   /** Locks keys; those that begin with `!` must not exist. */
-  lock(keys: readonly string[], wishes?: Partial<LockWishes>): Promise<LockedKey[]>;
+  lock(keys: readonly string[], wishes?: Partial<LockCallOptions>): Promise<LockedKey[]>;
   /** The primaries that were kept alive within some time. */
   beats(ms: number): Promise<(string | undefined)[]>;
 }
@@ -45,8 +45,8 @@ export async function openLocks(world: World): Promise<FairWorld> {
     context: undefined,
     writeContext: undefined,
     minCommitTs: new MinCommitTs(),
-    askFate: () => Promise.reject(new Error("not in this test")),
-    settle: () => Promise.reject(new Error("not in this test")),
+    outcome: () => Promise.reject(new Error("not in this test")),
+    abandon: () => Promise.reject(new Error("not in this test")),
   };
   const heartbeat = new Heartbeat(txn);
   const held: string[] = [];

@@ -232,7 +232,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     from: "clients that have no word for an unknown outcome",
     changes: [{
       file: "src/txn/commit/commit.ts",
-      text: "if (part.isUndetermined) throw run.undetermined(error, operation);",
+      text: "if (child.isUndetermined) throw run.markUndetermined(error, operation);",
       by: "",
     }],
     caughtBy: {

@@ -6,8 +6,8 @@ import type { Change, KnownBug } from "./known_bug.ts";
 /** Locks that nobody waited for are left where they are. */
 const LOCKS_NOT_HEARD_OUT: Change = {
   file: "src/txn/pessimistic/late_locks.ts",
-  text: "answer.catch(() => {});",
-  by: "return void answer.catch(() => {});",
+  text: "response.catch(() => {});",
+  by: "return void response.catch(() => {});",
 };
 
 export const OWN: readonly KnownBug[] = [
@@ -267,7 +267,7 @@ export const OWN: readonly KnownBug[] = [
     from: "da4b731",
     changes: [{
       file: "src/txn/pessimistic/pessimistic_request.ts",
-      text: "const sender = repeating(session.routing.sender);",
+      text: "const sender = idempotentSender(session.routing.sender);",
       by: "const sender = session.routing.sender;",
     }],
     caughtBy: {
@@ -282,7 +282,7 @@ export const OWN: readonly KnownBug[] = [
     from: "00215eb",
     changes: [{
       file: "src/txn/heartbeat.ts",
-      text: "nextMs = this.#ttlMs * AGAIN;",
+      text: "nextMs = this.#ttlMs * RETRY_RATIO;",
       by: "",
     }],
     caughtBy: {
@@ -323,7 +323,7 @@ export const OWN: readonly KnownBug[] = [
     from: "16f5349",
     changes: [{
       file: "src/changes/feed.ts",
-      text: "this.#isUnsure = true;\n        this.#subscribeAll();",
+      text: "this.#needsGcCheck = true;\n        this.#subscribeAll();",
       by: "this.#subscribeAll();",
     }],
     caughtBy: {
@@ -338,8 +338,8 @@ export const OWN: readonly KnownBug[] = [
     from: "78135fc",
     changes: [{
       file: "src/changes/feed.ts",
-      text: "this.#subscribeAll();\n    this.#tellLater();",
-      by: "this.#tellLater();",
+      text: "this.#subscribeAll();\n    this.#scheduleAdvance();",
+      by: "this.#scheduleAdvance();",
     }],
     caughtBy: {
       file: "tests/protocol/changes/changes_test.ts",
@@ -383,7 +383,7 @@ export const OWN: readonly KnownBug[] = [
     from: "f15b5da",
     changes: [{
       file: "src/admin/backup_guard.ts",
-      text: "if (quietTs >= nowTs) return nowTs;",
+      text: "if (unchangedTs >= nowTs) return nowTs;",
       by: "if (true) return nowTs;",
     }],
     caughtBy: {
@@ -413,8 +413,8 @@ export const OWN: readonly KnownBug[] = [
     from: "e06135a",
     changes: [{
       file: "src/changes/row_matcher.ts",
-      text: "isDoubtful ? DOUBTFUL : ownRow(row, true)",
-      by: "ownRow(row, true)",
+      text: "isAmbiguous ? AMBIGUOUS : copyRow(row, true)",
+      by: "copyRow(row, true)",
     }],
     caughtBy: {
       file: "tests/protocol/changes/changes_test.ts",
@@ -429,8 +429,8 @@ export const OWN: readonly KnownBug[] = [
     from: "f43adaa",
     changes: [{
       file: "src/changes/feed.ts",
-      text: "2 ** Math.min(piece.silences, MAX_PATIENCE)",
-      by: "2 ** Math.min(piece.failures, MAX_PATIENCE)",
+      text: "2 ** Math.min(span.timeouts, MAX_TIMEOUT_DOUBLINGS)",
+      by: "2 ** Math.min(span.failures, MAX_TIMEOUT_DOUBLINGS)",
     }],
     caughtBy: {
       file: "tests/protocol/changes/changes_test.ts",
@@ -444,8 +444,8 @@ export const OWN: readonly KnownBug[] = [
     from: "01f75ec",
     changes: [{
       file: "src/changes/reader.ts",
-      text: 'return keys.mode === "raw" ? ts - RAW_AGE : ts;',
-      by: "return keys === undefined ? ts - RAW_AGE : ts;",
+      text: 'return keys.mode === "raw" ? ts - RAW_TIMESTAMP_AGE : ts;',
+      by: "return keys === undefined ? ts - RAW_TIMESTAMP_AGE : ts;",
     }],
     caughtBy: {
       file: "tests/protocol/changes/changes_test.ts",

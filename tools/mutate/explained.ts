@@ -45,7 +45,8 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "the locks of a shared key have that key themselves: one of a byte is only copied",
     file: "src/txn/locks/lock.ts",
-    code: "return lock.sharedLockInfos.map((one) => one.key.length > 0 ? one : { ...one, key: lock.key });",
+    code:
+      "return lock.sharedLockInfos.map((holder) => holder.key.length > 0 ? holder : { ...holder, key: lock.key });",
     change: "0 → 1",
   },
   {
@@ -202,8 +203,8 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "an empty map stays",
     file: "src/changes/row_matcher.ts",
-    code: "if (ofTxn.size === 0) this.#prewrites.delete(startTs);",
-    change: "ofTxn.size === 0 → ofTxn.size !== 0",
+    code: "if (txnRows.size === 0) this.#prewrites.delete(startTs);",
+    change: "txnRows.size === 0 → txnRows.size !== 0",
   },
   {
     why: "of two equal timestamps either will do",
@@ -251,8 +252,8 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "what was waited for is not added up",
     file: "src/txn/commit/pre_split.ts",
-    code: "operation.join(part);",
-    change: "operation.join(part); → nothing",
+    code: "operation.join(child);",
+    change: "operation.join(child); → nothing",
   },
   {
     why: "one more turn in which nobody waits",

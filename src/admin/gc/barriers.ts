@@ -92,7 +92,7 @@ export class GcBarriers {
   advance(hold: Hold, ts: Timestamp): void {
     const barrier = this.#barriers.get(hold.name);
     if (ts <= hold.ts || !barrier?.holds.has(hold)) return;
-    noteLeaving(barrier, hold);
+    markIfOldest(barrier, hold);
     hold.ts = ts;
   }
 
@@ -100,7 +100,7 @@ export class GcBarriers {
   drop(hold: Hold): boolean {
     const barrier = this.#barriers.get(hold.name);
     if (barrier === undefined) return false;
-    if (barrier.holds.delete(hold)) noteLeaving(barrier, hold);
+    if (barrier.holds.delete(hold)) markIfOldest(barrier, hold);
     this.#forgetIfUnused(barrier);
     return barrier.holds.size > 0;
   }
@@ -123,7 +123,7 @@ export class GcBarriers {
     try {
       await this.sync(name, this.#operation("history.release", RELEASE_MS, signal));
     } catch (cause) {
-      warnOfLeftBarrier(this.#options.observe, name, cause);
+      warnBarrierLeaked(this.#options.observe, name, cause);
     }
   }
 
@@ -265,7 +265,7 @@ export class GcBarriers {
 }
 
 /** Reports a barrier that could not be deleted. */
-export function warnOfLeftBarrier(observe: Observer, name: string, cause: unknown): void {
+export function warnBarrierLeaked(observe: Observer, name: string, cause: unknown): void {
   const message = `Failed to release GC barrier "${name}"; it remains until its TTL expires`;
   observe({ type: "warning", message, cause });
 }
@@ -276,7 +276,7 @@ function covers({ stored }: Barrier, { ts, ttlMs }: Hold): boolean {
     stored.at.ageMs < stored.ttlMs / 2;
 }
 
-function noteLeaving(barrier: Barrier, { ts }: Hold): void {
+function markIfOldest(barrier: Barrier, { ts }: Hold): void {
   if (barrier.stored === undefined || ts <= barrier.stored.ts) barrier.isBehind = true;
 }
 

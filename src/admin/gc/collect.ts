@@ -17,7 +17,7 @@ import type { LockClock } from "../../txn/locks/lock_clock.ts";
 import type { TxnSession } from "../../txn/session.ts";
 import type { GcBarriers } from "./barriers.ts";
 import { clearExpiredBarriers } from "./expired_barriers.ts";
-import { endLocks, type LockSpace } from "../../txn/locks/lock_scan.ts";
+import { forceResolveRange, type LockSpace } from "../../txn/locks/lock_scan.ts";
 
 /** A GC target given as a retention period. */
 export interface GcKeep {
@@ -103,37 +103,37 @@ export async function collectGarbage(
   const start = startOfLongCall(session, { name: "gc", options, defaults });
   return await runOperation(session, start, async (operation) => {
     const { deadline } = operation;
-    const ask = <T>(work: (call: PdOperationCall) => Promise<T>): Promise<T> =>
+    const callPd = <T>(work: (call: PdOperationCall) => Promise<T>): Promise<T> =>
       pdStep(operation, session.settings.timeoutMs, work);
     // PD does not validate the target, and a future safe point would invalidate new transactions.
-    if (typeof upTo === "bigint") await clock.assertPast(upTo, operation, WHAT);
-    const state = await ask((call) => calls.stateToCollect(scope, call));
+    if (typeof upTo === "bigint") await clock.assertPast(upTo, operation, ACTION);
+    const state = await callPd((call) => calls.stateToCollect(scope, call));
     const target = typeof upTo === "bigint"
       ? upTo
       : laterOf(before(await session.oracle.timestamp(operation), upTo.keepMs), state.txnSafePoint);
     assertNotBehind(target, state.txnSafePoint);
-    await ask((call) => barriers.flush(call.operation));
-    const all = await ask((call) => calls.statesIfAny(call));
+    await callPd((call) => barriers.flush(call.operation));
+    const all = await callPd((call) => calls.statesIfAny(call));
     await clearExpiredBarriers(
       gc,
       { own: state.expiredBarriers ?? [], global: all.expiredBarriers ?? [] },
-      ask,
+      callPd,
     );
     const limit = limitByKeyspaces(target, state.keyspaceId === undefined ? all.states : []);
     // A concurrent run may have advanced further; with `keepMs`, adopt its safe point.
     const toAdvance = { ...scope, staysIfLater: typeof upTo !== "bigint" || limit.ts < target };
-    const { now: safePoint, blocker = limit.blocker } = await ask((call) =>
+    const { now: safePoint, blocker = limit.blocker } = await callPd((call) =>
       calls.advanceTxnSafePoint(limit.ts, toAdvance, call)
     );
     let locks = 0, regions = 0;
-    const tell = (step: GcProgress["step"]): void =>
+    const report = (step: GcProgress["step"]): void =>
       onProgress?.(withJsonWithin({ step, safePoint, locks, regions }));
     if (safePoint > state.gcSafePoint) {
-      tell("wait");
-      do await deadline.sleep(waitMs, WHAT); while (
-        await ask((call) => calls.restoreTxnSafePoint(safePoint, scope, call))
+      report("wait");
+      do await deadline.sleep(waitMs, ACTION); while (
+        await callPd((call) => calls.restoreTxnSafePoint(safePoint, scope, call))
       );
-      tell("locks");
+      report("locks");
       // A transaction that started exactly at the safe point is valid, and is often what blocks it.
       const maxTs = safePoint - 1n;
       const space = spaceOf(state);
@@ -144,23 +144,23 @@ export async function collectGarbage(
             regionsPerTask: 1,
             concurrency,
             lookUpMs: session.settings.timeoutMs,
-            work: async (share, ofPart) => {
-              const ended = await endLocks(space, { range: share.range, maxTs }, ofPart);
+            work: async (share, child) => {
+              const resolved = await forceResolveRange(space, { range: share.range, maxTs }, child);
               // Add after the await: other tasks update the count concurrently.
-              locks += ended;
+              locks += resolved;
             },
             onDone: (share) => {
               regions += share.regions;
-              tell("locks");
+              report("locks");
             },
           }, operation);
         }
       } finally {
         space.close();
       }
-      await ask((call) => calls.advanceGcSafePoint(safePoint, scope, call));
+      await callPd((call) => calls.advanceGcSafePoint(safePoint, scope, call));
     }
-    tell("done");
+    report("done");
     return withJsonWithin({ safePoint, blocker, locks, regions });
   });
 }
@@ -200,7 +200,7 @@ function laterOf(a: Timestamp, b: Timestamp): Timestamp {
   return a > b ? a : b;
 }
 
-const WHAT = "collect garbage up to";
+const ACTION = "collect garbage up to";
 const KEEP = schema.object<GcKeep>({ keepMs: schema.number(0, Number.MAX_SAFE_INTEGER).required() });
 const GC = schema.call<GcOptions, Pick<GcOptions, "concurrency">>({
   // TiDB's delay (client-go's `gcSafePointCacheInterval`).

@@ -16,19 +16,19 @@ export interface ExpiredBarriers {
 export async function clearExpiredBarriers(
   { calls, scope: ownScope }: GcSteps,
   { own, global }: ExpiredBarriers,
-  ask: <T>(work: (call: PdOperationCall) => Promise<T>) => Promise<T>,
+  callPd: <T>(work: (call: PdOperationCall) => Promise<T>) => Promise<T>,
 ): Promise<void> {
   const excess = [
     ...own.map((barrier) => ({ ...barrier, scope: ownScope })),
     ...global.map((barrier) => ({ ...barrier, scope: { ...ownScope, isGlobal: true } })),
   ].sort((a, b) => Number(a.ts - b.ts)).slice(0, -LEFT_TO_PD);
-  for (let at = 0; at < excess.length; at += BATCH) {
+  for (let at = 0; at < excess.length; at += DELETE_CONCURRENCY) {
     const results = await Promise.allSettled(
-      excess.slice(at, at + BATCH).map(async ({ name, scope }) => {
-        const deleted = await ask((call) => calls.deleteBarrier(name, scope, call));
+      excess.slice(at, at + DELETE_CONCURRENCY).map(async ({ name, scope }) => {
+        const deleted = await callPd((call) => calls.deleteBarrier(name, scope, call));
         // PD has no conditional delete, and the owner may have renewed it since it was listed.
         if (deleted !== undefined && deleted.ttlMs > 0) {
-          await ask((call) => calls.setBarrier(deleted, scope, call));
+          await callPd((call) => calls.setBarrier(deleted, scope, call));
         }
       }),
     );
@@ -41,4 +41,4 @@ export async function clearExpiredBarriers(
  * run.
  */
 const LEFT_TO_PD = 32;
-const BATCH = 16;
+const DELETE_CONCURRENCY = 16;

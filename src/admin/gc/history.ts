@@ -11,7 +11,7 @@ import type { LockClock } from "../../txn/locks/lock_clock.ts";
 import type { TxnSession } from "../../txn/session.ts";
 import { checkReadTs } from "../../txn/snapshot/snapshot_options.ts";
 import { MAX_TS } from "../../txn/timestamps.ts";
-import { type GcBarriers, type Hold, warnOfLeftBarrier } from "./barriers.ts";
+import { type GcBarriers, type Hold, warnBarrierLeaked } from "./barriers.ts";
 
 /** Options of `client.holdHistory()`. */
 export interface HoldHistoryOptions extends CallOptions {
@@ -78,12 +78,12 @@ export async function holdHistory(
   context: HistoryContext,
   options: HoldHistoryOptions = {},
 ): Promise<HeldHistory> {
-  const { ts: given, name, ttlMs, timeoutMs, signal } = HOLD.ofCall(options);
+  const { ts: givenTs, name, ttlMs, timeoutMs, signal } = HOLD.ofCall(options);
   const { session, clock, defaults, barriers } = context;
   const start = { name: "holdHistory", options: { timeoutMs, signal }, defaults };
   return await runOperation(session, start, async (operation) => {
-    const ts = given ?? await session.oracle.timestamp(operation);
-    if (given !== undefined) await clock.assertPast(given, operation, "hold history at");
+    const ts = givenTs ?? await session.oracle.timestamp(operation);
+    if (givenTs !== undefined) await clock.assertPast(givenTs, operation, "hold history at");
     const hold = await barriers.acquire({ name, ts, ttlMs }, operation);
     // An idle client stops refreshing the PD members, so its renewals could lose track of PD.
     const idleness = session.running?.idleness;
@@ -91,11 +91,11 @@ export async function holdHistory(
       idleness.hold();
       hold.ended.signal.addEventListener("abort", () => idleness.release());
     }
-    return new Held(context, hold, { isNamed: name !== undefined });
+    return new HistoryHandle(context, hold, { isNamed: name !== undefined });
   });
 }
 
-class Held implements HeldHistory {
+class HistoryHandle implements HeldHistory {
   readonly #context: HistoryContext;
   readonly #hold: Hold;
   readonly #isNamed: boolean;
@@ -129,12 +129,12 @@ class Held implements HeldHistory {
     if (!this.#isNamed) {
       throw new TypeError('detach() needs a hold with a "name" for the next run to take over');
     }
-    await (this.#detach ??= this.#leave(options));
+    await (this.#detach ??= this.#runDetach(options));
   }
 
   release(options: CallOptions = {}): Promise<void> {
     checkCallOptions(options);
-    return this.#release ??= this.#letGo(options).catch((error) => {
+    return this.#release ??= this.#runRelease(options).catch((error) => {
       // The next call retries.
       this.#release = undefined;
       throw error;
@@ -146,11 +146,11 @@ class Held implements HeldHistory {
       await this.release();
     } catch (cause) {
       // The work that needed the history has succeeded, and the barrier expires with its TTL.
-      warnOfLeftBarrier(this.#context.session.settings.observe, this.name, cause);
+      warnBarrierLeaked(this.#context.session.settings.observe, this.name, cause);
     }
   }
 
-  async #leave(options: CallOptions): Promise<void> {
+  async #runDetach(options: CallOptions): Promise<void> {
     const { session, defaults, barriers } = this.#context;
     this.signal.throwIfAborted();
     this.#hold.outlivesClient = true;
@@ -164,7 +164,7 @@ class Held implements HeldHistory {
     }
   }
 
-  async #letGo(options: CallOptions): Promise<void> {
+  async #runRelease(options: CallOptions): Promise<void> {
     const { session, defaults, barriers, releasesLazily } = this.#context;
     const isLost = this.signal.reason instanceof SnapshotTooOldError;
     if (isLost || this.#hold.outlivesClient || session.closing.aborted) return;

@@ -23,7 +23,7 @@ export function createSafePointQuery(
     await previous;
     const deadline = Deadline.after(clock, TIMEOUT_MS, closing);
     const waitMs = sentAt + INTERVAL_MS - clock.now();
-    if (waitMs > 0) await deadline.sleep(waitMs, WHAT);
+    if (waitMs > 0) await deadline.sleep(waitMs, ACTION);
     next = undefined;
     sentAt = clock.now();
     const operation = new Operation("gc.safePoint", { deadline, environment, observer: observe });
@@ -36,10 +36,10 @@ export function createSafePointQuery(
       // The callers get the error.
       previous = next.catch(() => {});
     }
-    return deadline.race(next, WHAT);
+    return deadline.race(next, ACTION);
   };
 }
 
-const WHAT = "read the GC safe point";
+const ACTION = "read the GC safe point";
 const INTERVAL_MS = 100;
 const TIMEOUT_MS = 10_000;

@@ -6,14 +6,14 @@ import type { CommitRun } from "./run.ts";
 import { writeErrorOf } from "../locks/write_error.ts";
 import { startInBackground } from "../background.ts";
 import { type SendKeys, sendKeys, sendPrimary } from "../key_requests.ts";
-import { repeating } from "../locks/lock_calls.ts";
+import { idempotentSender } from "../locks/lock_calls.ts";
 import { CLEANUP_MS, releaseInBackground } from "../pessimistic/lock_releases.ts";
 
 /**
  * Rolls back a failed commit in the background. Must not be called after an `UndeterminedError`, because the
  * transaction may be committed.
  */
-export function cleanUp(run: CommitRun): void {
+export function rollBackInBackground(run: CommitRun): void {
   const { txn, held, mutations, primary } = run.options;
   if (run.triesOnePc || !run.hasSent) {
     // No prewrite lock exists, only pessimistic locks acquired before or during the prewrite.
@@ -23,11 +23,11 @@ export function cleanUp(run: CommitRun): void {
   }
   const keys = mutations.map(({ key }) => key);
   startInBackground(txn, { kind: "clean-up", budgetMs: CLEANUP_MS }, async (operation) => {
-    const sender = repeating(txn.session.routing.sender);
-    const send: SendKeys = async ({ region, items }, ofPart) => {
+    const sender = idempotentSender(txn.session.routing.sender);
+    const send: SendKeys = async ({ region, items }, child) => {
       const body = { startVersion: txn.startTs, keys: [...items] };
       const request = sender.request(COMMANDS.KvBatchRollback, body, { context: txn.context });
-      const reply = await sender.send(region, request, ofPart);
+      const reply = await sender.send(region, request, child);
       if (reply === STALE) return STALE;
       if (reply.error !== undefined) throw writeErrorOf(reply.error, { txn, method: "KvBatchRollback" });
       return undefined;

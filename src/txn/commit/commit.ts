@@ -11,11 +11,11 @@ import type { CommitRun } from "./run.ts";
 import { writeErrorOf } from "../locks/write_error.ts";
 import { startInBackground } from "../background.ts";
 import { sendKeys, sendPrimary } from "../key_requests.ts";
-import { repeating } from "../locks/lock_calls.ts";
-import { timestampForCommit } from "./timestamp.ts";
+import { idempotentSender } from "../locks/lock_calls.ts";
+import { fetchCommitTs } from "./timestamp.ts";
 import { commitBody } from "./requests.ts";
 
-export interface CommitWork {
+export interface CommitKeys {
   /** The prewritten keys, sorted. */
   readonly keys: readonly Uint8Array[];
   readonly commitTs: Timestamp;
@@ -28,21 +28,25 @@ export interface CommitWork {
  */
 export async function commitPrimary(
   run: CommitRun,
-  { keys, commitTs }: CommitWork,
+  { keys, commitTs }: CommitKeys,
   operation: Operation,
-): Promise<CommitWork> {
-  const part = operation.fork({ isolatesUndetermined: true });
+): Promise<CommitKeys> {
+  const child = operation.fork({ isolatesUndetermined: true });
   try {
-    return await decide(run, { keys, commitTs }, part);
+    return await commitPrimaryBatch(run, { keys, commitTs }, child);
   } catch (error) {
-    if (part.isUndetermined) throw run.undetermined(error, operation);
+    if (child.isUndetermined) throw run.markUndetermined(error, operation);
     throw error;
   } finally {
-    operation.join(part);
+    operation.join(child);
   }
 }
 
-async function decide(run: CommitRun, work: CommitWork, operation: Operation): Promise<CommitWork> {
+async function commitPrimaryBatch(
+  run: CommitRun,
+  work: CommitKeys,
+  operation: Operation,
+): Promise<CommitKeys> {
   const { txn, primary } = run.options;
   const { sender } = txn.session.routing;
   let { commitTs } = work;
@@ -58,7 +62,7 @@ async function decide(run: CommitRun, work: CommitWork, operation: Operation): P
         isRetry = true;
         if (reply === STALE) return STALE;
         if (reply.error === undefined) return undefined;
-        commitTs = await laterTimestamp(run, reply.error, operation);
+        commitTs = await retryCommitTs(run, reply.error, operation);
       }
     },
   });
@@ -69,7 +73,7 @@ async function decide(run: CommitRun, work: CommitWork, operation: Operation): P
  * Handles CommitTsExpired: a reader has pushed the primary's min_commit_ts past commitTs, so a new one is
  * fetched. Any other key error aborts the transaction.
  */
-async function laterTimestamp(run: CommitRun, error: KeyError, operation: Operation): Promise<Timestamp> {
+async function retryCommitTs(run: CommitRun, error: KeyError, operation: Operation): Promise<Timestamp> {
   const { txn, primary } = run.options;
   const { commitTsExpired } = error;
   if (commitTsExpired === undefined || !equalBytes(commitTsExpired.key, primary)) {
@@ -77,32 +81,32 @@ async function laterTimestamp(run: CommitRun, error: KeyError, operation: Operat
   }
   const { minCommitTs, attemptedCommitTs } = commitTsExpired;
   // No reader is that far ahead, so the lock or the response is corrupt (as in client-go's `commit.go`).
-  if (minCommitTs - attemptedCommitTs > MAX_AHEAD) {
+  if (minCommitTs - attemptedCommitTs > MAX_COMMIT_TS_PUSH) {
     const aheadMs = physicalMsOf((minCommitTs - attemptedCommitTs) as Timestamp);
     throw new TikvError(
       "protocol",
       `Cannot commit: the primary lock requires a commit timestamp ${aheadMs} ms ahead of the current one`,
     );
   }
-  return await timestampForCommit(run, operation);
+  return await fetchCommitTs(run, operation);
 }
 
 /**
  * Commits keys after the commit point. Failures are not returned to the caller: lock resolution commits any
  * remaining lock.
  */
-export function commitInBackground(run: CommitRun, { keys, commitTs }: CommitWork): void {
+export function commitInBackground(run: CommitRun, { keys, commitTs }: CommitKeys): void {
   if (keys.length === 0) return;
   const { txn, primary } = run.options;
-  const sender = repeating(txn.session.routing.sender);
-  startInBackground(txn, { kind: "commit", budgetMs: SECONDARIES_MS }, async (operation) => {
+  const sender = idempotentSender(txn.session.routing.sender);
+  startInBackground(txn, { kind: "commit", budgetMs: SECONDARIES_TIMEOUT_MS }, async (operation) => {
     await sendKeys(txn, keys, {
       operation,
-      send: async ({ region, items }, ofPart) => {
+      send: async ({ region, items }, child) => {
         const role = items.some((key) => equalBytes(key, primary)) ? "primary" : "secondary";
         const body = commitBody(run, { keys: items, commitTs, role });
         const request = sender.request(COMMANDS.KvCommit, body, { context: txn.writeContext });
-        const reply = await sender.send(region, request, ofPart);
+        const reply = await sender.send(region, request, child);
         if (reply === STALE) return STALE;
         // CommitTsExpired is not retried here: all keys must have the same commitTs.
         if (reply.error !== undefined) throw writeErrorOf(reply.error, { txn, method: "KvCommit" });
@@ -113,6 +117,6 @@ export function commitInBackground(run: CommitRun, { keys, commitTs }: CommitWor
 }
 
 /** client-go's `CommitSecondaryMaxBackoff`. */
-const SECONDARIES_MS = 41_000;
+const SECONDARIES_TIMEOUT_MS = 41_000;
 /** One hour, as a TSO difference. */
-const MAX_AHEAD = 3_600_000n << 18n;
+const MAX_COMMIT_TS_PUSH = 3_600_000n << 18n;

@@ -4,10 +4,10 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import { commitInBackground, commitPrimary } from "./commit.ts";
-import { cleanUp } from "./clean_up.ts";
+import { rollBackInBackground } from "./clean_up.ts";
 import type { CommitPath, CommitRun } from "./run.ts";
-import { prepareTimestamps, timestampForCommit } from "./timestamp.ts";
-import { onePcCommitTs } from "./one_phase.ts";
+import { fetchCommitTs, prepareTimestamps } from "./timestamp.ts";
+import { queryOnePcCommitTs } from "./one_phase.ts";
 import { prewriteAll } from "./prewrite.ts";
 
 export interface CommitOutcome {
@@ -27,21 +27,21 @@ export async function commitTransaction(run: CommitRun, operation: Operation): P
   emitIfLarge(run);
   try {
     await prepareTimestamps(run, operation);
-    await options.txn.checkCollected?.(operation);
+    await options.txn.checkSafePoint?.(operation);
     operation.deadline.throwIfExpired("commit");
     await prewriteAll(run, operation);
     run.discardValues();
     if (options.stashedError !== undefined) throw options.stashedError;
-    return await decide(run, operation);
+    return await finishCommit(run, operation);
   } catch (error) {
-    if (error === run.doubt) throw error;
-    cleanUp(run);
-    throw await reasonOf(run, error, operation);
+    if (error === run.undeterminedError) throw error;
+    rollBackInBackground(run);
+    throw await preferSchemaError(run, error, operation);
   }
 }
 
 /** Completes the commit after a successful prewrite. */
-async function decide(run: CommitRun, operation: Operation): Promise<CommitOutcome> {
+async function finishCommit(run: CommitRun, operation: Operation): Promise<CommitOutcome> {
   // A CheckNotExists mutation writes no lock.
   const mutations = run.options.mutations.filter(({ op }) => op !== "check-not-exists");
   const keys = mutations.map(({ key }) => key);
@@ -51,12 +51,12 @@ async function decide(run: CommitRun, operation: Operation): Promise<CommitOutco
     commitInBackground(run, { keys, commitTs });
     return { commitTs, path: "async" };
   }
-  if (run.hasOnePcDoubt) {
-    run.onePcCommitTs = await onePcCommitTs(run, operation);
+  if (run.isOnePcPending) {
+    run.onePcCommitTs = await queryOnePcCommitTs(run, operation);
     if (run.onePcCommitTs !== 0n) return { commitTs: run.onePcCommitTs as Timestamp, path: "1pc" };
-    run.hasOnePcDoubt = false;
+    run.isOnePcPending = false;
   }
-  const commitTs = await timestampForCommit(run, operation);
+  const commitTs = await fetchCommitTs(run, operation);
   // Only CheckNotExists mutations: there is no lock to commit.
   if (keys.length === 0) return { commitTs, path: "2pc" };
   const rest = await commitPrimary(run, { keys, commitTs }, operation);
@@ -65,7 +65,7 @@ async function decide(run: CommitRun, operation: Operation): Promise<CommitOutco
 }
 
 /** A schema change can cause an assertion failure, so an error from `checkSchema` takes precedence. */
-async function reasonOf(run: CommitRun, error: unknown, operation: Operation): Promise<unknown> {
+async function preferSchemaError(run: CommitRun, error: unknown, operation: Operation): Promise<unknown> {
   const { checkSchema, txn } = run.options;
   if (checkSchema === undefined || operation.deadline.isAbortReason(error)) return error;
   if (!TikvError.is(error) || error.kind !== "assertion-failed") return error;

@@ -15,7 +15,7 @@ export interface CommitMutation {
 }
 
 /** The buffered state of a key at commit. */
-export interface MutationFacts {
+export interface BufferedKey {
   readonly isPessimistic: boolean;
   readonly flags: KeyFlags;
   readonly write: PendingWrite;
@@ -31,14 +31,14 @@ export interface MutationFacts {
  * A locked key gets at least a Lock mutation, so that the commit releases the lock and fails if it was lost.
  * (client-go leaks the lock of a filtered delete.)
  */
-export function opOf(facts: MutationFacts): CommitMutation["op"] | undefined {
-  const { isPessimistic, flags, write, isFiltered } = facts;
-  if (isFiltered || write.kind === "lock-only") return LOCK_OPS[facts.lock];
+export function opOf(buffered: BufferedKey): CommitMutation["op"] | undefined {
+  const { isPessimistic, flags, write, isFiltered } = buffered;
+  if (isFiltered || write.kind === "lock-only") return LOCK_OPS[buffered.lock];
   const isPresumed = hasFlag(flags, KEY_FLAG.presumeNotExists);
   if (write.kind === "value") return isPresumed ? "insert" : "put";
   // Inserted and then deleted: only the uniqueness check remains.
   if (isPresumed && !isPessimistic) return "check-not-exists";
-  return hasFlag(flags, KEY_FLAG.newlyInserted) ? LOCK_OPS[facts.lock] : "delete";
+  return hasFlag(flags, KEY_FLAG.newlyInserted) ? LOCK_OPS[buffered.lock] : "delete";
 }
 
 /** Returns the key's assertion. Both flags together mean "unknown". */
@@ -50,7 +50,7 @@ export function assertionOf(flags: KeyFlags): CommitMutation["assertion"] {
 }
 
 /** Returns the pessimistic action for a key. */
-export function checkOf({ isPessimistic, flags, lock }: MutationFacts): CommitMutation["check"] {
+export function pessimisticActionOf({ isPessimistic, flags, lock }: BufferedKey): CommitMutation["check"] {
   if (!isPessimistic) return "none";
   if (lock !== "none") return "lock";
   return hasFlag(flags, KEY_FLAG.needConstraintCheckInPrewrite) ? "constraint" : "none";
@@ -60,7 +60,7 @@ const LOCK_OPS = {
   "none": undefined,
   "exclusive": "lock",
   "shared": "shared-lock",
-} as const satisfies Readonly<Record<MutationFacts["lock"], CommitMutation["op"] | undefined>>;
+} as const satisfies Readonly<Record<BufferedKey["lock"], CommitMutation["op"] | undefined>>;
 
 /** The size of a mutation for batching, in bytes. */
 export function sizeOfMutation({ key, value }: CommitMutation): number {

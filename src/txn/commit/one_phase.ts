@@ -10,7 +10,7 @@ import type { CommitRun } from "./run.ts";
  * needed because TiKV reports success for a later prewrite or commit of such a transaction without returning
  * its commitTs.
  */
-export async function onePcCommitTs(run: CommitRun, operation: Operation): Promise<bigint> {
+export async function queryOnePcCommitTs(run: CommitRun, operation: Operation): Promise<bigint> {
   const { txn, primary } = run.options;
   const { session, startTs, context } = txn;
   const request = session.routing.sender.request(COMMANDS.KvCheckTxnStatus, {
@@ -22,12 +22,12 @@ export async function onePcCommitTs(run: CommitRun, operation: Operation): Promi
     rollbackIfNotExist: false,
     verifyIsPrimary: true,
   }, { context });
-  const part = operation.fork({ isolatesUndetermined: true });
+  const child = operation.fork({ isolatesUndetermined: true });
   try {
-    return (await sendToKey(session.routing, primary, { request, operation: part })).commitVersion;
+    return (await sendToKey(session.routing, primary, { request, operation: child })).commitVersion;
   } catch (error) {
-    throw run.undetermined(error, operation);
+    throw run.markUndetermined(error, operation);
   } finally {
-    operation.join(part);
+    operation.join(child);
   }
 }

@@ -28,16 +28,19 @@ export async function preSplit(run: CommitRun, operation: Operation): Promise<vo
     if (items.length >= run.limits.preSplitKeys) keys.push(...splitKeysOf(run, items));
   }
   if (keys.length === 0) return;
-  const timeoutMs = Math.min(MAX_SPLIT_MS, operation.deadline.remainingMs() * SHARE);
-  const part = operation.fork({ deadline: operation.deadline.within(timeoutMs), isolatesUndetermined: true });
+  const timeoutMs = Math.min(MAX_SPLIT_MS, operation.deadline.remainingMs() * SPLIT_DEADLINE_RATIO);
+  const child = operation.fork({
+    deadline: operation.deadline.within(timeoutMs),
+    isolatesUndetermined: true,
+  });
   try {
-    await splitter.split(keys, part);
+    await splitter.split(keys, child);
   } catch (cause) {
     operation.deadline.throwIfExpired("split regions before a huge transaction");
     const message = "Failed to pre-split regions for a large transaction; using the existing regions";
     settings.observe({ type: "warning", message, cause });
   } finally {
-    operation.join(part);
+    operation.join(child);
   }
 }
 
@@ -57,4 +60,4 @@ function splitKeysOf({ limits }: CommitRun, mutations: readonly CommitMutation[]
 /** The upper bound of client-go's `splitRegionBackoff`. */
 const MAX_SPLIT_MS = 120_000;
 /** The fraction of the remaining deadline that splitting may use. */
-const SHARE = 0.25;
+const SPLIT_DEADLINE_RATIO = 0.25;

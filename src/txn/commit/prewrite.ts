@@ -12,15 +12,15 @@ import { STALE, type Stale } from "../../region/stale.ts";
 import type { PrewriteReply } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { conflictWithLock, lockWaitError } from "../locks/write_error.ts";
-import { around } from "../key_requests.ts";
-import { lockWeigher } from "../limits.ts";
+import { windowAround } from "../key_requests.ts";
+import { lockSizer } from "../limits.ts";
 import type { CommitRun } from "./run.ts";
 import type { CommitMutation } from "./mutation.ts";
 import type { LockWatch } from "../locks/lock_registry.ts";
-import { onePcCommitTs } from "./one_phase.ts";
+import { queryOnePcCommitTs } from "./one_phase.ts";
 import { preSplit } from "./pre_split.ts";
-import { judge } from "./prewrite_errors.ts";
-import { lockTtlMs, MAX_TXN_SIZE, prewriteBody, type PrewritePart } from "./requests.ts";
+import { classifyKeyErrors } from "./prewrite_errors.ts";
+import { lockTtlMs, MAX_TXN_SIZE, type PrewriteBatch, prewriteBody } from "./requests.ts";
 
 /**
  * Prewrites all keys. Rejects with an `UndeterminedError` if a request without a response may have committed
@@ -32,30 +32,30 @@ export async function prewriteAll(run: CommitRun, operation: Operation): Promise
   try {
     await preSplit(run, whole);
     const { mutations } = run.options;
-    const isLarge = mutations.length > MANY_KEYS && run.sizeBytes > run.limits.batchBytes;
-    const parts = isLarge
-      ? new LargeCommit(run)
-      : await partsOf(run, { mutations, origin: undefined }, whole);
-    await runParts(parts, (part, ofPart) => prewritePart(run, part, ofPart), {
+    const isLarge = mutations.length > LAZY_BATCHING_KEYS && run.sizeBytes > run.limits.batchBytes;
+    const batches = isLarge
+      ? new LazyBatches(run)
+      : await buildBatches(run, { mutations, origin: undefined }, whole);
+    await runParts(batches, (batch, child) => prewriteBatch(run, batch, child), {
       operation: whole,
       concurrency: session.routing.concurrency,
     });
   } catch (error) {
-    if (run.doubt !== undefined) throw run.doubt;
+    if (run.undeterminedError !== undefined) throw run.undeterminedError;
     // A key that failed its assertion has no lock, so the transaction cannot have committed.
     const { assertionError } = run;
-    if (assertionError !== undefined) throw isUndetermined(error, whole) ? assertionError : error;
+    if (assertionError !== undefined) throw isUndeterminedError(error, whole) ? assertionError : error;
     // Nor can it have committed if some key was never sent.
     if (whole.isUndetermined && run.isDecidedByPrewrite && run.unsentKeys === 0) {
       // The 1PC request is no longer in flight, so CheckTxnStatus gives the final outcome.
       if (run.triesOnePc && whole.doubt === "decided" && !operation.deadline.isExpired()) {
-        run.onePcCommitTs = await onePcCommitTs(run, operation);
+        run.onePcCommitTs = await queryOnePcCommitTs(run, operation);
         if (run.onePcCommitTs !== 0n) return;
         throw error;
       }
-      throw run.undetermined(error, operation);
+      throw run.markUndetermined(error, operation);
     }
-    if (!isUndetermined(error, whole)) throw error;
+    if (!isUndeterminedError(error, whole)) throw error;
     const { startTs } = run.options.txn;
     throw new TxnAbortedError("Transaction aborted: a store could not confirm a prewrite", {
       startTs,
@@ -67,46 +67,46 @@ export async function prewriteAll(run: CommitRun, operation: Operation): Promise
   if (run.assertionError !== undefined) throw run.assertionError;
 }
 
-interface PartsSource {
+interface BatchInput {
   readonly mutations: readonly CommitMutation[];
   /** The batch that is being regrouped after a region error. */
-  readonly origin: PrewritePart | undefined;
+  readonly origin: PrewriteBatch | undefined;
 }
 
 /** Groups mutations by region and size, the primary's batch first. More than one batch disables 1PC. */
-async function partsOf(
+async function buildBatches(
   run: CommitRun,
-  { mutations, origin }: PartsSource,
+  { mutations, origin }: BatchInput,
   operation: Operation,
-): Promise<PrewritePart[]> {
+): Promise<PrewriteBatch[]> {
   const { regions } = run.options.txn.session.routing;
   const groups = await shardItems(mutations, { regions, operation, keyOf: ({ key }) => key, cut: whole });
   if (origin === undefined) run.regions = groups.length;
-  const parts = groups.flatMap(({ region, items }) => {
-    const pieces = cutByBytes(items, weigherOf(run), run.limits.batchBytes);
-    const isSame = origin !== undefined && groups.length === 1 && pieces.length === 1;
+  const batches = groups.flatMap(({ region, items }) => {
+    const chunks = cutByBytes(items, sizerOf(run), run.limits.batchBytes);
+    const isSame = origin !== undefined && groups.length === 1 && chunks.length === 1;
     // After regrouping, the region's key count is unknown: disable resolve-lock-lite.
     const txnSize = isSame ? origin.txnSize : origin === undefined ? BigInt(items.length) : MAX_TXN_SIZE;
-    return pieces.map((piece): PrewritePart => ({
+    return chunks.map((chunk): PrewriteBatch => ({
       region,
-      mutations: piece,
+      mutations: chunk,
       txnSize,
       isSent: origin?.isSent ?? false,
       isRetry: origin?.isRetry ?? false,
       doubt: operation.doubt,
     }));
   });
-  if (parts.length > 1 && run.triesOnePc) {
+  if (batches.length > 1 && run.triesOnePc) {
     run.triesOnePc = false;
-    if (operation.isUndetermined) run.hasOnePcDoubt = true;
+    if (operation.isUndetermined) run.isOnePcPending = true;
   }
-  const at = parts.findIndex((part) => hasPrimary(run, part));
-  const [first] = at > 0 ? parts.splice(at, 1) : [];
-  return first === undefined ? parts : [first, ...parts];
+  const at = batches.findIndex((batch) => hasPrimary(run, batch));
+  const [first] = at > 0 ? batches.splice(at, 1) : [];
+  return first === undefined ? batches : [first, ...batches];
 }
 
-function weigherOf({ options, limits }: CommitRun): (mutation: CommitMutation) => number {
-  return lockWeigher(options.primary, {
+function sizerOf({ options, limits }: CommitRun): (mutation: CommitMutation) => number {
+  return lockSizer(options.primary, {
     batchBytes: limits.batchBytes,
     settings: options.txn.session.settings,
   });
@@ -116,7 +116,7 @@ function weigherOf({ options, limits }: CommitRun): (mutation: CommitMutation) =
  * Builds the batches of a large commit lazily, so that sending overlaps with grouping. The primary's batch
  * comes first.
  */
-class LargeCommit implements PartSource<PrewritePart> {
+class LazyBatches implements PartSource<PrewriteBatch> {
   readonly #run: CommitRun;
   #rest: ItemsSource<CommitMutation> | undefined;
 
@@ -129,11 +129,11 @@ class LargeCommit implements PartSource<PrewritePart> {
     return this.#rest?.isOver === true;
   }
 
-  async next(operation: Operation): Promise<PrewritePart[]> {
+  async next(operation: Operation): Promise<PrewriteBatch[]> {
     const run = this.#run;
     if (this.#rest !== undefined) {
-      const parts = await this.#rest.next(operation);
-      return parts.map(({ region, items }) => ({
+      const batches = await this.#rest.next(operation);
+      return batches.map(({ region, items }) => ({
         region,
         mutations: items,
         // The region's key count is not known yet.
@@ -144,61 +144,61 @@ class LargeCommit implements PartSource<PrewritePart> {
       }));
     }
     const { txn, mutations, primary } = run.options;
-    const some = around(mutations, mutations.findIndex(({ key }) => equalBytes(key, primary)));
-    const [first] = await partsOf(run, { mutations: some, origin: undefined }, operation);
+    const nearPrimary = windowAround(mutations, mutations.findIndex(({ key }) => equalBytes(key, primary)));
+    const [first] = await buildBatches(run, { mutations: nearPrimary, origin: undefined }, operation);
     const done = new Set(first?.mutations);
     this.#rest = new ItemsSource({
       regions: txn.session.routing.regions,
       items: mutations.filter((mutation) => !done.has(mutation)),
       keyOf: ({ key }) => key,
       most: run.limits.batchBytes,
-      sizeOf: weigherOf(run),
+      sizeOf: sizerOf(run),
     });
     return first === undefined ? [] : [{ ...first, txnSize: MAX_TXN_SIZE }];
   }
 }
 
-async function prewritePart(
+async function prewriteBatch(
   run: CommitRun,
-  part: PrewritePart,
+  batch: PrewriteBatch,
   operation: Operation,
-): Promise<PrewritePart[] | undefined> {
+): Promise<PrewriteBatch[] | undefined> {
   const { txn: { locks, startTs, context }, lockInserts } = run.options;
-  if (part.doubt !== undefined) operation.markUndetermined(part.doubt);
+  if (batch.doubt !== undefined) operation.markUndetermined(batch.doubt);
   let watch: LockWatch | undefined;
   let holderTs: bigint | undefined;
   try {
     for (;;) {
       operation.deadline.throwIfExpired("prewrite");
-      const reply = await send(run, part, operation);
+      const reply = await sendPrewrite(run, batch, operation);
       if (reply === STALE) {
-        const parts = await partsOf(run, { mutations: part.mutations, origin: part }, operation);
+        const batches = await buildBatches(run, { mutations: batch.mutations, origin: batch }, operation);
         // Each new batch inherits the undetermined state, and its response clears it.
-        if (parts.length > 1) operation.settleDoubt();
-        return parts;
+        if (batches.length > 1) operation.settleDoubt();
+        return batches;
       }
       if (reply.errors.length === 0) {
-        onPrewritten(run, part, reply);
+        onPrewritten(run, batch, reply);
         return undefined;
       }
-      const { failure, assertion, locks: found, isSettled, isRefuted } = judge(run, reply.errors);
+      const { failure, assertion, locks: found, isFinal, isUnapplied } = classifyKeyErrors(run, reply.errors);
       const { pastDoubt } = operation;
       // An earlier attempt that is still in flight may not hit this error, unless the error is permanent.
-      const isOver = pastDoubt === "open" ? isSettled : isRefuted;
+      const isOver = pastDoubt === "open" ? isFinal : isUnapplied;
       if (pastDoubt !== undefined && !isOver) operation.markUndetermined(pastDoubt);
       if (failure !== undefined) throw failure;
       if (assertion !== undefined) run.assertionError ??= assertion;
       const [blocker] = found;
       if (blocker === undefined) return undefined;
       // If this is the only batch, the transaction has no prewrite lock that blocks others.
-      const hasOtherBatches = part.mutations.length < run.options.mutations.length;
+      const hasOtherBatches = batch.mutations.length < run.options.mutations.length;
       if (lockInserts !== undefined) {
         await lockInserts({ keys: found.map(({ key }) => key), hasOtherBatches }, operation);
         continue;
       }
       if (watch === undefined) {
         watch = locks.waits.watch(startTs);
-        run.partsHeldUp++;
+        run.blockedBatches++;
       }
       watch.update(found);
       const waitMs = await locks.breakLocks(found, { startTs, context, releasesRegion: true }, operation);
@@ -210,46 +210,46 @@ async function prewritePart(
           throw conflictWithLock(run.options.txn, blocker);
         }
         const cause = lockWaitError(run.options.txn, blocker, "the prewrite is blocked");
-        await operation.backoffs.wait("txnLock", cause, { regionId: part.region.id, maxMs: waitMs });
+        await operation.backoffs.wait("txnLock", cause, { regionId: batch.region.id, maxMs: waitMs });
       }
     }
   } finally {
     if (watch !== undefined) {
       watch.done();
-      run.partsHeldUp--;
+      run.blockedBatches--;
     }
   }
 }
 
-async function send(
+async function sendPrewrite(
   run: CommitRun,
-  part: PrewritePart,
+  batch: PrewriteBatch,
   operation: Operation,
 ): Promise<PrewriteReply | Stale> {
   const { session, writeContext: context } = run.options.txn;
   const { sender } = session.routing;
-  const body = prewriteBody(run, part, hasPrimary(run, part));
-  const request = sender.request(COMMANDS.KvPrewrite, body, { context, isRetry: part.isRetry });
+  const body = prewriteBody(run, batch, hasPrimary(run, batch));
+  const request = sender.request(COMMANDS.KvPrewrite, body, { context, isRetry: batch.isRetry });
   const attempts = operation.attempts;
   try {
-    return await sender.send(part.region, request, operation);
+    return await sender.send(batch.region, request, operation);
   } catch (error) {
-    if (!isUndetermined(error, operation) || run.isDecidedByPrewrite) throw error;
+    if (!isUndeterminedError(error, operation) || run.isDecidedByPrewrite) throw error;
     // In 2PC a prewrite is idempotent and is not the commit point, so it is safe to retry.
     operation.settleDoubt();
-    await operation.backoffs.wait("regionMiss", error, { regionId: part.region.id });
+    await operation.backoffs.wait("regionMiss", error, { regionId: batch.region.id });
     return STALE;
   } finally {
-    if (operation.attempts > attempts && !part.isSent) {
-      part.isSent = true;
-      run.unsentKeys -= part.mutations.length;
+    if (operation.attempts > attempts && !batch.isSent) {
+      batch.isSent = true;
+      run.unsentKeys -= batch.mutations.length;
     }
     // An earlier attempt may have been applied: set is_retry_request.
-    if (operation.attempts > attempts + 1 || operation.pastDoubt === "open") part.isRetry = true;
+    if (operation.attempts > attempts + 1 || operation.pastDoubt === "open") batch.isRetry = true;
   }
 }
 
-function onPrewritten(run: CommitRun, part: PrewritePart, reply: PrewriteReply): void {
+function onPrewritten(run: CommitRun, batch: PrewriteBatch, reply: PrewriteReply): void {
   if (run.triesOnePc) {
     if (reply.onePcCommitTs !== 0n) {
       run.onePcCommitTs = reply.onePcCommitTs;
@@ -262,7 +262,7 @@ function onPrewritten(run: CommitRun, part: PrewritePart, reply: PrewriteReply):
     }
   } else if (reply.onePcCommitTs !== 0n) {
     // The store has committed part of the transaction, which cannot be rolled back.
-    throw run.undetermined(
+    throw run.markUndetermined(
       new TikvError("protocol", "Invalid prewrite response: unrequested one-phase commit"),
     );
   } else if (run.usesAsyncCommit) {
@@ -272,25 +272,25 @@ function onPrewritten(run: CommitRun, part: PrewritePart, reply: PrewriteReply):
   }
   // The primary is locked: keep it alive during lock waits, the commit wait and validation. Most transactions
   // finish before the first heartbeat.
-  if (!hasPrimary(run, part)) return;
+  if (!hasPrimary(run, batch)) return;
   run.options.keepAlive({
     ttlMs: lockTtlMs(run.sizeBytes, 0),
     // TiKV does not detect deadlocks between prewrites. Pausing heartbeats lets the lock expire and breaks
     // the cycle.
-    isHeldUp: () => run.partsHeldUp > 0,
+    isBlocked: () => run.blockedBatches > 0,
   });
 }
 
-function isUndetermined(error: unknown, { deadline }: Operation): boolean {
+function isUndeterminedError(error: unknown, { deadline }: Operation): boolean {
   return TikvError.is(error) && error.kind === "undetermined" && !deadline.isAbortReason(error);
 }
 
-function hasPrimary(run: CommitRun, { mutations }: PrewritePart): boolean {
+function hasPrimary(run: CommitRun, { mutations }: PrewriteBatch): boolean {
   return mutations.some(({ key }) => equalBytes(key, run.options.primary));
 }
 
 /** Above this number of keys, batches are built lazily. */
-const MANY_KEYS = 1_024;
+const LAZY_BATCHING_KEYS = 1_024;
 
 function whole<T>(items: readonly T[]): readonly (readonly T[])[] {
   return [items];

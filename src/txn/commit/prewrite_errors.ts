@@ -6,10 +6,10 @@ import { KeyExistsError, TikvError } from "../../errors.ts";
 import { conflictWithLock, writeErrorOf } from "../locks/write_error.ts";
 import type { CommitRun } from "./run.ts";
 import type { CommitMutation } from "./mutation.ts";
-import { singleLocksOf } from "../locks/lock.ts";
+import { expandSharedLock } from "../locks/lock.ts";
 
 /** The classified key errors of one prewrite response. */
-export interface PrewriteVerdict {
+export interface PrewriteErrors {
   /** Aborts the commit. */
   readonly failure: TikvError | undefined;
   /** Also aborts the commit, but any other failure takes precedence because it may be the cause. */
@@ -19,15 +19,15 @@ export interface PrewriteVerdict {
   /**
    * The error is permanent: no attempt with these keys can commit the transaction, even one still in flight.
    */
-  readonly isSettled: boolean;
+  readonly isFinal: boolean;
   /**
    * No earlier attempt was applied: TiKV would have found this transaction's lock or commit record on the
    * key.
    */
-  readonly isRefuted: boolean;
+  readonly isUnapplied: boolean;
 }
 
-export function judge(run: CommitRun, errors: readonly KeyError[]): PrewriteVerdict {
+export function classifyKeyErrors(run: CommitRun, errors: readonly KeyError[]): PrewriteErrors {
   const { txn, isPessimistic, failsOnLock } = run.options;
   const locks: LockInfo[] = [];
   let assertion: TikvError | undefined;
@@ -35,24 +35,24 @@ export function judge(run: CommitRun, errors: readonly KeyError[]): PrewriteVerd
     if (error.locked === undefined) {
       const failure = failureOf(run, error);
       if (failure.kind !== "assertion-failed") {
-        const isSettled = isFinal(run, error);
-        return { failure, assertion, locks, isSettled, isRefuted: isSettled };
+        const isSettled = isPermanent(run, error);
+        return { failure, assertion, locks, isFinal: isSettled, isUnapplied: isSettled };
       }
       assertion ??= failure;
       continue;
     }
-    for (const lock of singleLocksOf(error.locked)) {
+    for (const lock of expandSharedLock(error.locked)) {
       // Do not wait for a younger transaction: its commit would be a write conflict anyway.
       if (failsOnLock || (!isPessimistic && lock.lockVersion > txn.startTs)) {
         const failure = conflictWithLock(txn, lock);
-        return { failure, assertion, locks, isSettled: false, isRefuted: writes(run, lock.key) };
+        return { failure, assertion, locks, isFinal: false, isUnapplied: locksKey(run, lock.key) };
       }
       locks.push(lock);
     }
   }
   const isSettled = locks.length === 0;
-  const isRefuted = isSettled || locks.some(({ key }) => writes(run, key));
-  return { failure: undefined, assertion, locks, isSettled, isRefuted };
+  const isRefuted = isSettled || locks.some(({ key }) => locksKey(run, key));
+  return { failure: undefined, assertion, locks, isFinal: isSettled, isUnapplied: isRefuted };
 }
 
 function failureOf(run: CommitRun, error: KeyError): TikvError {
@@ -79,13 +79,13 @@ function failureOf(run: CommitRun, error: KeyError): TikvError {
  * applied. The exception is a conflict on a CheckNotExists key: it is not locked, so another transaction may
  * have written it after that attempt.
  */
-function isFinal(run: CommitRun, { conflict, alreadyExist }: KeyError): boolean {
+function isPermanent(run: CommitRun, { conflict, alreadyExist }: KeyError): boolean {
   if (alreadyExist !== undefined) return true;
   return conflict !== undefined && mutationOf(run, conflict.key)?.op !== "check-not-exists";
 }
 
 /** Whether the prewrite locks the key. */
-function writes(run: CommitRun, key: Uint8Array): boolean {
+function locksKey(run: CommitRun, key: Uint8Array): boolean {
   const mutation = mutationOf(run, key);
   return mutation !== undefined && mutation.op !== "check-not-exists";
 }

@@ -27,7 +27,7 @@ export function lockTtlMs(sizeBytes: number, elapsedMs: number): number {
 }
 
 /** The mutations of one prewrite request. */
-export interface PrewritePart {
+export interface PrewriteBatch {
   readonly region: Region;
   readonly mutations: readonly CommitMutation[];
   /** The number of the transaction's keys in the region, or `MAX_TXN_SIZE`. */
@@ -41,10 +41,10 @@ export interface PrewritePart {
 }
 
 /** Builds a PrewriteRequest. In async commit, the primary's batch lists all secondaries. */
-export function prewriteBody(run: CommitRun, part: PrewritePart, hasPrimary: boolean): PrewriteBody {
+export function prewriteBody(run: CommitRun, batch: PrewriteBatch, hasPrimary: boolean): PrewriteBody {
   const { options } = run;
   const { txn, primary, isPessimistic, assertionLevel } = options;
-  const { mutations } = part;
+  const { mutations } = batch;
   const { usesAsyncCommit, triesOnePc } = run;
   return {
     mutations: mutations.map(mutationBody),
@@ -52,7 +52,7 @@ export function prewriteBody(run: CommitRun, part: PrewritePart, hasPrimary: boo
     startVersion: txn.startTs,
     lockTtl: prewriteTtl(run),
     ...(isPessimistic ? { pessimisticActions: mutations.map(({ check }) => ACTIONS[check]) } : {}),
-    txnSize: part.txnSize,
+    txnSize: batch.txnSize,
     forUpdateTs: isPessimistic ? run.forUpdateTs : 0n,
     minCommitTs: options.validate === undefined ? run.minCommitTs : 0n,
     maxCommitTs: usesAsyncCommit || triesOnePc ? run.maxCommitTs : 0n,

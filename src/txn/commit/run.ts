@@ -5,7 +5,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import type { ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { type TikvError, UndeterminedError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
-import type { AliveOptions } from "../heartbeat.ts";
+import type { KeepAliveOptions } from "../heartbeat.ts";
 import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
 import { COMMIT_LIMITS, type CommitLimits } from "../limits.ts";
 import { type CommitMutation, sizeOfMutation } from "./mutation.ts";
@@ -87,7 +87,7 @@ export interface CommitterOptions {
    */
   readonly validate?: ((commitTs: Timestamp, operation: Operation) => Promise<void>) | undefined;
   /** Starts the heartbeat; called once the primary is prewritten. */
-  readonly keepAlive: (options: AliveOptions) => void;
+  readonly keepAlive: (options: KeepAliveOptions) => void;
 }
 
 /** The state of one commit, like client-go's `twoPhaseCommitter`. */
@@ -113,17 +113,17 @@ export class CommitRun {
    * A 1PC prewrite got no response, and a region split then forced several batches. The first request may
    * have committed the transaction.
    */
-  hasOnePcDoubt = false;
+  isOnePcPending = false;
   /** The number of regions written, if known. */
   regions = 0;
   /** The number of prewrite batches that are waiting for locks. */
-  partsHeldUp = 0;
+  blockedBatches = 0;
   /** Deferred, because any other failure may be its cause and takes precedence. */
   assertionError: TikvError | undefined;
   /** Set if the commit wait had to back off. */
   lag: CommitLag | undefined;
   /** Set once the outcome is undetermined. */
-  doubt: UndeterminedError | undefined;
+  undeterminedError: UndeterminedError | undefined;
 
   constructor(options: CommitterOptions) {
     const { txn, mutations, isPessimistic } = options;
@@ -149,7 +149,7 @@ export class CommitRun {
 
   /** Whether the prewrite is the commit point, so that a lost response leaves the outcome undetermined. */
   get isDecidedByPrewrite(): boolean {
-    return this.triesOnePc || this.usesAsyncCommit || this.hasOnePcDoubt;
+    return this.triesOnePc || this.usesAsyncCommit || this.isOnePcPending;
   }
 
   /** Whether any prewrite has been sent. */
@@ -181,17 +181,17 @@ export class CommitRun {
   }
 
   /** Marks the commit as undetermined and returns the error for the caller. */
-  undetermined(error: unknown, operation?: Operation): UndeterminedError {
+  markUndetermined(error: unknown, operation?: Operation): UndeterminedError {
     const { txn, primary } = this.options;
     // Unwrap an UndeterminedError from a lower layer, but keep the caller's abort reason as it is.
-    const isOurs = error instanceof UndeterminedError && operation?.deadline.isAbortReason(error) !== true;
-    const cause = isOurs ? error.cause ?? error : error;
-    const seen = error instanceof Error ? `: ${error.message}` : "";
-    return this.doubt ??= new UndeterminedError(`Commit outcome is undetermined${seen}`, {
+    const isWrapped = error instanceof UndeterminedError && operation?.deadline.isAbortReason(error) !== true;
+    const cause = isWrapped ? error.cause ?? error : error;
+    const detail = error instanceof Error ? `: ${error.message}` : "";
+    return this.undeterminedError ??= new UndeterminedError(`Commit outcome is undetermined${detail}`, {
       cause,
       startTs: txn.startTs,
       primary,
-      resolve: (options) => txn.askFate(primary, options),
+      resolve: (options) => txn.outcome(primary, options),
     });
   }
 }

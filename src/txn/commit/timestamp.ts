@@ -26,7 +26,7 @@ export async function prepareTimestamps(run: CommitRun, operation: Operation): P
 }
 
 /** Fetches the commitTs of a 2PC after the prewrite. Throws if a check rejects it. */
-export async function timestampForCommit(run: CommitRun, operation: Operation): Promise<Timestamp> {
+export async function fetchCommitTs(run: CommitRun, operation: Operation): Promise<Timestamp> {
   const { acceptsCommitTs, checkSchema, validate, txn } = run.options;
   let commitTs = await timestampAfterWait(run, operation);
   // These locks have no min_commit_ts, so TiKV does not enforce it. A fair lock can follow a version whose
@@ -61,19 +61,19 @@ async function timestampAfterWait(run: CommitRun, operation: Operation): Promise
   const { untilTs, timeoutMs } = commitWait;
   let lagMs = physicalMsOf(untilTs) - physicalMsOf(first);
   if (timeoutMs <= 0 || lagMs > timeoutMs) throw lagError(lagMs);
-  const part = operation.fork({ deadline: operation.deadline.within(timeoutMs) });
+  const child = operation.fork({ deadline: operation.deadline.within(timeoutMs) });
   try {
     for (let retries = 1;; retries++) {
       // End the last backoff just before the deadline.
-      const maxMs = Math.max(1, Math.min(lagMs + 1, part.deadline.remainingMs() - 1));
-      await part.backoffs.wait("commitTSLag", lagError(lagMs), { maxMs });
-      const next = await oracle.timestamp(part);
-      run.lag = { firstTs: first, retries, waitedMs: part.backoffs.totalWaitMs };
+      const maxMs = Math.max(1, Math.min(lagMs + 1, child.deadline.remainingMs() - 1));
+      await child.backoffs.wait("commitTSLag", lagError(lagMs), { maxMs });
+      const next = await oracle.timestamp(child);
+      run.lag = { firstTs: first, retries, waitedMs: child.backoffs.totalWaitMs };
       if (next > untilTs) return next;
       lagMs = physicalMsOf(untilTs) - physicalMsOf(next);
     }
   } finally {
-    operation.join(part);
+    operation.join(child);
   }
 }
 

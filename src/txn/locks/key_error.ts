@@ -16,9 +16,9 @@ import {
   type WriteConflictReason,
 } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
-import { singleLocksOf } from "./lock.ts";
+import { expandSharedLock } from "./lock.ts";
 
-export interface KeyErrorFacts {
+export interface KeyErrorContext {
   /** The RPC that failed, such as `"KvPrewrite"`. */
   readonly method: string;
   /** Include keys and TiKV's error text in messages. */
@@ -27,159 +27,163 @@ export interface KeyErrorFacts {
 
 /** Returns the locks of a `locked` error; empty for any other error. */
 export function locksInError({ locked }: KeyError): readonly LockInfo[] {
-  return locked === undefined ? [] : singleLocksOf(locked);
+  return locked === undefined ? [] : expandSharedLock(locked);
 }
 
 /** Converts a key error. Callers handle `locked` first, so here it is a protocol error. */
-export function keyErrorOf(error: KeyError, facts: KeyErrorFacts): TikvError {
-  for (const row of ROWS) {
-    const made = row(error, facts);
-    if (made !== undefined) return made;
+export function keyErrorOf(error: KeyError, call: KeyErrorContext): TikvError {
+  for (const mapper of MAPPERS) {
+    const mapped = mapper(error, call);
+    if (mapped !== undefined) return mapped;
   }
-  return new TikvError("protocol", `Invalid response to ${facts.method}: empty key error`, {
-    context: contextOf(facts),
+  return new TikvError("protocol", `Invalid response to ${call.method}: empty key error`, {
+    context: contextOf(call),
   });
 }
 
-type Row = (error: KeyError, facts: KeyErrorFacts) => TikvError | undefined;
+type KeyErrorMapper = (error: KeyError, call: KeyErrorContext) => TikvError | undefined;
 
 /**
  * Structured fields come first, because TiKV also sets `retryable` for a conflict (`extract_key_error` in
  * `src/storage/errors.rs`).
  */
-const ROWS: readonly Row[] = [
+const MAPPERS: readonly KeyErrorMapper[] = [
   conflictOf,
-  existingOf,
+  keyExistsOf,
   deadlockOf,
   assertionOf,
-  (error, facts) => {
-    const { commitTsExpired: one } = error;
-    if (one === undefined) return undefined;
-    const seen = `${at(one.attemptedCommitTs)} is below minCommitTs ${at(one.minCommitTs)}`;
-    return aborted(facts, one.startTs, `its commit timestamp ${seen}`);
+  (error, call) => {
+    const { commitTsExpired: detail } = error;
+    if (detail === undefined) return undefined;
+    const summary = `${formatTs(detail.attemptedCommitTs)} is below minCommitTs ${
+      formatTs(detail.minCommitTs)
+    }`;
+    return abortedError(call, detail.startTs, `its commit timestamp ${summary}`);
   },
-  ({ commitTsTooLarge: one }, facts) =>
-    one && aborted(facts, undefined, `its commit timestamp ${at(one.commitTs)} would be too large`),
-  ({ txnNotFound: one }, facts) =>
-    one &&
-    aborted(
-      facts,
-      one.startTs,
-      `its primary key ${shown(one.primaryKey, facts)} has no lock or commit record`,
+  ({ commitTsTooLarge: detail }, call) =>
+    detail &&
+    abortedError(call, undefined, `its commit timestamp ${formatTs(detail.commitTs)} would be too large`),
+  ({ txnNotFound: detail }, call) =>
+    detail &&
+    abortedError(
+      call,
+      detail.startTs,
+      `its primary key ${formatKey(detail.primaryKey, call)} has no lock or commit record`,
     ),
-  ({ txnLockNotFound: one }, facts) =>
-    one && aborted(facts, undefined, `its lock on key ${shown(one.key, facts)} is gone`),
-  ({ primaryMismatch: one }, facts) =>
-    one && broken(facts, "the queried key is not the primary of the transaction"),
-  ({ locked: one }, facts) =>
-    one && broken(facts, `key ${shown(one.key, facts)} is locked by transaction ${one.lockVersion}`),
-  ({ retryable }, facts) =>
-    retryable === "" ? undefined : aborted(facts, undefined, shortText(retryable, facts.revealKeys)),
-  ({ abort }, facts) => abort === "" ? undefined : abortOf(abort, facts),
+  ({ txnLockNotFound: detail }, call) =>
+    detail && abortedError(call, undefined, `its lock on key ${formatKey(detail.key, call)} is gone`),
+  ({ primaryMismatch: detail }, call) =>
+    detail && protocolError(call, "the queried key is not the primary of the transaction"),
+  ({ locked: detail }, call) =>
+    detail &&
+    protocolError(call, `key ${formatKey(detail.key, call)} is locked by transaction ${detail.lockVersion}`),
+  ({ retryable }, call) =>
+    retryable === "" ? undefined : abortedError(call, undefined, shortText(retryable, call.revealKeys)),
+  ({ abort }, call) => abort === "" ? undefined : abortOf(abort, call),
 ];
 
-function conflictOf({ conflict: one }: KeyError, facts: KeyErrorFacts): TikvError | undefined {
-  if (one === undefined) return undefined;
-  const reason = REASONS[one.reason] ?? "unknown";
-  const other = one.conflictCommitTs === 0n
-    ? `conflicting startTs ${at(one.conflictTs)}`
-    : `conflicting commitTs ${at(one.conflictCommitTs)}`;
-  const timestamps = `startTs ${at(one.startTs)}, ${other}`;
-  const message = `Write conflict on key ${shown(one.key, facts)}: ${timestamps} (${reason})`;
+function conflictOf({ conflict: detail }: KeyError, call: KeyErrorContext): TikvError | undefined {
+  if (detail === undefined) return undefined;
+  const reason = REASONS[detail.reason] ?? "unknown";
+  const other = detail.conflictCommitTs === 0n
+    ? `conflicting startTs ${formatTs(detail.conflictTs)}`
+    : `conflicting commitTs ${formatTs(detail.conflictCommitTs)}`;
+  const timestamps = `startTs ${formatTs(detail.startTs)}, ${other}`;
+  const message = `Write conflict on key ${formatKey(detail.key, call)}: ${timestamps} (${reason})`;
   return new WriteConflictError(message, {
-    key: one.key,
-    startTs: one.startTs as Timestamp,
-    conflictTs: one.conflictTs as Timestamp,
-    conflictCommitTs: one.conflictCommitTs as Timestamp,
+    key: detail.key,
+    startTs: detail.startTs as Timestamp,
+    conflictTs: detail.conflictTs as Timestamp,
+    conflictCommitTs: detail.conflictCommitTs as Timestamp,
     reason,
-    context: contextOf(facts),
+    context: contextOf(call),
   });
 }
 
-function existingOf({ alreadyExist: one }: KeyError, facts: KeyErrorFacts): TikvError | undefined {
-  if (one === undefined) return undefined;
-  return new KeyExistsError(keyExistsMessage(one.key, facts.revealKeys), {
-    key: one.key,
-    context: contextOf(facts),
+function keyExistsOf({ alreadyExist: detail }: KeyError, call: KeyErrorContext): TikvError | undefined {
+  if (detail === undefined) return undefined;
+  return new KeyExistsError(keyExistsMessage(detail.key, call.revealKeys), {
+    key: detail.key,
+    context: contextOf(call),
   });
 }
 
-function deadlockOf({ deadlock: one }: KeyError, facts: KeyErrorFacts): TikvError | undefined {
-  if (one === undefined) return undefined;
-  const seen = `Deadlock with transaction ${at(one.lockTs)}`;
-  return new DeadlockError(`${seen} while locking key ${shown(one.lockKey, facts)}`, {
-    key: one.lockKey,
-    lockTs: one.lockTs as Timestamp,
-    deadlockKey: one.deadlockKey,
-    deadlockKeyHash: one.deadlockKeyHash,
-    waitChain: one.waitChain.map(({ txn, waitForTxn, key, resourceGroupTag }) => ({
+function deadlockOf({ deadlock: detail }: KeyError, call: KeyErrorContext): TikvError | undefined {
+  if (detail === undefined) return undefined;
+  const summary = `Deadlock with transaction ${formatTs(detail.lockTs)}`;
+  return new DeadlockError(`${summary} while locking key ${formatKey(detail.lockKey, call)}`, {
+    key: detail.lockKey,
+    lockTs: detail.lockTs as Timestamp,
+    deadlockKey: detail.deadlockKey,
+    deadlockKeyHash: detail.deadlockKeyHash,
+    waitChain: detail.waitChain.map(({ txn, waitForTxn, key, resourceGroupTag }) => ({
       startTs: txn as Timestamp,
       waitsForTs: waitForTxn as Timestamp,
       key,
       resourceGroupTag,
     })),
-    context: contextOf(facts),
+    context: contextOf(call),
   });
 }
 
-function assertionOf({ assertionFailed: one }: KeyError, facts: KeyErrorFacts): TikvError | undefined {
-  if (one === undefined) return undefined;
-  const assertion = ASSERTIONS[one.assertion] ?? "none";
-  const message = `Assertion "${assertion}" failed on key ${shown(one.key, facts)} in ${facts.method}`;
+function assertionOf({ assertionFailed: detail }: KeyError, call: KeyErrorContext): TikvError | undefined {
+  if (detail === undefined) return undefined;
+  const assertion = ASSERTIONS[detail.assertion] ?? "none";
+  const message = `Assertion "${assertion}" failed on key ${formatKey(detail.key, call)} in ${call.method}`;
   return new AssertionFailedError(message, {
-    key: one.key,
-    startTs: one.startTs as Timestamp,
+    key: detail.key,
+    startTs: detail.startTs as Timestamp,
     assertion,
-    existingStartTs: one.existingStartTs as Timestamp,
-    existingCommitTs: one.existingCommitTs as Timestamp,
-    context: contextOf(facts),
+    existingStartTs: detail.existingStartTs as Timestamp,
+    existingCommitTs: detail.existingCommitTs as Timestamp,
+    context: contextOf(call),
   });
 }
 
 /**
  * Errors without a protobuf field arrive as Rust debug text in `abort`; the known ones are matched by name.
  */
-function abortOf(text: string, facts: KeyErrorFacts): TikvError {
-  const seen = shortText(text, facts.revealKeys);
+function abortOf(text: string, call: KeyErrorContext): TikvError {
+  const summary = shortText(text, call.revealKeys);
   const known = KNOWN_ABORTS.find(({ name }) => text.includes(name));
   if (known === undefined) {
-    return new TikvError("server", `${facts.method} failed: the store returned "${seen}"`, {
-      context: contextOf(facts),
+    return new TikvError("server", `${call.method} failed: the store returned "${summary}"`, {
+      context: contextOf(call),
     });
   }
-  if (known.kind === "txn-aborted") return aborted(facts, undefined, known.hint);
+  if (known.kind === "txn-aborted") return abortedError(call, undefined, known.hint);
   return new TikvError(
     known.kind,
-    `${facts.method} failed: ${known.hint} (the store returned "${seen}")`,
+    `${call.method} failed: ${known.hint} (the store returned "${summary}")`,
     {
-      context: contextOf(facts),
+      context: contextOf(call),
     },
   );
 }
 
-function aborted(facts: KeyErrorFacts, startTs: bigint | undefined, seen: string): TikvError {
-  const whose = startTs === undefined ? "the transaction" : `transaction ${at(startTs)}`;
-  return new TxnAbortedError(`${facts.method} aborted ${whose}: ${seen}`, {
+function abortedError(call: KeyErrorContext, startTs: bigint | undefined, summary: string): TikvError {
+  const subject = startTs === undefined ? "the transaction" : `transaction ${formatTs(startTs)}`;
+  return new TxnAbortedError(`${call.method} aborted ${subject}: ${summary}`, {
     startTs: startTs as Timestamp | undefined,
-    context: contextOf(facts),
+    context: contextOf(call),
   });
 }
 
-function broken(facts: KeyErrorFacts, seen: string): TikvError {
-  return new TikvError("protocol", `Invalid response to ${facts.method}: ${seen}`, {
-    context: contextOf(facts),
+function protocolError(call: KeyErrorContext, summary: string): TikvError {
+  return new TikvError("protocol", `Invalid response to ${call.method}: ${summary}`, {
+    context: contextOf(call),
   });
 }
 
-function shown(key: Uint8Array, { revealKeys }: KeyErrorFacts): string {
+function formatKey(key: Uint8Array, { revealKeys }: KeyErrorContext): string {
   return shortKey(key, revealKeys);
 }
 
-function at(ts: bigint): string {
+function formatTs(ts: bigint): string {
   return String(ts);
 }
 
-function contextOf({ method }: KeyErrorFacts): ErrorContext {
+function contextOf({ method }: KeyErrorContext): ErrorContext {
   return { method };
 }
 

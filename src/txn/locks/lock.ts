@@ -15,7 +15,7 @@ export function isPrimaryLock({ key, primaryLock }: Pick<LockInfo, "key" | "prim
 }
 
 /** Formats a lock's owner for messages: its startTs and start time. */
-export function ownerText(startTs: bigint): string {
+export function formatOwner(startTs: bigint): string {
   const since = new Date(physicalMsOf(startTs as Timestamp)).toISOString();
   return `transaction ${startTs} (${since})`;
 }
@@ -23,9 +23,9 @@ export function ownerText(startTs: bigint): string {
 /**
  * Expands a shared lock into one lock per holder. The wrapper's own timestamp and primary are meaningless.
  */
-export function singleLocksOf(lock: LockInfo): readonly LockInfo[] {
+export function expandSharedLock(lock: LockInfo): readonly LockInfo[] {
   if (lock.sharedLockInfos.length === 0) return [lock];
-  return lock.sharedLockInfos.map((one) => one.key.length > 0 ? one : { ...one, key: lock.key });
+  return lock.sharedLockInfos.map((holder) => holder.key.length > 0 ? holder : { ...holder, key: lock.key });
 }
 
 /** Counts locks as ScanLock's limit does: one per holder of a shared lock. */
@@ -43,7 +43,7 @@ export interface LockGroup {
 /** Groups locks so that each transaction's status is checked once. */
 export function groupLocks(locks: readonly LockInfo[]): LockGroup[] {
   const groups = new Map<string, { first: LockInfo; locks: LockInfo[] }>();
-  for (const lock of locks.flatMap(singleLocksOf)) {
+  for (const lock of locks.flatMap(expandSharedLock)) {
     const isUnconditional = lock.lockTtl === 0n;
     const id = [lock.lockVersion, isPessimisticLock(lock), isUnconditional, hex(lock.primaryLock)].join("/");
     const group = groups.get(id);

@@ -20,7 +20,7 @@ import { allSupport } from "../../rpc/store/version_check.ts";
 import { MAX_TS } from "../timestamps.ts";
 import { keyErrorOf } from "./key_error.ts";
 import { isPessimisticLock } from "./lock.ts";
-import { answerOf, type PrimaryAnswer } from "./txn_status.ts";
+import { type PrimaryStatus, primaryStatusOf } from "./txn_status.ts";
 
 /** The parameters of CheckTxnStatus. */
 export interface StatusQuery {
@@ -42,7 +42,7 @@ export interface StatusQuery {
 }
 
 /** A transaction's outcome, as ResolveLock takes it. */
-export interface Ending {
+export interface ResolvedTxn {
   readonly startTs: bigint;
   /** 0 means rolled back. */
   readonly commitTs: bigint;
@@ -65,14 +65,14 @@ export class LockCalls {
 
   constructor({ routing, settings }: LockCallsOptions) {
     this.#settings = settings;
-    this.routing = { ...routing, sender: repeating(routing.sender) };
+    this.routing = { ...routing, sender: idempotentSender(routing.sender) };
   }
 
-  async askPrimary(
+  async checkTxnStatus(
     query: StatusQuery,
     operation: Operation,
     context?: ContextFields,
-  ): Promise<PrimaryAnswer> {
+  ): Promise<PrimaryStatus> {
     const request = this.routing.sender.request(COMMANDS.KvCheckTxnStatus, {
       primaryKey: query.primary,
       lockTs: query.startTs,
@@ -86,7 +86,7 @@ export class LockCalls {
       isTxnFile: query.isTxnFile,
     }, { context });
     const reply = await sendToKey(this.routing, query.primary, { request, operation });
-    const response = answerOf(reply);
+    const response = primaryStatusOf(reply);
     if (response !== undefined) return response;
     throw this.#errorOf("KvCheckTxnStatus", reply.error);
   }
@@ -106,7 +106,7 @@ export class LockCalls {
     const { sender } = this.routing;
     await sendItems(this.routing, {
       items: keys,
-      keyOf: same,
+      keyOf: identity,
       ...KEY_LIMIT,
       request: (items) => {
         const body: BodyOf<"KvCheckSecondaryLocks"> = { keys: [...items], startVersion: startTs };
@@ -122,15 +122,15 @@ export class LockCalls {
   /** Commits or rolls back the locks on the given keys (resolve-lock-lite). */
   async resolveKeys(
     keys: readonly Uint8Array[],
-    ending: Ending,
+    outcome: ResolvedTxn,
     { operation, context }: { readonly operation: Operation; readonly context?: ContextFields | undefined },
   ): Promise<void> {
     const { sender } = this.routing;
     await sendItems(this.routing, {
       items: keys,
-      keyOf: same,
+      keyOf: identity,
       ...KEY_LIMIT,
-      request: (items) => sender.request(COMMANDS.KvResolveLock, resolveBody(ending, items), { context }),
+      request: (items) => sender.request(COMMANDS.KvResolveLock, resolveBody(outcome, items), { context }),
       take: ({ error }) => {
         if (error !== undefined) throw this.#errorOf("KvResolveLock", error);
       },
@@ -142,7 +142,7 @@ export class LockCalls {
    */
   async resolveRegion(
     key: Uint8Array,
-    ending: Ending,
+    outcome: ResolvedTxn,
     { operation, context, clean }: {
       readonly operation: Operation;
       readonly context?: ContextFields | undefined;
@@ -153,7 +153,7 @@ export class LockCalls {
     for (;;) {
       operation.deadline.throwIfExpired("resolve locks");
       const region = regions.peek(key) ?? await regions.locate(key, operation);
-      const id = `${versionOf(region)}/${ending.startTs}/${ending.commitTs}`;
+      const id = `${versionOf(region)}/${outcome.startTs}/${outcome.commitTs}`;
       if (clean.has(id)) return;
       const { environment } = this.#settings;
       let reply: ReplyOf<"KvResolveLock"> | typeof STALE;
@@ -163,10 +163,10 @@ export class LockCalls {
           what: "resolve locks",
           // The shared request must outlive the first caller's deadline.
           run: (signal) => {
-            const deadline = Deadline.after(environment.clock, FLIGHT_MS, signal);
+            const deadline = Deadline.after(environment.clock, RESOLVE_TIMEOUT_MS, signal);
             const flight = new Operation(operation.name, { deadline, environment });
             operation.attempts++;
-            const request = sender.request(COMMANDS.KvResolveLock, resolveBody(ending, []), { context });
+            const request = sender.request(COMMANDS.KvResolveLock, resolveBody(outcome, []), { context });
             return sender.send(region, request, flight);
           },
         });
@@ -224,12 +224,12 @@ export class LockCalls {
    */
   async resolveTransactions(
     region: Region,
-    endings: readonly Ending[],
+    outcomes: readonly ResolvedTxn[],
     { operation, context }: { readonly operation: Operation; readonly context?: ContextFields | undefined },
   ): Promise<boolean> {
     const { sender } = this.routing;
     const request = sender.request(COMMANDS.KvResolveLock, {
-      txnInfos: endings.map(({ startTs, commitTs, isTxnFile }) => ({
+      txnInfos: outcomes.map(({ startTs, commitTs, isTxnFile }) => ({
         txn: startTs,
         status: commitTs,
         isTxnFile,
@@ -254,20 +254,20 @@ export class LockCalls {
   }
 }
 
-export function queryOf(
+export function statusQueryOf(
   lock: LockInfo,
-  facts: Pick<StatusQuery, "callerTs" | "currentTs" | "rollsBackIfMissing" | "forcesSyncCommit">,
+  options: Pick<StatusQuery, "callerTs" | "currentTs" | "rollsBackIfMissing" | "forcesSyncCommit">,
 ): StatusQuery {
   return {
     primary: lock.primaryLock,
     startTs: lock.lockVersion,
     isPessimistic: isPessimisticLock(lock),
     isTxnFile: lock.isTxnFile,
-    ...facts,
+    ...options,
   };
 }
 
-function resolveBody({ startTs, commitTs, isTxnFile }: Ending, keys: readonly Uint8Array[]): BodyOf<
+function resolveBody({ startTs, commitTs, isTxnFile }: ResolvedTxn, keys: readonly Uint8Array[]): BodyOf<
   "KvResolveLock"
 > {
   return { startVersion: startTs, commitVersion: commitTs, keys: [...keys], isTxnFile };
@@ -281,7 +281,7 @@ function versionOf({ id, confVer, version }: Region): string {
  * Wraps a sender for idempotent commands: an undetermined result backs off and returns `STALE`, so that the
  * caller retries.
  */
-export function repeating(sender: RequestSender): RequestSender {
+export function idempotentSender(sender: RequestSender): RequestSender {
   return {
     request: (command, body, options) => sender.request(command, body, options),
     async send<I, O>(
@@ -301,7 +301,7 @@ export function repeating(sender: RequestSender): RequestSender {
   };
 }
 
-function same<T>(value: T): T {
+function identity<T>(value: T): T {
   return value;
 }
 
@@ -315,4 +315,4 @@ const KEY_LIMIT = {
   sizeOf: (key: Uint8Array): number => key.length + 256,
 } as const;
 /** The timeout of a shared ResolveLock request; equal to the default call timeout. */
-const FLIGHT_MS = 20_000;
+const RESOLVE_TIMEOUT_MS = 20_000;

@@ -9,7 +9,7 @@ import type { ClientEvent, Observer } from "../../observe/events.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 
 /** A job that resolves locks of one finished transaction. */
-export interface CleanUpWork {
+export interface CleanUpJob {
   /** The operation that encountered the locks. */
   readonly operation: Operation;
   /** Run in the background; a failure does not affect the caller. */
@@ -25,7 +25,7 @@ export interface CleanUpWork {
   ) => Promise<void>;
 }
 
-export interface CleanUpOptions {
+export interface LockCleanerOptions {
   readonly background: Pick<Background, "start">;
   readonly environment: Environment;
   readonly observe: Observer;
@@ -35,24 +35,24 @@ export interface CleanUpOptions {
  * Resolves locks of finished transactions, inline or in the background. Background jobs are deduplicated by
  * key.
  */
-export class CleanUp {
-  readonly #options: CleanUpOptions;
+export class LockCleaner {
+  readonly #options: LockCleanerOptions;
   /** Keys with a background job in flight. */
-  readonly #underWay = new Set<string>();
+  readonly #inFlight = new Set<string>();
   #running = 0;
 
-  constructor(options: CleanUpOptions) {
+  constructor(options: LockCleanerOptions) {
     this.#options = options;
   }
 
-  async run(job: CleanUpWork): Promise<void> {
+  async run(job: CleanUpJob): Promise<void> {
     const { operation, isDetached, context, keys, work } = job;
     if (!isDetached) return await work(operation, context, keys);
     const ids = new Map(keys.map((key) => [`${job.id}/${hex(key)}`, key]));
-    for (const id of ids.keys()) if (this.#underWay.has(id)) ids.delete(id);
+    for (const id of ids.keys()) if (this.#inFlight.has(id)) ids.delete(id);
     if (ids.size === 0) return;
     const rest = [...ids.values()];
-    if (this.#running < MAX_RUNNING) {
+    if (this.#running < MAX_BACKGROUND_JOBS) {
       this.#start(job, { ids: [...ids.keys()], rest });
       return;
     }
@@ -66,36 +66,40 @@ export class CleanUp {
   }
 
   /** Emits a `lock` event. */
-  tell(operation: string, event: Omit<Extract<ClientEvent, { type: "lock" }>, "type" | "operation">): void {
+  emit(operation: string, event: Omit<Extract<ClientEvent, { type: "lock" }>, "type" | "operation">): void {
     this.#options.observe({ type: "lock", operation, ...event });
   }
 
   #start(
-    { context, work }: CleanUpWork,
+    { context, work }: CleanUpJob,
     { ids, rest }: { readonly ids: readonly string[]; readonly rest: readonly Uint8Array[] },
   ): void {
     const { background, environment, observe } = this.#options;
     // Keep the request source for attribution, but do not charge the caller's resource group.
     const { requestSource } = context ?? {};
-    const ofWork = requestSource === undefined ? undefined : { requestSource };
-    const isStarted = background.start(NAME, async (signal) => {
-      const deadline = Deadline.after(environment.clock, BUDGET_MS, signal);
+    const jobContext = requestSource === undefined ? undefined : { requestSource };
+    const isStarted = background.start(OPERATION_NAME, async (signal) => {
+      const deadline = Deadline.after(environment.clock, CLEAN_UP_TIMEOUT_MS, signal);
       try {
-        await work(new Operation(NAME, { deadline, environment, observer: observe }), ofWork, rest);
+        await work(
+          new Operation(OPERATION_NAME, { deadline, environment, observer: observe }),
+          jobContext,
+          rest,
+        );
       } catch (error) {
         // The next reader or writer resolves these locks.
         if (!signal.aborted) this.#warn(error);
       } finally {
         this.#running--;
         observe({ type: "lock-resolution", state: "finished" });
-        for (const id of ids) this.#underWay.delete(id);
+        for (const id of ids) this.#inFlight.delete(id);
       }
     });
     // The client is closing.
     if (!isStarted) return;
     this.#running++;
     observe({ type: "lock-resolution", state: "started" });
-    for (const id of ids) this.#underWay.add(id);
+    for (const id of ids) this.#inFlight.add(id);
   }
 
   #warn(cause: unknown): void {
@@ -105,8 +109,8 @@ export class CleanUp {
   }
 }
 
-const NAME = "txn.resolveLocks";
+const OPERATION_NAME = "txn.resolveLocks";
 /** client-go allows 10,000 (`AsyncResolveLockSemaphoreLimit`), more than a store can use. */
-const MAX_RUNNING = 256;
+const MAX_BACKGROUND_JOBS = 256;
 /** client-go's `asyncResolveLockMaxBackoff`. */
-const BUDGET_MS = 40_000;
+const CLEAN_UP_TIMEOUT_MS = 40_000;

@@ -6,7 +6,7 @@ import { physicalMsOf, type Timestamp } from "../../types.ts";
 import type { Oracle } from "../session.ts";
 
 /** A timestamp and the local time at which it was requested. */
-export interface Reading {
+export interface TsoSample {
   readonly ts: Timestamp;
   readonly at: number;
 }
@@ -18,7 +18,7 @@ export interface Reading {
 export class LockClock implements Oracle {
   readonly #oracle: Oracle;
   readonly #observe: Observer;
-  #last: Reading | undefined;
+  #last: TsoSample | undefined;
 
   constructor(oracle: Oracle, observe: Observer) {
     this.#oracle = oracle;
@@ -30,7 +30,7 @@ export class LockClock implements Oracle {
     return this.#last?.ts;
   }
 
-  get last(): Reading | undefined {
+  get last(): TsoSample | undefined {
     return this.#last;
   }
 
@@ -75,9 +75,9 @@ export class LockClock implements Oracle {
     const now = await this.timestamp(operation);
     if (ts <= now) return;
     const ahead = physicalMsOf(ts) - physicalMsOf(now);
-    const seen = `it is ${ahead} ms ahead of the cluster, whose newest is ${now}`;
+    const detail = `it is ${ahead} ms ahead of the cluster, whose newest is ${now}`;
     const hint = what === READ ? '; "latest" reads the newest version of one key' : "";
-    throw new RangeError(`Cannot ${what} ${ts}: ${seen}${hint}`);
+    throw new RangeError(`Cannot ${what} ${ts}: ${detail}${hint}`);
   }
 
   /**
@@ -90,7 +90,7 @@ export class LockClock implements Oracle {
     if (last !== undefined && last.ts >= since && clock.now() - last.at < MAX_AGE_MS) return last.ts;
     if (last === undefined) return await this.timestamp(operation);
     try {
-      return await this.timestamp(operation.fork({ deadline: operation.deadline.within(PATIENCE_MS) }));
+      return await this.timestamp(operation.fork({ deadline: operation.deadline.within(TSO_TIMEOUT_MS) }));
     } catch (error) {
       operation.deadline.throwIfExpired("get a timestamp");
       // Locks of finished transactions can still be resolved; others only expire later.
@@ -107,4 +107,4 @@ const YEAR_2286_MS = 10_000_000_000_000n;
 /** Far below the minimum lock TTL of 3 s. client-go's cached timestamp is up to 2 s old. */
 const MAX_AGE_MS = 200;
 /** The TSO timeout when a cached timestamp is available as a fallback. */
-const PATIENCE_MS = 1_000;
+const TSO_TIMEOUT_MS = 1_000;

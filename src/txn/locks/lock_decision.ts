@@ -4,7 +4,7 @@
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { isPessimisticLock, isPrimaryLock } from "./lock.ts";
-import type { PrimaryAnswer, TxnStatus } from "./txn_status.ts";
+import type { PrimaryStatus, TxnStatus } from "./txn_status.ts";
 
 /** The primary's status, combined with the type and TTL of the encountered lock. */
 export type LockCase =
@@ -59,7 +59,7 @@ export const LOCK_STEPS = {
   "rolled-back": "resolve",
 } as const satisfies Readonly<Record<LockCase, LockStep>>;
 
-export interface CaseFacts {
+export interface CaseConditions {
   /** The encountered lock's TTL has expired, in TSO time. */
   readonly isLockExpired: boolean;
   /** The primary lock's TTL has expired, in TSO time. */
@@ -68,17 +68,17 @@ export interface CaseFacts {
   readonly isSyncForced: boolean;
 }
 
-export function caseOf(lock: LockInfo, response: PrimaryAnswer, facts: CaseFacts): LockCase {
+export function classifyLock(lock: LockInfo, response: PrimaryStatus, conditions: CaseConditions): LockCase {
   const isPessimistic = isPessimisticLock(lock);
   switch (response.state) {
     case "missing":
-      if (facts.isLockExpired) return "missing, expired";
+      if (conditions.isLockExpired) return "missing, expired";
       return isPessimistic ? "missing, pessimistic" : "missing, prewritten";
     case "mismatch":
       return isPessimistic ? "mismatch, pessimistic" : "mismatch, prewritten";
     case "alive": {
-      const isRecoverable = response.asyncPrimary !== undefined && !facts.isSyncForced;
-      return isRecoverable && facts.isPrimaryExpired ? "alive, async commit, expired" : "alive";
+      const isRecoverable = response.asyncPrimary !== undefined && !conditions.isSyncForced;
+      return isRecoverable && conditions.isPrimaryExpired ? "alive, async commit, expired" : "alive";
     }
     case "released":
       return isPessimistic ? "over, pessimistic" : "released, prewritten";
@@ -92,9 +92,9 @@ export function caseOf(lock: LockInfo, response: PrimaryAnswer, facts: CaseFacts
  * How a reader handles a transaction's locks: skip them (`resolved_locks`), read their values
  * (`committed_locks`), retry, or back off.
  */
-export type ReadVerdict = "ignore" | "read-through" | "retry" | "wait";
+export type ReadAction = "ignore" | "read-through" | "retry" | "wait";
 
-export function verdictOf(status: TxnStatus, readTs: bigint): ReadVerdict {
+export function readActionOf(status: TxnStatus, readTs: bigint): ReadAction {
   switch (status.state) {
     case "alive":
       return status.isMinCommitTsPushed ? "ignore" : "wait";

@@ -8,7 +8,7 @@ import type { LockCalls } from "./lock_calls.ts";
 import { type FinalStatus, keysOfAsyncCommit } from "./txn_status.ts";
 
 /** The outcome of an async commit, or `sync` if it fell back to 2PC and the primary decides. */
-export type Recovered = FinalStatus | { readonly state: "sync" };
+export type AsyncCommitOutcome = FinalStatus | { readonly state: "sync" };
 
 /** The relevant fields of a CheckSecondaryLocks response. */
 export interface SecondariesReply {
@@ -20,7 +20,7 @@ export interface SecondariesReply {
  * Merges the CheckSecondaryLocks responses of an async commit. It is committed if every key was prewritten,
  * and its commitTs is the largest min_commit_ts of its locks.
  */
-export class Secondaries {
+export class SecondaryStatuses {
   readonly #startTs: bigint;
   /** The largest min_commit_ts seen. */
   #minCommitTs: bigint;
@@ -38,44 +38,49 @@ export class Secondaries {
     if (locks.length < count) {
       // A key without a lock is either committed or rolled back, which decides the transaction.
       if (this.#decidedTs !== undefined && this.#decidedTs !== commitTs) {
-        throw this.#broken(`one key reports ${endText(this.#decidedTs)}, another ${endText(commitTs)}`);
+        throw this.#protocolError(
+          `one key reports ${formatOutcome(this.#decidedTs)}, another ${formatOutcome(commitTs)}`,
+        );
       }
       this.#decidedTs = commitTs;
     }
     for (const lock of locks) {
       if (lock.lockVersion !== this.#startTs) {
-        throw this.#broken(`the response has a lock of transaction ${lock.lockVersion}`);
+        throw this.#protocolError(`the response has a lock of transaction ${lock.lockVersion}`);
       }
       if (!lock.useAsyncCommit) this.#isSync = true;
       if (lock.minCommitTs > this.#minCommitTs) this.#minCommitTs = lock.minCommitTs;
     }
   }
 
-  outcome(): Recovered {
+  outcome(): AsyncCommitOutcome {
     // A 2PC lock means that the transaction fell back, so only the primary can decide.
     if (this.#isSync) return { state: "sync" };
     if (this.#decidedTs === 0n) return { state: "rolled-back" };
     if (this.#decidedTs === undefined) return { state: "committed", commitTs: this.#minCommitTs };
     if (this.#decidedTs < this.#minCommitTs) {
-      throw this.#broken(
+      throw this.#protocolError(
         `one key was committed at ${this.#decidedTs}, another requires at least ${this.#minCommitTs}`,
       );
     }
     return { state: "committed", commitTs: this.#decidedTs };
   }
 
-  #broken(seen: string): TikvError {
-    return new TikvError("protocol", `Cannot determine the status of transaction ${this.#startTs}: ${seen}`);
+  #protocolError(detail: string): TikvError {
+    return new TikvError(
+      "protocol",
+      `Cannot determine the status of transaction ${this.#startTs}: ${detail}`,
+    );
   }
 }
 
 /** Determines the outcome of an expired async commit from its secondaries. */
-export async function recover(
+export async function recoverAsyncCommit(
   calls: LockCalls,
   primary: LockInfo,
   { operation, context }: { readonly operation: Operation; readonly context?: ContextFields | undefined },
-): Promise<Recovered> {
-  const secondaries = new Secondaries(primary);
+): Promise<AsyncCommitOutcome> {
+  const secondaries = new SecondaryStatuses(primary);
   await calls.checkSecondaries(primary.secondaries, primary.lockVersion, {
     operation,
     context,
@@ -84,10 +89,10 @@ export async function recover(
   return secondaries.outcome();
 }
 
-export function keysOf(primary: LockInfo, primaryKey: Uint8Array): Uint8Array[] {
+export function asyncCommitKeys(primary: LockInfo, primaryKey: Uint8Array): Uint8Array[] {
   return keysOfAsyncCommit(primaryKey, primary.secondaries);
 }
 
-function endText(commitTs: bigint): string {
+function formatOutcome(commitTs: bigint): string {
   return commitTs === 0n ? "that it was rolled back" : `that it was committed at ${commitTs}`;
 }

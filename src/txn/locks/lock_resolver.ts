@@ -9,27 +9,27 @@ import type { Region } from "../../region/cache/region.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import type { Settings } from "../../config/settings.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
-import { endAll } from "./lock_batch.ts";
+import { batchResolveLocks } from "./lock_batch.ts";
 import { LockCalls } from "./lock_calls.ts";
 import { MAX_TS } from "../timestamps.ts";
-import { CleanUp } from "./lock_clean_up.ts";
+import { LockCleaner } from "./lock_clean_up.ts";
 import type { LockClock } from "./lock_clock.ts";
 import { remainingMs } from "./lock_decision.ts";
-import { groupLocks, singleLocksOf } from "./lock.ts";
-import { keysOf, recover } from "./lock_recovery.ts";
+import { expandSharedLock, groupLocks } from "./lock.ts";
+import { asyncCommitKeys, recoverAsyncCommit } from "./lock_recovery.ts";
 import { LockRegistry } from "./lock_registry.ts";
 import {
-  LockSettlement,
+  LockResolution,
   type ResolveOptions,
   type ResolveResult,
   type ResolverParts,
 } from "./lock_settlement.ts";
-import { isFinal, type TransactionEnd, TxnStatusCache } from "./txn_status.ts";
+import { isFinal, type TxnOutcome, TxnStatusCache } from "./txn_status.ts";
 
 export type { ResolveOptions, ResolveResult } from "./lock_settlement.ts";
 
 /** The resolver's view of the GC safe point. */
-export interface CollectionState {
+export interface GcSafePoint {
   /** Whether GC may have removed the transaction's commit record. */
   hasPassed(
     txn: { readonly startTs: bigint; readonly ageMs: number },
@@ -42,7 +42,7 @@ export interface LockResolverOptions {
   readonly settings: Pick<Settings, "environment" | "observe" | "revealKeys" | "resolveLockLiteThreshold">;
   readonly clock: LockClock;
   readonly background: Pick<Background, "start">;
-  readonly safePoint: CollectionState;
+  readonly safePoint: GcSafePoint;
 }
 
 /** The writer that encountered the locks; see {@linkcode ResolveOptions}. */
@@ -51,17 +51,17 @@ export interface LockCaller extends Pick<ResolveOptions, "releasesRegion" | "res
 }
 
 /** A transaction whose outcome is queried. */
-export interface AskedTransaction {
+export interface OutcomeQuery {
   readonly startTs: bigint;
   readonly primary: Uint8Array;
   /** The caller owns the transaction and has abandoned it: treat its TTL as expired. */
-  readonly isGivenUp?: boolean | undefined;
+  readonly isAbandoned?: boolean | undefined;
 }
 
 /** Checks the status of the transactions that own blocking locks, and resolves the locks of finished ones. */
 export class LockResolver {
   readonly #parts: ResolverParts;
-  readonly #safePoint: CollectionState;
+  readonly #safePoint: GcSafePoint;
   readonly waits: LockRegistry = new LockRegistry();
 
   constructor({ routing, settings, clock, background, safePoint }: LockResolverOptions) {
@@ -70,8 +70,8 @@ export class LockResolver {
     this.#parts = {
       calls: new LockCalls({ routing, settings }),
       clock,
-      known: new TxnStatusCache(),
-      cleanUp: new CleanUp({ background, environment, observe }),
+      statuses: new TxnStatusCache(),
+      cleaner: new LockCleaner({ background, environment, observe }),
       concurrency: routing.concurrency,
       liteThreshold: settings.resolveLockLiteThreshold,
     };
@@ -86,9 +86,9 @@ export class LockResolver {
     operation: Operation,
   ): Promise<ResolveResult> {
     const work = (): Promise<ResolveResult> =>
-      apart(
+      isolated(
         operation,
-        (part) => new LockSettlement(this.#parts, options).run(groupLocks(locks), part),
+        (child) => new LockResolution(this.#parts, options).run(groupLocks(locks), child),
       );
     const { tracing } = operation;
     const attributes = { "tikv.locks": locks.length };
@@ -113,8 +113,8 @@ export class LockResolver {
    * is rolled back, so that the result cannot change. Once GC has passed startTs, a missing record proves
    * nothing, and the outcome is `unknown`.
    */
-  async endOf(txn: AskedTransaction, operation: Operation, context?: ContextFields): Promise<TransactionEnd> {
-    return await apart(operation, (part) => this.#endOf(txn, part, context));
+  async outcomeOf(txn: OutcomeQuery, operation: Operation, context?: ContextFields): Promise<TxnOutcome> {
+    return await isolated(operation, (child) => this.#outcomeOf(txn, child, context));
   }
 
   /**
@@ -126,31 +126,31 @@ export class LockResolver {
     region: Region,
     { operation, context }: { readonly operation: Operation; readonly context?: ContextFields | undefined },
   ): Promise<boolean> {
-    const found = { locks: locks.flatMap(singleLocksOf), region, context };
-    return await apart(operation, (part) => endAll(this.#parts, found, part));
+    const found = { locks: locks.flatMap(expandSharedLock), region, context };
+    return await isolated(operation, (child) => batchResolveLocks(this.#parts, found, child));
   }
 
-  async #endOf(
-    txn: AskedTransaction,
+  async #outcomeOf(
+    txn: OutcomeQuery,
     operation: Operation,
     context: ContextFields | undefined,
-  ): Promise<TransactionEnd> {
-    const { startTs, primary, isGivenUp = false } = txn;
-    const { calls, clock, known } = this.#parts;
+  ): Promise<TxnOutcome> {
+    const { startTs, primary, isAbandoned = false } = txn;
+    const { calls, clock, statuses } = this.#parts;
     await clock.assertIssued(startTs as Timestamp, operation, "check the status of transaction");
     let forcesSyncCommit = false;
     for (;;) {
       operation.deadline.throwIfExpired("check the status of a transaction");
-      const before = known.get(txn);
-      if (before !== undefined) return before.status;
+      const cached = statuses.get(txn);
+      if (cached !== undefined) return cached.status;
       const now = await clock.now(operation);
-      const response = await calls.askPrimary(
+      const response = await calls.checkTxnStatus(
         {
           primary,
           startTs,
           callerTs: 0n,
           // MAX_TS expires the lock, so that a commit request still in flight fails.
-          currentTs: isGivenUp ? MAX_TS : now,
+          currentTs: isAbandoned ? MAX_TS : now,
           rollsBackIfMissing: true,
           forcesSyncCommit,
           isPessimistic: false,
@@ -165,40 +165,40 @@ export class LockResolver {
         const isUncertain = response.state === "rolled-back" &&
           await this.#safePoint.hasPassed({ startTs, ageMs }, operation);
         if (isUncertain) return { state: "unknown" };
-        known.add(txn, response);
+        statuses.add(txn, response);
         return response;
       }
       if (response.state !== "alive") {
-        const seen = `its primary is "${response.state}"`;
-        throw new TikvError("protocol", `Cannot determine the status of transaction ${startTs}: ${seen}`);
+        const detail = `its primary is "${response.state}"`;
+        throw new TikvError("protocol", `Cannot determine the status of transaction ${startTs}: ${detail}`);
       }
-      const leftMs = isGivenUp ? 0 : remainingMs(startTs, response.ttlMs, now);
+      const remainingTtlMs = isAbandoned ? 0 : remainingMs(startTs, response.ttlMs, now);
       const { asyncPrimary } = response;
-      if (asyncPrimary !== undefined && !forcesSyncCommit && leftMs <= 0) {
-        const end = await recover(calls, asyncPrimary, { operation, context });
-        if (end.state === "sync") {
+      if (asyncPrimary !== undefined && !forcesSyncCommit && remainingTtlMs <= 0) {
+        const outcome = await recoverAsyncCommit(calls, asyncPrimary, { operation, context });
+        if (outcome.state === "sync") {
           forcesSyncCommit = true;
           continue;
         }
-        const keys = keysOf(asyncPrimary, primary);
-        known.add(txn, end, keys);
-        const commitTs = end.state === "committed" ? end.commitTs : 0n;
+        const keys = asyncCommitKeys(asyncPrimary, primary);
+        statuses.add(txn, outcome, keys);
+        const commitTs = outcome.state === "committed" ? outcome.commitTs : 0n;
         await calls.resolveKeys(keys, { startTs, commitTs, isTxnFile: false }, { operation, context });
-        known.settle(txn);
-        return end;
+        statuses.markResolved(txn);
+        return outcome;
       }
       const cause = new TikvError("timeout", `Transaction ${startTs} is still running`);
-      await operation.backoffs.wait("txnLock", cause, { maxMs: Math.max(1, leftMs) });
+      await operation.backoffs.wait("txnLock", cause, { maxMs: Math.max(1, remainingTtlMs) });
     }
   }
 }
 
 /** Runs `work` in a child operation whose undetermined state does not propagate to the caller. */
-async function apart<T>(operation: Operation, work: (part: Operation) => Promise<T>): Promise<T> {
-  const part = operation.fork({ isolatesUndetermined: true });
+async function isolated<T>(operation: Operation, work: (child: Operation) => Promise<T>): Promise<T> {
+  const child = operation.fork({ isolatesUndetermined: true });
   try {
-    return await work(part);
+    return await work(child);
   } finally {
-    operation.join(part);
+    operation.join(child);
   }
 }

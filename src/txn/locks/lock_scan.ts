@@ -24,7 +24,7 @@ export interface LockSpace {
 }
 
 /** The parameters of a lock scan. */
-export interface LockSearch {
+export interface LockScan {
   readonly range: KeyRange;
   /** Locks with a later startTs are omitted. */
   readonly maxTs: bigint;
@@ -37,13 +37,13 @@ export interface LockSearch {
 }
 
 /** A page of locks from one region. */
-export interface FoundLocks {
+export interface LockScanPage {
   readonly locks: readonly LockInfo[];
   readonly region: Region;
   /** The range still to scan; undefined at the end. */
   readonly rest: KeyRange | undefined;
   /** The last key, if it has a shared lock whose holders the limit may have truncated. */
-  readonly openKey: Uint8Array | undefined;
+  readonly partialKey: Uint8Array | undefined;
 }
 
 /** Reads the first page of locks in a range, from one region. */
@@ -51,9 +51,9 @@ export async function scanLocks(
   { routing: { regions, sender }, locks }: Pick<LockSpace, "routing"> & {
     readonly locks: Pick<LockResolver, "breakLocks">;
   },
-  { range, maxTs, limit = PAGE }: LockSearch,
+  { range, maxTs, limit = PAGE_LOCKS }: LockScan,
   operation: Operation,
-): Promise<FoundLocks> {
+): Promise<LockScanPage> {
   for (;;) {
     operation.deadline.throwIfExpired("scan locks");
     const region = regions.peek(range.start) ?? await regions.locate(range.start, operation);
@@ -81,13 +81,13 @@ export async function scanLocks(
     const last = reply.locks.at(-1);
     const isLast = last === undefined || limit === NO_LIMIT || countLocks(reply.locks) < limit;
     const next = isLast ? region.end : keyAfter(last.key);
-    const isOver = next.length === 0 || compareEnds(next, range.end) >= 0;
+    const isDone = next.length === 0 || compareEnds(next, range.end) >= 0;
     const rest = { start: next, end: range.end };
     return {
       locks: reply.locks,
       region,
-      rest: isOver || isEmptyRange(rest) ? undefined : rest,
-      openKey: !isLast && last.sharedLockInfos.length > 0 ? last.key : undefined,
+      rest: isDone || isEmptyRange(rest) ? undefined : rest,
+      partialKey: !isLast && last.sharedLockInfos.length > 0 ? last.key : undefined,
     };
   }
 }
@@ -95,44 +95,46 @@ export async function scanLocks(
 /** Like {@linkcode scanLocks}, but never truncates the holders of a shared lock. */
 export async function scanWholeKeys(
   space: LockSpace,
-  search: LockSearch,
+  scan: LockScan,
   operation: Operation,
-): Promise<Pick<FoundLocks, "locks" | "rest">> {
-  const { locks, rest, openKey } = await scanLocks(space, search, operation);
-  if (openKey === undefined) return { locks, rest };
+): Promise<Pick<LockScanPage, "locks" | "rest">> {
+  const { locks, rest, partialKey } = await scanLocks(space, scan, operation);
+  if (partialKey === undefined) return { locks, rest };
   // Rescan the key without a limit: it may have more holders than fit in a page.
-  const range = { start: openKey, end: keyAfter(openKey) };
-  const ofKey = await scanLocks(space, { range, maxTs: search.maxTs, limit: NO_LIMIT }, operation);
-  return { locks: [...locks.slice(0, -1), ...ofKey.locks], rest };
+  const range = { start: partialKey, end: keyAfter(partialKey) };
+  const holders = await scanLocks(space, { range, maxTs: scan.maxTs, limit: NO_LIMIT }, operation);
+  return { locks: [...locks.slice(0, -1), ...holders.locks], rest };
 }
 
 /**
  * Force-resolves all locks in a range with startTs at or before `maxTs`, including live ones. Returns their
  * number.
  */
-export async function endLocks(
+export async function forceResolveRange(
   space: LockSpace,
-  { range, maxTs }: LockSearch,
+  { range, maxTs }: LockScan,
   operation: Operation,
 ): Promise<number> {
   let count = 0;
   let rest: KeyRange | undefined = range;
   while (rest !== undefined) {
     // A per-page timeout, so that an unavailable region cannot block the scan forever.
-    const ofPage = operation.fork({ deadline: operation.deadline.within(PAGE_MS) });
+    const pageOperation = operation.fork({ deadline: operation.deadline.within(PAGE_TIMEOUT_MS) });
     try {
-      const { locks, region, rest: next, openKey }: FoundLocks = await scanLocks(
+      const { locks, region, rest: next, partialKey }: LockScanPage = await scanLocks(
         space,
         { range: rest, maxTs },
-        ofPage,
+        pageOperation,
       );
       // Rescan if the region has changed.
-      if (locks.length > 0 && !await space.locks.endAll(locks, region, { operation: ofPage })) continue;
+      if (locks.length > 0 && !await space.locks.endAll(locks, region, { operation: pageOperation })) {
+        continue;
+      }
       count += locks.length;
       // Resume at the truncated key; the holders seen so far are resolved.
-      rest = openKey === undefined ? next : { start: openKey, end: rest.end };
+      rest = partialKey === undefined ? next : { start: partialKey, end: rest.end };
     } finally {
-      operation.join(ofPage);
+      operation.join(pageOperation);
     }
   }
   return count;
@@ -143,8 +145,8 @@ function textOf({ abort, retryable }: { readonly abort: string; readonly retryab
 }
 
 /** client-go's `GCScanLockLimit`. */
-const PAGE = 1024;
+const PAGE_LOCKS = 1024;
 /** ScanLock treats 0 as unlimited. */
 const NO_LIMIT = 0;
 /** client-go's `GcResolveLockMaxBackoff`. */
-const PAGE_MS = 100_000;
+const PAGE_TIMEOUT_MS = 100_000;

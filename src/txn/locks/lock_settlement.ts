@@ -8,13 +8,13 @@ import { TikvError } from "../../errors.ts";
 import { runParts } from "../../plan/run.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import { isPessimisticLock, isPrimaryLock, type LockGroup } from "./lock.ts";
-import type { CleanRegions, Ending, LockCalls } from "./lock_calls.ts";
-import { queryOf } from "./lock_calls.ts";
+import type { CleanRegions, LockCalls, ResolvedTxn } from "./lock_calls.ts";
+import { statusQueryOf } from "./lock_calls.ts";
 import { MAX_TS } from "../timestamps.ts";
-import type { CleanUp } from "./lock_clean_up.ts";
+import type { LockCleaner } from "./lock_clean_up.ts";
 import type { LockClock } from "./lock_clock.ts";
-import { caseOf, LOCK_STEPS, remainingMs, resolveModeOf, verdictOf } from "./lock_decision.ts";
-import { keysOf, recover } from "./lock_recovery.ts";
+import { classifyLock, LOCK_STEPS, readActionOf, remainingMs, resolveModeOf } from "./lock_decision.ts";
+import { asyncCommitKeys, recoverAsyncCommit } from "./lock_recovery.ts";
 import { type FinalStatus, isFinal, type TxnStatus, type TxnStatusCache } from "./txn_status.ts";
 
 export interface ResolveOptions {
@@ -53,15 +53,15 @@ export interface ResolveResult {
 export interface ResolverParts {
   readonly calls: LockCalls;
   readonly clock: LockClock;
-  readonly known: TxnStatusCache;
-  readonly cleanUp: CleanUp;
+  readonly statuses: TxnStatusCache;
+  readonly cleaner: LockCleaner;
   readonly concurrency: number;
   /** Transactions with fewer keys in a region are resolved by key. */
   readonly liteThreshold: number;
 }
 
 /** The decision for one lock group. */
-interface Finding {
+interface LockDecision {
   readonly step: "wait" | "resolve" | "release";
   /** Undefined if the primary is missing or mismatched, or was not checked. */
   readonly status: TxnStatus | undefined;
@@ -73,11 +73,11 @@ interface Finding {
   readonly allKeys: readonly Uint8Array[];
 }
 
-export class LockSettlement {
+export class LockResolution {
   readonly #parts: ResolverParts;
   readonly #options: ResolveOptions;
   readonly #clean: CleanRegions = new Set();
-  readonly #lite = new Map<string, { readonly ending: Ending; readonly keys: Uint8Array[] }>();
+  readonly #lite = new Map<string, { readonly outcome: ResolvedTxn; readonly keys: Uint8Array[] }>();
   readonly #ignored = new Set<bigint>();
   readonly #readThrough = new Set<bigint>();
   #waitMs: number | undefined;
@@ -88,12 +88,12 @@ export class LockSettlement {
   }
 
   async run(groups: readonly LockGroup[], operation: Operation): Promise<ResolveResult> {
-    await runParts(groups, async (group, ofGroup) => {
-      await this.#settle(group, ofGroup);
+    await runParts(groups, async (group, child) => {
+      await this.#resolveGroup(group, child);
       return undefined;
     }, { operation, concurrency: this.#parts.concurrency });
-    await runParts([...this.#lite.values()], async ({ ending, keys }, ofPart) => {
-      await this.#cleanUpKeys(ending, keys, ofPart);
+    await runParts([...this.#lite.values()], async ({ outcome, keys }, child) => {
+      await this.#cleanUpKeys(outcome, keys, child);
       return undefined;
     }, { operation, concurrency: this.#parts.concurrency });
     return {
@@ -103,28 +103,28 @@ export class LockSettlement {
     };
   }
 
-  async #settle(group: LockGroup, operation: Operation): Promise<void> {
-    const finding = await this.#find(group.first, operation);
-    if (finding.step === "resolve") await this.#resolve(group, finding, operation);
-    else if (finding.step === "release") await this.#release(group, finding, operation);
-    this.#judge(group.first, finding);
-    this.#parts.cleanUp.tell(operation.name, {
+  async #resolveGroup(group: LockGroup, operation: Operation): Promise<void> {
+    const decision = await this.#decide(group.first, operation);
+    if (decision.step === "resolve") await this.#resolve(group, decision, operation);
+    else if (decision.step === "release") await this.#release(group, decision, operation);
+    this.#recordResult(group.first, decision);
+    this.#parts.cleaner.emit(operation.name, {
       lockTs: group.first.lockVersion,
       locks: group.locks.length,
-      state: finding.status?.state ?? (finding.step === "wait" ? "missing" : "mismatch"),
-      action: finding.step,
-      waitMs: finding.step === "wait" ? finding.waitMs : 0,
+      state: decision.status?.state ?? (decision.step === "wait" ? "missing" : "mismatch"),
+      action: decision.step,
+      waitMs: decision.step === "wait" ? decision.waitMs : 0,
     });
   }
 
   /** Repeats CheckTxnStatus until the step is `wait`, `resolve` or `release`. */
-  async #find(lock: LockInfo, operation: Operation): Promise<Finding> {
-    const { calls, clock, known } = this.#parts;
+  async #decide(lock: LockInfo, operation: Operation): Promise<LockDecision> {
+    const { calls, clock, statuses } = this.#parts;
     const txn = { startTs: lock.lockVersion, primary: lock.primaryLock };
     const { startTs } = txn;
-    const before = known.get(txn);
-    if (before !== undefined) {
-      return over(lock, before.status, { isFresh: false, allKeys: before.lockedKeys });
+    const cached = statuses.get(txn);
+    if (cached !== undefined) {
+      return finalDecision(lock, cached.status, { isFresh: false, allKeys: cached.lockedKeys });
     }
     let rollsBackIfMissing = false;
     let forcesSyncCommit = false;
@@ -132,12 +132,12 @@ export class LockSettlement {
     for (;;) {
       operation.deadline.throwIfExpired("resolve a lock");
       const now = await clock.now(operation, startTs);
-      if (startTs > now) return ofFuture(lock, now);
+      if (startTs > now) return futureLockDecision(lock, now);
       // TiKV reports TTL 0 for a pessimistic lock that blocks a pessimistic prewrite: it must be resolved
       // unconditionally.
       const isUnconditional = lock.lockTtl === 0n;
-      const response = await calls.askPrimary(
-        queryOf(lock, {
+      const response = await calls.checkTxnStatus(
+        statusQueryOf(lock, {
           callerTs: this.#options.callerTs,
           currentTs: isUnconditional ? MAX_TS : now,
           rollsBackIfMissing,
@@ -146,15 +146,15 @@ export class LockSettlement {
         operation,
         this.#options.context,
       );
-      if (isFinal(response)) known.add(txn, response);
+      if (isFinal(response)) statuses.add(txn, response);
       const ownMs = isUnconditional ? 0 : remainingMs(startTs, Number(lock.lockTtl), now);
       const primaryMs = response.state === "alive" ? remainingMs(startTs, response.ttlMs, now) : 0;
-      const found = caseOf(lock, response, {
+      const lockCase = classifyLock(lock, response, {
         isLockExpired: ownMs <= 0,
         isPrimaryExpired: primaryMs <= 0,
         isSyncForced: forcesSyncCommit,
       });
-      const step = LOCK_STEPS[found];
+      const step = LOCK_STEPS[lockCase];
       const status = response.state === "missing" || response.state === "mismatch" ? undefined : response;
       switch (step) {
         case "wait":
@@ -172,33 +172,37 @@ export class LockSettlement {
           ) {
             return { step: "wait", status, waitMs: Math.max(1, ownMs), isFresh: true, allKeys: [] };
           }
-          await operation.backoffs.wait("txnNotFound", unfound(lock, found), { maxMs: Math.max(1, ownMs) });
+          await operation.backoffs.wait("txnNotFound", unknownStatusError(lock, lockCase), {
+            maxMs: Math.max(1, ownMs),
+          });
           break;
         case "ask-to-roll-back":
-          if (rollsBackIfMissing) throw unfound(lock, found);
+          if (rollsBackIfMissing) throw unknownStatusError(lock, lockCase);
           rollsBackIfMissing = true;
           break;
         case "recover": {
-          if (response.state !== "alive" || response.asyncPrimary === undefined) throw unfound(lock, found);
+          if (response.state !== "alive" || response.asyncPrimary === undefined) {
+            throw unknownStatusError(lock, lockCase);
+          }
           const { context } = this.#options;
-          const end = await recover(calls, response.asyncPrimary, { operation, context });
-          if (end.state === "sync") {
+          const outcome = await recoverAsyncCommit(calls, response.asyncPrimary, { operation, context });
+          if (outcome.state === "sync") {
             forcesSyncCommit = true;
             break;
           }
-          const allKeys = keysOf(response.asyncPrimary, lock.primaryLock);
-          known.add(txn, end, allKeys);
-          return over(lock, end, { isFresh: false, allKeys });
+          const allKeys = asyncCommitKeys(response.asyncPrimary, lock.primaryLock);
+          statuses.add(txn, outcome, allKeys);
+          return finalDecision(lock, outcome, { isFresh: false, allKeys });
         }
         case "fail":
-          throw unfound(lock, found);
+          throw unknownStatusError(lock, lockCase);
       }
     }
   }
 
-  async #resolve({ first, locks }: LockGroup, finding: Finding, operation: Operation): Promise<void> {
-    const ending = endingOf(first, finding.status);
-    if (finding.allKeys.length > 0) return await this.#resolveAll(first, finding, operation);
+  async #resolve({ first, locks }: LockGroup, decision: LockDecision, operation: Operation): Promise<void> {
+    const outcome = resolvedTxnOf(first, decision.status);
+    if (decision.allKeys.length > 0) return await this.#resolveAll(first, decision, operation);
     const keys = [];
     const inRegions = [];
     const { isLite = false, resolvesRegion = false } = this.#options;
@@ -207,61 +211,63 @@ export class LockSettlement {
         ? "region"
         : resolveModeOf(lock, isLite ? Infinity : this.#parts.liteThreshold);
       if (mode === "region") inRegions.push(lock.key);
-      else if (mode === "keys" || !finding.isFresh) keys.push(lock.key);
+      else if (mode === "keys" || !decision.isFresh) keys.push(lock.key);
     }
-    if (keys.length > 0) this.#addLite(ending, keys);
+    if (keys.length > 0) this.#addLite(outcome, keys);
     if (inRegions.length === 0) return;
-    const { calls, cleanUp } = this.#parts;
-    await cleanUp.run({
-      ...this.#howToCleanUp(operation),
-      id: `region/${idOf(ending)}`,
+    const { calls, cleaner } = this.#parts;
+    await cleaner.run({
+      ...this.#jobOptions(operation),
+      id: `region/${idOf(outcome)}`,
       keys: inRegions,
-      work: async (ofWork, context, rest) => {
+      work: async (jobOperation, context, rest) => {
         const clean = this.#isDetached ? new Set<string>() : this.#clean;
-        for (const key of rest) await calls.resolveRegion(key, ending, { operation: ofWork, context, clean });
+        for (const key of rest) {
+          await calls.resolveRegion(key, outcome, { operation: jobOperation, context, clean });
+        }
       },
     });
   }
 
   /** Resolves all keys of an async commit, so that other clients need not repeat the recovery. */
-  async #resolveAll(lock: LockInfo, { allKeys, status }: Finding, operation: Operation): Promise<void> {
+  async #resolveAll(lock: LockInfo, { allKeys, status }: LockDecision, operation: Operation): Promise<void> {
     const txn = { startTs: lock.lockVersion, primary: lock.primaryLock };
-    const onDone = (): void => this.#parts.known.settle(txn);
-    await this.#cleanUpKeys(endingOf(lock, status), allKeys, operation, onDone);
+    const onDone = (): void => this.#parts.statuses.markResolved(txn);
+    await this.#cleanUpKeys(resolvedTxnOf(lock, status), allKeys, operation, onDone);
   }
 
-  async #release({ first, locks }: LockGroup, finding: Finding, operation: Operation): Promise<void> {
+  async #release({ first, locks }: LockGroup, decision: LockDecision, operation: Operation): Promise<void> {
     const { context, releasesRegion } = this.#options;
-    if (finding.allKeys.length > 0 && finding.status !== undefined) {
-      await this.#resolveAll(first, finding, operation);
+    if (decision.allKeys.length > 0 && decision.status !== undefined) {
+      await this.#resolveAll(first, decision, operation);
     }
     const clean = releasesRegion === true ? this.#clean : undefined;
     for (const lock of locks) {
-      if (finding.isFresh && isPrimaryLock(lock)) continue;
+      if (decision.isFresh && isPrimaryLock(lock)) continue;
       await this.#parts.calls.release(lock, { operation, context, clean });
     }
   }
 
-  #addLite(ending: Ending, keys: readonly Uint8Array[]): void {
-    const id = idOf(ending);
-    const one = this.#lite.get(id);
-    if (one === undefined) this.#lite.set(id, { ending, keys: [...keys] });
-    else one.keys.push(...keys);
+  #addLite(outcome: ResolvedTxn, keys: readonly Uint8Array[]): void {
+    const id = idOf(outcome);
+    const entry = this.#lite.get(id);
+    if (entry === undefined) this.#lite.set(id, { outcome, keys: [...keys] });
+    else entry.keys.push(...keys);
   }
 
   async #cleanUpKeys(
-    ending: Ending,
+    outcome: ResolvedTxn,
     keys: readonly Uint8Array[],
     operation: Operation,
     onDone?: () => void,
   ): Promise<void> {
-    const { calls, cleanUp } = this.#parts;
-    await cleanUp.run({
-      ...this.#howToCleanUp(operation),
-      id: `keys/${idOf(ending)}`,
+    const { calls, cleaner } = this.#parts;
+    await cleaner.run({
+      ...this.#jobOptions(operation),
+      id: `keys/${idOf(outcome)}`,
       keys,
-      work: async (ofWork, context, rest) => {
-        await calls.resolveKeys(rest, ending, { operation: ofWork, context });
+      work: async (jobOperation, context, rest) => {
+        await calls.resolveKeys(rest, outcome, { operation: jobOperation, context });
         onDone?.();
       },
     });
@@ -272,7 +278,7 @@ export class LockSettlement {
     return this.#options.mode === "read" && this.#options.needsCleanUp !== true;
   }
 
-  #howToCleanUp(operation: Operation): {
+  #jobOptions(operation: Operation): {
     readonly operation: Operation;
     readonly isDetached: boolean;
     readonly context: ContextFields | undefined;
@@ -280,18 +286,18 @@ export class LockSettlement {
     return { operation, isDetached: this.#isDetached, context: this.#options.context };
   }
 
-  #judge(lock: LockInfo, { step, status, waitMs }: Finding): void {
+  #recordResult(lock: LockInfo, { step, status, waitMs }: LockDecision): void {
     const startTs = lock.lockVersion;
     if (this.#options.mode === "write") {
       if (step === "wait") this.#wait(waitMs);
       return;
     }
-    const verdict = status === undefined
+    const action = status === undefined
       ? step === "wait" ? "wait" : "retry"
-      : verdictOf(status, this.#options.callerTs);
-    if (verdict === "wait") this.#wait(Math.min(waitMs, this.#options.limitWait?.(lock) ?? Infinity));
-    else if (verdict === "ignore") this.#ignored.add(startTs);
-    else if (verdict === "read-through") this.#readThrough.add(startTs);
+      : readActionOf(status, this.#options.callerTs);
+    if (action === "wait") this.#wait(Math.min(waitMs, this.#options.limitWait?.(lock) ?? Infinity));
+    else if (action === "ignore") this.#ignored.add(startTs);
+    else if (action === "read-through") this.#readThrough.add(startTs);
   }
 
   #wait(ms: number): void {
@@ -299,35 +305,36 @@ export class LockSettlement {
   }
 }
 
-function over(
+function finalDecision(
   lock: LockInfo,
   status: FinalStatus,
-  facts: Pick<Finding, "isFresh" | "allKeys">,
-): Finding {
-  return { step: isPessimisticLock(lock) ? "release" : "resolve", status, waitMs: 0, ...facts };
+  details: Pick<LockDecision, "isFresh" | "allKeys">,
+): LockDecision {
+  return { step: isPessimisticLock(lock) ? "release" : "resolve", status, waitMs: 0, ...details };
 }
 
 /**
  * Handles a lock whose startTs PD has not allocated yet. CheckTxnStatus with it would crash TiKV, so the lock
  * is treated as live until the TSO catches up.
  */
-function ofFuture(lock: LockInfo, now: bigint): Finding {
+function futureLockDecision(lock: LockInfo, now: bigint): LockDecision {
   const waitMs = Math.max(1, remainingMs(lock.lockVersion, Number(lock.lockTtl), now));
   return { step: "wait", status: undefined, waitMs, isFresh: false, allKeys: [] };
 }
 
-function endingOf(lock: LockInfo, status: TxnStatus | undefined): Ending {
+function resolvedTxnOf(lock: LockInfo, status: TxnStatus | undefined): ResolvedTxn {
   const commitTs = status?.state === "committed" ? status.commitTs : 0n;
   return { startTs: lock.lockVersion, commitTs, isTxnFile: lock.isTxnFile };
 }
 
 /** Includes commitTs, because transactions can share a startTs; see `TxnId`. */
-function idOf({ startTs, commitTs }: Ending): string {
+function idOf({ startTs, commitTs }: ResolvedTxn): string {
   return `${startTs}/${commitTs}`;
 }
 
-function unfound(lock: LockInfo, found: string): TikvError {
-  const message = `Cannot determine the status of transaction ${lock.lockVersion}: its primary is "${found}"`;
+function unknownStatusError(lock: LockInfo, lockCase: string): TikvError {
+  const message =
+    `Cannot determine the status of transaction ${lock.lockVersion}: its primary is "${lockCase}"`;
   return new TikvError("protocol", message);
 }
 

@@ -40,12 +40,12 @@ export interface ReleasedStatus {
 export type FinalStatus = CommittedStatus | RolledBackStatus;
 
 /** A transaction's outcome; `unknown` if GC may have removed its commit record. */
-export type TransactionEnd = FinalStatus | { readonly state: "unknown" };
+export type TxnOutcome = FinalStatus | { readonly state: "unknown" };
 
 export type TxnStatus = AliveStatus | FinalStatus | ReleasedStatus;
 
 /** The result of CheckTxnStatus: a status, `missing` for TxnNotFound, or `mismatch` for PrimaryMismatch. */
-export type PrimaryAnswer = TxnStatus | { readonly state: "missing" } | { readonly state: "mismatch" };
+export type PrimaryStatus = TxnStatus | { readonly state: "missing" } | { readonly state: "mismatch" };
 
 /** The relevant fields of a CheckTxnStatus response. */
 export interface StatusReply {
@@ -57,7 +57,7 @@ export interface StatusReply {
 }
 
 /** Decodes a CheckTxnStatus response. Returns undefined for any other key error. */
-export function answerOf(reply: StatusReply): PrimaryAnswer | undefined {
+export function primaryStatusOf(reply: StatusReply): PrimaryStatus | undefined {
   const { error, lockTtl, commitVersion, action, lockInfo } = reply;
   if (error !== undefined) {
     if (error.txnNotFound !== undefined) return { state: "missing" };
@@ -72,11 +72,11 @@ export function answerOf(reply: StatusReply): PrimaryAnswer | undefined {
     };
   }
   if (commitVersion !== 0n) return { state: "committed", commitTs: commitVersion };
-  return { state: ENDED_BY[action] ?? "released" };
+  return { state: STATE_BY_ACTION[action] ?? "released" };
 }
 
 /** The status for each action when the primary is neither locked nor committed. */
-const ENDED_BY: Readonly<Record<number, "rolled-back" | "released">> = {
+const STATE_BY_ACTION: Readonly<Record<number, "rolled-back" | "released">> = {
   [Action.NoAction]: "rolled-back",
   [Action.TTLExpireRollback]: "rolled-back",
   [Action.LockNotExistRollback]: "rolled-back",
@@ -89,12 +89,12 @@ const ENDED_BY: Readonly<Record<number, "rolled-back" | "released">> = {
  * Identifies a transaction. TiKV uses startTs alone, but a client that supplies its own startTs can create
  * two transactions with the same one and different outcomes.
  */
-export interface TransactionName {
+export interface TxnId {
   readonly startTs: bigint;
   readonly primary: Uint8Array;
 }
 
-export interface KnownStatus {
+export interface CachedStatus {
   readonly status: FinalStatus;
   /** The keys of an async commit that may still be locked, including the primary. */
   readonly lockedKeys: readonly Uint8Array[];
@@ -103,68 +103,71 @@ export interface KnownStatus {
 /** An LRU cache of final statuses, which saves repeated CheckTxnStatus requests. */
 export class TxnStatusCache {
   readonly #limit: number;
-  readonly #known = new Map<string, KnownStatus>();
+  readonly #entries = new Map<string, CachedStatus>();
 
-  constructor(limit: number = MAX_KNOWN) {
+  constructor(limit: number = CACHE_SIZE) {
     this.#limit = limit;
   }
 
   get size(): number {
-    return this.#known.size;
+    return this.#entries.size;
   }
 
-  get(txn: TransactionName): KnownStatus | undefined {
+  get(txn: TxnId): CachedStatus | undefined {
     const id = idOf(txn);
-    const known = this.#known.get(id);
-    if (known === undefined) return undefined;
-    this.#known.delete(id);
-    this.#known.set(id, known);
-    return known;
+    const cached = this.#entries.get(id);
+    if (cached === undefined) return undefined;
+    this.#entries.delete(id);
+    this.#entries.set(id, cached);
+    return cached;
   }
 
   /**
    * Caches a final status. A contradiction indicates corruption, so it throws a `protocol` error instead of
    * spreading it.
    */
-  add(txn: TransactionName, status: FinalStatus, lockedKeys: readonly Uint8Array[] = []): void {
+  add(txn: TxnId, status: FinalStatus, lockedKeys: readonly Uint8Array[] = []): void {
     const id = idOf(txn);
-    const before = this.#known.get(id);
+    const before = this.#entries.get(id);
     if (before !== undefined) {
       if (!isSame(before.status, status)) {
-        const seen = `it was ${textOf(before.status)} before and is ${textOf(status)} now`;
-        throw new TikvError("protocol", `Cannot determine the status of transaction ${txn.startTs}: ${seen}`);
+        const detail = `it was ${formatStatus(before.status)} before and is ${formatStatus(status)} now`;
+        throw new TikvError(
+          "protocol",
+          `Cannot determine the status of transaction ${txn.startTs}: ${detail}`,
+        );
       }
       return;
     }
-    this.#known.set(id, { status, lockedKeys });
-    if (this.#known.size <= this.#limit) return;
-    for (const oldest of this.#known.keys()) {
-      this.#known.delete(oldest);
+    this.#entries.set(id, { status, lockedKeys });
+    if (this.#entries.size <= this.#limit) return;
+    for (const oldest of this.#entries.keys()) {
+      this.#entries.delete(oldest);
       break;
     }
   }
 
   /** Records that all of the transaction's keys are resolved. */
-  settle(txn: TransactionName): void {
+  markResolved(txn: TxnId): void {
     const id = idOf(txn);
-    const known = this.#known.get(id);
-    if (known !== undefined) this.#known.set(id, { status: known.status, lockedKeys: [] });
+    const cached = this.#entries.get(id);
+    if (cached !== undefined) this.#entries.set(id, { status: cached.status, lockedKeys: [] });
   }
 }
 
-function idOf({ startTs, primary }: TransactionName): string {
+function idOf({ startTs, primary }: TxnId): string {
   return `${startTs}/${hex(primary)}`;
 }
 
-export function isFinal(status: PrimaryAnswer): status is FinalStatus {
+export function isFinal(status: PrimaryStatus): status is FinalStatus {
   return status.state === "committed" || status.state === "rolled-back";
 }
 
 /** Converts an outcome to its public form. */
-export function fateOf(end: TransactionEnd): WriteOutcome {
-  return end.state === "committed"
-    ? withJson({ state: "committed", commitTs: end.commitTs as Timestamp })
-    : { state: end.state };
+export function toWriteOutcome(outcome: TxnOutcome): WriteOutcome {
+  return outcome.state === "committed"
+    ? withJson({ state: "committed", commitTs: outcome.commitTs as Timestamp })
+    : { state: outcome.state };
 }
 
 /** Returns all keys of an async commit, without duplicates. */
@@ -177,9 +180,9 @@ function isSame(a: FinalStatus, b: FinalStatus): boolean {
   return a.commitTs === b.commitTs;
 }
 
-function textOf(status: FinalStatus): string {
+function formatStatus(status: FinalStatus): string {
   return status.state === "committed" ? `committed at ${status.commitTs}` : "rolled back";
 }
 
 /** client-go's `ResolvedCacheSize`. */
-const MAX_KNOWN = 2048;
+const CACHE_SIZE = 2048;

@@ -7,7 +7,7 @@ import { LockWaitTimeoutError, type TikvError, WriteConflictError } from "../../
 import type { Timestamp } from "../../types.ts";
 import type { TxnIdentity } from "../identity.ts";
 import { keyErrorOf } from "./key_error.ts";
-import { ownerText } from "./lock.ts";
+import { formatOwner } from "./lock.ts";
 
 export function writeErrorOf(error: KeyError, { txn, method }: {
   readonly txn: Pick<TxnIdentity, "session">;
@@ -22,9 +22,9 @@ export function conflictWithLock(
   lock: Pick<LockInfo, "lockVersion" | "key">,
 ): WriteConflictError {
   const { lockVersion, key } = lock;
-  const shown = shortKey(key, session.settings.revealKeys);
+  const keyText = shortKey(key, session.settings.revealKeys);
   return new WriteConflictError(
-    `Write conflict on key ${shown}: locked by ${ownerText(lockVersion)}`,
+    `Write conflict on key ${keyText}: locked by ${formatOwner(lockVersion)}`,
     {
       key,
       startTs,
@@ -35,11 +35,15 @@ export function conflictWithLock(
   );
 }
 
-export function lockWaitError({ session }: TxnIdentity, lock: LockInfo, why: string): LockWaitTimeoutError {
+export function lockWaitError(
+  { session }: TxnIdentity,
+  lock: LockInfo,
+  reason: string,
+): LockWaitTimeoutError {
   const { lockVersion, key } = lock;
-  const shown = shortKey(key, session.settings.revealKeys);
+  const keyText = shortKey(key, session.settings.revealKeys);
   return new LockWaitTimeoutError(
-    `Key ${shown} is locked by ${ownerText(lockVersion)}: ${why}`,
+    `Key ${keyText} is locked by ${formatOwner(lockVersion)}: ${reason}`,
     { key, lockTs: lockVersion as Timestamp },
   );
 }

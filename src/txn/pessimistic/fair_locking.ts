@@ -15,7 +15,7 @@ export interface FairLock {
 }
 
 /** The lock options that determine whether a lock can be reused. */
-export interface FairWishes {
+export interface FairLockOptions {
   readonly forUpdateTs?: bigint | undefined;
   readonly returnsValues: boolean;
   readonly checksExistence: boolean;
@@ -25,19 +25,19 @@ export interface FairWishes {
  * The provisional locks of one statement: those of the current run, and those of the previous run that it has
  * not requested yet. The latter are released when the current run ends.
  */
-export class FairStage {
-  readonly #shown: (key: Uint8Array) => string;
+export class StatementLocks {
+  readonly #formatKey: (key: Uint8Array) => string;
   #current: KeyMap<FairLock> = new KeyMap();
-  #last: KeyMap<FairLock> = new KeyMap();
+  #previous: KeyMap<FairLock> = new KeyMap();
   #primary: Uint8Array | undefined;
-  #lastPrimary: Uint8Array | undefined;
+  #previousPrimary: Uint8Array | undefined;
   #beganAt: number;
-  #lastBeganAt: number;
+  #previousBeganAt: number;
 
   /** `now` is local clock time; `formatKey` formats keys for messages. */
-  constructor(now: number, shown: (key: Uint8Array) => string) {
-    this.#beganAt = this.#lastBeganAt = now;
-    this.#shown = shown;
+  constructor(now: number, formatKey: (key: Uint8Array) => string) {
+    this.#beganAt = this.#previousBeganAt = now;
+    this.#formatKey = formatKey;
   }
 
   /** The locks of the current run. */
@@ -46,7 +46,7 @@ export class FairStage {
   }
 
   get size(): number {
-    return this.#current.size + this.#last.size;
+    return this.#current.size + this.#previous.size;
   }
 
   /** Whether the current run chose the transaction's primary. */
@@ -56,24 +56,24 @@ export class FairStage {
 
   /** Whether the current or the previous run has locked the key. */
   has(key: Uint8Array): boolean {
-    return this.#current.has(key) || this.#last.has(key);
+    return this.#current.has(key) || this.#previous.has(key);
   }
 
   *keys(): Generator<Uint8Array, void, undefined> {
     yield* this.#current.keys();
-    yield* this.#last.keys();
+    yield* this.#previous.keys();
   }
 
   /** The keys of the previous run that the current one has not requested. */
   unused(): Uint8Array[] {
-    return [...this.#last.keys()];
+    return [...this.#previous.keys()];
   }
 
   /**
    * Returns the previous run's primary if it is among `targets`. Keeping it makes that run's locks reusable.
    */
   lastPrimaryIn(targets: readonly LockTarget[]): Uint8Array | undefined {
-    const last = this.#lastPrimary;
+    const last = this.#previousPrimary;
     return last !== undefined && targets.some(({ key }) => equalBytes(key, last)) ? last : undefined;
   }
 
@@ -86,44 +86,47 @@ export class FairStage {
    * Reuses a lock of the previous run without an RPC, or returns undefined. Its conflictTs is cleared,
    * because the conflict applied to that run's older forUpdateTs.
    */
-  reuse(target: LockTarget, wishes: FairWishes, now: number): LockedKey | undefined {
+  reuse(target: LockTarget, options: FairLockOptions, now: number): LockedKey | undefined {
     const { key, shouldNotExist } = target;
-    const last = this.#last.get(key);
+    const last = this.#previous.get(key);
     if (last === undefined) return undefined;
     const { conflictTs, exists } = last.locked;
-    if (wishes.forUpdateTs !== undefined && wishes.forUpdateTs < conflictTs) {
-      const seen = `it was written at ${conflictTs}`;
-      throw new TikvError("misuse", `Cannot lock key ${this.#shown(key)} at ${wishes.forUpdateTs}: ${seen}`);
+    if (options.forUpdateTs !== undefined && options.forUpdateTs < conflictTs) {
+      const detail = `it was written at ${conflictTs}`;
+      throw new TikvError(
+        "misuse",
+        `Cannot lock key ${this.#formatKey(key)} at ${options.forUpdateTs}: ${detail}`,
+      );
     }
-    if (!this.#canReuse(last, wishes, now)) return undefined;
+    if (!this.#canReuse(last, options, now)) return undefined;
     if (shouldNotExist && exists === true) {
-      throw new KeyExistsError(`Key ${this.#shown(key)} already exists`, { key });
+      throw new KeyExistsError(`Key ${this.#formatKey(key)} already exists`, { key });
     }
-    this.#last.delete(key);
+    this.#previous.delete(key);
     this.#current.set(key, last);
     return { ...withOwnValue(last.locked), target, conflictTs: 0n };
   }
 
   add(lock: FairLock): void {
     const { key } = lock.locked.target;
-    this.#last.delete(key);
+    this.#previous.delete(key);
     this.#current.set(key, { ...lock, locked: withOwnValue(lock.locked) });
   }
 
   /** Removes a key that is being released. */
   drop(key: Uint8Array): void {
-    this.#last.delete(key);
+    this.#previous.delete(key);
     this.#current.delete(key);
   }
 
   /** Starts the next run. Returns the keys to release: those that the finished run did not request again. */
   next(now: number): Uint8Array[] {
     const unused = this.unused();
-    this.#last = this.#current;
+    this.#previous = this.#current;
     this.#current = new KeyMap();
-    this.#lastPrimary = this.#primary;
+    this.#previousPrimary = this.#primary;
     this.#primary = undefined;
-    this.#lastBeganAt = this.#beganAt;
+    this.#previousBeganAt = this.#beganAt;
     this.#beganAt = now;
     return unused;
   }
@@ -132,13 +135,13 @@ export class FairStage {
    * A lock is reusable if it names the current primary, cannot have expired, and returned the results that
    * are now requested.
    */
-  #canReuse({ locked, hasValue }: FairLock, wishes: FairWishes, now: number): boolean {
+  #canReuse({ locked, hasValue }: FairLock, options: FairLockOptions, now: number): boolean {
     const isSamePrimary = this.#primary === undefined ||
-      (this.#lastPrimary !== undefined && equalBytes(this.#primary, this.#lastPrimary));
-    if (!isSamePrimary || now - this.#lastBeganAt >= MANAGED_LOCK_TTL_MS) return false;
+      (this.#previousPrimary !== undefined && equalBytes(this.#primary, this.#previousPrimary));
+    if (!isSamePrimary || now - this.#previousBeganAt >= MANAGED_LOCK_TTL_MS) return false;
     // LockedWithConflict always returns the value and existence.
     if (hasValue || locked.conflictTs > 0n) return true;
-    return !wishes.returnsValues && (!wishes.checksExistence || locked.exists !== undefined);
+    return !options.returnsValues && (!options.checksExistence || locked.exists !== undefined);
   }
 }
 

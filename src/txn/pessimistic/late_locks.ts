@@ -8,12 +8,12 @@ import type { PessimisticLockReply } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { RpcError } from "../../rpc/grpc_status.ts";
 import { startInBackground } from "../background.ts";
-import { CLEANUP_MS, LockReleases, type Release, releaseLocks } from "./lock_releases.ts";
+import { CLEANUP_MS, LockReleases, type PessimisticRollback, releaseLocks } from "./lock_releases.ts";
 import { writeErrorOf } from "../locks/write_error.ts";
 import { sendKeys } from "../key_requests.ts";
 import type { TxnIdentity } from "../identity.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
-import { repeating } from "../locks/lock_calls.ts";
+import { idempotentSender } from "../locks/lock_calls.ts";
 import { lockedAt } from "./pessimistic_request.ts";
 
 /** A lock request whose caller stopped waiting for the response. */
@@ -33,7 +33,7 @@ export interface LateLocksParts {
 }
 
 /** `committed` if the transaction may have committed; `undone` if it certainly has not. */
-export type LocksEnd = "committed" | "undone";
+export type LocksOutcome = "committed" | "undone";
 
 /**
  * Cleans up after abandoned lock requests. A lock granted to one would block others until its TTL expires, so
@@ -46,11 +46,11 @@ export type LocksEnd = "committed" | "undone";
 export class LateLocks {
   readonly releases: LockReleases;
   /** The background tasks that await a response, by key. */
-  readonly #owed = new KeyMap<Promise<void>>();
+  readonly #pending = new KeyMap<Promise<void>>();
   readonly #txn: TxnIdentity;
   readonly #parts: LateLocksParts;
   readonly #lost = new KeySet();
-  #end: LocksEnd | undefined;
+  #end: LocksOutcome | undefined;
 
   constructor(parts: LateLocksParts) {
     this.releases = new LockReleases(parts.txn);
@@ -64,20 +64,20 @@ export class LateLocks {
   }
 
   /** Awaits the response of an abandoned request in the background. */
-  hearOut(request: LateRequest, answer: Promise<PessimisticLockReply>): void {
+  track(request: LateRequest, response: Promise<PessimisticLockReply>): void {
     // Avoid an unhandled rejection if the task is skipped.
-    answer.catch(() => {});
-    let isHeard = false;
+    response.catch(() => {});
+    let isStarted = false;
     const { keys } = request;
     const budgetMs = MANAGED_LOCK_TTL_MS + CLEANUP_MS;
     const done = startInBackground(this.#txn, { kind: "release", budgetMs }, async (operation) => {
-      isHeard = true;
-      await this.#settle(request, answer, operation);
+      isStarted = true;
+      await this.#awaitResponse(request, response, operation);
     });
-    if (!isHeard) return this.#lose(keys);
-    for (const key of keys) this.#owed.set(key, done);
+    if (!isStarted) return this.#markLost(keys);
+    for (const key of keys) this.#pending.set(key, done);
     void done.then(() => {
-      for (const key of keys) if (this.#owed.get(key) === done) this.#owed.delete(key);
+      for (const key of keys) if (this.#pending.get(key) === done) this.#pending.delete(key);
     });
   }
 
@@ -86,11 +86,11 @@ export class LateLocks {
    * for_update_ts of a newly acquired lock, and the prewrite would treat that lock as lost.
    */
   async wait(keys: readonly Uint8Array[], operation: Operation): Promise<void> {
-    const owed = keys.flatMap((key) => this.#owed.get(key) ?? []);
-    if (owed.length > 0) {
-      const moment = operation.deadline.within(PATIENCE_MS);
+    const pending = keys.flatMap((key) => this.#pending.get(key) ?? []);
+    if (pending.length > 0) {
+      const graceDeadline = operation.deadline.within(RESPONSE_WAIT_MS);
       // Proceed without the response, unless the caller's deadline has expired.
-      await moment.race(Promise.all(owed), "wait for a lock response").catch(() => {});
+      await graceDeadline.race(Promise.all(pending), "wait for a lock response").catch(() => {});
       operation.deadline.throwIfExpired("lock keys");
     }
     await this.releases.wait(keys, operation);
@@ -100,36 +100,36 @@ export class LateLocks {
    * Releases `keys` at the end of the transaction. After a rollback, also fences off requests still in
    * flight.
    */
-  async end(how: LocksEnd, keys: readonly Uint8Array[], operation: Operation): Promise<void> {
-    this.#end = how;
+  async end(outcome: LocksOutcome, keys: readonly Uint8Array[], operation: Operation): Promise<void> {
+    this.#end = outcome;
     if (keys.length > 0) await releaseLocks(this.#txn, { keys }, operation);
-    if (how === "undone") await this.#refuseLost(operation);
+    if (outcome === "undone") await this.#fenceLost(operation);
   }
 
   /** Like {@linkcode end}, in the background. */
-  endInBackground(how: LocksEnd, keys: readonly Uint8Array[]): void {
-    this.#end = how;
-    if (keys.length === 0 && (how === "committed" || !this.hasLost)) return;
+  endInBackground(outcome: LocksOutcome, keys: readonly Uint8Array[]): void {
+    this.#end = outcome;
+    if (keys.length === 0 && (outcome === "committed" || !this.hasLost)) return;
     void startInBackground(
       this.#txn,
       { kind: "release", budgetMs: CLEANUP_MS },
-      (operation) => this.end(how, keys, operation),
+      (operation) => this.end(outcome, keys, operation),
     );
   }
 
-  #lose(keys: readonly Uint8Array[]): void {
+  #markLost(keys: readonly Uint8Array[]): void {
     for (const key of keys) this.#lost.add(key);
   }
 
-  async #refuseLost(operation: Operation): Promise<void> {
+  async #fenceLost(operation: Operation): Promise<void> {
     const keys = [...this.#lost];
-    if (keys.length > 0) await refuseLocks(this.#txn, keys, operation);
+    if (keys.length > 0) await writeRollbacks(this.#txn, keys, operation);
     for (const key of keys) this.#lost.delete(key);
   }
 
-  async #settle(
+  async #awaitResponse(
     { keys, forUpdateTs }: LateRequest,
-    answer: Promise<PessimisticLockReply>,
+    response: Promise<PessimisticLockReply>,
     operation: Operation,
   ): Promise<void> {
     let ts: bigint | undefined;
@@ -137,7 +137,7 @@ export class LateLocks {
       // Stop waiting when the client closes; the keys then count as lost.
       const { deadline } = operation;
       const reply = await deadline.withSignal(this.#txn.session.closing).race(
-        answer,
+        response,
         "wait for a pending response",
       );
       // A region error can also follow a Raft proposal, so the lock may exist.
@@ -145,17 +145,20 @@ export class LateLocks {
       ts = lockedAt(reply, forUpdateTs);
     } catch (error) {
       if (error instanceof RpcError && !error.isMaybeExecuted) return;
-      this.#lose(keys);
-      if (this.#end === "undone") await this.#refuseLost(operation);
+      this.#markLost(keys);
+      if (this.#end === "undone") await this.#fenceLost(operation);
       return;
     }
     if (ts === undefined) return;
-    if (this.#end === undefined) await this.#giveBack({ keys, forUpdateTs: ts }, operation);
+    if (this.#end === undefined) await this.#releaseUnused({ keys, forUpdateTs: ts }, operation);
     else await releaseLocks(this.#txn, { keys }, operation);
   }
 
   /** Releases the late locks of a running transaction, except those that it now holds. */
-  async #giveBack({ keys, forUpdateTs }: Required<Release>, operation: Operation): Promise<void> {
+  async #releaseUnused(
+    { keys, forUpdateTs }: Required<PessimisticRollback>,
+    operation: Operation,
+  ): Promise<void> {
     const { isHeld, isAsked, settled } = this.#parts;
     let rest = keys;
     while (rest.length > 0) {
@@ -172,20 +175,20 @@ export class LateLocks {
  * Writes protected rollback records, using CheckSecondaryLocks. The next rollback on a key collapses an
  * unprotected record, which happens almost immediately on a hot key.
  */
-async function refuseLocks(
+async function writeRollbacks(
   txn: TxnIdentity,
   keys: readonly Uint8Array[],
   operation: Operation,
 ): Promise<void> {
-  const sender = repeating(txn.session.routing.sender);
+  const sender = idempotentSender(txn.session.routing.sender);
   await sendKeys(txn, keys, {
     operation,
-    send: async ({ region, items }, ofPart) => {
+    send: async ({ region, items }, child) => {
       // One key per request: TiKV stops at the first key that it rolls back.
       for (const key of items) {
         const body = { keys: [key], startVersion: txn.startTs };
         const request = sender.request(COMMANDS.KvCheckSecondaryLocks, body, { context: txn.context });
-        const reply = await sender.send(region, request, ofPart);
+        const reply = await sender.send(region, request, child);
         if (reply === STALE) return STALE;
         if (reply.error !== undefined) {
           throw writeErrorOf(reply.error, { txn, method: "KvCheckSecondaryLocks" });
@@ -197,4 +200,4 @@ async function refuseLocks(
 }
 
 /** Long enough for most responses, and short enough that a hung store does not stall the call. */
-const PATIENCE_MS = 500;
+const RESPONSE_WAIT_MS = 500;

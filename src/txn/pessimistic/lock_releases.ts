@@ -6,13 +6,13 @@ import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { STALE } from "../../region/stale.ts";
 import type { TxnIdentity } from "../identity.ts";
 import { writeErrorOf } from "../locks/write_error.ts";
-import { repeating } from "../locks/lock_calls.ts";
+import { idempotentSender } from "../locks/lock_calls.ts";
 import { MAX_TS } from "../timestamps.ts";
 import { sendKeys } from "../key_requests.ts";
 import { startInBackground } from "../background.ts";
 
 /** The parameters of a PessimisticRollback. */
-export interface Release {
+export interface PessimisticRollback {
   readonly keys: readonly Uint8Array[];
   /**
    * Locks with a larger for_update_ts remain, because the transaction may have locked the key again. Omitted
@@ -35,13 +35,13 @@ export class LockReleases {
   }
 
   /** Releases locks within `operation`, or in the background without one. Never rejects. */
-  async start(release: Release, operation?: Operation): Promise<void> {
-    const { keys } = release;
+  async start(rollback: PessimisticRollback, operation?: Operation): Promise<void> {
+    const { keys } = rollback;
     if (keys.length === 0) return;
     const done = operation === undefined
-      ? releaseInBackground(this.#txn, release)
+      ? releaseInBackground(this.#txn, rollback)
       // Lock resolution removes any remaining lock.
-      : releaseLocks(this.#txn, release, operation).catch(() => {});
+      : releaseLocks(this.#txn, rollback, operation).catch(() => {});
     for (const key of keys) this.#running.set(key, done);
     await done;
     for (const key of keys) if (this.#running.get(key) === done) this.#running.delete(key);
@@ -58,26 +58,26 @@ export class LockReleases {
 export const CLEANUP_MS = 20_000;
 
 /** Releases pessimistic locks in the background, even if the caller has aborted. Never rejects. */
-export function releaseInBackground(txn: TxnIdentity, release: Release): Promise<void> {
-  if (release.keys.length === 0) return Promise.resolve();
+export function releaseInBackground(txn: TxnIdentity, rollback: PessimisticRollback): Promise<void> {
+  if (rollback.keys.length === 0) return Promise.resolve();
   return startInBackground(
     txn,
     { kind: "release", budgetMs: CLEANUP_MS },
-    (operation) => releaseLocks(txn, release, operation),
+    (operation) => releaseLocks(txn, rollback, operation),
   );
 }
 
 /** Sends PessimisticRollback for the keys. */
 export async function releaseLocks(
   txn: TxnIdentity,
-  { keys, forUpdateTs = MAX_TS }: Release,
+  { keys, forUpdateTs = MAX_TS }: PessimisticRollback,
   operation: Operation,
 ): Promise<void> {
-  const part = operation.fork({ isolatesUndetermined: true });
-  const sender = repeating(txn.session.routing.sender);
+  const child = operation.fork({ isolatesUndetermined: true });
+  const sender = idempotentSender(txn.session.routing.sender);
   try {
     await sendKeys(txn, keys, {
-      operation: part,
+      operation: child,
       send: async ({ region, items }, ofPart) => {
         const body = { startVersion: txn.startTs, forUpdateTs, keys: [...items] };
         const request = sender.request(COMMANDS.KVPessimisticRollback, body, { context: txn.context });
@@ -89,6 +89,6 @@ export async function releaseLocks(
       },
     });
   } finally {
-    operation.join(part);
+    operation.join(child);
   }
 }

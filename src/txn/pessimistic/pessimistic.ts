@@ -10,19 +10,19 @@ import { YOUNG } from "../../bytes/young_array.ts";
 import { contains } from "../../bytes/key_range.ts";
 import { TikvError } from "../../errors.ts";
 import type { TxnIdentity } from "../identity.ts";
-import { FairStage } from "./fair_locking.ts";
+import { StatementLocks } from "./fair_locking.ts";
 import type { Heartbeat } from "../heartbeat.ts";
 import { type HeldLock, HeldLocks, needsLock } from "./held_locks.ts";
-import { LateLocks, type LocksEnd } from "./late_locks.ts";
+import { LateLocks, type LocksOutcome } from "./late_locks.ts";
 import { lockInOrder, MAX_ORDERED_KEYS } from "./ordered_locks.ts";
 import {
+  type LockAttemptOptions,
   type LockCall,
+  type LockCallOptions,
   type LockedKey,
   type LockTarget,
-  type LockWishes,
+  retryOnConflict,
   sendLocks,
-  type TimedWishes,
-  untilCurrent,
 } from "./pessimistic_request.ts";
 
 export interface PessimisticLocksParts {
@@ -39,12 +39,12 @@ export class PessimisticLocks {
   readonly #onHeld: (key: Uint8Array, lock: HeldLock) => void;
   readonly #held = new HeldLocks();
   /** Keys that may be locked: a request was sent, and no response has confirmed or ruled out the lock. */
-  readonly #doubtful = new KeySet();
+  readonly #undetermined = new KeySet();
   readonly #late: LateLocks;
   /** The keys of the running lock call. */
-  #asked: KeySet = new KeySet();
-  readonly #turns: Semaphore = new Semaphore(1);
-  #fair: FairStage | undefined;
+  #requested: KeySet = new KeySet();
+  readonly #mutex: Semaphore = new Semaphore(1);
+  #fair: StatementLocks | undefined;
   #primary: Uint8Array | undefined;
   #forUpdateTs = 0n;
   #isContended = false;
@@ -55,7 +55,7 @@ export class PessimisticLocks {
       ...YOUNG,
       txn,
       isHeld: (key) => this.#held.has(key) || this.#fair?.has(key) === true,
-      isAsked: (key) => this.#asked.has(key),
+      isAsked: (key) => this.#requested.has(key),
       settled: () => this.settled(),
     });
     this.#heartbeat = heartbeat;
@@ -88,7 +88,7 @@ export class PessimisticLocks {
 
   /** Whether any lock may need to be released. */
   get mayHold(): boolean {
-    return this.size > 0 || this.#doubtful.size > 0 || this.#late.hasLost;
+    return this.size > 0 || this.#undetermined.size > 0 || this.#late.hasLost;
   }
 
   /** Excludes the running statement's provisional locks. */
@@ -107,7 +107,7 @@ export class PessimisticLocks {
   }
 
   /** Throws if the primary lock is known to be lost, in which case the transaction cannot commit. */
-  assertKept(): void {
+  assertAlive(): void {
     if (this.#heartbeat.lost !== undefined) throw this.#heartbeat.lost;
   }
 
@@ -116,7 +116,7 @@ export class PessimisticLocks {
     if (!this.#held.isShared(key)) return;
     throw new TikvError(
       "misuse",
-      `Cannot write key ${this.#shown(key)}: the transaction has locked it in share mode`,
+      `Cannot write key ${this.#formatKey(key)}: the transaction has locked it in share mode`,
     );
   }
 
@@ -126,24 +126,24 @@ export class PessimisticLocks {
    */
   async lock(
     targets: readonly LockTarget[],
-    wishes: LockWishes,
+    options: LockCallOptions,
     operation: Operation,
   ): Promise<LockedKey[]> {
     // Serialize lock calls: the first one chooses the primary.
-    const turn = await this.#turns.acquire(operation.deadline, WAIT_FOR_CALLS);
+    const permit = await this.#mutex.acquire(operation.deadline, WAIT_FOR_CALLS);
     try {
-      const missing = targets.filter(({ key }) => needsLock(this.heldLock(key), wishes.isShared));
-      return await this.#lock(missing, wishes, operation);
+      const missing = targets.filter(({ key }) => needsLock(this.heldLock(key), options.isShared));
+      return await this.#lock(missing, options, operation);
     } finally {
-      this.#asked = new KeySet();
-      turn.release();
+      this.#requested = new KeySet();
+      permit.release();
     }
   }
 
   /** Resolves when no lock call is running. */
   async settled(): Promise<void> {
     const { clock } = this.#txn.session.settings.environment;
-    (await this.#turns.acquire(Deadline.never(clock), WAIT_FOR_CALLS)).release();
+    (await this.#mutex.acquire(Deadline.never(clock), WAIT_FOR_CALLS)).release();
   }
 
   /** Starts a statement: locks are provisional until `doneFair()`. */
@@ -151,7 +151,7 @@ export class PessimisticLocks {
     if (this.#fair !== undefined) {
       throw new TikvError("misuse", "Cannot begin fair locking: it is already active");
     }
-    this.#fair = new FairStage(this.#now(), (key) => this.#shown(key));
+    this.#fair = new StatementLocks(this.#now(), (key) => this.#formatKey(key));
   }
 
   /** Starts the statement's next run, and releases the locks that the finished run did not reuse. */
@@ -161,7 +161,7 @@ export class PessimisticLocks {
     // The next run may choose another primary. Heartbeats for the old one continue until then.
     if (fair.hasChosenPrimary) this.#primary = undefined;
     else if (this.#primary === undefined) this.#heartbeat.stop();
-    this.#giveBack(fair.next(this.#now()));
+    this.#startRelease(fair.next(this.#now()));
   }
 
   /** Releases the locks of a failed statement. No-op outside fair locking. */
@@ -171,7 +171,7 @@ export class PessimisticLocks {
     this.#fair = undefined;
     if (fair.hasChosenPrimary) this.#primary = undefined;
     if (this.#primary === undefined) this.#heartbeat.stop();
-    this.#giveBack([...fair.keys()]);
+    this.#startRelease([...fair.keys()]);
   }
 
   /** Keeps the locks of the statement's last run. No-op outside fair locking. */
@@ -181,49 +181,49 @@ export class PessimisticLocks {
     // Leave fair locking first, in case a later step throws.
     this.#fair = undefined;
     if (this.#primary === undefined) this.#heartbeat.stop();
-    this.#giveBack(fair.unused());
+    this.#startRelease(fair.unused());
     this.#hold(Array.from(fair.current.values(), ({ locked }) => locked), false);
   }
 
   /** Releases all locks, including undetermined ones, and stops the heartbeat permanently. */
   async release(operation: Operation): Promise<void> {
     this.#heartbeat.close();
-    (await this.#turns.acquire(operation.deadline, WAIT_FOR_CALLS)).release();
+    (await this.#mutex.acquire(operation.deadline, WAIT_FOR_CALLS)).release();
     const keys = this.#takeAll();
     try {
       await this.#late.end("undone", keys, operation);
     } catch (error) {
       // Keep the keys, so that the caller can retry.
-      for (const key of keys) this.#doubtful.add(key);
+      for (const key of keys) this.#undetermined.add(key);
       throw error;
     }
   }
 
   /** Like {@linkcode release}, in the background. Prewritten locks are not affected. */
-  releaseInBackground(how: LocksEnd): void {
+  releaseInBackground(outcome: LocksOutcome): void {
     this.#heartbeat.close();
-    this.#late.endInBackground(how, this.#takeAll());
+    this.#late.endInBackground(outcome, this.#takeAll());
   }
 
   /** After a commit, releases the undetermined locks, which its mutations did not cover. */
-  releaseDoubtful(how: LocksEnd): void {
-    const keys = [...this.#doubtful].filter((key) => !this.#held.has(key));
-    this.#doubtful.clear();
-    this.#late.endInBackground(how, keys);
+  releaseUndetermined(outcome: LocksOutcome): void {
+    const keys = [...this.#undetermined].filter((key) => !this.#held.has(key));
+    this.#undetermined.clear();
+    this.#late.endInBackground(outcome, keys);
   }
 
   async #lock(
     targets: readonly LockTarget[],
-    wishes: LockWishes,
+    options: LockCallOptions,
     operation: Operation,
   ): Promise<LockedKey[]> {
     const [first, ...rest] = targets;
     if (first === undefined) return [];
-    this.assertKept();
-    if (this.#fair !== undefined && wishes.isShared) {
+    this.assertAlive();
+    if (this.#fair !== undefined && options.isShared) {
       throw new TikvError("misuse", "Cannot lock in share mode: a statement with fair locking is running");
     }
-    if (this.#primary === undefined && wishes.isShared) {
+    if (this.#primary === undefined && options.isShared) {
       throw new TikvError(
         "misuse",
         "Cannot lock in share mode: the transaction needs an exclusive lock first, which becomes its primary",
@@ -231,56 +231,56 @@ export class PessimisticLocks {
     }
     const keys = targets.map(({ key }) => key);
     await this.#late.wait(keys, operation);
-    this.#asked = new KeySet(keys);
+    this.#requested = new KeySet(keys);
     const hadPrimary = this.#primary !== undefined;
     let locked: readonly LockedKey[] = [];
     try {
       let left = targets;
-      if (wishes.locksOnlyIfExists && rest.length > 0) {
+      if (options.locksOnlyIfExists && rest.length > 0) {
         // With lock_only_if_exists, lock one key at a time until one exists and becomes the primary.
         while (this.#primary === undefined && left.length > 0) {
-          locked = [...locked, ...await this.#lockSome(left.slice(0, 1), wishes, operation)];
+          locked = [...locked, ...await this.#lockBatch(left.slice(0, 1), options, operation)];
           left = left.slice(1);
         }
       }
-      if (left.length > 0) locked = [...locked, ...await this.#lockAll(left, wishes, operation)];
+      if (left.length > 0) locked = [...locked, ...await this.#lockAll(left, options, operation)];
     } catch (error) {
       await this.#undo(targets, error, operation);
       if (!hadPrimary) this.#forgetPrimary();
       throw error;
     }
-    for (const { key } of targets) this.#doubtful.delete(key);
-    this.#note(locked, wishes);
+    for (const { key } of targets) this.#undetermined.delete(key);
+    this.#record(locked, options);
     return [...locked];
   }
 
   async #lockAll(
     targets: readonly LockTarget[],
-    wishes: LockWishes,
+    options: LockCallOptions,
     operation: Operation,
   ): Promise<LockedKey[]> {
     const [first, second] = targets as [LockTarget, ...LockTarget[]];
     // A fixed timestamp fails after any wait for a writer, and a rerun reuses the locks of its previous run.
-    const isOrdered = wishes.isFair && !wishes.isShared && wishes.waitMs > 0 &&
-      wishes.forUpdateTs === undefined &&
+    const isOrdered = options.isFair && !options.isShared && options.waitMs > 0 &&
+      options.forUpdateTs === undefined &&
       (this.#fair?.size ?? 0) === 0 && targets.length <= MAX_ORDERED_KEYS;
-    if (second === undefined || !isOrdered) return await this.#lockSome(targets, wishes, operation);
-    const waitUntil = this.#now() + wishes.waitMs;
+    if (second === undefined || !isOrdered) return await this.#lockBatch(targets, options, operation);
+    const waitUntil = this.#now() + options.waitMs;
     const { routing: { regions }, oracle } = this.#txn.session;
     // Each orphaned lock costs a full server-side wait, and only a waiting batch resolves many together.
     const owners = { startTs: new Set<bigint>(), hasResolved: false };
     let recentTs: bigint | undefined = await oracle.timestamp(operation);
     const step = async (
-      some: readonly LockTarget[],
-      onBlocked?: LockWishes["onBlocked"],
+      batch: readonly LockTarget[],
+      onBlocked?: LockCallOptions["onBlocked"],
     ): Promise<LockedKey[]> => {
       const waitMs = onBlocked === undefined ? Math.max(1, waitUntil - this.#now()) : 0;
-      const locked = await this.#lockSome(
-        some,
-        { ...wishes, waitMs, onBlocked, owners, recentTs },
+      const locked = await this.#lockBatch(
+        batch,
+        { ...options, waitMs, onBlocked, owners, recentTs },
         operation,
       );
-      if (locked.length < some.length || locked.some(({ conflictTs }) => conflictTs > 0n)) {
+      if (locked.length < batch.length || locked.some(({ conflictTs }) => conflictTs > 0n)) {
         recentTs = undefined;
       }
       return locked;
@@ -289,14 +289,14 @@ export class PessimisticLocks {
       isFirstAlone: this.#primary === undefined &&
         !contains(await regions.locate(first.key, operation), second.key),
       wait: (target) => step([target]),
-      probe: (some, onBlocked) => step(some, owners.hasResolved ? undefined : onBlocked),
-      release: (keys) => operation.deadline.race(this.#giveBack(keys), "release locks"),
+      probe: (batch, onBlocked) => step(batch, owners.hasResolved ? undefined : onBlocked),
+      release: (keys) => operation.deadline.race(this.#startRelease(keys), "release locks"),
     });
   }
 
-  async #lockSome(
+  async #lockBatch(
     targets: readonly LockTarget[],
-    wishes: LockWishes,
+    options: LockCallOptions,
     operation: Operation,
   ): Promise<LockedKey[]> {
     const [first] = targets as [LockTarget];
@@ -304,7 +304,7 @@ export class PessimisticLocks {
     if (isFirst) this.#setPrimary(this.#fair?.lastPrimaryIn(targets) ?? first.key);
     const reused = new KeyMap<LockedKey>();
     const rest = targets.filter((target) => {
-      const last = this.#fair?.reuse(target, wishes, this.#now());
+      const last = this.#fair?.reuse(target, options, this.#now());
       if (last !== undefined) reused.set(target.key, last);
       return last === undefined;
     });
@@ -312,73 +312,73 @@ export class PessimisticLocks {
       this.#txn.session.settings.observe({ type: "fair-lock", keys: 0, conflicts: 0, reused: reused.size });
     }
     if (rest.length === 0) return [...reused.values()];
-    const send = (timed: TimedWishes): Promise<LockedKey[]> => this.#send(rest, timed, operation);
-    const locked = await untilCurrent(this.#txn, wishes, { operation, send });
+    const send = (attempt: LockAttemptOptions): Promise<LockedKey[]> => this.#send(rest, attempt, operation);
+    const locked = await retryOnConflict(this.#txn, options, { operation, send });
     // An absent key was not locked, so it cannot be the primary.
-    if (isFirst && wishes.locksOnlyIfExists && locked[0]?.exists !== true) this.#forgetPrimary();
+    if (isFirst && options.locksOnlyIfExists && locked[0]?.exists !== true) this.#forgetPrimary();
     return [...reused.values(), ...locked];
   }
 
   async #send(
     targets: readonly LockTarget[],
-    wishes: TimedWishes,
+    options: LockAttemptOptions,
     operation: Operation,
   ): Promise<LockedKey[]> {
-    this.#raise(wishes.forUpdateTs);
+    this.#raiseForUpdateTs(options.forUpdateTs);
     const primary = this.#primary as Uint8Array;
     const locked = new KeyMap<LockedKey>();
-    const isFirstLock = targets.length === 1 && this.size === 0 && this.#doubtful.size === 0 &&
-      wishes.isInCommit !== true;
+    const isFirstLock = targets.length === 1 && this.size === 0 && this.#undetermined.size === 0 &&
+      options.isInCommit !== true;
     const [first] = targets as [LockTarget];
     // An error response proves that a key is not locked only for a single-key request or a probe.
-    const settled = targets.length === 1 || wishes.onBlocked !== undefined
-      ? targets.filter(({ key }) => !this.#doubtful.has(key))
+    const settled = targets.length === 1 || options.onBlocked !== undefined
+      ? targets.filter(({ key }) => !this.#undetermined.has(key))
       : [];
     let isSettled = settled.length > 0;
     // From here a request may be in flight, even after the call ends.
-    for (const { key } of targets) this.#doubtful.add(key);
+    for (const { key } of targets) this.#undetermined.add(key);
     const call: LockCall = {
       txn: this.#txn,
       primary,
-      ...wishes,
+      ...options,
       isFirstLock,
-      allowsConflict: wishes.isFair && targets.length === 1 && !wishes.isShared,
-      take: (key) => {
+      allowsConflict: options.isFair && targets.length === 1 && !options.isShared,
+      onLocked: (key) => {
         locked.set(key.target.key, key);
-        this.#raise(key.forUpdateTs);
+        this.#raiseForUpdateTs(key.forUpdateTs);
         if (key.conflictTs > 0n) this.#isContended = true;
-        const isMissing = wishes.locksOnlyIfExists && key.exists !== true;
+        const isMissing = options.locksOnlyIfExists && key.exists !== true;
         // Start heartbeats now: locking the other keys may take longer than the TTL.
         if (!isMissing && equalBytes(key.target.key, primary)) this.#heartbeat.start(primary);
       },
-      leave: (left, answer) => {
+      onAbandon: (left, response) => {
         isSettled = false;
-        const { forUpdateTs } = wishes;
-        this.#late.hearOut({ keys: left.map(({ key }) => key), forUpdateTs }, answer);
+        const { forUpdateTs } = options;
+        this.#late.track({ keys: left.map(({ key }) => key), forUpdateTs }, response);
       },
     };
-    const whole = operation.fork({ isolatesUndetermined: true });
+    const child = operation.fork({ isolatesUndetermined: true });
     try {
-      await sendLocks(call, targets, whole);
+      await sendLocks(call, targets, child);
     } catch (error) {
-      if (isSettled && this.#asked.size === 1) this.#doubtful.delete(first.key);
+      if (isSettled && this.#requested.size === 1) this.#undetermined.delete(first.key);
       throw error;
     } finally {
-      operation.join(whole);
+      operation.join(child);
     }
     if (locked.size < targets.length) {
       this.#isContended = true;
-      for (const { key } of isSettled ? settled : []) if (!locked.has(key)) this.#doubtful.delete(key);
+      for (const { key } of isSettled ? settled : []) if (!locked.has(key)) this.#undetermined.delete(key);
     }
     return targets.flatMap(({ key }) => locked.get(key) ?? []);
   }
 
-  #note(locked: readonly LockedKey[], wishes: LockWishes): void {
-    const there = locked.filter(({ exists }) => !wishes.locksOnlyIfExists || exists === true);
-    if (this.#fair === undefined) return this.#hold(there, wishes.isShared);
-    for (const lock of there) {
+  #record(locked: readonly LockedKey[], options: LockCallOptions): void {
+    const acquired = locked.filter(({ exists }) => !options.locksOnlyIfExists || exists === true);
+    if (this.#fair === undefined) return this.#hold(acquired, options.isShared);
+    for (const lock of acquired) {
       if (this.#fair.current.has(lock.target.key)) continue;
-      this.#fair.add({ locked: lock, hasValue: wishes.returnsValues });
+      this.#fair.add({ locked: lock, hasValue: options.returnsValues });
     }
   }
 
@@ -392,8 +392,8 @@ export class PessimisticLocks {
   /** Releases the locks of a failed call. */
   async #undo(targets: readonly LockTarget[], error: unknown, operation: Operation): Promise<void> {
     const keys = targets.map(({ key }) => key)
-      .filter((key) => this.#doubtful.has(key) || this.#fair?.current.has(key) === true);
-    const released = this.#giveBack(keys);
+      .filter((key) => this.#undetermined.has(key) || this.#fair?.current.has(key) === true);
+    const released = this.#startRelease(keys);
     // The other transactions in the deadlock are waiting for these locks.
     const isDeadlock = TikvError.is(error) && error.kind === "deadlock";
     if (isDeadlock) await operation.deadline.race(released, "release locks").catch(() => {});
@@ -403,15 +403,15 @@ export class PessimisticLocks {
    * Starts a pessimistic rollback. An in-flight request may lock a key afterwards, so undetermined keys are
    * released again when the transaction ends.
    */
-  #giveBack(keys: readonly Uint8Array[]): Promise<void> {
+  #startRelease(keys: readonly Uint8Array[]): Promise<void> {
     for (const key of keys) this.#fair?.drop(key);
     return this.#late.releases.start({ keys, forUpdateTs: this.#forUpdateTs });
   }
 
   #takeAll(): Uint8Array[] {
-    const keys = [...new KeySet([...this.#held.keys(), ...this.#doubtful, ...this.#fair?.keys() ?? []])];
+    const keys = [...new KeySet([...this.#held.keys(), ...this.#undetermined, ...this.#fair?.keys() ?? []])];
     this.#held.clear();
-    this.#doubtful.clear();
+    this.#undetermined.clear();
     this.#fair = undefined;
     return keys;
   }
@@ -427,7 +427,7 @@ export class PessimisticLocks {
     this.#heartbeat.stop();
   }
 
-  #raise(forUpdateTs: bigint): void {
+  #raiseForUpdateTs(forUpdateTs: bigint): void {
     if (forUpdateTs > this.#forUpdateTs) this.#forUpdateTs = forUpdateTs;
   }
 
@@ -435,7 +435,7 @@ export class PessimisticLocks {
     return this.#txn.session.settings.environment.clock.now();
   }
 
-  #shown(key: Uint8Array): string {
+  #formatKey(key: Uint8Array): string {
     return shortKey(key, this.#txn.session.settings.revealKeys);
   }
 }

@@ -23,15 +23,15 @@ import { STALE } from "../../region/stale.ts";
 import type { PessimisticLockBody, PessimisticLockReply } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
-import { lockWeigher } from "../limits.ts";
+import { lockSizer } from "../limits.ts";
 import { lockWaitError, writeErrorOf } from "../locks/write_error.ts";
-import { ownerText, singleLocksOf } from "../locks/lock.ts";
-import { repeating } from "../locks/lock_calls.ts";
+import { expandSharedLock, formatOwner } from "../locks/lock.ts";
+import { idempotentSender } from "../locks/lock_calls.ts";
 import type { LockWatch } from "../locks/lock_registry.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 
 /** The options of one lock call. */
-export interface LockWishes {
+export interface LockCallOptions {
   /**
    * A newer version is a write conflict. If absent, a new timestamp is fetched, and again after each
    * conflict.
@@ -52,18 +52,18 @@ export interface LockWishes {
   /** Without `forUpdateTs`, the timestamp to try first: one that an earlier step of the call has used. */
   readonly recentTs?: bigint | undefined;
   /** Shared by the steps of an ordered call. */
-  readonly owners?: MetOwners | undefined;
+  readonly owners?: LockOwners | undefined;
 }
 
 /** The transactions whose locks a call has encountered. */
-export interface MetOwners {
+export interface LockOwners {
   readonly startTs: Set<bigint>;
   /** Whether one of them had finished or crashed, so that its locks had to be resolved. */
   hasResolved: boolean;
 }
 
 /** The options of one attempt, with its timestamp and wait deadline. */
-export interface TimedWishes extends LockWishes {
+export interface LockAttemptOptions extends LockCallOptions {
   readonly forUpdateTs: bigint;
   /** The end of the lock wait on the local clock; undefined for no-wait. */
   readonly waitUntil: number | undefined;
@@ -89,7 +89,7 @@ export interface LockedKey {
 }
 
 /** The state that all requests of one lock call share. */
-export interface LockCall extends Pick<LockWishes, "onBlocked" | "owners"> {
+export interface LockCall extends Pick<LockCallOptions, "onBlocked" | "owners"> {
   readonly txn: TxnIdentity;
   readonly primary: Uint8Array;
   readonly forUpdateTs: bigint;
@@ -104,13 +104,13 @@ export interface LockCall extends Pick<LockWishes, "onBlocked" | "owners"> {
   /** Use WakeUpModeForceLock, which locks the key despite a newer version and reports the conflict. */
   readonly allowsConflict: boolean;
   /** Called for each key that is locked. */
-  readonly take: (locked: LockedKey) => void;
+  readonly onLocked: (locked: LockedKey) => void;
   /** Called with the pending response of an abandoned request, which may still acquire its locks. */
-  readonly leave: (targets: readonly LockTarget[], answer: Promise<PessimisticLockReply>) => void;
+  readonly onAbandon: (targets: readonly LockTarget[], response: Promise<PessimisticLockReply>) => void;
 }
 
 /** The keys of one request. */
-export interface LockPart {
+export interface LockBatch {
   readonly region: Region;
   readonly targets: readonly LockTarget[];
   isRetry: boolean;
@@ -120,21 +120,24 @@ export interface LockPart {
  * Calls `send`, retrying write conflicts with a new forUpdateTs. If the caller fixed forUpdateTs, a newer
  * version is an error.
  */
-export async function untilCurrent<T>(
+export async function retryOnConflict<T>(
   { session }: Pick<TxnIdentity, "session">,
-  wishes: LockWishes,
-  { operation, send }: { readonly operation: Operation; readonly send: (wishes: TimedWishes) => Promise<T> },
+  options: LockCallOptions,
+  { operation, send }: {
+    readonly operation: Operation;
+    readonly send: (options: LockAttemptOptions) => Promise<T>;
+  },
 ): Promise<T> {
   const { clock } = session.settings.environment;
-  const waitUntil = wishes.waitMs === 0 ? undefined : clock.now() + wishes.waitMs;
-  for (let { recentTs } = wishes;; recentTs = undefined) {
-    const forUpdateTs = wishes.forUpdateTs ?? recentTs ?? await session.oracle.timestamp(operation);
+  const waitUntil = options.waitMs === 0 ? undefined : clock.now() + options.waitMs;
+  for (let { recentTs } = options;; recentTs = undefined) {
+    const forUpdateTs = options.forUpdateTs ?? recentTs ?? await session.oracle.timestamp(operation);
     try {
-      return await send({ ...wishes, forUpdateTs, waitUntil });
+      return await send({ ...options, forUpdateTs, waitUntil });
     } catch (error) {
       if (!(error instanceof WriteConflictError)) throw error;
       // In WakeUpModeNormal, TiKV wakes a waiter with a write conflict even if nothing was committed.
-      if (wishes.forUpdateTs !== undefined && error.conflictCommitTs > wishes.forUpdateTs) throw error;
+      if (options.forUpdateTs !== undefined && error.conflictCommitTs > options.forUpdateTs) throw error;
       await operation.backoffs.wait("txnLockFast", error);
     }
   }
@@ -147,42 +150,42 @@ export async function sendLocks(
   operation: Operation,
 ): Promise<void> {
   const { concurrency } = call.txn.session.routing;
-  const parts = await lockPartsOf(call, targets, { operation, isRetry: false });
-  const at = parts.findIndex((part) => part.targets.some(({ key }) => equalBytes(key, call.primary)));
+  const batches = await buildBatches(call, targets, { operation, isRetry: false });
+  const at = batches.findIndex((batch) => batch.targets.some(({ key }) => equalBytes(key, call.primary)));
   // A resolver would roll back a secondary lock whose primary is missing.
-  const [first] = at < 0 ? [] : parts.splice(at, 1);
+  const [first] = at < 0 ? [] : batches.splice(at, 1);
   let isBlocked = false;
   const onBlocked = call.onBlocked && ((key: Uint8Array): void => {
     isBlocked = true;
     call.onBlocked?.(key);
   });
   const watched = onBlocked === undefined ? call : { ...call, onBlocked };
-  for (const some of first === undefined ? [parts] : [[first], parts]) {
-    await runParts(some, (part, ofPart) => lockPart(watched, part, ofPart), { operation, concurrency });
+  for (const phase of first === undefined ? [batches] : [[first], batches]) {
+    await runParts(phase, (batch, child) => lockBatch(watched, batch, child), { operation, concurrency });
     if (isBlocked) return;
   }
 }
 
 /** Groups keys by region and size. */
-async function lockPartsOf(
+async function buildBatches(
   call: LockCall,
   targets: readonly LockTarget[],
   { operation, isRetry }: { readonly operation: Operation; readonly isRetry: boolean },
-): Promise<LockPart[]> {
+): Promise<LockBatch[]> {
   const { routing: { regions }, settings } = call.txn.session;
   const batchBytes = settings.commitBatchBytes;
-  const weigh = lockWeigher(call.primary, { batchBytes, settings });
-  const parts = await shardItems(targets, {
+  const sizeOf = lockSizer(call.primary, { batchBytes, settings });
+  const batches = await shardItems(targets, {
     regions,
     operation,
     keyOf: ({ key }) => key,
-    cut: (items) => cutByBytes(items, weigh, batchBytes),
+    cut: (items) => cutByBytes(items, sizeOf, batchBytes),
   });
-  return parts.map(({ region, items }) => ({ region, targets: items, isRetry }));
+  return batches.map(({ region, items }) => ({ region, targets: items, isRetry }));
 }
 
 /** The locks that have blocked a batch. */
-interface MetLocks {
+interface Blockers {
   /** Their owners. */
   readonly startTs: Set<bigint>;
   /** The most recent one. */
@@ -191,74 +194,74 @@ interface MetLocks {
 }
 
 /** Locks the keys of a batch. Returns replacement batches if it must be regrouped. */
-async function lockPart(
+async function lockBatch(
   call: LockCall,
-  part: LockPart,
+  batch: LockBatch,
   operation: Operation,
-): Promise<LockPart[] | undefined> {
-  const met: MetLocks = {
+): Promise<LockBatch[] | undefined> {
+  const blockers: Blockers = {
     startTs: call.owners?.startTs ?? new Set(),
     blocker: undefined,
     watch: call.txn.locks.waits.watch(call.txn.startTs),
   };
   try {
-    return await lockUntilDone(call, { part, met }, operation);
+    return await lockUntilDone(call, { batch, blockers }, operation);
   } catch (error) {
-    const { blocker } = met;
+    const { blocker } = blockers;
     const { deadline } = operation;
     if (blocker === undefined || !deadline.isExpired() || deadline.isAborted) throw error;
     // Report the blocking lock, which explains the timeout better than the last error.
-    const shown = shortKey(blocker.key, call.txn.session.settings.revealKeys);
+    const keyText = shortKey(blocker.key, call.txn.session.settings.revealKeys);
     const late = deadline.timeoutError(
-      `lock key ${shown}, held by ${ownerText(blocker.lockVersion)}`,
+      `lock key ${keyText}, held by ${formatOwner(blocker.lockVersion)}`,
       error,
     );
     throw withContext(late, { waits: operation.backoffs.causes() });
   } finally {
-    met.watch.done();
+    blockers.watch.done();
   }
 }
 
 async function lockUntilDone(
   call: LockCall,
-  { part, met }: { readonly part: LockPart; readonly met: MetLocks },
+  { batch, blockers }: { readonly batch: LockBatch; readonly blockers: Blockers },
   operation: Operation,
-): Promise<LockPart[] | undefined> {
+): Promise<LockBatch[] | undefined> {
   const { session, context } = call.txn;
   const late: LateResponses = {
     // After that the lock has expired, and other transactions can resolve it.
     withinMs: MANAGED_LOCK_TTL_MS,
-    take: (answer) => call.leave(part.targets, answer as Promise<PessimisticLockReply>),
+    take: (response) => call.onAbandon(batch.targets, response as Promise<PessimisticLockReply>),
   };
   // PessimisticLock is idempotent: a retry finds the transaction's own lock.
-  const sender = repeating(session.routing.sender);
+  const sender = idempotentSender(session.routing.sender);
   for (;;) {
     operation.deadline.throwIfExpired("lock keys");
-    const body = lockBody(call, part, waitMsOf(call, operation));
-    const options = { context, isRetry: part.isRetry, late };
+    const body = lockBody(call, batch, waitMsOf(call, operation));
+    const options = { context, isRetry: batch.isRetry, late };
     const request = sender.request(COMMANDS.KvPessimisticLock, body, options);
     const attempts = operation.attempts;
     let reply: PessimisticLockReply | typeof STALE;
     try {
-      reply = await sender.send(part.region, request, operation);
+      reply = await sender.send(batch.region, request, operation);
     } catch (error) {
-      const halves = halvesOf({ region: part.region, items: part.targets }, error);
+      const halves = halvesOf({ region: batch.region, items: batch.targets }, error);
       // The response was too large. The locks are acquired, and smaller requests return their values.
       operation.settleDoubt();
       return halves.map(({ region, items }) => ({ region, targets: items, isRetry: true }));
     }
-    if (reply === STALE) return await lockPartsOf(call, part.targets, { operation, isRetry: true });
-    if (operation.attempts > attempts + 1) part.isRetry = true;
+    if (reply === STALE) return await buildBatches(call, batch.targets, { operation, isRetry: true });
+    if (operation.attempts > attempts + 1) batch.isRetry = true;
     if (reply.errors.length === 0 && !hasFailed(reply)) {
-      takeReply(call, part, reply);
+      handleLocked(call, batch, reply);
       return undefined;
     }
     const blocker = reply.errors[0]?.locked ?? reply.errors[0]?.conflict;
     if (call.onBlocked !== undefined && blocker !== undefined) {
-      if ("lockVersion" in blocker) met.startTs.add(blocker.lockVersion);
+      if ("lockVersion" in blocker) blockers.startTs.add(blocker.lockVersion);
       return void call.onBlocked(blocker.key);
     }
-    await getPast(call, { part, met, errors: reply.errors }, operation);
+    await handleKeyErrors(call, { batch, blockers, errors: reply.errors }, operation);
   }
 }
 
@@ -273,7 +276,7 @@ function hasFailed({ results }: PessimisticLockReply): boolean {
   return results.some(({ type }) => type === PessimisticLockKeyResultType.LockResultFailed);
 }
 
-function takeReply(call: LockCall, { targets }: LockPart, reply: PessimisticLockReply): void {
+function handleLocked(call: LockCall, { targets }: LockBatch, reply: PessimisticLockReply): void {
   const { returnsValues, checksExistence, forUpdateTs } = call;
   // A store without fair locking ignores the wake-up mode and returns no `results`.
   const isFair = call.allowsConflict && reply.results.length > 0;
@@ -286,12 +289,12 @@ function takeReply(call: LockCall, { targets }: LockPart, reply: PessimisticLock
   targets.forEach((target, index) => {
     if (isFair) {
       const result = reply.results[index];
-      if (result === undefined) throw shortReply(targets.length, reply.results.length);
+      if (result === undefined) throw resultCountError(targets.length, reply.results.length);
       const { type, existence, value, lockedWithConflictTs } = result;
       const isConflict = type === PessimisticLockKeyResultType.LockResultLockedWithConflict;
       // LockedWithConflict always returns the value and existence.
       const isKnown = isConflict || returnsValues || checksExistence;
-      call.take({
+      call.onLocked({
         target,
         exists: isKnown ? existence : undefined,
         value: existence && (isConflict || returnsValues) ? value : undefined,
@@ -302,17 +305,17 @@ function takeReply(call: LockCall, { targets }: LockPart, reply: PessimisticLock
     }
     const isKnown = returnsValues || checksExistence;
     const isMissing = isKnown ? reply.notFounds[index] : undefined;
-    if (isKnown && isMissing === undefined) throw shortReply(targets.length, reply.notFounds.length);
+    if (isKnown && isMissing === undefined) throw resultCountError(targets.length, reply.notFounds.length);
     const value = returnsValues && isMissing === false ? reply.values[index] : undefined;
     const exists = isMissing === undefined ? undefined : !isMissing;
-    call.take({ target, exists, value, conflictTs: 0n, forUpdateTs });
+    call.onLocked({ target, exists, value, conflictTs: 0n, forUpdateTs });
   });
 }
 
-function shortReply(asked: number, answered: number): TikvError<"protocol"> {
+function resultCountError(requested: number, returned: number): TikvError<"protocol"> {
   return new TikvError(
     "protocol",
-    `Invalid lock response: ${asked} keys requested, ${answered} results returned`,
+    `Invalid lock response: ${requested} keys requested, ${returned} results returned`,
   );
 }
 
@@ -320,11 +323,11 @@ function shortReply(asked: number, answered: number): TikvError<"protocol"> {
  * Resolves or waits for the blocking locks so that the request can be retried. Throws for other key errors
  * and on lock wait timeout.
  */
-async function getPast(
+async function handleKeyErrors(
   call: LockCall,
-  { part, met, errors }: {
-    readonly part: LockPart;
-    readonly met: MetLocks;
+  { batch, blockers, errors }: {
+    readonly batch: LockBatch;
+    readonly blockers: Blockers;
     readonly errors: readonly KeyError[];
   },
   operation: Operation,
@@ -334,16 +337,16 @@ async function getPast(
   const locks: LockInfo[] = [];
   for (const error of errors) {
     if (error.locked === undefined) throw writeErrorOf(error, { txn, method: "KvPessimisticLock" });
-    locks.push(...singleLocksOf(error.locked));
+    locks.push(...expandSharedLock(error.locked));
   }
   // A recently updated lock has a live owner, so CheckTxnStatus is skipped.
   const idle = locks.filter(({ durationToLastUpdateMs: ms }) => ms === 0n || ms >= ACTIVE_MS);
   // TiKV reports one lock per request, after waiting 1 s. A second lock of the same owner suggests many
   // orphans, so resolve the whole region.
-  const resolvesRegion = idle.some(({ lockVersion }) => met.startTs.has(lockVersion));
-  for (const { lockVersion } of idle) met.startTs.add(lockVersion);
-  met.blocker = locks[0];
-  met.watch.update(locks);
+  const resolvesRegion = idle.some(({ lockVersion }) => blockers.startTs.has(lockVersion));
+  for (const { lockVersion } of idle) blockers.startTs.add(lockVersion);
+  blockers.blocker = locks[0];
+  blockers.watch.update(locks);
   const aliveMs = idle.length === 0 ? undefined : await txn.locks.breakLocks(
     idle,
     { startTs: 0n, context: txn.context, releasesRegion: true, resolvesRegion },
@@ -359,7 +362,7 @@ async function getPast(
   if (clock.now() >= waitUntil) throw lockWaitError(txn, blocker, "lock wait timed out");
   if (aliveMs === undefined) {
     await operation.backoffs.wait("txnLockFast", lockWaitError(txn, blocker, "the holder is still active"), {
-      regionId: part.region.id,
+      regionId: batch.region.id,
       maxMs: ACTIVE_WAIT_MS,
     });
   }
@@ -369,16 +372,16 @@ async function getPast(
 function waitMsOf({ txn, waitUntil }: LockCall, { deadline }: Operation): bigint {
   const { clock } = txn.session.settings.environment;
   if (waitUntil === undefined) return -1n;
-  const mostMs = Math.min(waitUntil - clock.now(), STORE_WAIT_MS);
+  const maxWaitMs = Math.min(waitUntil - clock.now(), STORE_WAIT_MS);
   const leftMs = Math.min(deadline.remainingMs(), txn.session.settings.attemptTimeoutMs);
   // Leave time before the deadline to receive the lock's owner and retry once.
-  const restMs = Math.ceil(fittingWaitMs(mostMs, leftMs) ?? leftMs);
+  const restMs = Math.ceil(fittingWaitMs(maxWaitMs, leftMs) ?? leftMs);
   // 0 would select TiKV's default timeout.
   return restMs <= 0 ? -1n : BigInt(restMs);
 }
 
 /** Builds a PessimisticLockRequest. A negative `waitMs` means no-wait. */
-export function lockBody(call: LockCall, { targets }: LockPart, waitMs: bigint): PessimisticLockBody {
+export function lockBody(call: LockCall, { targets }: LockBatch, waitMs: bigint): PessimisticLockBody {
   const { txn, forUpdateTs, isShared } = call;
   return {
     mutations: targets.map(({ key, shouldNotExist }) => ({

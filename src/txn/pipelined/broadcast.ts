@@ -7,7 +7,7 @@ import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { TxnIdentity } from "../identity.ts";
 
 /** The status of a pipelined transaction, for BroadcastTxnStatus. */
-export interface TxnNews {
+export interface BroadcastStatus {
   /** Readers before this timestamp can skip the transaction's locks. */
   readonly minCommitTs?: bigint | undefined;
   readonly commitTs?: bigint | undefined;
@@ -22,23 +22,25 @@ export interface TxnNews {
  */
 export async function broadcast(
   { session, startTs }: Pick<TxnIdentity, "session" | "startTs">,
-  news: TxnNews,
+  status: BroadcastStatus,
   operation: Operation,
 ): Promise<void> {
   const { targets } = session;
   if (targets === undefined) return;
-  const { minCommitTs = 0n, commitTs = 0n, rolledBack = false, isCompleted = false } = news;
+  const { minCommitTs = 0n, commitTs = 0n, rolledBack = false, isCompleted = false } = status;
   const body = { txnStatus: [{ startTs, minCommitTs, commitTs, rolledBack, isCompleted }] };
-  const part = operation.fork({
-    deadline: operation.deadline.within(TIMEOUT_MS),
+  const child = operation.fork({
+    deadline: operation.deadline.within(BROADCAST_TIMEOUT_MS),
     isolatesUndetermined: true,
   });
   try {
-    await runParts(await targets.list(part), async (store, ofStore) => {
+    await runParts(await targets.list(child), async (store, storeOperation) => {
       // An old or unreachable store must not stop the broadcast.
-      await targets.send(store, { command: COMMANDS.BroadcastTxnStatus, body }, ofStore).catch(() => {});
+      await targets.send(store, { command: COMMANDS.BroadcastTxnStatus, body }, storeOperation).catch(
+        () => {},
+      );
       return undefined;
-    }, { operation: part, concurrency: CONCURRENCY });
+    }, { operation: child, concurrency: BROADCAST_CONCURRENCY });
   } catch {
     // Best effort.
   }
@@ -47,27 +49,27 @@ export async function broadcast(
 /** Broadcasts in the background after a delay, unless the client closes first. */
 export function broadcastLater(
   txn: Pick<TxnIdentity, "session" | "startTs">,
-  news: TxnNews,
+  status: BroadcastStatus,
   afterMs: number = 0,
 ): void {
   const { closing, background, settings } = txn.session;
   const { environment, observe: observer } = settings;
   const { clock } = environment;
   if (closing.aborted) return;
-  const forget = (): void => {
+  const cancel = (): void => {
     timer.cancel();
-    closing.removeEventListener("abort", forget);
+    closing.removeEventListener("abort", cancel);
   };
   const timer = clock.timer(afterMs, () => {
-    forget();
+    cancel();
     background.start("txn.broadcast", async (signal) => {
-      const deadline = Deadline.after(clock, TIMEOUT_MS, signal);
-      await broadcast(txn, news, new Operation("txn.broadcast", { deadline, environment, observer }));
+      const deadline = Deadline.after(clock, BROADCAST_TIMEOUT_MS, signal);
+      await broadcast(txn, status, new Operation("txn.broadcast", { deadline, environment, observer }));
     });
   }, { background: true });
-  closing.addEventListener("abort", forget);
+  closing.addEventListener("abort", cancel);
 }
 
 /** client-go's per-store timeout. */
-const TIMEOUT_MS = 5_000;
-const CONCURRENCY = 10;
+const BROADCAST_TIMEOUT_MS = 5_000;
+const BROADCAST_CONCURRENCY = 10;

@@ -4,7 +4,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import type { Timestamp } from "../../types.ts";
 import { commitPrimary } from "../commit/commit.ts";
 import type { CommitRun } from "../commit/run.ts";
-import { timestampForCommit } from "../commit/timestamp.ts";
+import { fetchCommitTs } from "../commit/timestamp.ts";
 import type { Pipeline } from "./pipeline.ts";
 
 /**
@@ -21,9 +21,9 @@ export async function commitPipelined(
   const { keyCount: keys, sizeBytes } = pipeline;
   txn.session.settings.observe({ type: "large-commit", startTs: txn.startTs, keys, sizeBytes });
   // The conflict checks of all flushes are valid only if GC has not passed startTs.
-  await txn.checkCollected?.(operation);
-  const work = { keys: [primary], commitTs: await timestampForCommit(run, operation) };
+  await txn.checkSafePoint?.(operation);
+  const work = { keys: [primary], commitTs: await fetchCommitTs(run, operation) };
   const { commitTs } = await commitPrimary(run, work, operation);
-  pipeline.commitRest(commitTs);
+  pipeline.commitSecondaries(commitTs);
   return commitTs;
 }

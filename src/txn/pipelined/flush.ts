@@ -17,13 +17,13 @@ import type { CommitMutation } from "../commit/mutation.ts";
 import { mutationBody } from "../commit/requests.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
-import { COMMIT_LIMITS, lockWeigher } from "../limits.ts";
-import { singleLocksOf } from "../locks/lock.ts";
-import { repeating } from "../locks/lock_calls.ts";
+import { COMMIT_LIMITS, lockSizer } from "../limits.ts";
+import { expandSharedLock } from "../locks/lock.ts";
+import { idempotentSender } from "../locks/lock_calls.ts";
 import type { LockWatch } from "../locks/lock_registry.ts";
 import { conflictWithLock, lockWaitError, writeErrorOf } from "../locks/write_error.ts";
 import type { FlushedRanges } from "./flushed_ranges.ts";
-import { type FlushPart, FlushParts } from "./mutations.ts";
+import { type FlushBatch, FlushBatches } from "./mutations.ts";
 
 export interface Flush {
   readonly txn: TxnIdentity;
@@ -50,21 +50,21 @@ export async function flushWrites(flush: Flush, operation: Operation): Promise<v
   const { regions, sender } = session.routing;
   const { batchBytes } = { ...COMMIT_LIMITS, ...session.limits };
   // Flush is idempotent: TiKV ignores a repeated generation (`GenerationOutOfOrder`).
-  const again = repeating(sender);
-  const weigh = lockWeigher(flush.primary, { batchBytes, settings: session.settings });
-  const cut = (items: readonly CommitMutation[]) => cutByBytes(items, weigh, batchBytes);
-  const parts = new FlushParts(flush.mutations, { regions, cut });
-  await runParts<FlushPart>(parts, async (part, ofPart) => {
-    const rest = await flushPart(flush, part, { sender: again, operation: ofPart });
+  const retryingSender = idempotentSender(sender);
+  const sizeOf = lockSizer(flush.primary, { batchBytes, settings: session.settings });
+  const cut = (items: readonly CommitMutation[]) => cutByBytes(items, sizeOf, batchBytes);
+  const batches = new FlushBatches(flush.mutations, { regions, cut });
+  await runParts<FlushBatch>(batches, async (batch, child) => {
+    const rest = await flushBatch(flush, batch, { sender: retryingSender, operation: child });
     if (rest === undefined) return undefined;
-    return await shardItems(rest, { regions, operation: ofPart, keyOf: ({ key }) => key, cut });
+    return await shardItems(rest, { regions, operation: child, keyOf: ({ key }) => key, cut });
   }, { operation, concurrency: flush.concurrency });
 }
 
 /** Returns the mutations to regroup after a region error, if any. */
-async function flushPart(
+async function flushBatch(
   flush: Flush,
-  { region, items }: FlushPart,
+  { region, items }: FlushBatch,
   { sender, operation }: { readonly sender: RequestSender; readonly operation: Operation },
 ): Promise<readonly CommitMutation[] | undefined> {
   const { txn, primary, onPrimary } = flush;
@@ -74,7 +74,7 @@ async function flushPart(
   let mutations = items;
   let watch: LockWatch | undefined;
   const { clock } = operation.deadline;
-  let heldUpAt: number | undefined;
+  let blockedAt: number | undefined;
   try {
     while (mutations.length > 0) {
       operation.deadline.throwIfExpired("flush the writes");
@@ -101,8 +101,8 @@ async function flushPart(
       const [blocker] = locks;
       if (waitMs > 0 && blocker !== undefined) {
         // TiKV does not detect deadlocks between flushes, so the wait is bounded.
-        heldUpAt ??= clock.now();
-        if (clock.now() - heldUpAt >= LOCK_WAIT_MS) throw conflictWithLock(txn, blocker);
+        blockedAt ??= clock.now();
+        if (clock.now() - blockedAt >= LOCK_WAIT_MS) throw conflictWithLock(txn, blocker);
         const cause = lockWaitError(txn, blocker, "the flush is blocked");
         await operation.backoffs.wait("txnLock", cause, { regionId: region.id, maxMs: waitMs });
       }
@@ -152,7 +152,7 @@ function bodyOf(flush: Flush, mutations: readonly CommitMutation[]): BodyOf<"KvF
   };
 }
 
-interface Refused {
+interface RejectedBatch {
   readonly mutations: readonly CommitMutation[];
   readonly errors: readonly KeyError[];
 }
@@ -164,7 +164,7 @@ interface Refused {
  */
 async function withoutOwnDeletes(
   { generation, readEarlier }: Flush,
-  { mutations, errors }: Refused,
+  { mutations, errors }: RejectedBatch,
   operation: Operation,
 ): Promise<readonly CommitMutation[] | undefined> {
   if (generation === 1n || errors.every(({ alreadyExist }) => alreadyExist === undefined)) return undefined;
@@ -180,7 +180,7 @@ async function withoutOwnDeletes(
 }
 
 /** Returns the locks to resolve; throws for any other key error. */
-function locksOf({ txn, failsOnLock }: Flush, { mutations, errors }: Refused): readonly LockInfo[] {
+function locksOf({ txn, failsOnLock }: Flush, { mutations, errors }: RejectedBatch): readonly LockInfo[] {
   const locks: LockInfo[] = [];
   for (const error of errors) {
     if (error.locked === undefined) {
@@ -190,7 +190,7 @@ function locksOf({ txn, failsOnLock }: Flush, { mutations, errors }: Refused): r
       const value = mutations.find((mutation) => equalBytes(mutation.key, key))?.value;
       throw new KeyExistsError(message, { key, value, context });
     }
-    for (const lock of singleLocksOf(error.locked)) {
+    for (const lock of expandSharedLock(error.locked)) {
       // Do not wait for a younger transaction: its commit would be a write conflict anyway.
       if (failsOnLock || lock.lockVersion > txn.startTs) throw conflictWithLock(txn, lock);
       locks.push(lock);

@@ -9,17 +9,17 @@ import { contains, keyAfter, type KeyRange } from "../../bytes/key_range.ts";
  */
 export class FlushedRanges {
   readonly #ranges = new Map<bigint, KeyRange>();
-  #whole: KeyRange | undefined;
+  #bounds: KeyRange | undefined;
 
   /** Whether the key is between the lowest and the highest flushed key. */
   mayHave(key: Uint8Array): boolean {
-    return this.#whole !== undefined && contains(this.#whole, key);
+    return this.#bounds !== undefined && contains(this.#bounds, key);
   }
 
   /** Records a batch by its first and last key. Must be called before the batch is sent. */
   add(regionId: bigint, first: Uint8Array, last: Uint8Array): void {
     this.#ranges.set(regionId, extended(this.#ranges.get(regionId), first, last));
-    this.#whole = extended(this.#whole, first, last);
+    this.#bounds = extended(this.#bounds, first, last);
   }
 
   /** Returns the sorted ranges, merging those that overlap after a region split or merge. */
@@ -40,7 +40,7 @@ export class FlushedRanges {
 function extended(range: KeyRange | undefined, first: Uint8Array, last: Uint8Array): KeyRange {
   if (range === undefined) return { start: first.slice(), end: keyAfter(last) };
   const isBefore = compareBytes(first, range.start) < 0;
-  const isBehind = compareBytes(last, range.end) >= 0;
-  if (!isBefore && !isBehind) return range;
-  return { start: isBefore ? first.slice() : range.start, end: isBehind ? keyAfter(last) : range.end };
+  const isAfter = compareBytes(last, range.end) >= 0;
+  if (!isBefore && !isAfter) return range;
+  return { start: isBefore ? first.slice() : range.start, end: isAfter ? keyAfter(last) : range.end };
 }

@@ -8,7 +8,7 @@ import type { WriteBuffer } from "../buffer/buffer.ts";
 import { assertionOf, type CommitMutation, opOf } from "../commit/mutation.ts";
 
 /** The mutations of one Flush request. */
-export type FlushPart = ItemsPart<CommitMutation>;
+export type FlushBatch = ItemsPart<CommitMutation>;
 
 /** Yields the buffer's mutations in key order. */
 export function* mutationsOf(
@@ -32,12 +32,12 @@ export function* mutationsOf(
  * Groups mutations by region and size lazily. Materializing a whole flush as objects would take several times
  * its size in memory.
  */
-export class FlushParts implements PartSource<FlushPart> {
+export class FlushBatches implements PartSource<FlushBatch> {
   readonly #regions: RegionSource;
   readonly #mutations: Iterator<CommitMutation, void>;
   readonly #cut: ShardItemsOptions<CommitMutation>["cut"];
   /** The last batch, which is not full yet. */
-  #open: FlushPart | undefined;
+  #open: FlushBatch | undefined;
   isOver = false;
 
   constructor(
@@ -49,40 +49,40 @@ export class FlushParts implements PartSource<FlushPart> {
     this.#cut = cut;
   }
 
-  async next(operation: Operation): Promise<FlushPart[]> {
-    const parts: FlushPart[] = [];
+  async next(operation: Operation): Promise<FlushBatch[]> {
+    const batches: FlushBatch[] = [];
     const pace = new Pace(operation.deadline.clock);
-    while (parts.length === 0 && !this.isOver) {
+    while (batches.length === 0 && !this.isOver) {
       operation.deadline.throwIfExpired("flush the writes");
-      const some = this.#take();
-      const groups = await this.#regions.groupKeys(some.map(({ key }) => key), operation);
+      const window = this.#take();
+      const groups = await this.#regions.groupKeys(window.map(({ key }) => key), operation);
       for (const { region, indexes } of groups) {
-        const items = indexes.map((index) => some[index] as CommitMutation);
+        const items = indexes.map((index) => window[index] as CommitMutation);
         const open = this.#open;
         const isSame = open !== undefined && open.region === region;
-        if (open !== undefined && !isSame) parts.push(open);
+        if (open !== undefined && !isSame) batches.push(open);
         const all = isSame ? [...open.items, ...items] : items;
-        const pieces = this.#cut(all).map((piece) => ({ region, items: piece }));
-        this.#open = pieces.pop();
-        parts.push(...pieces);
+        const chunks = this.#cut(all).map((chunk) => ({ region, items: chunk }));
+        this.#open = chunks.pop();
+        batches.push(...chunks);
       }
-      if (this.isOver && this.#open !== undefined) parts.push(this.#open);
+      if (this.isOver && this.#open !== undefined) batches.push(this.#open);
       if (pace.isOver(WINDOW)) await pace.next();
     }
-    return parts;
+    return batches;
   }
 
   #take(): readonly CommitMutation[] {
-    const some: CommitMutation[] = [];
-    while (some.length < WINDOW) {
+    const window: CommitMutation[] = [];
+    while (window.length < WINDOW) {
       const { done, value } = this.#mutations.next();
       if (done === true) {
         this.isOver = true;
         break;
       }
-      some.push(value);
+      window.push(value);
     }
-    return some;
+    return window;
   }
 }
 

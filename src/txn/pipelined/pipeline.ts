@@ -15,7 +15,7 @@ import type { BufferView, WriteBuffer } from "../buffer/buffer.ts";
 import type { CommitMutation } from "../commit/mutation.ts";
 import { Heartbeat } from "../heartbeat.ts";
 import type { TxnIdentity } from "../identity.ts";
-import { broadcast, broadcastLater, type TxnNews } from "./broadcast.ts";
+import { broadcast, broadcastLater, type BroadcastStatus } from "./broadcast.ts";
 import { flushWrites } from "./flush.ts";
 import { FlushedRanges } from "./flushed_ranges.ts";
 import { readFlushed } from "./flushed.ts";
@@ -52,17 +52,17 @@ export class Pipeline {
   readonly #parts: PipelineParts;
   readonly #heartbeat: Heartbeat;
   /** Aborted when the transaction ends. */
-  readonly #over = new AbortController();
+  readonly #ended = new AbortController();
   #flushing: RunningFlush | undefined;
   #generation = 0n;
   #primary: CommitMutation | undefined;
   readonly #ranges = new FlushedRanges();
   #failure: { readonly error: unknown } | undefined;
   /** A microtask that starts a flush is queued. */
-  #isCalled = false;
+  #isScheduled = false;
   #keyCount = 0;
   #sizeBytes = 0;
-  #usualMs: number | undefined;
+  #averageFlushMs: number | undefined;
 
   constructor(parts: PipelineParts) {
     this.txn = parts.txn;
@@ -70,7 +70,7 @@ export class Pipeline {
     this.#parts = parts;
     this.#heartbeat = new Heartbeat(parts.txn, {
       maxAgeMs: MAX_AGE_MS,
-      onAlive: (minCommitTs) => broadcastLater(parts.txn, { minCommitTs }),
+      onRenewed: (minCommitTs) => broadcastLater(parts.txn, { minCommitTs }),
     });
   }
 
@@ -90,7 +90,7 @@ export class Pipeline {
   }
 
   /** The number of flushes finished. Their writes are in TiKV and no longer in `writes`. */
-  get arrived(): bigint {
+  get flushedGeneration(): bigint {
     return this.#flushing === undefined ? this.#generation : this.#generation - 1n;
   }
 
@@ -132,16 +132,16 @@ export class Pipeline {
    * microtask, so that synchronous writes can still be rolled back to a savepoint.
    */
   onWrite(): void {
-    if (this.#isCalled || this.#flushing !== undefined || !this.isDue) return;
-    this.#isCalled = true;
+    if (this.#isScheduled || this.#flushing !== undefined || !this.isDue) return;
+    this.#isScheduled = true;
     microtask(() => {
-      this.#isCalled = false;
-      if (this.#flushing === undefined && this.isDue && this.#isGoingOn) this.#start();
+      this.#isScheduled = false;
+      if (this.#flushing === undefined && this.isDue && this.#isActive) this.#start();
     });
   }
 
-  get #isGoingOn(): boolean {
-    return this.#failure === undefined && this.#heartbeat.lost === undefined && !this.#over.signal.aborted;
+  get #isActive(): boolean {
+    return this.#failure === undefined && this.#heartbeat.lost === undefined && !this.#ended.signal.aborted;
   }
 
   /** Waits until the buffer is below `flushBytes`. */
@@ -181,11 +181,11 @@ export class Pipeline {
   /** Stops the heartbeat and cancels the in-flight flush. */
   stop(): void {
     this.#heartbeat.close();
-    this.#over.abort(OVER);
+    this.#ended.abort(ENDED);
   }
 
   /** Commits the secondaries in the background, once the primary is committed. */
-  commitRest(commitTs: Timestamp): void {
+  commitSecondaries(commitTs: Timestamp): void {
     this.#resolve("commit", { commitTs });
   }
 
@@ -219,8 +219,8 @@ export class Pipeline {
     const { clock } = environment;
     const { settings, failsOnLock, assertionLevel } = this.#parts;
     try {
-      const deadline = Deadline.never(clock).withSignal(this.#over.signal);
-      const budgetMs = WAITS_MS;
+      const deadline = Deadline.never(clock).withSignal(this.#ended.signal);
+      const budgetMs = BACKOFF_BUDGET_MS;
       const operation = new Operation("txn.flush", { deadline, environment, observer, budgetMs });
       const checked = this.#parts.beforeFlush?.(writes, operation);
       if (checked !== undefined) await checked;
@@ -238,7 +238,7 @@ export class Pipeline {
           failsOnLock,
           assertionLevel,
           ranges: this.#ranges,
-          readEarlier: (keys, ofPart) => readFlushed(txn, keys, ofPart),
+          readEarlier: (keys, child) => readFlushed(txn, keys, child),
           isPrimaryFlushed: this.#heartbeat.isRunning || this.#heartbeat.lost !== undefined,
           // Do not restart heartbeats for a lost primary: other transactions may have seen it rolled back.
           onPrimary: () => this.#heartbeat.lost ?? this.#heartbeat.start(first.key),
@@ -248,9 +248,9 @@ export class Pipeline {
       const size = { keys: writes.writeCount, sizeBytes: writes.sizeBytes };
       const { startTs } = txn;
       observer({ type: "flush", startTs, ...size, durationMs: tookMs, pausedMs: beganAt - dueAt });
-      this.#usualMs = this.#usualMs === undefined
+      this.#averageFlushMs = this.#averageFlushMs === undefined
         ? tookMs
-        : this.#usualMs + (tookMs - this.#usualMs) * NEWEST;
+        : this.#averageFlushMs + (tookMs - this.#averageFlushMs) * EWMA_WEIGHT;
     } catch (error) {
       this.#failure ??= { error };
       // The transaction cannot commit, so let its locks expire.
@@ -282,13 +282,13 @@ export class Pipeline {
   /** Sleeps to maintain `writeThrottleRatio`. */
   async #pause({ deadline }: Operation): Promise<void> {
     const { writeThrottleRatio: ratio } = this.#parts.settings;
-    if (ratio === 0 || this.#usualMs === undefined) return;
-    await deadline.sleep(this.#usualMs * ratio / (1 - ratio), "flush the writes");
+    if (ratio === 0 || this.#averageFlushMs === undefined) return;
+    await deadline.sleep(this.#averageFlushMs * ratio / (1 - ratio), "flush the writes");
   }
 
-  #resolve(kind: "commit" | "clean-up", news: TxnNews): void {
+  #resolve(kind: "commit" | "clean-up", status: BroadcastStatus): void {
     const { txn } = this;
-    const { commitTs = 0n } = news;
+    const { commitTs = 0n } = status;
     const primary = this.#primary;
     const concurrency = this.#parts.settings.resolveConcurrency;
     void startInBackground(txn, { kind, budgetMs: RESOLVE_MS }, async (operation) => {
@@ -297,22 +297,22 @@ export class Pipeline {
       if (kind === "clean-up") await rollBackPrimary(txn, primary.key, operation);
       // Run concurrently, so that an unreachable store does not delay lock resolution.
       await Promise.all([
-        broadcast(txn, news, operation),
+        broadcast(txn, status, operation),
         resolveFlushed({ txn, ranges: this.#ranges.merged(), commitTs, concurrency }, operation),
       ]);
-      broadcastLater(txn, { ...news, isCompleted: true }, FORGET_AFTER_MS);
+      broadcastLater(txn, { ...status, isCompleted: true }, COMPLETION_DELAY_MS);
     });
   }
 }
 
-const OVER = new DOMException("The transaction has ended", "AbortError");
+const ENDED = new DOMException("The transaction has ended", "AbortError");
 /** client-go's `MaxPipelinedTxnTTL`. */
 const MAX_AGE_MS = 24 * 3_600_000;
 /** The backoff budget of a flush: three times client-go's, to outlast a store restart. */
-const WAITS_MS = 60_000;
+const BACKOFF_BUDGET_MS = 60_000;
 /** The timeout for resolving all regions. Other transactions resolve any remaining locks. */
 const RESOLVE_MS = 600_000;
 /** In-flight requests may still need the cached status (client-go's `pipelined_flush.go`). */
-const FORGET_AFTER_MS = 5_000;
+const COMPLETION_DELAY_MS = 5_000;
 /** The weight of the latest flush in the moving average of flush durations. */
-const NEWEST = 2 / 11;
+const EWMA_WEIGHT = 2 / 11;

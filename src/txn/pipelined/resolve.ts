@@ -10,7 +10,7 @@ import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { TxnIdentity } from "../identity.ts";
 import { sendToKey } from "../../plan/dispatch.ts";
-import { repeating } from "../locks/lock_calls.ts";
+import { idempotentSender } from "../locks/lock_calls.ts";
 import { writeErrorOf } from "../locks/write_error.ts";
 
 export interface FlushedLocks {
@@ -29,28 +29,28 @@ export async function resolveFlushed(
   operation: Operation,
 ): Promise<void> {
   const { regions, sender: plain } = txn.session.routing;
-  const sender = repeating(plain);
+  const sender = idempotentSender(plain);
   const body = { startVersion: txn.startTs, commitVersion: commitTs, keys: [] };
   const request = sender.request(COMMANDS.KvResolveLock, body, { context: txn.writeContext });
   let failure: { readonly error: unknown } | undefined;
-  const resolve = async (part: RangePart, ofPart: Operation): Promise<RangePart[] | undefined> => {
-    const reply = part.region === undefined ? STALE : await sender.send(part.region, request, ofPart);
-    if (reply === STALE) return await shardRange(part.range, regions, ofPart);
+  const resolve = async (part: RangePart, child: Operation): Promise<RangePart[] | undefined> => {
+    const reply = part.region === undefined ? STALE : await sender.send(part.region, request, child);
+    if (reply === STALE) return await shardRange(part.range, regions, child);
     if (reply.error !== undefined) throw writeErrorOf(reply.error, { txn, method: "KvResolveLock" });
     return undefined;
   };
   const all = ranges.map((range): RangePart => ({ region: undefined, range }));
-  await runParts(all, async (part, ofPart) => {
+  await runParts(all, async (part, child) => {
     // One timeout covers a region and any that it splits into, so that it cannot hold a slot indefinitely.
-    const ofRegion = ofPart.fork({ deadline: ofPart.deadline.within(REGION_MS) });
+    const regionOperation = child.fork({ deadline: child.deadline.within(REGION_TIMEOUT_MS) });
     try {
-      if (part.region === undefined) return await resolve(part, ofRegion);
-      await runParts([part], resolve, { operation: ofRegion, concurrency });
+      if (part.region === undefined) return await resolve(part, regionOperation);
+      await runParts([part], resolve, { operation: regionOperation, concurrency });
     } catch (error) {
       if (operation.deadline.isExpired()) throw error;
       failure ??= { error };
     } finally {
-      ofPart.join(ofRegion);
+      child.join(regionOperation);
     }
     return undefined;
   }, { operation, concurrency });
@@ -67,7 +67,7 @@ export async function rollBackPrimary(
   operation: Operation,
 ): Promise<void> {
   const { routing } = txn.session;
-  const sender = repeating(routing.sender);
+  const sender = idempotentSender(routing.sender);
   const body = { startVersion: txn.startTs, keys: [primary] };
   const request = sender.request(COMMANDS.KvBatchRollback, body, { context: txn.context });
   const { error } = await sendToKey({ ...routing, sender }, primary, { request, operation });
@@ -75,4 +75,4 @@ export async function rollBackPrimary(
 }
 
 /** client-go's `CommitSecondaryMaxBackoff`. */
-const REGION_MS = 41_000;
+const REGION_TIMEOUT_MS = 41_000;

@@ -38,10 +38,10 @@ export class PipelinedSource implements SnapshotSource {
   async batchGet(keys: readonly Uint8Array[], operation: Operation): Promise<KeyMap<Uint8Array>> {
     const own = await this.#pipeline.read(keys, operation);
     if (own.size === 0) return await this.#below.batchGet(keys, operation);
-    const there = await this.#below.batchGet(keys.filter((key) => !own.has(key)), operation);
+    const committed = await this.#below.batchGet(keys.filter((key) => !own.has(key)), operation);
     const found = new KeyMap<Uint8Array>();
     for (const key of keys) {
-      const value = own.get(key) ?? there.get(key);
+      const value = own.get(key) ?? committed.get(key);
       if (value !== undefined && value.length > 0) found.set(key, value);
     }
     return found;
@@ -57,24 +57,24 @@ export class PipelinedSource implements SnapshotSource {
     const pipeline = this.#pipeline;
     const { range, isKeysOnly, limit } = scan;
     // Own deletes can hide rows, so the snapshot scan has no limit; a small limit still sets the page size.
-    const { batchSize = limit <= SHORT ? limit : undefined } = scan;
+    const { batchSize = limit <= SHORT_SCAN_KEYS ? limit : undefined } = scan;
     const unlimited = { ...scan, batchSize, limit: Infinity };
     const below = new PageLayer(this.#below.scanPages(unlimited, calls));
     let flushed: PageLayer | undefined;
-    let arrived = 0n;
+    let generation = 0n;
     let rest: KeyRange | undefined = range;
     let remaining = limit;
     try {
       while (rest !== undefined && remaining > 0) {
-        if (pipeline.arrived !== arrived) {
-          arrived = pipeline.arrived;
+        if (pipeline.flushedGeneration !== generation) {
+          generation = pipeline.flushedGeneration;
           await flushed?.close();
           flushed = new PageLayer(scanFlushed(pipeline.txn, { ...unlimited, range: rest }, calls));
         }
         await Promise.all([below.fill(), flushed?.fill()]);
         // A flush finished during the wait: its writes have left memory and may be missing from the loaded
         // page.
-        if (pipeline.arrived !== arrived) continue;
+        if (pipeline.flushedGeneration !== generation) continue;
         const writes = pipeline.writes.map((buffer) => new WritesLayer(buffer, rest as KeyRange));
         const layers = flushed === undefined ? [...writes, below] : [...writes, flushed, below];
         const { entries, lastKey } = mergeLayers(layers, {
@@ -113,6 +113,6 @@ export class PipelinedSource implements SnapshotSource {
 }
 
 /** Up to this limit, a scan uses the limit as its page size. */
-const SHORT = 256;
+const SHORT_SCAN_KEYS = 256;
 /** Bounds a page that comes entirely from memory. */
 const PAGE_KEYS = 1_024;

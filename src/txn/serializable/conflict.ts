@@ -5,7 +5,7 @@ import type { KeyRange } from "../../bytes/key_range.ts";
 import { WriteConflictError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { TxnIdentity } from "../identity.ts";
-import { ownerText } from "../locks/lock.ts";
+import { formatOwner } from "../locks/lock.ts";
 
 /** A read that is no longer valid, or cannot be validated. */
 export interface ReadConflict {
@@ -24,17 +24,17 @@ export function readConflictError(
   { session, startTs }: Pick<TxnIdentity, "session" | "startTs">,
   { key, range, change }: ReadConflict,
 ): WriteConflictError {
-  const shown = (bytes: Uint8Array): string => shortKey(bytes, session.settings.revealKeys);
-  const bound = (bytes: Uint8Array): string => bytes.length === 0 ? "unbounded" : shown(bytes);
-  const place = range === undefined
+  const formatKey = (bytes: Uint8Array): string => shortKey(bytes, session.settings.revealKeys);
+  const bound = (bytes: Uint8Array): string => bytes.length === 0 ? "unbounded" : formatKey(bytes);
+  const location = range === undefined
     ? ""
     : ` in the scanned range [${bound(range.start)}, ${bound(range.end)})`;
   const isLocked = typeof change === "bigint";
-  const cause = isLocked ? `locked by ${ownerText(change)}` : `${change} by a concurrent transaction`;
-  const what = change === "count"
-    ? `${place}: a concurrent transaction changed its number of keys`
-    : ` on key ${shown(key)}${place}: ${cause}`;
-  return new WriteConflictError(`Serialization conflict${what}`, {
+  const cause = isLocked ? `locked by ${formatOwner(change)}` : `${change} by a concurrent transaction`;
+  const detail = change === "count"
+    ? `${location}: a concurrent transaction changed its number of keys`
+    : ` on key ${formatKey(key)}${location}: ${cause}`;
+  return new WriteConflictError(`Serialization conflict${detail}`, {
     key,
     range,
     startTs,

@@ -58,8 +58,8 @@ export async function validate(validation: Validation, ts: Timestamp, operation:
       error,
     });
   // Resolving other transactions' locks is no write of this one.
-  const part = operation.fork({ isolatesUndetermined: true });
-  const work = (): Promise<void> => new Validator(validation, ts).run(part);
+  const child = operation.fork({ isolatesUndetermined: true });
+  const work = (): Promise<void> => new Validator(validation, ts).run(child);
   const attributes = { "tikv.validation.keys": keys, "tikv.validation.ranges": ranges };
   try {
     await (operation.tracing?.run("validate reads", { attributes, work }) ?? work());
@@ -68,15 +68,15 @@ export async function validate(validation: Validation, ts: Timestamp, operation:
     report(kindOf(error));
     throw error;
   } finally {
-    operation.join(part);
+    operation.join(child);
   }
 }
 
 /** A concurrent validation task, which may return subtasks. */
-type Task = (operation: Operation) => Promise<Task[] | undefined>;
+type ValidationTask = (operation: Operation) => Promise<ValidationTask[] | undefined>;
 
 /** Rows that a range within one region must contain. */
-interface RangePart extends Omit<RangeRead, "rows"> {
+interface RangeCheck extends Omit<RangeRead, "rows"> {
   readonly rows: readonly Entry[];
 }
 
@@ -94,12 +94,12 @@ class Validator {
 
   async run(operation: Operation): Promise<void> {
     const { txn, keys, ranges, counts, yieldsTo } = this.#validation;
-    const tasks = ranges.map((read): Task => (part) => this.#shard(read, part));
-    if (keys.length > 0) tasks.unshift((part) => this.#checkKeys(keys, part));
-    for (const read of counts) tasks.push((part) => this.#checkCount(read, part));
-    for (const range of yieldsTo) tasks.unshift((part) => yieldToQueue(txn, { range, ts: this.#ts }, part));
+    const tasks = ranges.map((read): ValidationTask => (child) => this.#shard(read, child));
+    if (keys.length > 0) tasks.unshift((child) => this.#checkKeys(keys, child));
+    for (const read of counts) tasks.push((child) => this.#checkCount(read, child));
+    for (const range of yieldsTo) tasks.unshift((child) => yieldToQueue(txn, { range, ts: this.#ts }, child));
     const { concurrency } = txn.session.routing;
-    await runParts(tasks, (task, part) => task(part), { operation, concurrency });
+    await runParts(tasks, (task, child) => task(child), { operation, concurrency });
   }
 
   async #checkKeys(reads: readonly KeyRead[], operation: Operation): Promise<undefined> {
@@ -118,18 +118,18 @@ class Validator {
   }
 
   /** A page comes from one region, but may follow many regions without entries. */
-  async #shard(read: RangeRead, operation: Operation): Promise<Task[] | undefined> {
+  async #shard(read: RangeRead, operation: Operation): Promise<ValidationTask[] | undefined> {
     const parts = await shardRange(read.range, this.#validation.txn.session.routing.regions, operation);
     const all = read.rows.unpack();
-    const check = (range: KeyRange): Task => (part) => {
+    const check = (range: KeyRange): ValidationTask => (child) => {
       const end = range.end.length === 0 ? all.length : countBefore(all, range.end);
-      return this.#checkRange({ ...read, range, rows: all.slice(countBefore(all, range.start), end) }, part);
+      return this.#checkRange({ ...read, range, rows: all.slice(countBefore(all, range.start), end) }, child);
     };
     return parts.length === 1 ? await check(read.range)(operation) : parts.map(({ range }) => check(range));
   }
 
   async #checkRange(
-    { scan: { range: scanned, isKeysOnly }, range, rows, except }: RangePart,
+    { scan: { range: scanned, isKeysOnly }, range, rows, except }: RangeCheck,
     operation: Operation,
   ): Promise<undefined> {
     // One extra row detects a phantom in the same request.

@@ -5,7 +5,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { TikvError } from "../../errors.ts";
 import type { ResolvedLocks } from "./known_locks.ts";
-import { ownerText } from "../locks/lock.ts";
+import { formatOwner } from "../locks/lock.ts";
 import type { LockWatch } from "../locks/lock_registry.ts";
 import type { SnapshotContext } from "./moment.ts";
 
@@ -85,7 +85,7 @@ export class LockedRead {
     const key = shortKey(first.key, revealKeys);
     return new TikvError(
       "timeout",
-      `Key ${key} is locked by ${ownerText(first.lockVersion)}`,
+      `Key ${key} is locked by ${formatOwner(first.lockVersion)}`,
     );
   }
 }

@@ -11,9 +11,9 @@ import type { CommitMutation } from "../commit/mutation.ts";
 import { commitPipelined } from "../pipelined/commit.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
 import { CommitRun, type CommitterOptions, type CommitWait } from "../commit/run.ts";
-import type { AliveOptions } from "../heartbeat.ts";
+import type { KeepAliveOptions } from "../heartbeat.ts";
 import { validatorOf } from "../serializable/validator_of.ts";
-import { tellCaller } from "../tell_caller.ts";
+import { invokeCallback } from "../tell_caller.ts";
 import type { CommitResult, TransactionData } from "./data.ts";
 import { commitLatched } from "./latched.ts";
 import type { CommitInfo } from "./options.ts";
@@ -24,7 +24,7 @@ export interface CommitSource {
   readonly data: TransactionData;
   readonly commitWait: CommitWait | undefined;
   /** Starts the TTL heartbeat of the primary lock. */
-  readonly keepAlive: (primary: Uint8Array, options: AliveOptions) => void;
+  readonly keepAlive: (primary: Uint8Array, options: KeepAliveOptions) => void;
   /** Called when the committer starts; from then on the committer is responsible for cleanup. */
   readonly onRun: (run: CommitRun) => void;
 }
@@ -55,13 +55,13 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
     const onCommit = { name: "onCommit", callback: settings.onCommit };
     try {
       const { commitTs, path } = await commitTransaction(run, operation);
-      locks.releaseDoubtful("committed");
+      locks.releaseUndetermined("committed");
       emitCommit(run, operation, { ...size, error: undefined });
-      tellCaller(txn, onCommit, commitInfoOf(run, { commitTs, error: undefined }));
+      invokeCallback(txn, onCommit, commitInfoOf(run, { commitTs, error: undefined }));
       return withJson({ commitTs, path });
     } catch (error) {
       emitCommit(run, operation, { ...size, error });
-      tellCaller(txn, onCommit, commitInfoOf(run, { commitTs: undefined, error }));
+      invokeCallback(txn, onCommit, commitInfoOf(run, { commitTs: undefined, error }));
       throw error;
     }
   });
@@ -99,12 +99,12 @@ async function commitFlushed(
     settings.details?.addMutations(pipeline.keyCount, pipeline.sizeBytes);
     const commitTs = await commitPipelined(run, pipeline, operation);
     emitCommit(run, operation, { ...sizeOf(pipeline), error: undefined });
-    tellCaller(txn, onCommit, commitInfoOf(run, { commitTs, error: undefined }));
+    invokeCallback(txn, onCommit, commitInfoOf(run, { commitTs, error: undefined }));
     return withJson({ commitTs, path: "2pc" });
   } catch (error) {
     const failed = { commitTs: undefined, error };
     if (run !== undefined) emitCommit(run, operation, { ...sizeOf(pipeline), error });
-    tellCaller(txn, onCommit, run === undefined ? flushInfoOf(txn, failed) : commitInfoOf(run, failed));
+    invokeCallback(txn, onCommit, run === undefined ? flushInfoOf(txn, failed) : commitInfoOf(run, failed));
     throw error;
   }
 }

@@ -14,7 +14,7 @@ import { WriteBuffer } from "../buffer/buffer.ts";
 import { startInBackground } from "../background.ts";
 import type { CommitRun, CommitWait } from "../commit/run.ts";
 import type { TxnIdentity } from "../identity.ts";
-import { tellCaller } from "../tell_caller.ts";
+import { invokeCallback } from "../tell_caller.ts";
 import { Heartbeat } from "../heartbeat.ts";
 import type { FlagChange } from "../buffer/key_flags.ts";
 import { measured } from "./measured.ts";
@@ -87,7 +87,7 @@ export class TransactionCore implements TransactionData {
       ...limits,
       advice: adviceFor(settings),
       onMemoryChange: onMemoryChange &&
-        (() => tellCaller(txn, { name: "onMemoryChange", callback: onMemoryChange }, this.memoryBytes)),
+        (() => invokeCallback(txn, { name: "onMemoryChange", callback: onMemoryChange }, this.memoryBytes)),
     });
     const pipeline = this.pipeline = this.#newPipeline(pipelining, () => snapshotAt(readTs));
     this.#heartbeat = new Heartbeat(txn);
@@ -335,7 +335,7 @@ export class TransactionCore implements TransactionData {
       this.#transition(states.committed(result.commitTs));
       return result;
     } catch (error) {
-      if (this.#run?.doubt !== undefined && error === this.#run.doubt) {
+      if (this.#run?.undeterminedError !== undefined && error === this.#run.undeterminedError) {
         this.#transition(states.undetermined(error));
         // Prewritten locks are unaffected. Release the remaining pessimistic locks, which would block others
         // until their TTL expires. An in-flight prewrite still succeeds without its lock if there is no newer
@@ -347,7 +347,7 @@ export class TransactionCore implements TransactionData {
         this.pipeline?.undo();
         // Once started, the committer rolls back its own mutations.
         if (this.#run === undefined) this.locks.releaseInBackground("undone");
-        else this.locks.releaseDoubtful("undone");
+        else this.locks.releaseUndetermined("undone");
         this.#transition(states.rolledBack(error));
       }
       throw error;
@@ -370,7 +370,7 @@ export class TransactionCore implements TransactionData {
         this.txn,
         { kind: "clean-up", budgetMs: ROLLBACK_TIMEOUT_MS },
         async (operation) => {
-          await this.txn.settle(primary, operation);
+          await this.txn.abandon(primary, operation);
         },
       );
     }, { background: true });
@@ -438,7 +438,7 @@ export class TransactionCore implements TransactionData {
       onStart: () => this.#watchClosing(),
       onMemoryChange: () => {
         if (onMemoryChange === undefined) return;
-        tellCaller(this.txn, { name: "onMemoryChange", callback: onMemoryChange }, this.memoryBytes);
+        invokeCallback(this.txn, { name: "onMemoryChange", callback: onMemoryChange }, this.memoryBytes);
       },
     });
   }

@@ -7,7 +7,7 @@ import type { Region } from "../../region/cache/region.ts";
 import { type RegionRequest, STALE } from "../../region/send.ts";
 import { trafficOf } from "../../region/traffic.ts";
 import { type AttemptRecord, measuredOf } from "../../rpc/attempt_record.ts";
-import type { LockBreaker } from "../identity.ts";
+import type { WriteLockResolver } from "../identity.ts";
 import type { TransactionDetails, TransactionStep } from "./details.ts";
 import type { TxnSession } from "../session.ts";
 
@@ -30,9 +30,9 @@ export function measuredSession(session: TxnSession, details: TransactionDetails
 
 /** Wraps the lock resolver to record the number of locks and the time spent on them. */
 export function measuredLocks(
-  locks: LockBreaker,
+  locks: WriteLockResolver,
   { session, details }: { readonly session: TxnSession; readonly details: TransactionDetails },
-): LockBreaker {
+): WriteLockResolver {
   const { clock } = session.settings.environment;
   return {
     waits: locks.waits,

@@ -18,15 +18,15 @@ import { conflictWithLock } from "../locks/write_error.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import {
   assertionOf,
-  checkOf,
+  type BufferedKey,
   type CommitMutation,
-  type MutationFacts,
   opOf,
+  pessimisticActionOf,
   sizeOfMutation,
 } from "../commit/mutation.ts";
 import type { CommitterOptions } from "../commit/run.ts";
 import { adoptLocks } from "../contention/lock_ahead.ts";
-import type { LockTarget, LockWishes } from "../pessimistic/pessimistic_request.ts";
+import type { LockCallOptions, LockTarget } from "../pessimistic/pessimistic_request.ts";
 import { MAX_LOCK_WAIT_MS } from "../serializable/validation.ts";
 import { validatorOf } from "../serializable/validator_of.ts";
 import type { TransactionData } from "./data.ts";
@@ -63,7 +63,7 @@ export async function planOf(
   const { isPessimistic } = data.settings;
   if (isPessimistic && !hasWrites(data)) {
     // Without a prewrite to detect lost locks, only the local check remains.
-    data.locks.assertKept();
+    data.locks.assertAlive();
     return undefined;
   }
   const filtered = filteredKeys(data);
@@ -225,13 +225,13 @@ const COMMIT_LOCK_OPTIONS = {
   isShared: false,
   // Fair locking would lock despite a newer write, which must be a conflict here.
   isFair: false,
-} as const satisfies LockWishes;
+} as const satisfies LockCallOptions;
 
 function factsOf(
   data: TransactionData,
   { key, flags, write }: BufferEntry,
   filtered: KeySet | undefined,
-): MutationFacts {
+): BufferedKey {
   return {
     isPessimistic: data.commitsLocked,
     flags,
@@ -241,7 +241,7 @@ function factsOf(
   };
 }
 
-function lockOf({ settings, locks }: TransactionData, key: Uint8Array, flags: number): MutationFacts["lock"] {
+function lockOf({ settings, locks }: TransactionData, key: Uint8Array, flags: number): BufferedKey["lock"] {
   // An optimistic transaction only flags the key; the commit locks it.
   if (!settings.isPessimistic) return hasFlag(flags, KEY_FLAG.locked) ? "exclusive" : "none";
   const held = locks.heldLock(key);
@@ -263,7 +263,7 @@ function mutationOf(
     key,
     value: (op === "put" || op === "insert") && write.kind === "value" ? write.value : undefined,
     assertion: data.settings.assertionLevel === AssertionLevel.Off ? "none" : assertionOf(flags),
-    check: data.reads.isPast && late?.has(key) === true ? "constraint" : checkOf(facts),
+    check: data.reads.isPast && late?.has(key) === true ? "constraint" : pessimisticActionOf(facts),
   };
 }
 

@@ -2,7 +2,7 @@
 
 import { shortKey } from "../../bytes/redact.ts";
 import type { Timestamp } from "../../types.ts";
-import { ownerText } from "../locks/lock.ts";
+import { formatOwner } from "../locks/lock.ts";
 import type { ResolvingLock } from "../locks/lock_registry.ts";
 
 /** A transaction whose callback is still running. */
@@ -19,13 +19,13 @@ export interface UnfinishedTransaction {
 export function describeUnfinished({ startTs, waits, calls, revealKeys }: UnfinishedTransaction): string {
   const own = waits.find(({ callerTs }) => callerTs === startTs);
   if (own !== undefined) {
-    return `it is waiting for key ${shortKey(own.key, revealKeys)}, locked by ${ownerText(own.lockTs)}`;
+    return `it is waiting for key ${shortKey(own.key, revealKeys)}, locked by ${formatOwner(own.lockTs)}`;
   }
   const other = waits.find(({ lockTs }) => lockTs === startTs);
   if (other !== undefined) {
     // Typically the callback has started another transaction and awaits it.
     return `it holds the lock on key ${shortKey(other.key, revealKeys)}, which ${
-      ownerText(other.callerTs)
+      formatOwner(other.callerTs)
     } in this client is waiting for; ` +
       "the callback must not await that transaction";
   }

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Deadline } from "../../../src/async/time/deadline.ts";
 import { Operation } from "../../../src/async/operation/operation.ts";
-import { untilScattered } from "../../../src/admin/region_splitter.ts";
+import { waitForScatter } from "../../../src/admin/region_splitter.ts";
 import type { PdOperator } from "../../../src/pd/metadata/meta.ts";
 import { ManualClock, SeededRandom } from "../../../src/testing/mod.ts";
 import type { RegionId } from "../../../src/types.ts";
@@ -28,7 +28,7 @@ async function asked(answers: readonly (PdOperator | undefined)[], timeoutMs = I
   let count = 0;
   const next = (): Promise<PdOperator | undefined> =>
     Promise.resolve(answers[Math.min(count++, answers.length - 1)]);
-  await clock.run(untilScattered(next, REGION, operation));
+  await clock.run(waitForScatter(next, REGION, operation));
   return count;
 }
 

@@ -8,8 +8,8 @@ import { Event_LogType, type Event_Row, Event_Row_OpType, Event_RowSchema } from
 import type { KeyRange } from "../../../src/bytes/key_range.ts";
 import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
 import { CursorFormat } from "../../../src/changes/cursor.ts";
-import { HeldChanges } from "../../../src/changes/held_changes.ts";
-import { Pieces } from "../../../src/changes/pieces.ts";
+import { PendingChanges } from "../../../src/changes/held_changes.ts";
+import { Frontier } from "../../../src/changes/pieces.ts";
 import { type RowChange, RowMatcher } from "../../../src/changes/row_matcher.ts";
 import { MAX_TS } from "../../../src/txn/timestamps.ts";
 
@@ -115,7 +115,7 @@ function change(commitTs: bigint, startTs: bigint, key = "k"): RowChange {
 }
 
 test("held changes come out as transactions in their order, each once", () => {
-  const held = new HeldChanges();
+  const held = new PendingChanges();
   for (
     const one of [
       change(7n, 2n, "b"),
@@ -137,7 +137,7 @@ test("held changes come out as transactions in their order, each once", () => {
 });
 
 test("shrinking drops the newest, and never all", () => {
-  const held = new HeldChanges();
+  const held = new PendingChanges();
   for (const ts of [3n, 1n, 2n]) held.add(change(ts, 0n));
   assert.equal(held.shrinkTo(0), 1n);
   assert.equal(held.takeUpTo(MAX_TS, { commitTs: 0n, startTs: MAX_TS }).length, 1);
@@ -148,12 +148,12 @@ function range(start: string, end: string): KeyRange {
   return { start: utf8Encode(start), end: utf8Encode(end) };
 }
 
-function shown(pieces: Pieces): string {
+function shown(pieces: Frontier): string {
   return pieces.all().map(({ start, end, ts }) => `${utf8Decode(start)}-${utf8Decode(end)}:${ts}`).join(" ");
 }
 
 test("pieces follow the borders of regions without gaps, from the oldest moment of what is joined", () => {
-  const pieces = new Pieces([range("a", "m"), range("p", "")], 5n);
+  const pieces = new Frontier([range("a", "m"), range("p", "")], 5n);
   const [first, last] = pieces.all();
   assert.ok(first !== undefined && last !== undefined);
   pieces.fit(first, range("", "e"));

@@ -358,7 +358,7 @@ async function endNow({ parts, clock }: Scene, txn: Transaction): Promise<string
   const { environment } = session.settings;
   const operation = new Operation("test", { deadline: Deadline.after(clock, 60_000), environment });
   const primary = new TextEncoder().encode("a");
-  return (await locks.endOf({ startTs: txn.startTs, primary, isGivenUp: true }, operation)).state;
+  return (await locks.outcomeOf({ startTs: txn.startTs, primary, isAbandoned: true }, operation)).state;
 }
 
 test("a body that throws, is aborted or runs out of time leaves nothing in the stores", async () => {

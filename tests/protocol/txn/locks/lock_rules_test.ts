@@ -16,7 +16,7 @@ import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../../src/testing/seeded_random.ts";
 import { Transactions } from "../../../../src/txn/transactions.ts";
 import { MAX_TS } from "../../../../src/txn/timestamps.ts";
-import { CleanUp } from "../../../../src/txn/locks/lock_clean_up.ts";
+import { LockCleaner } from "../../../../src/txn/locks/lock_clean_up.ts";
 import type { ResolveOptions } from "../../../../src/txn/locks/lock_resolver.ts";
 import { timestampOf } from "../../../../src/types.ts";
 import { operationOn, type SentRequest } from "../../../helpers/fake_regions.ts";
@@ -123,7 +123,7 @@ test("[TXN-164] so many clean-ups are under way at a time, further ones are done
   const environment = { clock, random: new SeededRandom(1) };
   const events: ClientEvent[] = [];
   const background = new Background(() => {});
-  const cleanUp = new CleanUp({ background, environment, observe: (event) => events.push(event) });
+  const cleanUp = new LockCleaner({ background, environment, observe: (event) => events.push(event) });
   let release: () => void = () => {};
   const held = new Promise<void>((resolve) => release = resolve);
   const operation = operationOn(clock);
@@ -198,7 +198,7 @@ test("[T-30] [TXN-161] a transaction that ends otherwise than before is a protoc
   );
   const askTwice = (): Promise<unknown> =>
     world.clock.run(Promise.all([
-      world.locks.endOf({ startTs: LOCK_TS, primary: bytes("p") }, world.operation()),
+      world.locks.outcomeOf({ startTs: LOCK_TS, primary: bytes("p") }, world.operation()),
       world.locks.resolve([lockOf("s")], WRITE, world.operation()),
     ]));
   await assert.rejects(askTwice(), hasKind("protocol"));
@@ -346,7 +346,7 @@ test("[TXN-170] who asks how a transaction ended waits no longer than it may, an
   const world = scene(() => ({ ...NOTHING, lockTtl: 60_000n, commitVersion: 0n, action: Action.NoAction }));
   const before = world.clock.now();
   await assert.rejects(
-    world.clock.run(world.locks.endOf({ startTs: LOCK_TS, primary: bytes("p") }, world.operation(2_000))),
+    world.clock.run(world.locks.outcomeOf({ startTs: LOCK_TS, primary: bytes("p") }, world.operation(2_000))),
     (error) => hasKind("timeout")(error) && /is still running/.test(String((error as Error).message)),
   );
   assert.ok(world.clock.now() - before <= 2_000);

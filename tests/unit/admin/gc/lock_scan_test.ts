@@ -10,7 +10,7 @@ import { utf8Decode, utf8Encode } from "../../../../src/bytes/utf8.ts";
 import { STALE } from "../../../../src/region/stale.ts";
 import type { BodyOf } from "../../../../src/rpc/commands/table.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
-import { endLocks } from "../../../../src/txn/locks/lock_scan.ts";
+import { forceResolveRange } from "../../../../src/txn/locks/lock_scan.ts";
 import { rejectsKind } from "../../../helpers/error_kind.ts";
 import { FakeRegions, operationOn } from "../../../helpers/fake_regions.ts";
 
@@ -50,7 +50,7 @@ async function run(
       return Promise.resolve(0);
     },
   };
-  const work = endLocks({ routing, locks }, { range: ALL_KEYS, maxTs: 9n }, operationOn(clock));
+  const work = forceResolveRange({ routing, locks }, { range: ALL_KEYS, maxTs: 9n }, operationOn(clock));
   return { ...seen, count: await clock.run(work) };
 }
 

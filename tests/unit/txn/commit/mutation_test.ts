@@ -4,14 +4,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { applyFlagChanges, type FlagChange } from "../../../../src/txn/buffer/key_flags.ts";
-import { assertionOf, checkOf, type MutationFacts, opOf } from "../../../../src/txn/commit/mutation.ts";
+import {
+  assertionOf,
+  type BufferedKey,
+  opOf,
+  pessimisticActionOf,
+} from "../../../../src/txn/commit/mutation.ts";
 import { bytes } from "../../../helpers/fake_store.ts";
 
 type Row = readonly [
   what: string,
-  write: MutationFacts["write"]["kind"],
+  write: BufferedKey["write"]["kind"],
   flags: readonly FlagChange[],
-  more: Partial<Pick<MutationFacts, "isPessimistic" | "lock" | "isFiltered">>,
+  more: Partial<Pick<BufferedKey, "isPessimistic" | "lock" | "isFiltered">>,
   op: ReturnType<typeof opOf>,
 ];
 
@@ -85,7 +90,7 @@ for (const [what, kind, flags, more, op] of ROWS) {
     ? "[TXN-034] [T-45]"
     : "[TXN-034]";
   test(`${ids} ${what} is committed as ${op ?? "nothing"}`, () => {
-    const facts: MutationFacts = {
+    const facts: BufferedKey = {
       isPessimistic: false,
       flags: applyFlagChanges(0, flags),
       write: kind === "value" ? { kind, value: bytes("v") } : { kind },
@@ -106,8 +111,8 @@ test("[TXN-034] [TXN-086] a key is asserted to exist or not to; with both nothin
 });
 
 test("[TXN-034] [TXN-074] the prewrite finds a lock, checks a constraint, or neither", () => {
-  const of = (isPessimistic: boolean, lock: MutationFacts["lock"], ...changes: FlagChange[]): string =>
-    checkOf({
+  const of = (isPessimistic: boolean, lock: BufferedKey["lock"], ...changes: FlagChange[]): string =>
+    pessimisticActionOf({
       isPessimistic,
       lock,
       flags: applyFlagChanges(0, changes),

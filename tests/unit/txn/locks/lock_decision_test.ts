@@ -4,22 +4,22 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Action, KeyErrorSchema, type LockInfo, LockInfoSchema, Op } from "../../../../gen/kvrpcpb_pb.ts";
-import { groupLocks, singleLocksOf } from "../../../../src/txn/locks/lock.ts";
+import { expandSharedLock, groupLocks } from "../../../../src/txn/locks/lock.ts";
 import {
-  type CaseFacts,
-  caseOf,
+  type CaseConditions,
+  classifyLock,
   LOCK_STEPS,
   type LockStep,
+  readActionOf,
   remainingMs,
   resolveModeOf,
-  verdictOf,
 } from "../../../../src/txn/locks/lock_decision.ts";
-import { Secondaries } from "../../../../src/txn/locks/lock_recovery.ts";
+import { SecondaryStatuses } from "../../../../src/txn/locks/lock_recovery.ts";
 import {
-  answerOf,
   keysOfAsyncCommit,
-  type PrimaryAnswer,
-  type TransactionName,
+  type PrimaryStatus,
+  primaryStatusOf,
+  type TxnId,
   type TxnStatus,
   TxnStatusCache,
 } from "../../../../src/txn/locks/txn_status.ts";
@@ -46,10 +46,10 @@ const ALIVE: TxnStatus = {
   asyncPrimary: undefined,
 };
 const ASYNC: TxnStatus = { ...ALIVE, asyncPrimary: lock({ useAsyncCommit: true }) };
-const FRESH: CaseFacts = { isLockExpired: false, isPrimaryExpired: false, isSyncForced: false };
+const FRESH: CaseConditions = { isLockExpired: false, isPrimaryExpired: false, isSyncForced: false };
 
 test("[TXN-160] [TXN-162] [TXN-163] every row of the decision table leads to its step", () => {
-  const rows: [LockInfo, PrimaryAnswer, Partial<CaseFacts>, LockStep][] = [
+  const rows: [LockInfo, PrimaryStatus, Partial<CaseConditions>, LockStep][] = [
     [PUT, { state: "missing" }, {}, "ask-again"],
     [PESSIMISTIC, { state: "missing" }, {}, "wait-own"],
     [PUT, { state: "missing" }, { isLockExpired: true }, "ask-to-roll-back"],
@@ -72,14 +72,14 @@ test("[TXN-160] [TXN-162] [TXN-163] every row of the decision table leads to its
     [PUT, { state: "released" }, {}, "fail"],
   ];
   for (const [one, answer, facts, step] of rows) {
-    const found = caseOf(one, answer, { ...FRESH, ...facts });
+    const found = classifyLock(one, answer, { ...FRESH, ...facts });
     assert.equal(LOCK_STEPS[found], step, `${one.lockType} ${answer.state} ${JSON.stringify(facts)}`);
   }
 });
 
 test("[T-24] a primary that has nothing of a transaction is rolled back after the lock's time only", () => {
   for (const one of [PUT, PESSIMISTIC]) {
-    assert.notEqual(LOCK_STEPS[caseOf(one, { state: "missing" }, FRESH)], "ask-to-roll-back");
+    assert.notEqual(LOCK_STEPS[classifyLock(one, { state: "missing" }, FRESH)], "ask-to-roll-back");
   }
 });
 
@@ -101,7 +101,7 @@ test("[TXN-149] [T-50] a reader looks past what comes after it, and through what
     [{ state: "released" }, 10n, "retry"],
   ];
   for (const [status, readTs, verdict] of rows) {
-    assert.equal(verdictOf(status, readTs), verdict, status.state);
+    assert.equal(readActionOf(status, readTs), verdict, status.state);
   }
 });
 
@@ -120,18 +120,18 @@ test("[TXN-163] [T-76] small transactions are resolved by key, large ones by reg
 test("[TXN-160] [T-26] answers of a primary: what is only released is no end of its transaction", () => {
   const reply = { lockTtl: 0n, commitVersion: 0n, action: Action.NoAction };
   const states = [
-    answerOf({ ...reply, lockTtl: 5n }),
+    primaryStatusOf({ ...reply, lockTtl: 5n }),
     // A time to live of 0 is one, as long as there is a lock.
-    answerOf({ ...reply, lockInfo: lock() }),
-    answerOf({ ...reply, commitVersion: 7n }),
-    answerOf(reply),
-    answerOf({ ...reply, action: Action.TTLExpireRollback }),
-    answerOf({ ...reply, action: Action.LockNotExistRollback }),
-    answerOf({ ...reply, action: Action.TTLExpirePessimisticRollback }),
-    answerOf({ ...reply, action: Action.LockNotExistDoNothing }),
-    answerOf({ ...reply, error: create(KeyErrorSchema, { txnNotFound: {} }) }),
-    answerOf({ ...reply, error: create(KeyErrorSchema, { primaryMismatch: {} }) }),
-    answerOf({ ...reply, error: create(KeyErrorSchema, { abort: "x" }) }),
+    primaryStatusOf({ ...reply, lockInfo: lock() }),
+    primaryStatusOf({ ...reply, commitVersion: 7n }),
+    primaryStatusOf(reply),
+    primaryStatusOf({ ...reply, action: Action.TTLExpireRollback }),
+    primaryStatusOf({ ...reply, action: Action.LockNotExistRollback }),
+    primaryStatusOf({ ...reply, action: Action.TTLExpirePessimisticRollback }),
+    primaryStatusOf({ ...reply, action: Action.LockNotExistDoNothing }),
+    primaryStatusOf({ ...reply, error: create(KeyErrorSchema, { txnNotFound: {} }) }),
+    primaryStatusOf({ ...reply, error: create(KeyErrorSchema, { primaryMismatch: {} }) }),
+    primaryStatusOf({ ...reply, error: create(KeyErrorSchema, { abort: "x" }) }),
   ].map((answer) => answer?.state);
   assert.deepEqual(states, [
     "alive",
@@ -151,16 +151,16 @@ test("[TXN-160] [T-26] answers of a primary: what is only released is no end of 
 test("[TXN-161] [T-29] [T-30] the cache keeps ends only, the keys of an async commit, and its bound", () => {
   const cache = new TxnStatusCache(2);
   const [one, two, three] = [1n, 2n, 3n].map((startTs) => ({ startTs, primary: bytes("p") })) as [
-    TransactionName,
-    TransactionName,
-    TransactionName,
+    TxnId,
+    TxnId,
+    TxnId,
   ];
   cache.add(one, { state: "committed", commitTs: 5n }, [bytes("a")]);
   cache.add(two, { state: "rolled-back" });
   assert.deepEqual(cache.get(one)?.lockedKeys.map(text), ["a"]);
   cache.add(three, { state: "rolled-back" });
   assert.deepEqual([cache.size, cache.get(two)], [2, undefined]);
-  cache.settle(one);
+  cache.markResolved(one);
   assert.deepEqual(cache.get(one), { status: { state: "committed", commitTs: 5n }, lockedKeys: [] });
   // The same again is fine, anything else is corruption.
   cache.add(one, { state: "committed", commitTs: 5n });
@@ -172,26 +172,26 @@ test("[TXN-161] [T-29] [T-30] the cache keeps ends only, the keys of an async co
 test("[TXN-165] secondaries decide together, in whatever order their answers come", () => {
   const primary = lock({ minCommitTs: 10n, useAsyncCommit: true });
   const held = (minCommitTs: bigint): LockInfo => lock({ useAsyncCommit: true, minCommitTs });
-  const all = new Secondaries(primary);
+  const all = new SecondaryStatuses(primary);
   all.add({ locks: [held(12n), held(11n)], commitTs: 0n }, 2);
   assert.deepEqual(all.outcome(), { state: "committed", commitTs: 12n });
-  const alone = new Secondaries(primary);
+  const alone = new SecondaryStatuses(primary);
   assert.deepEqual(alone.outcome(), { state: "committed", commitTs: 10n });
   for (const isFirst of [true, false]) {
-    const committed = new Secondaries(primary);
+    const committed = new SecondaryStatuses(primary);
     const gone = { locks: [], commitTs: 15n };
     if (isFirst) committed.add(gone, 1);
     committed.add({ locks: [held(12n)], commitTs: 0n }, 1);
     if (!isFirst) committed.add(gone, 1);
     assert.deepEqual(committed.outcome(), { state: "committed", commitTs: 15n });
   }
-  const rolledBack = new Secondaries(primary);
+  const rolledBack = new SecondaryStatuses(primary);
   rolledBack.add({ locks: [], commitTs: 0n }, 1);
   assert.deepEqual(rolledBack.outcome(), { state: "rolled-back" });
 });
 
 test("[T-28] one lock that is no async commit's makes the primary decide", () => {
-  const secondaries = new Secondaries(lock({ minCommitTs: 10n, useAsyncCommit: true }));
+  const secondaries = new SecondaryStatuses(lock({ minCommitTs: 10n, useAsyncCommit: true }));
   secondaries.add({ locks: [lock({ useAsyncCommit: true, minCommitTs: 12n })], commitTs: 0n }, 1);
   secondaries.add({ locks: [lock({ minCommitTs: 0n })], commitTs: 0n }, 1);
   assert.deepEqual(secondaries.outcome(), { state: "sync" });
@@ -199,19 +199,19 @@ test("[T-28] one lock that is no async commit's makes the primary decide", () =>
 
 test("[TXN-165] answers that contradict each other are a protocol error", () => {
   const primary = lock({ minCommitTs: 10n, useAsyncCommit: true });
-  const twice = new Secondaries(primary);
+  const twice = new SecondaryStatuses(primary);
   twice.add({ locks: [], commitTs: 15n }, 1);
   throwsKind(() => twice.add({ locks: [], commitTs: 16n }, 1), "protocol");
-  const early = new Secondaries(primary);
+  const early = new SecondaryStatuses(primary);
   early.add({ locks: [], commitTs: 9n }, 1);
   throwsKind(() => early.outcome(), "protocol");
-  const foreign = new Secondaries(primary);
+  const foreign = new SecondaryStatuses(primary);
   throwsKind(() => foreign.add({ locks: [lock({ lockVersion: 101n })], commitTs: 0n }, 1), "protocol");
 });
 
 test("[T-34] [TXN-171] shared locks are taken apart, and what one question answers is one group", () => {
   const wrapper = lock({ sharedLockInfos: [lock({ lockVersion: 1n }), lock({ lockVersion: 2n })] });
-  assert.deepEqual(singleLocksOf(wrapper).map(({ lockVersion }) => lockVersion), [1n, 2n]);
+  assert.deepEqual(expandSharedLock(wrapper).map(({ lockVersion }) => lockVersion), [1n, 2n]);
   const groups = groupLocks([
     PUT,
     lock({ key: bytes("k2"), lockTtl: 9_000n }),

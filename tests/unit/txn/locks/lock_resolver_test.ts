@@ -243,17 +243,17 @@ test("[TXN-170] endOf() waits for a live transaction, and rolls back one that it
   const startTs = await world.ts();
   await world.prewrite(["p"], { startTs, ttlMs: 1_000n });
   const primary = utf8Encode("p");
-  const end = await world.run(world.locks.endOf({ startTs, primary }, world.operation()));
+  const end = await world.run(world.locks.outcomeOf({ startTs, primary }, world.operation()));
   assert.deepEqual(end, { state: "rolled-back" });
   const other = await world.ts();
   await world.prewrite(["q"], { startTs: other });
   const commitTs = await world.commit(["q"], other);
   const found = await world.run(
-    world.locks.endOf({ startTs: other, primary: utf8Encode("q") }, world.operation()),
+    world.locks.outcomeOf({ startTs: other, primary: utf8Encode("q") }, world.operation()),
   );
   assert.deepEqual(found, { state: "committed", commitTs });
   const never = await world.ts();
-  await world.run(world.locks.endOf({ startTs: never, primary: utf8Encode("n") }, world.operation()));
+  await world.run(world.locks.outcomeOf({ startTs: never, primary: utf8Encode("n") }, world.operation()));
   assert.equal((await world.prewrite(["n"], { startTs: never })).length, 1);
 });
 
