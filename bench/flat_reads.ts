@@ -5,7 +5,7 @@
 import { Deadline } from "../src/async/time/deadline.ts";
 import { Operation } from "../src/async/operation/operation.ts";
 import { Pace } from "../src/async/time/time_slice.ts";
-import { pooledCopy } from "../src/bytes/brief_bytes.ts";
+import { pooledCopy } from "../src/bytes/pool.ts";
 import { EMPTY } from "../src/bytes/concat.ts";
 import { KeyMap } from "../src/bytes/key_map.ts";
 import { ROOT_CODING } from "../src/codec/coding.ts";

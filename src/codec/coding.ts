@@ -3,7 +3,7 @@
 
 import type { Clock } from "../async/time/clock.ts";
 import { Pace } from "../async/time/time_slice.ts";
-import { pooledBytes, pooledCopy } from "../bytes/brief_bytes.ts";
+import { pooledBytes, pooledCopy } from "../bytes/pool.ts";
 import { concatBytes, copyBytes, EMPTY } from "../bytes/concat.ts";
 import {
   entriesOf,

@@ -14,7 +14,7 @@ import { checkOneOf } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import { openTransport } from "../rpc/http2/settings_transport.ts";
 import { createHttp2Transport } from "../rpc/http2/transport.ts";
-import type { ClusterTime } from "../rpc/store/timestamps.ts";
+import type { ClusterTime } from "../rpc/store/preflight.ts";
 import type { CallOptions, RegionId, StoreId, Timestamp } from "../types.ts";
 import { ClusterState } from "./api/cluster_state.ts";
 import { PdConfig } from "./config.ts";

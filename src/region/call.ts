@@ -6,7 +6,7 @@ import type { Operation } from "../async/operation/operation.ts";
 import { ifRevealed } from "../bytes/redact.ts";
 import { type ErrorContext, TikvError, UndeterminedError } from "../errors.ts";
 import { RpcError } from "../rpc/grpc_status.ts";
-import { onLostProposal, settleByResponse } from "./failure/doubt.ts";
+import { onLostProposal, settleByResponse } from "./failure/undetermined.ts";
 import { epochsOf } from "./failure/epoch.ts";
 import { type Region, whyUnusable } from "./cache/region.ts";
 import { applyEffect } from "./failure/effects.ts";
@@ -21,7 +21,7 @@ import {
 import { ReplicaSelector, type Target } from "./replica/selector.ts";
 import type { RegionRequest, SenderOptions } from "./request.ts";
 import { STALE, type Stale } from "./stale.ts";
-import { actionOfFailure, isCancelledByPeer } from "./failure/transport.ts";
+import { actionOfFailure, isCancelledByPeer } from "./failure/send_error.ts";
 import { sendAttempt } from "./traced_attempt.ts";
 
 /** The result of an attempt: a response, which may carry a region error, or a send error. */

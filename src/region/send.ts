@@ -5,7 +5,7 @@ import { copyTree } from "../bytes/ownership.ts";
 import { asBytes, nameOf } from "../bytes/utf8.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
 import type { TaggedRequest } from "../rpc/commands/context.ts";
-import { settleByResponse } from "./failure/doubt.ts";
+import { settleByResponse } from "./failure/undetermined.ts";
 import type { Region } from "./cache/region.ts";
 import { isStale } from "./replica/selector.ts";
 import type { RegionRequest, RequestOptions, SenderOptions } from "./request.ts";

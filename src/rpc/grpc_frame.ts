@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // gRPC's length-prefixed messages: one byte of flags, four bytes of length, then the message.
 
-import { pooledArray } from "../bytes/brief_bytes.ts";
+import { pooledArray } from "../bytes/pool.ts";
 import { TikvError } from "../errors.ts";
 import type { Gzip } from "./grpc_gzip.ts";
 

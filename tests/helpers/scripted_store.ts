@@ -19,7 +19,7 @@ import type { Interceptor } from "../../src/rpc/interceptor.ts";
 import { MemoryNetwork, type MemoryNetworkOptions } from "../../src/rpc/memory/transport.ts";
 import type { ServerCall, ServerStatus } from "../../src/rpc/server.ts";
 import { StoreClient, type StoreClientSettings } from "../../src/rpc/store/client.ts";
-import type { ClusterTime } from "../../src/rpc/store/timestamps.ts";
+import type { ClusterTime } from "../../src/rpc/store/preflight.ts";
 import { ManualClock } from "../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 

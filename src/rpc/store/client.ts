@@ -17,7 +17,7 @@ import { intercept, type InterceptedCall, type Interceptor } from "../intercepto
 import { type ChannelRequest, type ChannelShared, type ChannelStats, StoreChannel } from "./channel.ts";
 import { isRecorded } from "./ended_request.ts";
 import { type Liveness, probeStore } from "./probe.ts";
-import { assertReached, type ClusterTime } from "./timestamps.ts";
+import { assertReached, type ClusterTime } from "./preflight.ts";
 import { TtlChecks } from "./ttl_checks.ts";
 import { type Replicas, versionError } from "./version_check.ts";
 import type { Transport } from "../transport.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { pooledArray } from "../../bytes/brief_bytes.ts";
+import { pooledArray } from "../../bytes/pool.ts";
 import { copyInto } from "../../bytes/concat.ts";
 
 /** A cached read; `value` is undefined if the key does not exist. */

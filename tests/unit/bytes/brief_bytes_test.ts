@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
-import { pooledBytes, pooledCopy } from "../../../src/bytes/brief_bytes.ts";
+import { pooledBytes, pooledCopy } from "../../../src/bytes/pool.ts";
 import { concatBytes, EMPTY } from "../../../src/bytes/concat.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 
