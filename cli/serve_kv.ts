@@ -2,7 +2,7 @@
 // `tikv serve-kv`: a KV database for `Deno.openKv()` and `@deno/kv`.
 
 import process from "node:process";
-import { isAccessToken, TOKEN_FORM } from "../src/kv_connect/access_token.ts";
+import { isAccessToken, TOKEN_FORM } from "../src/kv_connect/handler.ts";
 import { serveKv } from "../src/kv_connect/mod.ts";
 import { UsageError } from "./arguments.ts";
 import { collectOnSchedule, gcScheduleOf } from "./gc.ts";

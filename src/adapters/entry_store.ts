@@ -9,7 +9,7 @@ import { structured } from "../codec/structured.ts";
 import { layoutOf } from "../expiry/definition.ts";
 import { ExpiringEntries, ExpiringWrites, readLatest } from "../expiry/entries.ts";
 import type { ExpiringLayout, ExpiringValue } from "../expiry/layout.ts";
-import { liveKeys } from "../expiry/live_keys.ts";
+import { liveKeys } from "../expiry/source.ts";
 import { startSweeper } from "../expiry/sweep.ts";
 import type { ExpiryOptions, Sweeper } from "../expiry/types.ts";
 import { checkMethods, checkNumber } from "../config/checks.ts";

@@ -5,9 +5,10 @@ import { internalsOf } from "../client/internals.ts";
 import { decodeExpiring } from "../expiry/layout.ts";
 import { physicalMsOf } from "../types.ts";
 import { Pause } from "../async/time/pause.ts";
-import { followFeed, retrying } from "./retry.ts";
 import { type KvRow, ROW } from "./row.ts";
 import type { KvStore } from "./store.ts";
+import { retrying, type Task } from "../client/retrying.ts";
+import { kindOf } from "../errors.ts";
 
 /** The current row of each watched key. */
 export type KvState = readonly (KvRow | undefined)[];
@@ -82,6 +83,19 @@ async function readState(
     return ROW.decode(value);
   });
   return { state, ttlMs };
+}
+
+export { retrying, type Task };
+
+/** Keeps a change feed open until the signal aborts. Ends early if there is no feed: the caller then polls. */
+export async function followFeed(task: Task, follow: () => Promise<void>): Promise<void> {
+  try {
+    await retrying(task, follow);
+  } catch (error) {
+    // There is no change feed before TiKV 7.5, or for some ranges in API version 1.
+    if (error instanceof RangeError || ["unsupported", "closed"].includes(kindOf(error))) return;
+    internalsOf(task.client).warn(`${task.name} failed; falling back to polling`, error);
+  }
 }
 
 /** The polling interval without a change feed. */

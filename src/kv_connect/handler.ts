@@ -13,7 +13,6 @@ import { DEFAULT_PREFIX } from "../kv/kv.ts";
 import { checkWatch } from "../kv/limits.ts";
 import { KvStore } from "../kv/store.ts";
 import { checkMethods, checkNames, namesOf } from "../config/checks.ts";
-import { isAccessToken, TOKEN_FORM } from "./access_token.ts";
 import {
   readAtomicWrite,
   readSnapshotRead,
@@ -276,6 +275,15 @@ function databaseIdOf(clusterId: bigint, prefix: Uint8Array): string {
 
 /** The largest write is 800 KiB plus protobuf overhead. */
 export const MAX_BODY_BYTES: number = 2 * 1024 * 1024;
+
+/** Describes a valid token in error messages. */
+export const TOKEN_FORM = "at least 12 characters of ASCII without spaces";
+
+/** Whether a token is long enough, and safe to send in an HTTP header. */
+export function isAccessToken(text: string): boolean {
+  return /^[\x21-\x7e]{12,}$/.test(text);
+}
+
 const DATA_PATH = "/v2";
 const METADATA_MS = 86_400_000;
 const KEEPALIVE_MS = 5_000;

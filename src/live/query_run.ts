@@ -2,7 +2,7 @@
 // A run is a read-only serializable transaction, which records its read set and commits without a request.
 
 import type { Clock } from "../async/time/clock.ts";
-import type { KeyMap } from "../bytes/key_map.ts";
+import { KeyMap } from "../bytes/key_map.ts";
 import { contains, covers, type KeyRange } from "../bytes/key_range.ts";
 import { shortKey } from "../bytes/redact.ts";
 import type { Client } from "../client/client.ts";
@@ -16,7 +16,10 @@ import type { Reader } from "../txn/snapshot/reader.ts";
 import { viewInternalsOf } from "../txn/transaction/composed_call.ts";
 import type { TransactionCore } from "../txn/transaction/core.ts";
 import { StatementReader, TransactionSource } from "../txn/transaction/reader.ts";
-import type { CallOptions, Timestamp } from "../types.ts";
+import type { CallOptions, Entry, Timestamp } from "../types.ts";
+import { countBefore, equalBytes } from "../bytes/compare.ts";
+import { RangeIndex } from "../changes/range_index.ts";
+import type { RowChange } from "../changes/row_matcher.ts";
 
 export interface Query<T> {
   readonly client: Client;
@@ -153,4 +156,51 @@ class GuardedSource implements ByteSource {
     this.#failure ??= { error };
     throw error;
   };
+}
+
+/** The read set of one run, indexed to decide whether a committed row contradicts it. */
+export class Dependencies {
+  readonly reads: Reads;
+  readonly #ts: bigint;
+  readonly #keys = new KeyMap<RowCheck[]>();
+  readonly #ranges = new RangeIndex<KeyRange & { readonly isChangedBy: RowCheck }>();
+
+  constructor(reads: Reads, ts: bigint) {
+    this.reads = reads;
+    this.#ts = ts;
+    for (const { key, exists, value } of reads.keys) {
+      this.#keys.set(key, [...this.#keys.get(key) ?? [], (row) => differs(row, { exists, value })]);
+    }
+    for (const { range, rows, scan: { isKeysOnly } } of reads.ranges) {
+      let entries: Entry[] | undefined;
+      const isChangedBy: RowCheck = (row) => {
+        entries ??= rows.unpack();
+        const next = entries[countBefore(entries, row.key)];
+        const exists = next !== undefined && equalBytes(next.key, row.key);
+        return differs(row, { exists, value: isKeysOnly ? undefined : next?.value });
+      };
+      this.#ranges.add({ ...range, isChangedBy });
+    }
+    // A row without an old value may have had an empty one, so every delete counts.
+    const changesCount: RowCheck = ({ value, oldValue }) => value === undefined || oldValue === undefined;
+    for (const { range } of reads.counts) this.#ranges.add({ ...range, isChangedBy: changesCount });
+  }
+
+  isChangedBy(row: RowChange): boolean {
+    if (row.commitTs <= this.#ts) return false;
+    if (this.#keys.get(row.key)?.some((check) => check(row)) === true) return true;
+    for (const { isChangedBy } of this.#ranges.containing(row.key)) if (isChangedBy(row)) return true;
+    return false;
+  }
+}
+
+type RowCheck = (row: RowChange) => boolean;
+
+/** A read without a value has observed only whether the key exists. */
+function differs(
+  row: RowChange,
+  read: { readonly exists: boolean; readonly value: Uint8Array | undefined },
+): boolean {
+  if (row.value === undefined) return read.exists;
+  return !read.exists || (read.value !== undefined && !equalBytes(read.value, row.value));
 }

@@ -15,8 +15,7 @@ import { internalsOf } from "../client/internals.ts";
 import { retrying, type Task } from "../client/retrying.ts";
 import { TikvError } from "../errors.ts";
 import type { Timestamp } from "../types.ts";
-import { Dependencies } from "./dependencies.ts";
-import { type Query, revalidate, runQuery } from "./query_run.ts";
+import { Dependencies, type Query, revalidate, runQuery } from "./query_run.ts";
 
 /** One result of a live query. */
 export interface LiveResult<T> {

@@ -6,7 +6,7 @@ import { nameOf } from "../bytes/utf8.ts";
 import type { Codec } from "../codec/codec.ts";
 import { kindOf, TikvError, TxnAbortedError } from "../errors.ts";
 import { assertKeySize } from "../plan/key_size.ts";
-import { STAMP_BYTES } from "../txn/buffer/stamped_write.ts";
+import { STAMP_BYTES } from "../txn/buffer/undo_log.ts";
 import type { TxnIdentity } from "../txn/identity.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { CORE, type ViewInternals } from "../txn/transaction/composed_call.ts";

@@ -7,9 +7,8 @@ import { type KeyInput, toBytes } from "../bytes/utf8.ts";
 import { YOUNG } from "../bytes/young_array.ts";
 import { sendItems } from "../plan/dispatch.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
-import type { RawScope } from "./scope.ts";
+import { type RawScope, writeCommandsOf } from "./scope.ts";
 import { assertNoError, assertNoPairError } from "./server_error.ts";
-import { writeCommandsOf } from "./write_commands.ts";
 
 export interface BatchEntry {
   readonly key: Uint8Array;

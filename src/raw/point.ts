@@ -9,9 +9,8 @@ import { type RegionRequest, STALE } from "../region/send.ts";
 import type { RawGetBody, RawGetReply } from "../rpc/commands/bodies.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { Descriptors } from "../rpc/commands/table.ts";
-import { assertEntrySize, type RawScope } from "./scope.ts";
+import { assertEntrySize, type RawScope, writeCommandsOf } from "./scope.ts";
 import { assertNoError } from "./server_error.ts";
-import { writeCommandsOf } from "./write_commands.ts";
 
 export async function getValue(
   scope: RawScope,

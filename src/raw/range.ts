@@ -13,9 +13,8 @@ import { shardRange } from "../plan/shard.ts";
 import type { Region } from "../region/cache/region.ts";
 import { STALE } from "../region/send.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
-import type { RawScope } from "./scope.ts";
+import { type RawScope, writeCommandsOf } from "./scope.ts";
 import { assertNoError } from "./server_error.ts";
-import { writeCommandsOf } from "./write_commands.ts";
 
 export async function deleteRange(scope: RawScope, range: KeyRange, operation: Operation): Promise<void> {
   const { routing, settings } = scope.session;

@@ -10,6 +10,8 @@ import { namedSender } from "../plan/resource_group.ts";
 import { narrowDefaults, runOperation, type Session, sessionOfBegun } from "../plan/session.ts";
 import type { CallOptions } from "../types.ts";
 import { checkTtl } from "./options.ts";
+import * as COMMANDS from "../rpc/commands/descriptors.ts";
+import type { Descriptors } from "../rpc/commands/table.ts";
 
 /** Defaults for every call of a view. */
 export interface ViewOptions extends CallOptions {
@@ -101,6 +103,32 @@ export function assertEntrySize(scope: RawScope, key: Uint8Array, value: Uint8Ar
     `Cannot write key ${shown}: it has ${size} bytes with its value, the limit is ${reason}`,
   );
 }
+
+/** The write commands other than compare-and-swap. */
+export type WriteCommands = Pick<
+  Descriptors,
+  "RawPut" | "RawBatchPut" | "RawDelete" | "RawBatchDelete" | "RawDeleteRange"
+>;
+
+/**
+ * A plain write is idempotent and is retried after a lost response. In an atomic view a retry could overwrite
+ * a concurrent compare-and-swap, so the write is undetermined instead.
+ */
+export function writeCommandsOf(scope: RawScope): WriteCommands {
+  return scope.isAtomic ? NOT_RETRIED : RETRIED;
+}
+
+const RETRIED: WriteCommands = {
+  RawPut: COMMANDS.RawPut,
+  RawBatchPut: COMMANDS.RawBatchPut,
+  RawDelete: COMMANDS.RawDelete,
+  RawBatchDelete: COMMANDS.RawBatchDelete,
+  RawDeleteRange: COMMANDS.RawDeleteRange,
+};
+
+const NOT_RETRIED = Object.fromEntries(
+  Object.entries(RETRIED).map(([name, command]) => [name, { ...command, isIdempotent: false }]),
+) as WriteCommands;
 
 const DEFAULT_FAMILY = "default";
 const VIEW = schema.call<ViewOptions, Pick<ViewOptions, "ttlSeconds">>({

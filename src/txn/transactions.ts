@@ -28,7 +28,7 @@ import { SnapshotReads } from "./snapshot/snapshot_reads.ts";
 import { createTransactionView } from "./transaction/view.ts";
 import type { Transaction } from "./transaction/api.ts";
 import { TransactionCore } from "./transaction/core.ts";
-import { describeUnfinished } from "./transaction/unfinished.ts";
+import { describeUnfinished } from "./transaction/state.ts";
 import type { TxnSession } from "./session.ts";
 
 export type { TransactionOptions };

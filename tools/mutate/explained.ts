@@ -233,7 +233,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "a delay of a millisecond in place of none",
-    file: "src/txn/snapshot/safe_ts.ts",
+    file: "src/txn/snapshot/stale_time.ts",
     code: "const lagMs = Math.max(0, clock.wallNow() - physicalMsOf(ts as Timestamp));",
     change: "0 → 1",
   },

@@ -6,8 +6,7 @@ import type { Clock } from "../../async/time/clock.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import { builtin } from "./builtin.ts";
 import type { SocketCount } from "./socket_count.ts";
-import type { PemMaterial } from "./tls.ts";
-import { tlsConnectOptions } from "./tls.ts";
+import { type PemMaterial, tlsConnectOptions } from "./tls.ts";
 
 /**
  * Calls back once with a description of the peer's protocol, or undefined if it is inconclusive. The returned

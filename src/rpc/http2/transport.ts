@@ -1,12 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Environment } from "../../async/time/clock.ts";
-import { systemEnvironment } from "../../async/time/clock.ts";
+import { type Environment, systemEnvironment } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
-import type { Observer } from "../../observe/events.ts";
-import { noObserver } from "../../observe/events.ts";
+import { noObserver, type Observer } from "../../observe/events.ts";
 import { VERSION } from "../../version.ts";
 import { type Gzip, loadGzip } from "../grpc_gzip.ts";
 import { assertMetadata } from "../grpc_metadata.ts";
@@ -24,19 +22,16 @@ import type {
   WireStream,
 } from "../transport.ts";
 import { parseAddress } from "./address.ts";
-import type { CallPlan } from "./call.ts";
-import { Http2Call } from "./call.ts";
+import { type CallPlan, Http2Call } from "./call.ts";
 import { ConnectionLost } from "./connection_lost.ts";
 import type { Connector, SessionLimits } from "./connector.ts";
 import { dial } from "./dial.ts";
 import { callHttp, exchangeOverSocket } from "./http1_call.ts";
 import { Lane } from "./lane.ts";
-import type { LinkMaker } from "./link.ts";
-import { linkOfRuntime } from "./link.ts";
+import { type LinkMaker, linkOfRuntime } from "./link.ts";
 import type { SessionPlan, SessionState } from "./session.ts";
 import { SocketCount } from "./socket_count.ts";
-import type { TlsOptions } from "./tls.ts";
-import { type TlsSource, tlsSourceOf } from "./tls.ts";
+import { type TlsOptions, type TlsSource, tlsSourceOf } from "./tls.ts";
 
 /** Resolves an advertised address to an endpoint. Called for each dial. */
 export type ResolveEndpoint = (

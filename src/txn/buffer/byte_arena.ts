@@ -2,6 +2,7 @@
 
 import { copyInto } from "../../bytes/concat.ts";
 import { youngArray } from "../../bytes/young_array.ts";
+import type { KeyFlags } from "./key_flags.ts";
 
 /**
  * An append-only arena for byte strings, which avoids the 100 to 200 bytes of overhead per `Uint8Array`. An
@@ -99,6 +100,207 @@ export class ByteArena {
     return this.#blocks.push(block) - 1;
   }
 }
+
+/** A growable, zero-filled array of 32-bit integers. Fixed-size blocks avoid copying and over-allocation. */
+export class IntList {
+  // Only the first block is resized, until it reaches `BLOCK_LENGTH`.
+  readonly #blocks: Int32Array<ArrayBuffer>[] = youngArray();
+  #length = 0;
+
+  get capacityBytes(): number {
+    return this.#length * Int32Array.BYTES_PER_ELEMENT;
+  }
+
+  reserve(length: number): void {
+    while (this.#length < length) this.#grow();
+  }
+
+  get(index: number): number {
+    return (this.#blocks[index >>> BLOCK_BITS] as Int32Array)[index & BLOCK_MASK] as number;
+  }
+
+  set(index: number, value: number): void {
+    (this.#blocks[index >>> BLOCK_BITS] as Int32Array)[index & BLOCK_MASK] = value;
+  }
+
+  #grow(): void {
+    const first = this.#blocks[0];
+    const isFullSize = this.#length >= BLOCK_LENGTH;
+    const block = new Int32Array(isFullSize ? BLOCK_LENGTH : Math.max(FIRST_LENGTH, this.#length * 4));
+    if (isFullSize) this.#blocks.push(block);
+    else {
+      if (first !== undefined) block.set(first);
+      this.#blocks[0] = block;
+    }
+    this.#length = this.#blocks.length > 1 ? this.#length + BLOCK_LENGTH : block.length;
+  }
+}
+
+/**
+ * Keys by ID, in insertion order. Typed arrays hold them without per-key objects, so a million keys are about
+ * a dozen objects for the garbage collector.
+ */
+export class KeyList {
+  readonly #bytes = new ByteArena();
+  readonly #rows: IntList;
+  #count = 0;
+
+  constructor(rows: IntList) {
+    this.#rows = rows;
+  }
+
+  /** The number of keys, which is also the latest ID. */
+  get count(): number {
+    return this.#count;
+  }
+
+  get capacityBytes(): number {
+    return this.#bytes.capacityBytes + this.#rows.capacityBytes;
+  }
+
+  /** Copies a key in and returns its ID. */
+  add(key: Uint8Array): number {
+    const id = ++this.#count;
+    const at = id * ROW_LENGTH;
+    this.#rows.reserve(at + ROW_LENGTH);
+    this.#rows.set(at, this.#bytes.add(key));
+    this.#rows.set(at + KEY_LENGTH, key.length);
+    return id;
+  }
+
+  /** Returns a view that must not be modified. */
+  key(id: number): Uint8Array {
+    return this.#bytes.view(this.#address(id), this.keyLength(id));
+  }
+
+  keyLength(id: number): number {
+    return this.#rows.get(id * ROW_LENGTH + KEY_LENGTH) & KEY_LENGTH_MASK;
+  }
+
+  /** Compares a key with `other`, starting at offset `from`. */
+  compare(id: number, from: number, other: Uint8Array): number {
+    return this.#bytes.compare(this.#address(id), this.keyLength(id), from, other);
+  }
+
+  equals(id: number, other: Uint8Array): boolean {
+    return this.keyLength(id) === other.length && this.#bytes.equals(this.#address(id), other);
+  }
+
+  /**
+   * Returns the length of the common prefix with `other`, at most `limit`. The first `from` bytes are known
+   * to match.
+   */
+  sharedPrefix(
+    id: number,
+    { from, limit, other }: { readonly from: number; readonly limit: number; readonly other: Uint8Array },
+  ): number {
+    const length = Math.min(limit, this.keyLength(id));
+    return this.#bytes.sharedPrefix(this.#address(id), from, length, other);
+  }
+
+  /** Returns an order-preserving 32-bit sort key of the three bytes at offset `from`. */
+  digest(id: number, from: number): number {
+    return this.#bytes.digest(this.#address(id) + from, this.keyLength(id) - from);
+  }
+
+  #address(id: number): number {
+    return this.#rows.get(id * ROW_LENGTH) >>> 0;
+  }
+}
+
+/** Integers per row. Column 0 is the key's arena address. */
+export const ROW_LENGTH = 5;
+/** Column 1 holds the key length in its low 16 bits and the flags in its high 16 bits. */
+export const KEY_LENGTH = 1;
+export const KEY_LENGTH_MASK = 0xffff;
+export const FLAGS_SHIFT = 16;
+
+/** Sentinel value length: the entry is lock-only or absent. */
+export const NO_VALUE = 0;
+/** Sentinel value length: a tombstone. */
+export const DELETED = -1;
+/** Sentinel value length: an empty value. */
+export const EMPTY_VALUE = -2;
+
+/**
+ * The value address, value length and flags of each entry ID. Shares its rows with `KeyList` for cache
+ * locality.
+ */
+export class EntryStates {
+  #rows: IntList;
+
+  constructor(rows: IntList = new IntList()) {
+    this.#rows = rows;
+  }
+
+  get capacityBytes(): number {
+    return this.#rows.capacityBytes;
+  }
+
+  /** Allocates the row of an ID. A new row has no value and no flags. */
+  reserve(id: number): void {
+    this.#rows.reserve((id + 1) * ROW_LENGTH);
+  }
+
+  /** The arena address of the value; meaningless without a value. */
+  address(id: number): number {
+    const at = id * ROW_LENGTH;
+    return this.#rows.get(at + ADDRESS_HIGH) * ADDRESS_PART + (this.#rows.get(at + ADDRESS_LOW) >>> 0);
+  }
+
+  /** The value length, {@linkcode NO_VALUE}, {@linkcode EMPTY_VALUE} or {@linkcode DELETED}. */
+  length(id: number): number {
+    return this.#rows.get(id * ROW_LENGTH + VALUE_LENGTH);
+  }
+
+  valueBytes(id: number): number {
+    const length = this.length(id);
+    return length > 0 ? length : 0;
+  }
+
+  flags(id: number): KeyFlags {
+    return this.#rows.get(id * ROW_LENGTH + KEY_LENGTH) >>> FLAGS_SHIFT;
+  }
+
+  /** Whether the entry has a value, a tombstone or a flag. */
+  isPresent(id: number): boolean {
+    return this.length(id) !== NO_VALUE || this.flags(id) !== 0;
+  }
+
+  setValue(id: number, address: number, length: number): void {
+    const at = id * ROW_LENGTH;
+    // `Int32Array` keeps the low 32 bits.
+    this.#rows.set(at + ADDRESS_LOW, address);
+    this.#rows.set(at + ADDRESS_HIGH, Math.floor(address / ADDRESS_PART));
+    this.#rows.set(at + VALUE_LENGTH, length);
+  }
+
+  setFlags(id: number, flags: KeyFlags): void {
+    const at = id * ROW_LENGTH + KEY_LENGTH;
+    this.#rows.set(at, (this.#rows.get(at) & KEY_LENGTH_MASK) | (flags << FLAGS_SHIFT));
+  }
+
+  copy(id: number, from: EntryStates, source: number): void {
+    this.setValue(id, from.address(source), from.length(source));
+    this.setFlags(id, from.flags(source));
+  }
+
+  /** Adopts the rows of `from`, which must not be used afterwards. */
+  take(from: EntryStates): void {
+    this.#rows = from.#rows;
+  }
+}
+
+// Columns 2 to 4 of a row locate the value.
+const VALUE_LENGTH = 2;
+const ADDRESS_LOW = 3;
+const ADDRESS_HIGH = 4;
+const ADDRESS_PART = 2 ** 32;
+
+const BLOCK_BITS = 14;
+const BLOCK_LENGTH = 2 ** BLOCK_BITS;
+const BLOCK_MASK = BLOCK_LENGTH - 1;
+const FIRST_LENGTH = 16;
 
 const BLOCK_SPAN = 1 << 20;
 const OFFSET_MASK = BLOCK_SPAN - 1;

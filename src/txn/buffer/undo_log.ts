@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { TikvError } from "../../errors.ts";
-import { EntryStates } from "./entry_states.ts";
-import type { StampedWrite } from "./stamped_write.ts";
+import { EntryStates } from "./byte_arena.ts";
 
 /** A position that a write buffer can roll back to. Valid for that buffer until it rolls back past it. */
 export interface BufferCheckpoint {
@@ -239,3 +238,19 @@ function wrongStage(verb: string, handle: number, depth: number): TikvError<"mis
   const expected = depth === 0 ? "no stage is open" : `expected the newest stage, ${depth}`;
   return new TikvError("misuse", `Cannot ${verb} stage ${handle}: ${expected}`);
 }
+
+/**
+ * An insert whose key is completed at commit by `stampWrites()`. Until then it has no key, so it takes no
+ * lock and is invisible to reads. Savepoints and statements undo it like any other write.
+ */
+export interface StampedWrite {
+  readonly prefix: Uint8Array;
+  readonly value: Uint8Array;
+  /** The maximum time from the stamp to the commit timestamp. */
+  readonly windowMs: number;
+  /** Called before the stamp is taken. A rejection fails the commit. */
+  readonly prepare: () => Promise<void>;
+}
+
+/** The key suffix: an 8-byte commit deadline and the 4-byte index of the write. */
+export const STAMP_BYTES = 12;

@@ -31,7 +31,7 @@ export interface CommitLag {
   readonly waitedMs: number;
 }
 
-/** The timestamp that ordered a transaction's stamped writes; see `txn/transaction/stamp.ts`. */
+/** The timestamp that ordered a transaction's stamped writes; see `txn/transaction/plan.ts`. */
 export interface CommitStamp {
   /** Allocated after the commit was called. */
   readonly ts: Timestamp;

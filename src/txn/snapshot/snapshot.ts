@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { withJson } from "../../bytes/json_form.ts";
-import type { ReadonlyKeyMap } from "../../bytes/key_map.ts";
+import type { KeyMap, ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import type { KeyInput } from "../../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../../codec/codec.ts";
 import {
@@ -18,10 +18,16 @@ import {
   type ViewRange,
 } from "../../codec/coding.ts";
 import type { Operation } from "../../async/operation/operation.ts";
-import { CALL_NAMES, checkNames } from "../../config/checks.ts";
+import { CALL_NAMES, checkCallOptions, checkNames } from "../../config/checks.ts";
 import type { ScanResult } from "../../plan/scan_result.ts";
 import { narrowDefaults, runOperation, sessionOfBegun } from "../../plan/session.ts";
-import { TypedReader } from "../../plan/typed_reader.ts";
+import {
+  type ByteSource,
+  type ReadNames,
+  readNamesOf,
+  type ScanPass,
+  TypedReader,
+} from "../../plan/typed_reader.ts";
 import type { CallOptions, Entry, Timestamp } from "../../types.ts";
 import { MAX_TS } from "../timestamps.ts";
 import type { Reader } from "./reader.ts";
@@ -29,12 +35,18 @@ import type { Versioned } from "./snapshot_cache.ts";
 import {
   checkReadTs,
   checkSnapshotOptions,
+  ISOLATION_LEVELS,
+  SNAPSHOT_SCAN,
   type SnapshotOptions,
   type SnapshotScanOptions,
 } from "./snapshot_options.ts";
-import type { SnapshotDependencies } from "./moment.ts";
+import type { ReadHints, SnapshotDependencies } from "./moment.ts";
 import { SnapshotReads } from "./snapshot_reads.ts";
-import { SnapshotViewSource } from "./view_source.ts";
+import type { Clock } from "../../async/time/clock.ts";
+import { encodeAll } from "../../async/time/time_slice.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
+import { pageCallsOf } from "../../plan/scan.ts";
+import type { SnapshotScan } from "./snapshot_scan.ts";
 
 /** A value with its commit timestamp. */
 export interface VersionedValue<V = Uint8Array> {
@@ -209,5 +221,70 @@ class SnapshotView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extend
 function versioned<T>(value: T, { commitTs }: Versioned): VersionedValue<T> {
   return withJson({ value, commitTs: commitTs as Timestamp });
 }
+
+/** Runs the reads of a snapshot as public calls, with the defaults of one view. */
+export class SnapshotViewSource implements ByteSource {
+  readonly names: ReadNames = NAMES;
+  readonly scanOptions = SNAPSHOT_SCAN;
+  readonly reads: SnapshotReads;
+  readonly defaults: CallOptions;
+
+  constructor(reads: SnapshotReads, defaults: CallOptions) {
+    this.reads = reads;
+    this.defaults = defaults;
+  }
+
+  get clock(): Clock {
+    return this.reads.parts.session.settings.environment.clock;
+  }
+
+  get(
+    key: Uint8Array,
+    name: string,
+    options: CallOptions | undefined,
+    hints?: ReadHints,
+  ): Promise<Versioned | undefined> {
+    return this.#run(name, options, (operation) => this.reads.getVersioned(key, operation, hints));
+  }
+
+  batchGet<T>(
+    keys: Iterable<T>,
+    encode: (key: T) => Uint8Array,
+    options: CallOptions | undefined,
+    hints?: ReadHints,
+  ): Promise<KeyMap<Versioned | undefined>> {
+    const name = hints?.needsCommitTs === true ? "snapshot.batchGetVersioned" : NAMES.batchGet;
+    const encoded = encodeAll(keys, encode, this.clock);
+    return this.#run(name, options, (operation) => this.reads.batchGetVersioned(encoded, operation, hints));
+  }
+
+  scan(scan: SnapshotScan): ScanPass {
+    const { reads, defaults } = this;
+    reads.assertFixedTs("scan");
+    const start = { name: scan.name, options: scan, defaults };
+    return (limit, timing) =>
+      reads.scanPages({ ...scan, limit }, pageCallsOf(reads.parts.session, start, timing));
+  }
+
+  async count(range: KeyRange, options: CallOptions | undefined): Promise<number | undefined> {
+    checkCallOptions(options);
+    // The coprocessor reports a newer version as plain text, not as a write conflict.
+    if (this.reads.settings.context?.isolationLevel === ISOLATION_LEVELS["read-committed-check-ts"]) {
+      return undefined;
+    }
+    return await this.#run(NAMES.count, options, (operation) => this.reads.count(range, operation));
+  }
+
+  #run<T>(
+    name: string,
+    options: CallOptions | undefined,
+    work: (operation: Operation) => Promise<T>,
+  ): Promise<T> {
+    checkCallOptions(options);
+    return runOperation(this.reads.parts.session, { name, options, defaults: this.defaults }, work);
+  }
+}
+
+const NAMES = readNamesOf("snapshot");
 
 const WITH_COMMIT_TS = { needsCommitTs: true };

@@ -4,10 +4,9 @@ import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { TikvError } from "../../errors.ts";
-import type { ResolvedLocks } from "./known_locks.ts";
+import type { ResolvedLocks, SnapshotContext } from "./moment.ts";
 import { formatOwner } from "../locks/lock.ts";
 import type { LockWatch } from "../locks/lock_registry.ts";
-import type { SnapshotContext } from "./moment.ts";
 
 export interface LockedReadOptions {
   /** The resolved locks that the read's requests carry. */

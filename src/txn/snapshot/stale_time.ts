@@ -7,7 +7,7 @@ import { Operation } from "../../async/operation/operation.ts";
 import type { Observer } from "../../observe/events.ts";
 import { physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
 import type { LockClock } from "../locks/lock_clock.ts";
-import type { SafeTs } from "./safe_ts.ts";
+import { FIRST_RESERVED_TS } from "../../config/checks.ts";
 
 export interface StaleTimeOptions {
   readonly clock: Pick<LockClock, "timestamp" | "last">;
@@ -82,6 +82,142 @@ export class StaleTime {
     });
   }
 }
+
+export interface SafeTsStore {
+  readonly id: bigint;
+  readonly address: string;
+  readonly labels: ReadonlyMap<string, string>;
+}
+
+export interface SafeTsOptions {
+  /** Lists the stores that are up. */
+  readonly stores: (operation: Operation) => Promise<readonly SafeTsStore[]>;
+  /** Fetches a store's safe timestamp; 0 if it has no replicas. */
+  readonly ask: (store: SafeTsStore, operation: Operation) => Promise<bigint>;
+  readonly background: Pick<Background, "start">;
+  readonly environment: Environment;
+  readonly observe: Observer;
+}
+
+interface StoreReading {
+  readonly labels: ReadonlyMap<string, string>;
+  readonly ts: bigint;
+}
+
+/**
+ * Caches each store's safe timestamp, up to which its replicas can serve stale reads. Refreshed on demand, at
+ * most every two seconds.
+ */
+export class SafeTs {
+  readonly #options: SafeTsOptions;
+  readonly #latest = new Map<bigint, bigint>();
+  /** The stores that responded to the last refresh. */
+  #readings: readonly StoreReading[] = [];
+  #readAt = -Infinity;
+  #reading: Promise<void> | undefined;
+
+  constructor(options: SafeTsOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Returns the minimum safe timestamp of the stores that match all labels, or of all stores if none matches;
+   * 0 if unknown. Unresponsive stores are excluded, since reads go to other replicas.
+   */
+  async minimum(labels: ReadonlyMap<string, string>, operation: Operation): Promise<bigint> {
+    const age = this.#options.environment.clock.now() - this.#readAt;
+    if (age >= REFRESH_MS) {
+      const reading = this.#refresh();
+      // An old safe timestamp is still correct, but makes the read needlessly stale.
+      if (age >= MAX_AGE_MS) await operation.deadline.race(reading, "get safe timestamps from the stores");
+    }
+    const required = this.#readings.filter((one) => matches(one.labels, labels));
+    const known = (required.length > 0 ? required : this.#readings).map(({ ts }) => ts);
+    return known.reduce((least, ts) => least === 0n || ts < least ? ts : least, 0n);
+  }
+
+  // Never rejects: a failure keeps the cached values.
+  #refresh(): Promise<void> {
+    if (this.#reading !== undefined) return this.#reading;
+    const { background, environment, observe } = this.#options;
+    const reading = new Promise<void>((resolve) => {
+      const isStarted = background.start(SAFE_TS_TASK, async (signal) => {
+        const deadline = Deadline.after(environment.clock, REFRESH_TIMEOUT_MS, signal);
+        try {
+          await this.#read(new Operation(SAFE_TS_TASK, { deadline, environment, observer: observe }));
+        } catch (error) {
+          if (signal.aborted) return;
+          const message = "Failed to get safe timestamps from the stores; using cached values";
+          observe({ type: "warning", message, cause: error });
+        } finally {
+          this.#reading = undefined;
+          resolve();
+        }
+      });
+      if (!isStarted) resolve();
+    });
+    // The task cannot finish synchronously, so its `finally` runs after this assignment.
+    this.#reading = reading;
+    return reading;
+  }
+
+  async #read(operation: Operation): Promise<void> {
+    const { stores, ask, environment } = this.#options;
+    const at = environment.clock.now();
+    const targets = await stores(operation);
+    const readings = await Promise.all(targets.map(async (store): Promise<StoreReading[]> => {
+      try {
+        const ts = await ask(store, operation.fork());
+        this.#emit(store, ts);
+        // 0 means that no replica has a safe timestamp. A reserved timestamp is invalid.
+        return ts > 0n && ts < FIRST_RESERVED_TS
+          ? [{ labels: store.labels, ts: this.#raise(store.id, ts) }]
+          : [];
+      } catch (error) {
+        if (operation.deadline.isAborted) throw error;
+        this.#options.observe({
+          type: "safe-ts",
+          storeId: store.id,
+          address: store.address,
+          result: "failed",
+        });
+        return [];
+      }
+    }));
+    this.#readings = readings.flat();
+    this.#readAt = at;
+  }
+
+  #emit({ id: storeId, address }: SafeTsStore, ts: bigint): void {
+    const { environment: { clock }, observe } = this.#options;
+    if (ts === 0n || ts >= FIRST_RESERVED_TS) {
+      return observe({ type: "safe-ts", storeId, address, result: "none" });
+    }
+    const result = ts > (this.#latest.get(storeId) ?? 0n) ? "newer" : "same";
+    const lagMs = Math.max(0, clock.wallNow() - physicalMsOf(ts as Timestamp));
+    observe({ type: "safe-ts", storeId, address, result, lagMs });
+  }
+
+  // Keep it monotonic: responses may arrive out of order.
+  #raise(storeId: bigint, ts: bigint): bigint {
+    const before = this.#latest.get(storeId) ?? 0n;
+    const raised = ts > before ? ts : before;
+    this.#latest.set(storeId, raised);
+    return raised;
+  }
+}
+
+function matches(labels: ReadonlyMap<string, string>, required: ReadonlyMap<string, string>): boolean {
+  for (const [key, value] of required) if (labels.get(key) !== value) return false;
+  return true;
+}
+
+const SAFE_TS_TASK = "txn.safeTs";
+// client-go's `safeTSUpdateInterval`; client-go also polls while idle.
+const REFRESH_MS = 2_000;
+const MAX_AGE_MS = 10_000;
+/** The timeout of a refresh. Stores that miss it are excluded. */
+const REFRESH_TIMEOUT_MS = 2_000;
 
 const NAME = "txn.staleTime";
 const PREFETCH_TIMEOUT_MS = 10_000;

@@ -15,10 +15,11 @@ import type { KeepAliveOptions } from "../heartbeat.ts";
 import { validatorOf } from "../serializable/validator_of.ts";
 import { invokeCallback } from "../tell_caller.ts";
 import type { CommitResult, TransactionData } from "./data.ts";
-import { commitLatched } from "./latched.ts";
 import type { CommitInfo } from "./options.ts";
 import { planOf, type TxnCommitPlan } from "./plan.ts";
 import type { SnapshotSource } from "./source.ts";
+import { KeySet } from "../../bytes/key_map.ts";
+import { measured } from "./measured.ts";
 
 export interface CommitSource {
   readonly data: TransactionData;
@@ -204,4 +205,44 @@ function commitInfoOf(
     lag,
     error,
   });
+}
+
+/**
+ * Commits under the client's local latches, if enabled. A transaction with pessimistic locks skips them,
+ * since its locks already exclude other writers.
+ */
+async function commitLatched(
+  data: TransactionData,
+  { mutations, operation }: {
+    readonly mutations: readonly CommitMutation[];
+    readonly operation: Operation;
+  },
+  commit: () => Promise<CommitResult>,
+): Promise<CommitResult> {
+  const { session, startTs } = data.txn;
+  const { latches, closing, settings } = session;
+  if (latches === undefined || data.commitsLocked) return await commit();
+  const { details } = data.settings;
+  const { observe, environment: { clock } } = settings;
+  const startedAt = clock.now();
+  const hold = await measured(
+    { details, session },
+    { step: "latch" },
+    () =>
+      latches.acquire(mutations.map(({ key }) => key), {
+        startTs,
+        deadline: operation.deadline.withSignal(closing),
+        revealKeys: settings.revealKeys,
+      }),
+  );
+  observe({ type: "latch", waitMs: clock.now() - startedAt });
+  try {
+    const result = await commit();
+    const checked = mutations.filter(({ op }) => op === "check-not-exists").map(({ key }) => key);
+    hold.release(result.commitTs, new KeySet(checked));
+    return result;
+  } finally {
+    // A failed or undetermined commit records no commit timestamp in the latches.
+    hold.release();
+  }
 }

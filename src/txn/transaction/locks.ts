@@ -3,10 +3,10 @@
 // prewrite.
 
 import type { Operation } from "../../async/operation/operation.ts";
-import { compareBytes } from "../../bytes/compare.ts";
+import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
-import { KeyExistsError, TikvError } from "../../errors.ts";
+import { KeyExistsError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
 import { needsLock } from "../pessimistic/held_locks.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import type { LockedKey, LockTarget } from "../pessimistic/pessimistic_request.ts";
@@ -146,4 +146,34 @@ function isWritten({ buffer }: Pick<TransactionData, "buffer">, key: Uint8Array)
 
 function isInsert({ buffer }: Pick<TransactionData, "buffer">, key: Uint8Array): boolean {
   return hasFlag(buffer.flags(key) ?? 0, KEY_FLAG.presumeNotExists);
+}
+
+/**
+ * Implements `skipLocked`: locks the keys that no other transaction holds. In no-wait mode TiKV fails the
+ * whole request at the first locked key (`commands/acquire_pessimistic_lock.rs` at 8e964719), so each skipped
+ * key costs one more request.
+ */
+export async function lockFreeKeys(
+  data: TransactionData,
+  request: LockRequest,
+  operation: Operation,
+): Promise<KeyMap<LockedValue>> {
+  if (!data.settings.isPessimistic) {
+    throw new TikvError(
+      "misuse",
+      'Cannot skip locked keys: an optimistic transaction locks nothing before its commit, expected { mode: "pessimistic" }',
+    );
+  }
+  let { keys } = request;
+  while (keys.length > 0) {
+    try {
+      return await lockKeys(data, { ...request, keys, waitMs: 0 }, operation);
+    } catch (error) {
+      if (!(error instanceof LockWaitTimeoutError)) throw error;
+      const free = keys.filter((key) => !equalBytes(key, error.key));
+      if (free.length === keys.length) throw error;
+      keys = free;
+    }
+  }
+  return new KeyMap();
 }

@@ -19,9 +19,11 @@ import {
 import type { CallOptions } from "../../types.ts";
 import type { Reader } from "../snapshot/reader.ts";
 import type { TransactionCore } from "./core.ts";
-import { countKeys } from "./count.ts";
-import type { TransactionReadView } from "./reads.ts";
+import type { TransactionRead, TransactionReadView } from "./reads.ts";
 import { scanTransaction } from "./scan.ts";
+import { copyBytes } from "../../bytes/concat.ts";
+import type { TransactionData } from "./data.ts";
+import type { SnapshotSource } from "./source.ts";
 
 /** The byte-level reads of a transaction view, over the current buffer or a statement's snapshot of it. */
 export class TransactionSource implements ByteSource {
@@ -108,5 +110,51 @@ export class StatementReader<K extends KeyCodec<unknown>, V extends Codec<unknow
     return new StatementReader(this.#source, subCoding<K2, V2>(this.#coding, prefix, codecs));
   }
 }
+
+/**
+ * Counts the keys that a scan would return. The stores count the snapshot, and the total is corrected for
+ * keys that the transaction has written or locked.
+ */
+export async function countKeys(
+  { buffer, reads }: TransactionData,
+  range: KeyRange,
+  { operation, writes, validates }: TransactionRead,
+): Promise<number> {
+  // Before the first await, so that writes that follow the call do not count.
+  const written: Uint8Array[] = [];
+  const locked: Uint8Array[] = [];
+  let total = 0;
+  for (const { key, write } of writes.entries(range)) {
+    written.push(copyBytes(key));
+    if (write.kind === "value") total++;
+  }
+  for (const { key } of buffer.entries(range, { lockOnly: true })) {
+    if (reads.isNewerByLock(key) && (writes.get(key)?.kind ?? "lock-only") === "lock-only") {
+      locked.push(copyBytes(key));
+    }
+  }
+  const log = validates === "nothing" ? undefined : reads.log;
+  const existing = async (source: SnapshotSource, all: readonly Uint8Array[]): Promise<number> => {
+    let count = 0;
+    for (const keys of batchesOf(all)) {
+      const found = await source.batchGet(keys, operation);
+      for (const key of keys) log?.addKey({ key, exists: found.has(key), value: undefined, ts: source.ts });
+      count += found.size;
+    }
+    return count;
+  };
+  const source = await reads.source(operation);
+  const count = await source.count(range, operation);
+  log?.addCount({ range, count }, source.ts);
+  total += count - await existing(source, [...written, ...locked]);
+  return locked.length === 0 ? total : total + await existing(reads.atLocks(), locked);
+}
+
+/** Values are transferred too, so a batch bounds the memory. */
+function* batchesOf(keys: readonly Uint8Array[]): Generator<readonly Uint8Array[]> {
+  for (let at = 0; at < keys.length; at += BATCH_KEYS) yield keys.slice(at, at + BATCH_KEYS);
+}
+
+const BATCH_KEYS = 1_024;
 
 const NAMES = readNamesOf("txn");

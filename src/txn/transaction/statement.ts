@@ -4,9 +4,9 @@
 import { TikvError } from "../../errors.ts";
 import * as schema from "../../config/schema.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
-import type { BufferView } from "../buffer/pending_write.ts";
+import type { BufferView } from "../buffer/entry_store.ts";
 import type { ReadLog } from "../serializable/read_set.ts";
-import { StatementRun } from "./statement_run.ts";
+import { StatementRun } from "./reads.ts";
 import type { StatementOptions } from "./api.ts";
 import type { TransactionCore } from "./core.ts";
 import { lockKeys } from "./locks.ts";

@@ -26,8 +26,8 @@ import { checkScanOptions } from "../../plan/scan_options.ts";
 import { remainingRange } from "../../plan/scan_request.ts";
 import { TypedReader } from "../../plan/typed_reader.ts";
 import { scanTransaction } from "./scan.ts";
-import { lockFreeKeys } from "./free_locks.ts";
-import { updateKey } from "./update.ts";
+import { lockFreeKeys, lockKeys, type LockRequest } from "./locks.ts";
+import { assertKey, deleteKey, insertKey, putKey, updateKey } from "./writes.ts";
 import { assertKeySize, mostKeyBytes } from "../../plan/key_size.ts";
 import { TikvError } from "../../errors.ts";
 import type { CallOptions, Entry, Timestamp, TransactionIsolation } from "../../types.ts";
@@ -47,8 +47,6 @@ import type {
 } from "./api.ts";
 import type { TransactionCore } from "./core.ts";
 import type { CommitResult } from "./data.ts";
-import { lockKeys, type LockRequest } from "./locks.ts";
-import { assertKey, deleteKey, insertKey, putKey } from "./writes.ts";
 import { StatementReader, TransactionSource } from "./reader.ts";
 import {
   COMPOSED,

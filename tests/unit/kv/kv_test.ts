@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, connect, UndeterminedError, type WriteFate } from "../../../mod.ts";
 import { hex } from "../../../src/bytes/hex.ts";
-import { calculate } from "../../../src/kv/calculate.ts";
+import { calculate } from "../../../src/kv/apply.ts";
 import { KvU64, openKv } from "../../../src/kv/mod.ts";
 import { packU64, packValue, unpackValue } from "../../../src/kv/row.ts";
 import { Playground } from "../../../src/playground/mod.ts";
