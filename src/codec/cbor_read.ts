@@ -12,7 +12,7 @@ export function readCbor(encoded: Uint8Array): unknown {
 }
 
 /** A place in the list of shared objects whose object is still being read. */
-const UNREAD = Symbol("unread");
+const PENDING = Symbol("unread");
 
 /** Reads one value. Nothing is made larger than the bytes that are there allow. */
 class CborReader {
@@ -25,7 +25,7 @@ class CborReader {
   #argument = 0;
   readonly #shared: unknown[] = [];
   /** Place of the object that comes next, when it has a mark. */
-  #mark: number | undefined;
+  #pendingSlot: number | undefined;
 
   constructor(encoded: Uint8Array) {
     this.#buf = encoded;
@@ -35,8 +35,8 @@ class CborReader {
   read(): unknown {
     const version = this.#buf[0];
     if (version !== VERSION) {
-      const seen = version === undefined ? "the input is empty" : `version byte 0x${version.toString(16)}`;
-      throw this.#malformed(`${seen}, expected 0x01`);
+      const actual = version === undefined ? "the input is empty" : `version byte 0x${version.toString(16)}`;
+      throw this.#malformed(`${actual}, expected 0x01`);
     }
     this.#pos = 1;
     const value = this.#value();
@@ -53,19 +53,19 @@ class CborReader {
       case MAJOR.negative:
         return Number.isSafeInteger(argument) ? -1 - argument : -1n - this.#view.getBigUint64(this.#pos - 8);
       case MAJOR.bytes:
-        return this.#keep(copyBytes(this.#take(argument)));
+        return this.#register(copyBytes(this.#take(argument)));
       case MAJOR.text:
         return this.#text(argument);
       case MAJOR.simple:
         return this.#simple(this.#info);
     }
     // Only what is an object is a level of the value.
-    if (major === MAJOR.tag && NO_LEVELS.has(argument)) return this.#tagged(argument);
+    if (major === MAJOR.tag && DEPTHLESS_TAGS.has(argument)) return this.#tagged(argument);
     if (++this.#depth > MAX_DEPTH) throw this.#malformed(`nested more than ${MAX_DEPTH} levels`);
     const value = major === MAJOR.array
-      ? this.#items(argument, this.#keep([]))
+      ? this.#items(argument, this.#register([]))
       : major === MAJOR.map
-      ? this.#fields(argument, this.#keep({}))
+      ? this.#fields(argument, this.#register({}))
       : this.#tagged(argument);
     this.#depth--;
     return value;
@@ -82,7 +82,7 @@ class CborReader {
       case SIMPLE.undefined:
         return undefined;
       case SIMPLE.half:
-        return halfOf(this.#view.getUint16(this.#pos - 2));
+        return decodeFloat16(this.#view.getUint16(this.#pos - 2));
       case SIMPLE.single:
         return this.#view.getFloat32(this.#pos - 4);
       case SIMPLE.double:
@@ -95,29 +95,29 @@ class CborReader {
   #tagged(tag: number): unknown {
     switch (tag) {
       case TAG.shared: {
-        if (this.#mark !== undefined) throw this.#malformed("an object is marked as shared twice");
-        const place = this.#shared.push(UNREAD) - 1;
-        this.#mark = place;
+        if (this.#pendingSlot !== undefined) throw this.#malformed("an object is marked as shared twice");
+        const slot = this.#shared.push(PENDING) - 1;
+        this.#pendingSlot = slot;
         const value = this.#value();
-        this.#mark = undefined;
-        this.#shared[place] = value;
+        this.#pendingSlot = undefined;
+        this.#shared[slot] = value;
         return value;
       }
       case TAG.reference: {
-        const value = this.#shared[this.#number(MAJOR.unsigned)] ?? UNREAD;
-        if (value === UNREAD) throw this.#malformed("reference to a missing object");
+        const value = this.#shared[this.#number(MAJOR.unsigned)] ?? PENDING;
+        if (value === PENDING) throw this.#malformed("reference to a missing object");
         return value;
       }
       case TAG.date:
-        return this.#keep(this.#date());
+        return this.#register(this.#date());
       case TAG.dateText:
-        return this.#keep(this.#dateOfText());
+        return this.#register(this.#dateOfText());
       case TAG.bigint:
         return bigintOf(this.#take(this.#number(MAJOR.bytes)));
       case TAG.negativeBigint:
         return -1n - bigintOf(this.#take(this.#number(MAJOR.bytes)));
       case TAG.set: {
-        const set = this.#keep(new Set());
+        const set = this.#register(new Set());
         for (const item of this.#items(this.#number(MAJOR.array), [])) set.add(item);
         return set;
       }
@@ -133,7 +133,7 @@ class CborReader {
   }
 
   #items(count: number, items: unknown[]): unknown[] {
-    this.#assertRoom(count);
+    this.#assertRemaining(count);
     for (let i = 0; i < count; i++) {
       if (this.#isHole()) items.length = i + 1;
       else items.push(this.#value());
@@ -155,7 +155,7 @@ class CborReader {
   }
 
   #fields(count: number, object: Record<string, unknown>): Record<string, unknown> {
-    this.#assertRoom(2 * count);
+    this.#assertRemaining(2 * count);
     for (let i = 0; i < count; i++) {
       const name = this.#string();
       if (Object.hasOwn(object, name)) throw this.#malformed("duplicate field");
@@ -171,9 +171,9 @@ class CborReader {
   }
 
   #map(): Map<unknown, unknown> {
-    const map = this.#keep(new Map<unknown, unknown>());
+    const map = this.#register(new Map<unknown, unknown>());
     const count = this.#number(MAJOR.map);
-    this.#assertRoom(2 * count);
+    this.#assertRemaining(2 * count);
     for (let i = 0; i < count; i++) {
       const key = this.#value();
       map.set(key, this.#value());
@@ -193,7 +193,7 @@ class CborReader {
     const seconds = this.#value();
     if (typeof seconds !== "number") throw this.#malformed("non-numeric date");
     const ms = Math.round(seconds * 1_000);
-    const exact = [ms, ms - 1, ms + 1].find((one) => one / 1_000 === seconds);
+    const exact = [ms, ms - 1, ms + 1].find((candidate) => candidate / 1_000 === seconds);
     return new Date(exact ?? ms);
   }
 
@@ -203,7 +203,7 @@ class CborReader {
     const source = this.#string();
     const flags = count === 2 ? this.#string() : "";
     try {
-      return this.#keep(new RegExp(source, flags));
+      return this.#register(new RegExp(source, flags));
     } catch (cause) {
       throw this.#malformed("invalid regular expression", cause);
     }
@@ -212,22 +212,24 @@ class CborReader {
   #object(): unknown {
     if (this.#number(MAJOR.array) !== 2) throw this.#malformed("malformed object record");
     const type = this.#string();
-    if (type === "ArrayBuffer") return this.#keep(copyBytes(this.#take(this.#number(MAJOR.bytes))).buffer);
+    if (type === "ArrayBuffer") {
+      return this.#register(copyBytes(this.#take(this.#number(MAJOR.bytes))).buffer);
+    }
     if (type === "AggregateError") return this.#error(new AggregateError([]), type);
-    const known = Object.hasOwn(ERRORS, type) ? ERRORS[type] : undefined;
-    if (known === undefined) throw this.#malformed("object of an unknown class");
-    return this.#error(new known(), type);
+    const errorClass = Object.hasOwn(ERRORS, type) ? ERRORS[type] : undefined;
+    if (errorClass === undefined) throw this.#malformed("object of an unknown class");
+    return this.#error(new errorClass(), type);
   }
 
   #error(error: Error, type: string): Error {
-    this.#keep(error);
+    this.#register(error);
     const fields = this.#fields(this.#number(MAJOR.map), {});
     const { name = type, message = "" } = fields;
     for (const field of ["name", "message", "stack", "cause", "errors"]) {
-      const isGiven = Object.hasOwn(fields, field);
+      const isStored = Object.hasOwn(fields, field);
       // Without a text of its own it would show where it was read.
-      const value = isGiven ? fields[field] : field === "stack" ? `${name}: ${message}` : undefined;
-      if (!isGiven && field !== "stack") continue;
+      const value = isStored ? fields[field] : field === "stack" ? `${name}: ${message}` : undefined;
+      if (!isStored && field !== "stack") continue;
       Object.defineProperty(error, field, { value, enumerable: false, writable: true, configurable: true });
     }
     return error;
@@ -242,13 +244,13 @@ class CborReader {
     const bytes = this.#take(this.#number(MAJOR.bytes));
     if (bytes.length % size !== 0) throw this.#malformed(`${name} with a partial element`);
     // A copy begins where every item may begin.
-    return this.#keep(new type(toLittleEndian(copyBytes(bytes), size).buffer));
+    return this.#register(new type(toLittleEndian(copyBytes(bytes), size).buffer));
   }
 
   /** Notes an object before what is in it is read, which may refer to it. */
-  #keep<T>(value: T): T {
-    if (this.#mark !== undefined) this.#shared[this.#mark] = value;
-    this.#mark = undefined;
+  #register<T>(value: T): T {
+    if (this.#pendingSlot !== undefined) this.#shared[this.#pendingSlot] = value;
+    this.#pendingSlot = undefined;
     return value;
   }
 
@@ -258,7 +260,7 @@ class CborReader {
 
   #text(length: number): string {
     const bytes = this.#take(length);
-    if (length < SHORT) {
+    if (length < SHORT_STRING_LENGTH) {
       let text = "";
       for (let i = 0; i < length; i++) {
         const code = bytes[i] as number;
@@ -290,7 +292,7 @@ class CborReader {
     if (info > 27) throw this.#malformed("item of unknown length");
     const at = this.#pos;
     const length = 1 << (info - 24);
-    this.#assertRoom(length);
+    this.#assertRemaining(length);
     this.#pos = at + length;
     this.#argument = length === 1
       ? this.#view.getUint8(at)
@@ -303,19 +305,19 @@ class CborReader {
   }
 
   #byte(): number {
-    this.#assertRoom(1);
+    this.#assertRemaining(1);
     return this.#buf[this.#pos++] as number;
   }
 
   #take(length: number): Uint8Array {
-    this.#assertRoom(length);
+    this.#assertRemaining(length);
     const start = this.#pos;
     this.#pos = start + length;
     return this.#buf.subarray(start, this.#pos);
   }
 
   /** Each item takes a byte at least, so that no number alone can ask for memory. */
-  #assertRoom(length: number): void {
+  #assertRemaining(length: number): void {
     if (length > this.#buf.length - this.#pos) throw this.#malformed("unexpected end of input");
   }
 
@@ -331,7 +333,7 @@ function bigintOf(bytes: Uint8Array): bigint {
 }
 
 /** A float of 16 bits: 1 of the sign, 5 of the exponent, 10 of the fraction. */
-function halfOf(bits: number): number {
+function decodeFloat16(bits: number): number {
   const exponent = bits >> 10 & 0x1f;
   const fraction = bits & 0x3ff;
   const magnitude = exponent === 0
@@ -346,7 +348,12 @@ const NAMES_BY_TAG: ReadonlyMap<number, string> = new Map(
   Object.entries(ARRAY_TAGS).map(([name, tag]) => [tag, name]),
 );
 
-const NO_LEVELS: ReadonlySet<number> = new Set([TAG.bigint, TAG.negativeBigint, TAG.shared, TAG.reference]);
+const DEPTHLESS_TAGS: ReadonlySet<number> = new Set([
+  TAG.bigint,
+  TAG.negativeBigint,
+  TAG.shared,
+  TAG.reference,
+]);
 
 // Up to here a loop beats the call into the engine's decoder.
-const SHORT = 24;
+const SHORT_STRING_LENGTH = 24;

@@ -75,9 +75,9 @@ export const ERRORS: Readonly<Record<string, ErrorConstructor>> = {
 /** Turns the bytes of numbers around where the processor keeps them the other way round. */
 export function toLittleEndian(bytes: Uint8Array, size: number, isLittle: boolean = IS_LITTLE): Uint8Array {
   if (isLittle || size === 1) return bytes;
-  const turned = bytes.slice();
-  for (let at = 0; at < turned.length; at += size) turned.subarray(at, at + size).reverse();
-  return turned;
+  const swapped = bytes.slice();
+  for (let at = 0; at < swapped.length; at += size) swapped.subarray(at, at + size).reverse();
+  return swapped;
 }
 
 const IS_LITTLE = new Uint8Array(Uint16Array.of(1).buffer)[0] === 1;

@@ -29,7 +29,7 @@ class CborWriter {
   write(value: unknown): Uint8Array {
     this.#byte(VERSION);
     this.#value(value);
-    return this.#references.length === 0 ? this.#buf.slice(0, this.#pos) : this.#withMarks();
+    return this.#references.length === 0 ? this.#buf.slice(0, this.#pos) : this.#withSharedTags();
   }
 
   #value(value: unknown): void {
@@ -48,7 +48,7 @@ class CborWriter {
         if (value === null) return this.#head(MAJOR.simple, SIMPLE.null);
         return this.#object(value);
       default:
-        throw this.#refusal(value);
+        throw this.#unsupportedError(value);
     }
   }
 
@@ -119,7 +119,7 @@ class CborWriter {
       this.#value((value as Record<string, unknown>)[name]);
     }
     for (const symbol of Object.getOwnPropertySymbols(value)) {
-      if (Object.prototype.propertyIsEnumerable.call(value, symbol)) throw this.#refusal(symbol);
+      if (Object.prototype.propertyIsEnumerable.call(value, symbol)) throw this.#unsupportedError(symbol);
     }
   }
 
@@ -131,14 +131,14 @@ class CborWriter {
       this.#bytes(bytes);
     } else if (ArrayBuffer.isView(value) && ARRAY_TAGS[name] !== undefined) {
       this.#head(MAJOR.tag, ARRAY_TAGS[name]);
-      const own = new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
-      this.#bytes(toLittleEndian(own, (value as Int8Array).BYTES_PER_ELEMENT));
+      const contents = new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+      this.#bytes(toLittleEndian(contents, (value as Int8Array).BYTES_PER_ELEMENT));
     } else if (name === "Error" || value instanceof Error) {
       this.#error(value as Error);
-    } else if (hasClass(value, name)) {
+    } else if (isExactBuiltIn(value, name)) {
       this.#collection(value, name);
     } else {
-      throw this.#refusal(value);
+      throw this.#unsupportedError(value);
     }
   }
 
@@ -196,7 +196,7 @@ class CborWriter {
 
   #text(text: string): void {
     const { length } = text;
-    if (length < SHORT) {
+    if (length < SHORT_STRING_LENGTH) {
       this.#reserve(length + 9);
       const start = this.#pos;
       let at = start + (length < 24 ? 1 : 2);
@@ -247,38 +247,38 @@ class CborWriter {
   }
 
   /** Puts a mark in front of each object that is referred to, and its number into each reference. */
-  #withMarks(): Uint8Array {
+  #withSharedTags(): Uint8Array {
     const startOf = (target: object): number => this.#starts.get(target) ?? 0;
     const targets = [...new Set(this.#references.map(({ target }) => target))]
       .sort((a, b) => startOf(a) - startOf(b));
-    const numbers = new Map(targets.map((target, i) => [target, i]));
+    const indexes = new Map(targets.map((target, i) => [target, i]));
     // The number of a reference comes before the mark of an object that begins right there.
-    const cuts = [
+    const insertions = [
       ...this.#references.map(({ at, target }) => ({
         at,
         major: MAJOR.unsigned,
-        argument: numbers.get(target) ?? 0,
+        argument: indexes.get(target) ?? 0,
       })),
       ...targets.map((target) => ({ at: startOf(target), major: MAJOR.tag, argument: TAG.shared })),
     ].sort((a, b) => a.at - b.at);
-    const marked = new Uint8Array(this.#pos + 9 * cuts.length);
-    const view = new DataView(marked.buffer);
+    const output = new Uint8Array(this.#pos + 9 * insertions.length);
+    const view = new DataView(output.buffer);
     let from = 0;
     let pos = 0;
-    for (const { at, major, argument } of cuts) {
-      marked.set(this.#buf.subarray(from, at), pos);
+    for (const { at, major, argument } of insertions) {
+      output.set(this.#buf.subarray(from, at), pos);
       pos = writeHead(view, pos + at - from, major << 5, argument);
       from = at;
     }
-    marked.set(this.#buf.subarray(from, this.#pos), pos);
-    return marked.slice(0, pos + this.#pos - from);
+    output.set(this.#buf.subarray(from, this.#pos), pos);
+    return output.slice(0, pos + this.#pos - from);
   }
 
-  #refusal(value: unknown): TypeError {
+  #unsupportedError(value: unknown): TypeError {
     const path = this.#path.slice(1, this.#depth + 1).join(".");
-    const place = path === "" ? "" : ` at "${path}"`;
+    const location = path === "" ? "" : ` at "${path}"`;
     return new TypeError(
-      `Cannot encode ${nameOf(value)}${place}: expected data, such as a plain object, an array or a Map`,
+      `Cannot encode ${nameOf(value)}${location}: expected data, such as a plain object, an array or a Map`,
     );
   }
 }
@@ -317,7 +317,7 @@ function isPlain(value: object): boolean {
 }
 
 /** Whether the object is of this class itself: what a subclass adds would be lost. */
-function hasClass(value: object, name: string): boolean {
+function isExactBuiltIn(value: object, name: string): boolean {
   const prototype = Object.getPrototypeOf(value);
   const className = prototype?.constructor?.name;
   if (name === "Date" && (prototype === Date.prototype || FAKE_DATES.has(className))) return true;
@@ -329,4 +329,4 @@ const FAKE_DATES: ReadonlySet<string> = new Set(["ClockDate", "MockDate"]);
 const BUILT_IN: ReadonlySet<string> = new Set(["Date", "Map", "Set", "RegExp", "ArrayBuffer"]);
 
 // Up to here a loop beats the call into the engine's encoder.
-const SHORT = 48;
+const SHORT_STRING_LENGTH = 48;

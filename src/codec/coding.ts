@@ -87,9 +87,9 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   /** Precedes the keys in errors. */
   #outerPrefix: Uint8Array = EMPTY;
   readonly #mapKeys: KeyCoding<KeyOut<K>, KeyIn<K>> = {
-    encode: (key) => this.prefix.length === 0 ? this.#encodeOwn(key) : this.encodeKeyBriefly(key),
+    encode: (key) => this.prefix.length === 0 ? this.#encodeRelativeKey(key) : this.encodeKeyBriefly(key),
     // The map still needs the original for lookups.
-    decode: (encoded) => this.#decodeOwn(copyBytes(this.stripPrefix(encoded))),
+    decode: (encoded) => this.#decodeRelativeKey(copyBytes(this.stripPrefix(encoded))),
   };
 
   constructor(prefix: Uint8Array, keys: K, values: V) {
@@ -109,18 +109,20 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
 
   /** The bytes of a key among all data. */
   encodeKey(key: KeyIn<K>): Uint8Array {
-    const own = this.#encodeOwn(key);
-    return this.#hasByteKeys && typeof key === "string" ? this.addPrefix(own) : concatBytes(this.prefix, own);
+    const relative = this.#encodeRelativeKey(key);
+    return this.#hasByteKeys && typeof key === "string"
+      ? this.addPrefix(relative)
+      : concatBytes(this.prefix, relative);
   }
 
   /** The same for the time of one call; see {@linkcode pooledBytes}. */
   encodeKeyBriefly(key: KeyIn<K>): Uint8Array {
     const brief = this.#hasByteKeys && typeof key === "string" ? pooledBytes(this.prefix, key) : undefined;
-    return brief ?? pooledCopy(this.prefix, this.#encodeOwn(key));
+    return brief ?? pooledCopy(this.prefix, this.#encodeRelativeKey(key));
   }
 
   decodeKey(encoded: Uint8Array): KeyOut<K> {
-    return this.#decodeOwn(unshareEmpty(this.stripPrefix(encoded)));
+    return this.#decodeRelativeKey(unshareEmpty(this.stripPrefix(encoded)));
   }
 
   /** A key of this view without its prefix. */
@@ -129,8 +131,8 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   /** A key as {@linkcode Coding.stripPrefix} leaves it, among all data. */
-  addPrefix(own: Uint8Array): Uint8Array {
-    return this.prefix.length === 0 ? own : concatBytes(this.prefix, own);
+  addPrefix(relative: Uint8Array): Uint8Array {
+    return this.prefix.length === 0 ? relative : concatBytes(this.prefix, relative);
   }
 
   encodeValue(value: ValueIn<V>): Uint8Array {
@@ -183,12 +185,15 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
 
   /** Adds the entry to a codec's error. The message of a foreign error may quote data, so it is not repeated. */
   decodeError(error: unknown, { key, value }: Entry): DecodeError {
-    const isOwn = TikvError.is(error) && error.kind === "codec";
-    return new DecodeError(isOwn ? error.message : `Cannot decode ${value.length} bytes: the codec threw`, {
-      key: concatBytes(this.#outerPrefix, key),
-      value,
-      cause: isOwn ? error.cause ?? error : error,
-    });
+    const isCodecError = TikvError.is(error) && error.kind === "codec";
+    return new DecodeError(
+      isCodecError ? error.message : `Cannot decode ${value.length} bytes: the codec threw`,
+      {
+        key: concatBytes(this.#outerPrefix, key),
+        value,
+        cause: isCodecError ? error.cause ?? error : error,
+      },
+    );
   }
 
   /** The entries of a caller, of those among all data. Where both are bytes they are handed on. */
@@ -204,10 +209,10 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
 
   /** The range among all data. */
   encodeRange(range: ViewRange<K>): KeyRange {
-    const own = this.#hasByteKeys
+    const relative = this.#hasByteKeys
       ? toRange(range as RangeInput)
       : toKeyRange(this.keys, range as RangeInputOf<K>);
-    return this.prefix.length === 0 ? own : underPrefix(this.prefix, own);
+    return this.prefix.length === 0 ? relative : underPrefix(this.prefix, relative);
   }
 
   /**
@@ -231,27 +236,27 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   #decodeValue(encoded: Uint8Array): ValueOut<V> {
-    const own = unshareEmpty(encoded);
-    return (this.#hasByteValues ? own : this.values.decode(own)) as ValueOut<V>;
+    const input = unshareEmpty(encoded);
+    return (this.#hasByteValues ? input : this.values.decode(input)) as ValueOut<V>;
   }
 
   #valueBytes(value: ValueIn<V>): Uint8Array {
     return this.#hasByteValues
-      ? toBytesOr(value as KeyInput, BYTE_VALUE)
+      ? toBytesOr(value as KeyInput, EXPECTED_VALUE)
       : bytesOf(this.values.encode(value), "value");
   }
 
-  #encodeOwn(key: KeyIn<K>): Uint8Array {
+  #encodeRelativeKey(key: KeyIn<K>): Uint8Array {
     return this.#hasByteKeys ? toBytes(key as KeyInput) : bytesOf(this.keys.encode(key), "key");
   }
 
-  #decodeOwn(encoded: Uint8Array): KeyOut<K> {
+  #decodeRelativeKey(encoded: Uint8Array): KeyOut<K> {
     return (this.#hasByteKeys ? encoded : this.keys.decode(encoded)) as KeyOut<K>;
   }
 }
 
 // Whoever comes from a database of documents gives an object.
-const BYTE_VALUE = 'a Uint8Array or a string, or a view with a codec: sub("", { value: codec.json() })';
+const EXPECTED_VALUE = 'a Uint8Array or a string, or a view with a codec: sub("", { value: codec.json() })';
 
 /** The whole data as bytes. */
 export const ROOT_CODING: Coding<ByteKeys, ByteValues> = new Coding<ByteKeys, ByteValues>(
@@ -282,8 +287,8 @@ function hasEmptyPart({ key, value }: Entry): boolean {
 
 /** A codec is the caller's: what it gives need not be what its type says. */
 function bytesOf(encoded: unknown, what: string): Uint8Array {
-  const own = asBytes(encoded);
-  if (own !== undefined) return own;
+  const result = asBytes(encoded);
+  if (result !== undefined) return result;
   throw new TypeError(`The codec returned ${nameOf(encoded)} for the ${what}: expected bytes`);
 }
 

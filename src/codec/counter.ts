@@ -19,7 +19,7 @@ export type CountOf<V> = Extract<ValueOf<V>, bigint | number>;
 export function stepOf(by: unknown, encode: (value: never) => unknown): bigint | number {
   if (typeof by === "bigint" || (typeof by === "number" && Number.isFinite(by))) return by;
   if (by !== undefined) throw new TypeError(`Cannot increment by ${nameOf(by)}: expected a finite number`);
-  const [one, other] = [1n, 1].filter((kind) => isTaken(kind, encode));
+  const [one, other] = [1n, 1].filter((kind) => canEncode(kind, encode));
   if (one === undefined) {
     throw new TypeError(
       "Cannot increment: the values of this view are not numbers, " +
@@ -49,7 +49,7 @@ export function countUp(value: unknown, by: bigint | number): bigint | number {
   return sum;
 }
 
-function isTaken(value: bigint | number, encode: (value: never) => unknown): boolean {
+function canEncode(value: bigint | number, encode: (value: never) => unknown): boolean {
   try {
     encode(value as never);
     return true;

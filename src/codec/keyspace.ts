@@ -78,11 +78,11 @@ export function v2Codec(mode: KeyMode, keyspaceId: number): ApiKeyCodec {
       `Cannot use keyspace id ${keyspaceId}: expected an integer from 0 to ${MAX_KEYSPACE_ID}`,
     );
   }
-  const space = MODE_BYTE[mode] * 2 ** 24 + keyspaceId;
-  const prefix = fourBytes(space);
+  const prefixValue = MODE_BYTE[mode] * 2 ** 24 + keyspaceId;
+  const prefix = fourBytes(prefixValue);
   // Behind the last keyspace the next mode begins, and a store refuses ranges that reach there
   // (`parse_range_mode` in `components/api_version/src/api_v2.rs` of TiKV): the largest key stands for it.
-  const end = keyspaceId === MAX_KEYSPACE_ID ? largestKey(prefix) : fourBytes(space + 1);
+  const end = keyspaceId === MAX_KEYSPACE_ID ? largestKey(prefix) : fourBytes(prefixValue + 1);
 
   function encodeKey(key: Uint8Array): Uint8Array {
     return concatBytes(prefix, key);
@@ -91,8 +91,8 @@ export function v2Codec(mode: KeyMode, keyspaceId: number): ApiKeyCodec {
   function decodeKey(encoded: Uint8Array): Uint8Array {
     if (encoded.length === 0) return EMPTY;
     if (!startsWith(encoded, prefix)) {
-      const seen = shortKey(encoded, false);
-      throw new TikvError("codec", `Cannot decode key ${seen}: it is outside of keyspace ${keyspaceId}`);
+      const redacted = shortKey(encoded, false);
+      throw new TikvError("codec", `Cannot decode key ${redacted}: it is outside of keyspace ${keyspaceId}`);
     }
     return encoded.subarray(PREFIX_BYTES);
   }
@@ -105,22 +105,22 @@ export function v2Codec(mode: KeyMode, keyspaceId: number): ApiKeyCodec {
   }
 
   function decodeRange(encoded: KeyRange): KeyRange | undefined {
-    const startsBehind = compareBytes(encoded.start, end) >= 0;
+    const startsAfter = compareBytes(encoded.start, end) >= 0;
     const endsBefore = encoded.end.length > 0 && compareBytes(encoded.end, prefix) <= 0;
-    if (startsBehind || endsBefore) return undefined;
+    if (startsAfter || endsBefore) return undefined;
     return { start: stripOrClamp(encoded.start), end: stripOrClamp(encoded.end) };
   }
 
   // A border inside the keyspace loses the prefix; one outside is a border of the keyspace itself.
-  function stripOrClamp(border: Uint8Array): Uint8Array {
-    const isInside = startsWith(border, prefix) && compareBytes(border, end) < 0;
-    return isInside ? border.subarray(PREFIX_BYTES) : EMPTY;
+  function stripOrClamp(boundary: Uint8Array): Uint8Array {
+    const isInside = startsWith(boundary, prefix) && compareBytes(boundary, end) < 0;
+    return isInside ? boundary.subarray(PREFIX_BYTES) : EMPTY;
   }
 
   function decodeBucketKeys(encoded: readonly Uint8Array[]): Uint8Array[] {
     const keys: Uint8Array[] = [];
-    encoded.forEach((border, i) => {
-      const key = decodeBorder(border);
+    encoded.forEach((boundary, i) => {
+      const key = decodeBoundary(boundary);
       const isLast = i === encoded.length - 1;
       if (i === 0 && compareBytes(key, prefix) < 0) {
         keys.push(EMPTY);
@@ -144,29 +144,29 @@ export function v2Codec(mode: KeyMode, keyspaceId: number): ApiKeyCodec {
     encodeRange,
     decodeRange,
     encodeRegionKey: (key: Uint8Array) => encodeBytes(encodeKey(key)),
-    decodeRegionKey: (encoded: Uint8Array) => decodeKey(decodeBorder(encoded)),
+    decodeRegionKey: (encoded: Uint8Array) => decodeKey(decodeBoundary(encoded)),
     encodeRegionRange: (range: KeyRange) => {
       const { start, end } = encodeRange(range);
       return { start: encodeBytes(start), end: encodeBytes(end) };
     },
     decodeRegionRange: (encoded: KeyRange) =>
-      decodeRange({ start: decodeBorder(encoded.start), end: decodeBorder(encoded.end) }),
+      decodeRange({ start: decodeBoundary(encoded.start), end: decodeBoundary(encoded.end) }),
     decodeBucketKeys,
   });
 }
 
 // Raw data of version 1 is cut into regions at plain keys, transactional data at memcomparable ones.
 function plainCodec(apiVersion: "v1" | "v1ttl", mode: KeyMode): ApiKeyCodec {
-  const encodeRegionKey = mode === "raw" ? same : encodeBytes;
-  const decodeRegionKey = mode === "raw" ? same : decodeBorder;
+  const encodeRegionKey = mode === "raw" ? identity : encodeBytes;
+  const decodeRegionKey = mode === "raw" ? identity : decodeBoundary;
   return Object.freeze({
     apiVersion,
     mode,
     keyspaceId: NULL_KEYSPACE_ID,
-    encodeKey: same,
-    decodeKey: same,
-    encodeRange: same,
-    decodeRange: same,
+    encodeKey: identity,
+    decodeKey: identity,
+    encodeRange: identity,
+    decodeRange: identity,
     encodeRegionKey,
     decodeRegionKey,
     encodeRegionRange: (range: KeyRange) => ({
@@ -182,11 +182,11 @@ function plainCodec(apiVersion: "v1" | "v1ttl", mode: KeyMode): ApiKeyCodec {
 }
 
 // An empty border is unbounded and never encoded.
-function decodeBorder(encoded: Uint8Array): Uint8Array {
+function decodeBoundary(encoded: Uint8Array): Uint8Array {
   return encoded.length === 0 ? EMPTY : decodeBytes(encoded);
 }
 
-function same<T>(value: T): T {
+function identity<T>(value: T): T {
   return value;
 }
 

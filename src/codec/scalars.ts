@@ -100,9 +100,9 @@ function encodeString(value: string): Uint8Array {
 }
 
 function assertBytes(value: Uint8Array): Uint8Array {
-  const own = asBytes(value);
-  if (own === undefined) throw wrongType(value, "a Uint8Array");
-  return own;
+  const result = asBytes(value);
+  if (result === undefined) throw wrongType(value, "a Uint8Array");
+  return result;
 }
 
 function assertBigInt(value: bigint, min: bigint, max: bigint): void {

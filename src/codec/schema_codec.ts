@@ -75,7 +75,7 @@ export function schemaCodec<I, O>(
     }
   }
 
-  function assertRestores(encoded: Uint8Array, expected: Uint8Array): O {
+  function assertRoundTrip(encoded: Uint8Array, expected: Uint8Array): O {
     const value = decode(encoded);
     if (equalBytes(format.encode(value), expected)) return value;
     throw new Error("Validating the stored value changed it");
@@ -86,7 +86,7 @@ export function schemaCodec<I, O>(
     const encoded = withVersion(version, payload);
     let value: O;
     try {
-      value = assertRestores(encoded, payload);
+      value = assertRoundTrip(encoded, payload);
     } catch (cause) {
       throw new TypeError(
         "Cannot encode the value: it would not be read back as written. The schema must accept its own output " +
@@ -97,7 +97,7 @@ export function schemaCodec<I, O>(
     if (downgrade === undefined) return encoded;
     const previous = withVersion(version - 1, format.encode(synchronous(downgrade(value), "The downgrade")));
     try {
-      assertRestores(previous, payload);
+      assertRoundTrip(previous, payload);
       return previous;
     } catch {
       // The previous version cannot represent this value.
@@ -128,7 +128,7 @@ export function newerVersionError(codec: Codec<unknown>, encoded: Uint8Array): u
   try {
     codec.decode(copyBytes(encoded));
   } catch (error) {
-    const isWrapped = error instanceof Error && [error, error.cause].some((one) => NEWER in Object(one));
+    const isWrapped = error instanceof Error && [error, error.cause].some((link) => NEWER in Object(link));
     if (hasHeader || isWrapped) return error;
   }
   return undefined;

@@ -59,7 +59,7 @@ function packItem(out: number[], item: unknown, depth: number): void {
   } else if (typeof item === "string") {
     packEscaped(out, STRING, utf8Encode(item));
   } else if (ArrayBuffer.isView(item)) {
-    packEscaped(out, BYTES, asBytes(item) ?? refuseItem(item));
+    packEscaped(out, BYTES, asBytes(item) ?? throwUnsupported(item));
   } else if (typeof item === "bigint") {
     packInteger(out, item);
   } else if (typeof item === "number") {
@@ -76,11 +76,11 @@ function packItem(out: number[], item: unknown, depth: number): void {
     for (const inner of item) packItem(out, inner, depth + 1);
     out.push(END);
   } else {
-    refuseItem(item);
+    throwUnsupported(item);
   }
 }
 
-function refuseItem(item: unknown): never {
+function throwUnsupported(item: unknown): never {
   throw new TypeError(`Cannot encode ${nameOf(item)} in a tuple: expected ${ITEM_TYPES}`);
 }
 

@@ -11,7 +11,7 @@ import { checkMethods, checkNames, namesOf } from "../config/checks.ts";
 import type { Raw } from "../raw/api.ts";
 import type { ReaderLike } from "../txn/snapshot/reader.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import { type IndexRule, Layout } from "./layout.ts";
+import { type IndexSpec, Layout } from "./layout.ts";
 import { BoundReader } from "./reader.ts";
 import { migrate, reindex } from "./reindex.ts";
 import type {
@@ -79,14 +79,14 @@ export function defineCollection<
   const indexPrefix = options.indexPrefix === undefined
     ? concatBytes(toBytes("index/"), prefix)
     : copyBytes(toBytes(options.indexPrefix));
-  const rules = [...rulesOf(indexes, false), ...rulesOf(unique, true)];
+  const specs = [...specsOf(indexes, false), ...specsOf(unique, true)];
   const name = typeof options.prefix === "string" ? options.prefix : hex(prefix);
-  for (const { name: rule } of rules) {
-    if (Object.hasOwn(indexes, rule) && Object.hasOwn(unique, rule)) {
-      throw new TypeError(`Index "${rule}" is in both "indexes" and "unique"`);
+  for (const { name: index } of specs) {
+    if (Object.hasOwn(indexes, index) && Object.hasOwn(unique, index)) {
+      throw new TypeError(`Index "${index}" is in both "indexes" and "unique"`);
     }
   }
-  if (rules.length > 0 && (startsWith(indexPrefix, prefix) || startsWith(prefix, indexPrefix))) {
+  if (specs.length > 0 && (startsWith(indexPrefix, prefix) || startsWith(prefix, indexPrefix))) {
     throw new RangeError(
       `Index keys would overlap the records: expected ` +
         `a "prefix" and an "indexPrefix" of which neither begins with the other`,
@@ -94,7 +94,7 @@ export function defineCollection<
   }
   const coding = subCoding<K, V>(ROOT_CODING, "", { key, value });
   return new DefinedCollection<K, V>(
-    new Layout({ name, prefix, indexPrefix, coding, rules }),
+    new Layout({ name, prefix, indexPrefix, coding, specs }),
   );
 }
 
@@ -133,11 +133,11 @@ class DefinedCollection<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   #bind(root: Transaction | Raw | ReaderLike): unknown {
-    const { name, prefix, coding: { keys: key, values: value }, rules } = this.#layout;
+    const { name, prefix, coding: { keys: key, values: value }, specs } = this.#layout;
     if ("commit" in root) return new BoundWriter(root, new Layout(this.#layout, root));
     if (!("checksum" in root)) return new BoundReader(root, new Layout(this.#layout, root));
-    if (rules.length === 0) return root.sub<K, V>(prefix, { key, value });
-    const names = rules.map((rule) => `"${rule.name}"`).join(", ");
+    if (specs.length === 0) return root.sub<K, V>(prefix, { key, value });
+    const names = specs.map((spec) => `"${spec.name}"`).join(", ");
     throw new TypeError(
       `Cannot use the collection "${name}" on raw data: its indexes (${names}) are consistent only if a ` +
         "transaction writes them with the entry, expected a transaction or a snapshot",
@@ -145,18 +145,18 @@ class DefinedCollection<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 }
 
-function rulesOf(indexes: Readonly<Record<string, unknown>>, isUnique: boolean): IndexRule[] {
-  return Object.entries(indexes).map(([name, of]) => {
-    if (typeof of !== "function") {
+function specsOf(indexes: Readonly<Record<string, unknown>>, isUnique: boolean): IndexSpec[] {
+  return Object.entries(indexes).map(([name, extract]) => {
+    if (typeof extract !== "function") {
       throw new TypeError(
-        `Index "${name}" is ${nameOf(of)}: expected a function of the value`,
+        `Index "${name}" is ${nameOf(extract)}: expected a function of the value`,
       );
     }
     // Indexes named "count" predate the method, and hide it.
     if ((name in BoundWriter.prototype && name !== "count") || name === "then") {
       throw new TypeError(`Index name "${name}" is reserved`);
     }
-    return { name, isUnique, of: of as IndexRule["of"] };
+    return { name, isUnique, extract: extract as IndexSpec["extract"] };
   });
 }
 

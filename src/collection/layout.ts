@@ -16,31 +16,31 @@ import { maxKeyBytesOf } from "../txn/transaction/composed_call.ts";
 import { UniqueIndexError } from "./unique_index_error.ts";
 
 /** The codec of what follows the prefix of the indexes. */
-export type PartsCodec = PrefixKeyCodec<readonly TupleItem[], TuplePrefix<readonly TupleItem[]>>;
+export type IndexKeyCodec = PrefixKeyCodec<readonly TupleItem[], TuplePrefix<readonly TupleItem[]>>;
 
 /** One index of a collection. */
-export interface IndexRule {
+export interface IndexSpec {
   readonly name: string;
   readonly isUnique: boolean;
   /** The caller's function: what it gives need not be what its type says. */
-  readonly of: (value: unknown) => unknown;
+  readonly extract: (value: unknown) => unknown;
 }
 
 /** An entry of an index. */
 export interface IndexEntry {
-  readonly rule: IndexRule;
+  readonly spec: IndexSpec;
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
 
 /** The index entries of a record, and why others could not be computed. */
-export interface Indexing {
+export interface DerivedEntries {
   readonly entries: readonly IndexEntry[];
   /** A failure without a rule means that the value cannot be decoded. */
-  readonly failures: readonly { readonly rule?: IndexRule; readonly error: unknown }[];
+  readonly failures: readonly { readonly spec?: IndexSpec; readonly error: unknown }[];
 }
 
-type LayoutOption = "name" | "prefix" | "indexPrefix" | "coding" | "rules";
+type LayoutOption = "name" | "prefix" | "indexPrefix" | "coding" | "specs";
 
 /** The keys and the codecs of a collection. Keys are those of the view that the collection is used on. */
 export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
@@ -49,7 +49,7 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly prefix: Uint8Array;
   readonly indexPrefix: Uint8Array;
   readonly coding: Coding<K, V>;
-  readonly rules: readonly IndexRule[];
+  readonly specs: readonly IndexSpec[];
   /** Whether the value codec is a built-in one without a schema, which returns exactly what is stored. */
   readonly isPlain: boolean;
   /** Whether it is a scalar codec, whose values cannot be version 1 of a schema. */
@@ -60,7 +60,7 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
 
   /** With a `view`, errors report whole keys and index keys are checked against its size limit. */
   constructor(
-    { name, prefix, indexPrefix, coding, rules }: Pick<Layout<K, V>, LayoutOption>,
+    { name, prefix, indexPrefix, coding, specs }: Pick<Layout<K, V>, LayoutOption>,
     view: object = {},
   ) {
     this.name = name;
@@ -68,7 +68,7 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     this.indexPrefix = indexPrefix;
     this.coding = coding.under(concatBytes(prefixOfView(view), prefix));
     this.#maxKeyBytes = maxKeyBytesOf(view);
-    this.rules = rules;
+    this.specs = specs;
     const { decode } = coding.values;
     this.isScalar = [bytes, utf8, uint64, int64, float64, boolean].some((scalar) => scalar.decode === decode);
     this.isPlain = this.isScalar || decode === json().decode || decode === structured().decode;
@@ -76,64 +76,64 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   /** The key of an entry of which the own key is given. */
-  keyOf(own: Uint8Array): Uint8Array {
-    return concatBytes(this.prefix, own);
+  keyOf(id: Uint8Array): Uint8Array {
+    return concatBytes(this.prefix, id);
   }
 
   /** What all keys of an index begin with. */
-  prefixOf({ name }: IndexRule): Uint8Array {
+  prefixOf({ name }: IndexSpec): Uint8Array {
     return concatBytes(this.indexPrefix, TUPLE.encode([name]));
   }
 
   /** What an index has of an entry; undefined when that is nothing. */
-  indexEntry(rule: IndexRule, own: Uint8Array, value: unknown): IndexEntry | undefined {
-    const parts = partsOf(rule, rule.of(value));
+  indexEntry(spec: IndexSpec, id: Uint8Array, value: unknown): IndexEntry | undefined {
+    const parts = partsOf(spec, spec.extract(value));
     if (parts === undefined) return undefined;
-    const prefix = this.prefixOf(rule);
-    return rule.isUnique
-      ? { rule, key: concatBytes(prefix, TUPLE.encode(parts)), value: concatBytes(VERSION, own) }
-      : { rule, key: concatBytes(prefix, TUPLE.encode([...parts, own])), value: VERSION };
+    const prefix = this.prefixOf(spec);
+    return spec.isUnique
+      ? { spec, key: concatBytes(prefix, TUPLE.encode(parts)), value: concatBytes(FORMAT_VERSION, id) }
+      : { spec, key: concatBytes(prefix, TUPLE.encode([...parts, id])), value: FORMAT_VERSION };
   }
 
   /**
    * Indexes an encoded value, so index functions see what readers will see. Failures are returned instead of thrown,
    * because a stored record may predate an index or the codec.
    */
-  index(own: Uint8Array, encoded: Uint8Array | undefined): Indexing {
-    if (this.rules.length === 0 || encoded === undefined) return { entries: [], failures: [] };
+  deriveEntries(id: Uint8Array, encoded: Uint8Array | undefined): DerivedEntries {
+    if (this.specs.length === 0 || encoded === undefined) return { entries: [], failures: [] };
     let value: unknown;
     try {
       value = this.coding.values.decode(encoded);
     } catch (error) {
       return { entries: [], failures: [{ error }] };
     }
-    return this.indexValue(own, value);
+    return this.deriveFromValue(id, value);
   }
 
   /** The same for a decoded value. */
-  indexValue(own: Uint8Array, value: unknown): Indexing {
+  deriveFromValue(id: Uint8Array, value: unknown): DerivedEntries {
     const entries: IndexEntry[] = [];
-    const failures: Indexing["failures"][number][] = [];
-    for (const rule of this.rules) {
+    const failures: DerivedEntries["failures"][number][] = [];
+    for (const spec of this.specs) {
       try {
-        const entry = this.indexEntry(rule, own, value);
+        const entry = this.indexEntry(spec, id, value);
         if (entry === undefined) continue;
         if (entry.key.length > this.#maxKeyBytes) {
           const size = `${entry.key.length} bytes, the limit is ${this.#maxKeyBytes} ("maxKeyBytes")`;
-          throw new TikvError("too-large", `Key of index "${rule.name}" is too large: ${size}`);
+          throw new TikvError("too-large", `Key of index "${spec.name}" is too large: ${size}`);
         }
         entries.push(entry);
       } catch (error) {
-        failures.push({ rule, error });
+        failures.push({ spec, error });
       }
     }
     return { entries, failures };
   }
 
   /** The own key of the entry that an entry of an index leads to. */
-  ownerOf({ isUnique }: IndexRule, parts: readonly TupleItem[], value: Uint8Array): Uint8Array {
-    const own = value[0] !== VERSION[0] ? undefined : isUnique ? value.subarray(1) : parts.at(-1);
-    if (own instanceof Uint8Array) return own;
+  recordIdOf({ isUnique }: IndexSpec, parts: readonly TupleItem[], value: Uint8Array): Uint8Array {
+    const id = value[0] !== FORMAT_VERSION[0] ? undefined : isUnique ? value.subarray(1) : parts.at(-1);
+    if (id instanceof Uint8Array) return id;
     throw new TikvError("codec", `Invalid index entry in "${this.name}": it does not match the definition`);
   }
 
@@ -141,25 +141,25 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
    * Where an entry of any index leads to; undefined for those of an index that is not in the definition, or was
    * another kind of index.
    */
-  leadOf(
+  parseEntry(
     key: Uint8Array,
     value: Uint8Array,
-  ): { readonly rule: IndexRule; readonly own: Uint8Array } | undefined {
+  ): { readonly spec: IndexSpec; readonly id: Uint8Array } | undefined {
     const [name, ...parts] = TUPLE.decode(key.subarray(this.indexPrefix.length));
-    const rule = this.rules.find((rule) => rule.name === name);
-    if (rule === undefined || (!rule.isUnique && !(parts.at(-1) instanceof Uint8Array))) return undefined;
-    return { rule, own: this.ownerOf(rule, parts, value) };
+    const spec = this.specs.find((spec) => spec.name === name);
+    if (spec === undefined || (!spec.isUnique && !(parts.at(-1) instanceof Uint8Array))) return undefined;
+    return { spec, id: this.recordIdOf(spec, parts, value) };
   }
 
   /** The error for what another entry has. */
-  taken({ name }: IndexRule, key: Uint8Array): UniqueIndexError {
+  uniqueViolation({ name }: IndexSpec, key: Uint8Array): UniqueIndexError {
     const message = `Unique index "${name}" of "${this.name}" is violated: another record has the same value`;
     return new UniqueIndexError(message, { key, index: name });
   }
 }
 
 /** The parts of the value of an index; undefined for an entry that is not in it. */
-export function partsOf({ name }: IndexRule, value: unknown): readonly TupleItem[] | undefined {
+export function partsOf({ name }: IndexSpec, value: unknown): readonly TupleItem[] | undefined {
   if (value === undefined) return undefined;
   if (!Array.isArray(value)) return [value as TupleItem];
   if (value.length > 0) return value;
@@ -171,5 +171,5 @@ export function hasEntry(entries: readonly IndexEntry[], { key }: Pick<IndexEntr
   return entries.some((entry) => equalBytes(entry.key, key));
 }
 
-export const TUPLE: PartsCodec = tuple<readonly TupleItem[]>();
-const VERSION = Uint8Array.of(1);
+export const TUPLE: IndexKeyCodec = tuple<readonly TupleItem[]>();
+const FORMAT_VERSION = Uint8Array.of(1);

@@ -13,7 +13,7 @@ import type { ScanResult } from "../plan/scan_result.ts";
 import { countKeys, type ReaderLike } from "../txn/snapshot/reader.ts";
 import { runComposed } from "../txn/transaction/composed_call.ts";
 import type { CallOptions, Entry } from "../types.ts";
-import { type IndexRule, type Layout, type PartsCodec, partsOf, TUPLE } from "./layout.ts";
+import { type IndexKeyCodec, type IndexSpec, type Layout, partsOf, TUPLE } from "./layout.ts";
 import type { EntryReader, IndexRange, UniqueIndexReader } from "./types.ts";
 
 /** The entries of a collection where they are read; each index is a field of its name. */
@@ -22,10 +22,10 @@ export class BoundReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
 
   /** `root` has the keys of the layout. */
   constructor(root: ReaderLike, layout: Layout<K, V>) {
-    const { prefix, coding: { keys: key, values: value }, rules } = layout;
+    const { prefix, coding: { keys: key, values: value }, specs } = layout;
     this.#entries = root.sub<K, V>(prefix, { key, value });
-    for (const rule of rules) {
-      Object.defineProperty(this, rule.name, { value: new BoundIndex(root, layout, rule), enumerable: true });
+    for (const spec of specs) {
+      Object.defineProperty(this, spec.name, { value: new BoundIndex(root, layout, spec), enumerable: true });
     }
   }
 
@@ -61,8 +61,8 @@ export class BoundReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
 type AnyIndex = (value: never) => TupleItem | undefined;
 
 /** An entry of an index, and the own key of what it leads to. */
-interface Lead {
-  readonly own: Uint8Array;
+interface IndexHit {
+  readonly id: Uint8Array;
   readonly indexKey: Uint8Array;
 }
 
@@ -70,29 +70,29 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   implements UniqueIndexReader<K, V, AnyIndex> {
   readonly #root: ReaderLike;
   readonly #layout: Layout<K, V>;
-  readonly #rule: IndexRule;
-  readonly #index: ReaderLike<PartsCodec, typeof bytes>;
+  readonly #spec: IndexSpec;
+  readonly #index: ReaderLike<IndexKeyCodec, typeof bytes>;
 
-  constructor(root: ReaderLike, layout: Layout<K, V>, rule: IndexRule) {
+  constructor(root: ReaderLike, layout: Layout<K, V>, spec: IndexSpec) {
     this.#root = root;
     this.#layout = layout;
-    this.#rule = rule;
-    this.#index = root.sub(layout.prefixOf(rule), { key: TUPLE, value: bytes });
+    this.#spec = spec;
+    this.#index = root.sub(layout.prefixOf(spec), { key: TUPLE, value: bytes });
   }
 
   get(value: TupleItem, options?: CallOptions): Promise<Entry<KeyOut<K>, ValueOut<V>> | undefined> {
-    return runComposed(this.#root, { name: `${this.#rule.name}.get`, parts: PARTS }, async () => {
+    return runComposed(this.#root, { name: `${this.#spec.name}.get`, parts: NESTED_CALLS }, async () => {
       const parts = copyTree(this.#parts(value));
       const found = await this.#index.get(parts, options);
       if (found === undefined) return undefined;
-      const [entry] = await this.#follow([this.#leadOf({ key: parts, value: found })], options);
+      const [entry] = await this.#loadRecords([this.#hitOf({ key: parts, value: found })], options);
       return entry;
     });
   }
 
   find(value: TupleItem, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
     const parts = this.#parts(value);
-    const { isUnique } = this.#rule;
+    const { isUnique } = this.#spec;
     // In tuple order null comes first, then bytes (the record's key), then strings.
     const range = isUnique
       ? { start: parts, end: [...parts, null] }
@@ -108,65 +108,65 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   }
 
   scan(range: IndexRange<AnyIndex>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
-    return this.#scan(range as ViewRange<PartsCodec>, options);
+    return this.#scan(range as ViewRange<IndexKeyCodec>, options);
   }
 
   scanKeys(range: IndexRange<AnyIndex>, options?: ScanOptions): ScanResult<KeyOut<K>> {
-    return this.#index.scan(range as ViewRange<PartsCodec>, options)
-      .mapPages((page) => page.map((entry) => this.#layout.coding.decodeKey(this.#leadOf(entry).own)));
+    return this.#index.scan(range as ViewRange<IndexKeyCodec>, options)
+      .mapPages((page) => page.map((entry) => this.#layout.coding.decodeKey(this.#hitOf(entry).id)));
   }
 
   count(range: IndexRange<AnyIndex>, options?: CallOptions): Promise<number> {
-    return countKeys(this.#index, range as ViewRange<PartsCodec>, options);
+    return countKeys(this.#index, range as ViewRange<IndexKeyCodec>, options);
   }
 
   #parts(value: TupleItem): readonly TupleItem[] {
-    const parts = partsOf(this.#rule, value);
+    const parts = partsOf(this.#spec, value);
     if (parts !== undefined) return parts;
-    throw new TypeError(`Lookup value for index "${this.#rule.name}" is undefined`);
+    throw new TypeError(`Lookup value for index "${this.#spec.name}" is undefined`);
   }
 
   /** With `length`, only index keys of that many items match. */
   #scan(
-    range: ViewRange<PartsCodec>,
+    range: ViewRange<IndexKeyCodec>,
     options: ScanOptions | undefined,
     length?: number,
   ): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
     const call = { signal: options?.signal, timeoutMs: options?.timeoutMs };
     return this.#index.scan(range, options).mapPages((page) => {
       const matches = page.filter(({ key }) => length === undefined || key.length === length);
-      return this.#follow(matches.map((entry) => this.#leadOf(entry)), call);
+      return this.#loadRecords(matches.map((entry) => this.#hitOf(entry)), call);
     });
   }
 
-  #leadOf({ key, value }: Entry<readonly TupleItem[], Uint8Array>): Lead {
-    const own = this.#layout.ownerOf(this.#rule, key, value);
-    return { own, indexKey: concatBytes(this.#layout.prefixOf(this.#rule), TUPLE.encode(key)) };
+  #hitOf({ key, value }: Entry<readonly TupleItem[], Uint8Array>): IndexHit {
+    const id = this.#layout.recordIdOf(this.#spec, key, value);
+    return { id, indexKey: concatBytes(this.#layout.prefixOf(this.#spec), TUPLE.encode(key)) };
   }
 
   /**
    * The entries that an index leads to. A transaction reads keys that it has locked later than the index, so
    * what the index does not say of an entry any more is left out.
    */
-  async #follow(
-    leads: readonly Lead[],
+  async #loadRecords(
+    hits: readonly IndexHit[],
     options: CallOptions | undefined,
   ): Promise<Entry<KeyOut<K>, ValueOut<V>>[]> {
     const { coding } = this.#layout;
-    const found = await this.#root.batchGet(leads.map(({ own }) => this.#layout.keyOf(own)), options);
+    const found = await this.#root.batchGet(hits.map(({ id }) => this.#layout.keyOf(id)), options);
     const entries: Entry<KeyOut<K>, ValueOut<V>>[] = [];
-    for (const { own, indexKey } of leads) {
-      const encoded = found.get(this.#layout.keyOf(own));
+    for (const { id, indexKey } of hits) {
+      const encoded = found.get(this.#layout.keyOf(id));
       if (encoded === undefined) continue;
-      const value = coding.decodeValue(encoded, own);
-      if (this.#isCurrent({ own, indexKey }, value)) entries.push({ key: coding.decodeKey(own), value });
+      const value = coding.decodeValue(encoded, id);
+      if (this.#isCurrent({ id, indexKey }, value)) entries.push({ key: coding.decodeKey(id), value });
     }
     return entries;
   }
 
-  #isCurrent({ own, indexKey }: Lead, value: unknown): boolean {
+  #isCurrent({ id, indexKey }: IndexHit, value: unknown): boolean {
     try {
-      return equalBytes(this.#layout.indexEntry(this.#rule, own, value)?.key ?? EMPTY, indexKey);
+      return equalBytes(this.#layout.indexEntry(this.#spec, id, value)?.key ?? EMPTY, indexKey);
     } catch {
       // The index function has changed and rejects this record. `reindex()` reports it.
       return false;
@@ -174,4 +174,4 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   }
 }
 
-const PARTS = ["txn.get", "txn.batchGet"] as const;
+const NESTED_CALLS = ["txn.get", "txn.batchGet"] as const;

@@ -12,9 +12,9 @@ import { bytes } from "../codec/scalars.ts";
 import { kindOf, TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
 import { decodeCursor, encodeCursor } from "../plan/cursor.ts";
-import { Claims } from "./claims.ts";
+import { Reservations } from "./reservations.ts";
 import { type IndexEntry, Layout } from "./layout.ts";
-import { PageRepair, removeStale, repairRecords } from "./repair.ts";
+import { PageResult, removeStale, repairRecords } from "./repair.ts";
 import type { AnyLayout } from "./stored_record.ts";
 import type {
   MigrateOptions,
@@ -32,7 +32,7 @@ export async function reindex<K extends KeyCodec<unknown>, V extends Codec<unkno
   client: TransactionRunner,
   options: ReindexOptions = {},
 ): Promise<ReindexResult<KeyOut<K>>> {
-  const { onProgress, ...job } = REINDEX.ofCall(options);
+  const { onProgress, ...job } = REINDEX_OPTIONS.ofCall(options);
   let progress = { entries: 0, added: 0, removed: 0 };
   const skipped: SkippedRecord<KeyOut<K>>[] = [];
   let duplicate: IndexEntry | undefined;
@@ -43,7 +43,7 @@ export async function reindex<K extends KeyCodec<unknown>, V extends Codec<unkno
     onProgress?.(progress);
   }
   if (duplicate !== undefined) {
-    const { key, rule: { name: index } } = duplicate;
+    const { key, spec: { name: index } } = duplicate;
     const message =
       `Unique index "${index}" of "${layout.name}" has duplicate values; "skipped" lists the records`;
     throw new UniqueIndexError(message, { key, index, skipped });
@@ -61,12 +61,12 @@ export async function migrate<K extends KeyCodec<unknown>, V extends Codec<unkno
   client: TransactionRunner,
   options: MigrateOptions<KeyOut<K>> = {},
 ): Promise<MigrateResult<KeyOut<K>>> {
-  const { onProgress, ...job } = MIGRATE.ofCall(options as MigrateOptions);
-  let result = NOTHING;
+  const { onProgress, ...job } = MIGRATE_OPTIONS.ofCall(options as MigrateOptions);
+  let result = ZERO_TOTALS;
   const first: SkippedRecord<KeyOut<K>>[] = [];
   for await (const { page, totals, cursor } of repair(layout, client, { ...job, rewrites: true })) {
     const skipped = skippedOf(layout, page);
-    first.push(...skipped.slice(0, MOST_SKIPPED - first.length));
+    first.push(...skipped.slice(0, MAX_SKIPPED - first.length));
     result = totals;
     await onProgress?.({ ...totals, skipped, cursor });
   }
@@ -85,26 +85,26 @@ async function* repair(
   layout: AnyLayout,
   client: TransactionRunner,
   job: Omit<MigrateOptions, "onProgress"> & { readonly rewrites?: boolean },
-): AsyncGenerator<{ readonly page: PageRepair; readonly totals: Totals; readonly cursor: string }> {
+): AsyncGenerator<{ readonly page: PageResult; readonly totals: Totals; readonly cursor: string }> {
   const { within = "", signal, timeoutMs, dryRun = false, rewrites = false } = job;
   const call = { signal, timeoutMs };
   const onFull = (): void =>
     internalsOf(client).warn(
       `The dry run of "${layout.name}" has too many new unique values to find all duplicates among them`,
     );
-  const claimed = dryRun ? new Claims(onFull) : undefined;
+  const reserved = dryRun ? new Reservations(onFull) : undefined;
   // The cursor of a dry run must not make a real run skip records.
   const range = toRange({ prefix: concatBytes(toBytes(within), layout.prefix) });
   const scope = { range, isReverse: dryRun };
   const start = job.cursor === undefined ? undefined : decodeCursor(scope, job.cursor);
   const passes = [[layout.prefix, repairRecords], [layout.indexPrefix, removeStale]] as const;
-  let totals = NOTHING;
+  let totals = ZERO_TOTALS;
 
-  const run = (step: typeof repairRecords, keys: readonly Uint8Array[]): Promise<PageRepair> =>
+  const run = (step: typeof repairRecords, keys: readonly Uint8Array[]): Promise<PageResult> =>
     client.transaction(async (root) => {
       const txn = root.sub(within, BYTES);
       const before = dryRun ? txn.savepoint() : undefined;
-      const page = await step({ layout: new Layout(layout, txn), txn, rewrites, claimed }, keys);
+      const page = await step({ layout: new Layout(layout, txn), txn, rewrites, reserved }, keys);
       if (before !== undefined) txn.rollbackTo(before);
       else if (page.changed.length > 0) await txn.lock(page.changed);
       return page;
@@ -126,7 +126,7 @@ async function* repair(
       after = all.length < PAGE_KEYS ? undefined : all.at(-1);
       const parts = [all];
       for (let keys = parts.pop(); keys?.[0] !== undefined; keys = parts.pop()) {
-        let page = new PageRepair();
+        let page = new PageResult();
         try {
           page = await run(step, keys);
         } catch (error) {
@@ -138,10 +138,10 @@ async function* repair(
           }
           if (!isTooLarge || step !== repairRecords) throw error;
           page.entries++;
-          const own = keys[0].subarray(prefix.length);
-          page.problems.push({ own, index: undefined, reason: String(error) });
+          const id = keys[0].subarray(prefix.length);
+          page.problems.push({ id, index: undefined, reason: String(error) });
         }
-        for (const entry of page.added) claimed?.add(entry);
+        for (const entry of page.added) reserved?.add(entry);
         totals = {
           entries: totals.entries + page.entries,
           rewritten: totals.rewritten + page.rewritten,
@@ -158,19 +158,19 @@ async function* repair(
 
 function skippedOf<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   { coding }: Layout<K, V>,
-  { problems }: PageRepair,
+  { problems }: PageResult,
 ): SkippedRecord<KeyOut<K>>[] {
-  return problems.map(({ own, index, reason }) => ({ key: coding.decodeKey(own), index, reason }));
+  return problems.map(({ id, index, reason }) => ({ key: coding.decodeKey(id), index, reason }));
 }
 
 const BYTES = { key: bytes, value: bytes };
-const NOTHING: Totals = { entries: 0, rewritten: 0, added: 0, removed: 0, failed: 0 };
-const REINDEX = schema.call<ReindexOptions>({ within: schema.any(), onProgress: schema.callback() });
-const MIGRATE = schema.call<MigrateOptions>({
+const ZERO_TOTALS: Totals = { entries: 0, rewritten: 0, added: 0, removed: 0, failed: 0 };
+const REINDEX_OPTIONS = schema.call<ReindexOptions>({ within: schema.any(), onProgress: schema.callback() });
+const MIGRATE_OPTIONS = schema.call<MigrateOptions>({
   within: schema.any(),
   dryRun: schema.boolean.default(false),
   cursor: schema.text,
   onProgress: schema.callback(),
 });
 const PAGE_KEYS = 256;
-const MOST_SKIPPED = 1_000;
+const MAX_SKIPPED = 1_000;

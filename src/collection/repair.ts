@@ -6,8 +6,8 @@ import { equalBytes } from "../bytes/compare.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { writeCbor } from "../codec/cbor_write.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import type { Claims } from "./claims.ts";
-import { hasEntry, type IndexEntry, type Indexing } from "./layout.ts";
+import type { Reservations } from "./reservations.ts";
+import { type DerivedEntries, hasEntry, type IndexEntry } from "./layout.ts";
 import { ReadCache } from "./read_cache.ts";
 import { type AnyLayout, StoredRecord } from "./stored_record.ts";
 
@@ -18,19 +18,19 @@ export interface RepairContext {
   /** Also stores each record as the codec encodes it now. */
   readonly rewrites: boolean;
   /** Only in a dry run. */
-  readonly claimed: Claims | undefined;
+  readonly reserved: Reservations | undefined;
 }
 
 /** Why a record is left out of an index, or is left as it is. */
 export interface Problem {
-  readonly own: Uint8Array;
+  readonly id: Uint8Array;
   readonly index: string | undefined;
   readonly reason: string;
   readonly duplicate?: IndexEntry;
 }
 
 /** What the repair of a page did. */
-export class PageRepair {
+export class PageResult {
   entries = 0;
   rewritten = 0;
   removed = 0;
@@ -42,38 +42,38 @@ export class PageRepair {
 
 /** Gives records their entries, deleting in the same transaction those of their earlier forms. */
 export async function repairRecords(
-  { layout, txn, rewrites, claimed }: RepairContext,
+  { layout, txn, rewrites, reserved }: RepairContext,
   keys: readonly Uint8Array[],
-): Promise<PageRepair> {
+): Promise<PageResult> {
   const reads = new ReadCache(txn);
-  const page = new PageRepair();
+  const page = new PageResult();
   const isFree = (entry: IndexEntry): boolean => {
     const value = reads.get(entry.key);
-    if (claimed?.isOwn(entry) === false) return false;
-    if (value === undefined || !entry.rule.isUnique || reads.has(entry)) return true;
-    const own = layout.ownerOf(entry.rule, [], value);
-    const owner = new StoredRecord(layout, own, reads.get(layout.keyOf(own)));
-    return !owner.fails(entry.rule) && !hasEntry(owner.indexing.entries, entry);
+    if (reserved?.isOwner(entry) === false) return false;
+    if (value === undefined || !entry.spec.isUnique || reads.has(entry)) return true;
+    const id = layout.recordIdOf(entry.spec, [], value);
+    const owner = new StoredRecord(layout, id, reads.get(layout.keyOf(id)));
+    return !owner.fails(entry.spec) && !hasEntry(owner.derived.entries, entry);
   };
   await reads.load(keys);
   const records = keys.flatMap((key) => {
-    const [own, encoded] = [key.subarray(layout.prefix.length), reads.get(key)];
+    const [id, encoded] = [key.subarray(layout.prefix.length), reads.get(key)];
     if (encoded === undefined) return [];
-    const old = new StoredRecord(layout, own, encoded);
+    const old = new StoredRecord(layout, id, encoded);
     const { next, error } = rewrites ? reencode(layout, encoded) : {};
-    if (error !== undefined && old.isDecodable) page.problems.push({ own, index: undefined, reason: error });
-    const wanted = next && layout.index(own, next);
-    return [{ key, own, encoded, old, next, wanted }];
+    if (error !== undefined && old.isDecodable) page.problems.push({ id, index: undefined, reason: error });
+    const desired = next && layout.deriveEntries(id, next);
+    return [{ key, id, encoded, old, next, desired }];
   });
-  const entries = records.flatMap(({ old, wanted }) => [...old.candidates, ...wanted?.entries ?? []]);
+  const entries = records.flatMap(({ old, desired }) => [...old.candidates, ...desired?.entries ?? []]);
   await reads.load(entries.map(({ key }) => key));
   entries.forEach(isFree);
   await reads.load();
-  for (const { key, own, encoded, old, next, wanted } of records) {
+  for (const { key, id, encoded, old, next, desired } of records) {
     page.entries++;
     const reportDuplicate = (duplicate: IndexEntry): number =>
-      page.problems.push({ own, index: duplicate.rule.name, reason: DUPLICATE, duplicate });
-    const duplicates = wanted?.entries.filter((entry) => !isFree(entry)) ?? [];
+      page.problems.push({ id, index: duplicate.spec.name, reason: DUPLICATE_REASON, duplicate });
+    const duplicates = desired?.entries.filter((entry) => !isFree(entry)) ?? [];
     duplicates.forEach(reportDuplicate);
     // It keeps its stored form and therefore all its entries: the previous release derives them from that form.
     if (duplicates.length > 0) continue;
@@ -81,9 +81,9 @@ export async function repairRecords(
       txn.put(key, next);
       page.rewritten++;
     }
-    const target = wanted ?? stableOf(old.indexing, layout.index(own, encoded));
-    for (const { rule, error } of target.failures) {
-      page.problems.push({ own, index: rule?.name, reason: reasonOf(error) });
+    const target = desired ?? deterministicEntries(old.derived, layout.deriveEntries(id, encoded));
+    for (const { spec, error } of target.failures) {
+      page.problems.push({ id, index: spec?.name, reason: reasonOf(error) });
     }
     const changes = page.added.length + page.removed;
     for (const entry of target.entries) {
@@ -97,7 +97,7 @@ export async function repairRecords(
         page.added.push(entry);
       }
       for (const other of old.candidates) {
-        if (other.rule !== entry.rule || equalBytes(other.key, entry.key) || !reads.has(other)) continue;
+        if (other.spec !== entry.spec || equalBytes(other.key, entry.key) || !reads.has(other)) continue;
         txn.delete(other.key);
         page.removed++;
       }
@@ -105,41 +105,45 @@ export async function repairRecords(
     if (page.added.length + page.removed > changes) page.changed.push(key);
   }
   // A dry run leaves these entries to `removeStale()`, which counts them.
-  if (claimed !== undefined) page.removed = 0;
+  if (reserved !== undefined) page.removed = 0;
   return page;
 }
 
 /** Deletes the index entries that no record has. */
 export async function removeStale(
-  { layout, txn, claimed }: RepairContext,
+  { layout, txn, reserved }: RepairContext,
   keys: readonly Uint8Array[],
-): Promise<PageRepair> {
+): Promise<PageResult> {
   const reads = new ReadCache(txn);
-  const page = new PageRepair();
+  const page = new PageResult();
   await reads.load(keys);
   const found = keys.flatMap((key) => {
     const value = reads.get(key);
-    return value === undefined ? [] : [{ key, lead: layout.leadOf(key, value) }];
+    return value === undefined ? [] : [{ key, hit: layout.parseEntry(key, value) }];
   });
-  await reads.load(found.flatMap(({ lead }) => lead === undefined ? [] : [layout.keyOf(lead.own)]));
+  await reads.load(found.flatMap(({ hit }) => hit === undefined ? [] : [layout.keyOf(hit.id)]));
   const stale: { key: Uint8Array; owner?: Uint8Array; successor?: IndexEntry | undefined }[] = [];
-  for (const { key, lead } of found) {
-    const encoded = lead && reads.get(layout.keyOf(lead.own));
-    if (lead === undefined || encoded === undefined) {
+  for (const { key, hit } of found) {
+    const encoded = hit && reads.get(layout.keyOf(hit.id));
+    if (hit === undefined || encoded === undefined) {
       stale.push({ key });
       continue;
     }
-    const { rule, own } = lead;
-    const { entries, failures } = layout.index(own, encoded);
+    const { spec, id } = hit;
+    const { entries, failures } = layout.deriveEntries(id, encoded);
     // A live record keeps an entry until it has the successor, and also if that is unknown.
-    const isUnknown = failures.some((one) => one.rule === undefined || (one.rule === rule && rule.isUnique));
+    const isUnknown = failures.some((failure) =>
+      failure.spec === undefined || (failure.spec === spec && spec.isUnique)
+    );
     if (isUnknown || hasEntry(entries, { key })) continue;
-    stale.push({ key, owner: layout.keyOf(own), successor: entries.find((entry) => entry.rule === rule) });
+    stale.push({ key, owner: layout.keyOf(id), successor: entries.find((entry) => entry.spec === spec) });
   }
   await reads.load(stale.flatMap(({ successor }) => successor === undefined ? [] : [successor.key]));
   for (const { key, owner, successor } of stale) {
     if (successor !== undefined && !reads.has(successor)) {
-      if (claimed === undefined || (successor.rule.isUnique && claimed.isOwn(successor) !== true)) continue;
+      if (reserved === undefined || (successor.spec.isUnique && reserved.isOwner(successor) !== true)) {
+        continue;
+      }
     }
     txn.delete(key);
     page.removed++;
@@ -170,12 +174,12 @@ function reencode(
 }
 
 /** Fails the indexes in which two decodings of a value disagree, as with a random default. */
-function stableOf(first: Indexing, second: Indexing): Indexing {
+function deterministicEntries(first: DerivedEntries, second: DerivedEntries): DerivedEntries {
   const unstable = first.entries.filter((entry) => !hasEntry(second.entries, entry));
   const error = "The indexed value differs on each read; migrate() stores one";
   return {
     entries: first.entries.filter((entry) => !unstable.includes(entry)),
-    failures: [...first.failures, ...unstable.map(({ rule }) => ({ rule, error }))],
+    failures: [...first.failures, ...unstable.map(({ spec }) => ({ spec, error }))],
   };
 }
 
@@ -183,4 +187,4 @@ function reasonOf(error: unknown): string {
   return error instanceof Error && error.cause !== undefined ? `${error} (${error.cause})` : String(error);
 }
 
-const DUPLICATE = "Another record has the same value";
+const DUPLICATE_REASON = "Another record has the same value";

@@ -16,7 +16,7 @@ import type { EntryWriter } from "./types.ts";
 
 interface CheckedWrite extends RecordWrite {
   /** Whether to go on, when it is known what is there. */
-  readonly accepts?: ((current: Uint8Array | undefined) => boolean) | undefined;
+  readonly precondition?: ((current: Uint8Array | undefined) => boolean) | undefined;
   /** The transaction has already read the record, so there is no request to share with the unique checks. */
   readonly isRead?: boolean;
 }
@@ -36,20 +36,20 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   put(key: KeyIn<K>, value: ValueIn<V>, options?: UpdateOptions): Promise<void> {
     return this.#call("put", async () => {
       const { coding } = this.#layout;
-      await this.#write({ own: coding.encodeKey(key), next: coding.encodeValue(value), options });
+      await this.#write({ id: coding.encodeKey(key), next: coding.encodeValue(value), options });
     });
   }
 
   insert(key: KeyIn<K>, value: ValueIn<V>, options?: UpdateOptions): Promise<void> {
     return this.#call("insert", async () => {
       const { coding, name } = this.#layout;
-      const own = coding.encodeKey(key);
-      const accepts = (current: Uint8Array | undefined): boolean => {
+      const id = coding.encodeKey(key);
+      const precondition = (current: Uint8Array | undefined): boolean => {
         if (current === undefined) return true;
         const message = `Key already exists in collection "${name}"`;
-        throw new KeyExistsError(message, { key: this.#layout.keyOf(own) });
+        throw new KeyExistsError(message, { key: this.#layout.keyOf(id) });
       };
-      await this.#write({ own, next: coding.encodeValue(value), accepts, options });
+      await this.#write({ id, next: coding.encodeValue(value), precondition, options });
     });
   }
 
@@ -63,13 +63,13 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
 
   delete(key: KeyIn<K>, options?: UpdateOptions): Promise<void> {
     return this.#call("delete", async () => {
-      await this.#write({ own: this.#layout.coding.encodeKey(key), next: undefined, options });
+      await this.#write({ id: this.#layout.coding.encodeKey(key), next: undefined, options });
     });
   }
 
   /** The transaction knows of the whole of it: parts that are over do not mean that it is. */
   #call<T>(method: string, work: () => Promise<T>): Promise<T> {
-    return runComposed(this.#txn, { name: `collection.${method}`, parts: PARTS }, work);
+    return runComposed(this.#txn, { name: `collection.${method}`, parts: NESTED_CALLS }, work);
   }
 
   async #update(
@@ -78,42 +78,42 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     options: UpdateOptions | undefined,
   ): Promise<ValueOut<V> | undefined> {
     const { coding } = this.#layout;
-    const own = coding.encodeKey(key);
-    for (let rounds = 0; rounds < MOST_ROUNDS; rounds++) {
+    const id = coding.encodeKey(key);
+    for (let attempts = 0; attempts < MAX_UPDATE_ATTEMPTS; attempts++) {
       // The lock, or the conflict at the commit, keeps others away from here on.
-      const current = await this.#txn.update(this.#layout.keyOf(own), () => undefined, options);
+      const current = await this.#txn.update(this.#layout.keyOf(id), () => undefined, options);
       // Decodes a copy, because the callback may modify the bytes and `current` is compared later.
-      const decode = (): ValueOut<V> | undefined => current && coding.decodeValue(copyBytes(current), own);
+      const decode = (): ValueOut<V> | undefined => current && coding.decodeValue(copyBytes(current), id);
       const value = await change(decode());
       if (value === undefined) return decode();
       const next = coding.encodeValue(value);
-      let isLate = false;
-      const accepts = (now: Uint8Array | undefined): boolean => {
-        isLate = now === undefined || current === undefined ? now !== current : !equalBytes(now, current);
-        return !isLate;
+      let hasChanged = false;
+      const precondition = (now: Uint8Array | undefined): boolean => {
+        hasChanged = now === undefined || current === undefined ? now !== current : !equalBytes(now, current);
+        return !hasChanged;
       };
-      await this.#write({ own, next, accepts, isRead: true, options });
-      if (!isLate) return coding.decodeValue(next, own);
+      await this.#write({ id, next, precondition, isRead: true, options });
+      if (!hasChanged) return coding.decodeValue(next, id);
     }
     throw new TikvError(
       "misuse",
-      `The record changed during each of ${MOST_ROUNDS} runs of the update callback, which must not write it`,
+      `The record changed during each of ${MAX_UPDATE_ATTEMPTS} runs of the update callback, which must not write it`,
     );
   }
 
   async #write(write: CheckedWrite): Promise<void> {
-    const { own, next, accepts, isRead = false, options } = write;
+    const { id, next, precondition, isRead = false, options } = write;
     const txn = this.#txn;
-    const key = this.#layout.keyOf(own);
-    const { coding, rules, versioning, isScalar } = this.#layout;
-    if (rules.length === 0 && accepts === undefined && versioning === undefined) {
+    const key = this.#layout.keyOf(id);
+    const { coding, specs, versioning, isScalar } = this.#layout;
+    if (specs.length === 0 && precondition === undefined && versioning === undefined) {
       checkCallOptions(options, UPDATE_NAMES);
       if (next === undefined) txn.delete(key);
       else txn.put(key, next);
       if (isScalar) return;
       // The write stays blind, and the commit checks the stored versions in batches.
       const { core, prefix } = viewInternalsOf(txn);
-      return core.guard(concatBytes(prefix, key), (stored) => coding.assertNotNewer(stored, own));
+      return core.guard(concatBytes(prefix, key), (stored) => coding.assertNotNewer(stored, id));
     }
     const indexes = new IndexUpdate(txn, this.#layout, write);
     if (!isRead) await indexes.prefetch();
@@ -121,8 +121,8 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       let isDone = true;
       // All of it in one go: nobody else of this transaction comes in between.
       await txn.update(key, (current) => {
-        if (accepts?.(current) === false) return undefined;
-        if (current !== undefined) coding.assertNotNewer(current, own);
+        if (precondition?.(current) === false) return undefined;
+        if (current !== undefined) coding.assertNotNewer(current, id);
         const changes = indexes.plan(current);
         isDone = changes !== undefined;
         if (changes === undefined) return undefined;
@@ -148,6 +148,6 @@ const UPDATE_NAMES: ReadonlySet<string> = namesOf<UpdateOptions>({
   timeoutMs: true,
   waitMs: true,
 });
-const PARTS = ["txn.update", "txn.batchGet", "txn.batchGetForUpdate"] as const;
+const NESTED_CALLS = ["txn.update", "txn.batchGet", "txn.batchGetForUpdate"] as const;
 // A function that writes its own entry would go on for ever.
-const MOST_ROUNDS = 1_000;
+const MAX_UPDATE_ATTEMPTS = 1_000;

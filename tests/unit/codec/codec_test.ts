@@ -88,9 +88,9 @@ test("toKeyRange() refuses what is no range, and bounds of another type, with a 
 });
 
 test("toKeyRange() never asks a codec for the prefix undefined", () => {
-  const lax: PrefixKeyCodec<string> = { ...codec.utf8, rangeOfPrefix: () => assert.fail("asked") };
-  const forgotten = { prefix: undefined } as unknown as { prefix: string };
-  assert.throws(() => toKeyRange(lax, forgotten), TypeError);
+  const lax: PrefixKeyCodec<string> = { ...codec.utf8, rangeOfPrefix: () => assert.fail("called") };
+  const missingPrefix = { prefix: undefined } as unknown as { prefix: string };
+  assert.throws(() => toKeyRange(lax, missingPrefix), TypeError);
 });
 
 test("the types of values, prefixes and bounds follow from the codec", () => {

@@ -18,7 +18,7 @@ const CODECS = {
   },
 };
 
-async function assertEachNames(key: string, reads: (() => Promise<unknown>)[]): Promise<void> {
+async function assertDecodeErrors(key: string, reads: (() => Promise<unknown>)[]): Promise<void> {
   for (const read of reads) {
     const error = await read().catch((error) => error);
     assert.ok(error instanceof codec.DecodeError, `${read}: ${error}`);
@@ -47,7 +47,7 @@ test("every transactional read of an undecodable value reports its whole key, by
   const first = async (feed: AsyncIterable<object>): Promise<void> => {
     for await (const _ of feed);
   };
-  await assertEachNames("t/p/k", [
+  await assertDecodeErrors("t/p/k", [
     ...[reader, writer, records].flatMap((view) => [
       () => view.get("k"),
       () => view.batchGet(["a", "k"]),
@@ -63,7 +63,7 @@ test("every transactional read of an undecodable value reports its whole key, by
     () => records.byValue.get("bad"),
   ]);
   await txn.rollback();
-  await assertEachNames("t/p/k", [
+  await assertDecodeErrors("t/p/k", [
     () => first(client.changes({}, { since }).sub("t/").sub(collection.prefix, collection.codecs)),
     () => first(client.watch(["t/p/k"], { value: CODECS.value })),
   ]);
@@ -75,12 +75,12 @@ test("every read of an undecodable expiring entry reports its whole key", async 
   const codes = defineExpiring({ prefix: "p/", ...CODECS });
   await client.transaction((txn) => [txn, txn.sub("t/")].forEach((view) => codes.in(view).put("k", "bad")));
   const view = codes.in((await client.snapshot()).sub("t/"));
-  await assertEachNames("t/p/k", [
+  await assertDecodeErrors("t/p/k", [
     () => view.get("k"),
     () => view.batchGet(["k"]),
     () => view.scan({}).toArray(),
   ]);
-  await assertEachNames("p/k", [() => codes.get(client, "k")]);
+  await assertDecodeErrors("p/k", [() => codes.get(client, "k")]);
   await client.transaction((txn) => txn.put("p/a", "no header"));
   const error = { name: "DecodeError", message: /expiry header/, key: codec.utf8.encode("p/a") };
   await assert.rejects(codes.get(client, "a"), error);
@@ -92,7 +92,7 @@ test("every raw read of an undecodable value reports its whole key, and JSON the
   await using client = await connect(cluster);
   const view = client.raw.atomic().sub("p/", CODECS);
   await view.put("k", "bad");
-  await assertEachNames("p/k", [
+  await assertDecodeErrors("p/k", [
     () => view.get("k"),
     () => view.batchGet(["k"]),
     () => view.scan({}).toArray(),

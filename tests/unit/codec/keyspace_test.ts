@@ -228,8 +228,8 @@ test("[KS-006] malformed region borders are a codec error", () => {
 });
 
 test("[KS-010] decodeBucketKeys() clamps the outer borders, strips the inner ones and drops the rest", () => {
-  const decode = (...borders: string[]) =>
-    txn.decodeBucketKeys(borders.map((key) => key === "" ? EMPTY : encodeBytes(b(key)))).map(hex);
+  const decode = (...boundaries: string[]) =>
+    txn.decodeBucketKeys(boundaries.map((key) => key === "" ? EMPTY : encodeBytes(b(key)))).map(hex);
   assert.deepEqual(decode("78010203", "7801020361", "7801020362", "78010204"), ["", "61", "62", ""]);
   assert.deepEqual(decode("", "7801020361", ""), ["", "61", ""]);
   assert.deepEqual(decode("78010202", "7801020361", "7801020500"), ["", "61", ""]);
@@ -244,10 +244,10 @@ test("[KS-010] decodeBucketKeys() clamps the outer borders, strips the inner one
 });
 
 test("[KS-010] V1 decodes each bucket border as a region key", () => {
-  const borders = ["", "61", "62", ""].map(b);
-  const encoded = borders.map((key) => key.length === 0 ? EMPTY : encodeBytes(key));
-  assert.deepEqual(v1Codec("txn").decodeBucketKeys(encoded), borders);
-  assert.deepEqual(v1Codec("raw").decodeBucketKeys(borders), borders);
+  const boundaries = ["", "61", "62", ""].map(b);
+  const encoded = boundaries.map((key) => key.length === 0 ? EMPTY : encodeBytes(key));
+  assert.deepEqual(v1Codec("txn").decodeBucketKeys(encoded), boundaries);
+  assert.deepEqual(v1Codec("raw").decodeBucketKeys(boundaries), boundaries);
   throwsKind(() => v1Codec("txn").decodeBucketKeys([b("61")]), "codec");
 });
 

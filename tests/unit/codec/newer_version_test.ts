@@ -23,7 +23,7 @@ const MODES = {
   pipelined: { pipelined: { flushBytes: 1 } },
 } as const;
 
-async function everything(client: Client): Promise<unknown> {
+async function scanAll(client: Client): Promise<unknown> {
   return await (await client.snapshot()).scan({}).toArray();
 }
 
@@ -34,7 +34,7 @@ for (const [mode, options] of Object.entries(MODES)) {
         txn.sub("t/u/", SECOND).put("a", ADA);
         newSessions?.in(txn.sub("t/")).put("a", ADA, { ttlMs: 3_600_000 });
       });
-      const before = await everything(client);
+      const before = await scanAll(client);
       const writes: [string, (txn: Transaction) => void][] = [
         ["t/u/a", (txn) => txn.sub("u/", FIRST).put("a", ADA)],
         ["t/u/a", (txn) => txn.sub("u/", FIRST).delete("a")],
@@ -49,7 +49,7 @@ for (const [mode, options] of Object.entries(MODES)) {
         }, options);
         await assert.rejects(attempt, { name: "DecodeError", key: codec.utf8.encode(key) }, "overwritten");
       }
-      assert.deepEqual(await everything(client), before);
+      assert.deepEqual(await scanAll(client), before);
     }));
 
   test(`a blind write replaces earlier versions, invalid values and expired entries (${mode})`, () =>

@@ -15,7 +15,11 @@ const uint64s = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n });
 const int64s = fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n });
 
 /** Checks that a codec gives values back and keeps their order. */
-function law<T>(codec: KeyCodec<T>, values: fc.Arbitrary<T>, compare: (a: T, b: T) => number): void {
+function assertOrderedRoundTrip<T>(
+  codec: KeyCodec<T>,
+  values: fc.Arbitrary<T>,
+  compare: (a: T, b: T) => number,
+): void {
   assert.equal(codec.ordered, true);
   fc.assert(
     fc.property(values, values, (a, b) => {
@@ -28,7 +32,7 @@ function law<T>(codec: KeyCodec<T>, values: fc.Arbitrary<T>, compare: (a: T, b: 
 }
 
 /** Checks values against golden bytes, both ways. */
-function golden<T>(codec: KeyCodec<T>, rows: readonly (readonly [value: T, digits: string])[]): void {
+function assertGolden<T>(codec: KeyCodec<T>, rows: readonly (readonly [value: T, digits: string])[]): void {
   for (const [value, digits] of rows) {
     assert.equal(hex(codec.encode(value)), digits);
     assert.deepEqual(codec.decode(parseHex(digits)), value);
@@ -48,12 +52,12 @@ test("bytes gives back the same array, in either direction", () => {
   const value = Uint8Array.of(1, 2);
   assert.equal(bytes.encode(value), value);
   assert.equal(bytes.decode(value), value);
-  law(bytes, keys(), compareBytes);
+  assertOrderedRoundTrip(bytes, keys(), compareBytes);
 });
 
 test("utf8 keeps strings and their order by code points", () => {
   const points = (text: string) => Array.from(text, (char) => char.codePointAt(0) ?? 0);
-  law(utf8, texts(), (a, b) => {
+  assertOrderedRoundTrip(utf8, texts(), (a, b) => {
     const [left, right] = [points(a), points(b)];
     const at = left.findIndex((point, i) => point !== right[i]);
     if (at < 0) return left.length - right.length;
@@ -73,23 +77,26 @@ test("bytes and utf8 have prefixes: exactly the keys that begin with them", () =
 });
 
 test("uint64 keeps integers and their order in 8 bytes", () => {
-  golden(uint64, [[0n, "0000000000000000"], [1n, "0000000000000001"], [2n ** 64n - 1n, "ffffffffffffffff"]]);
-  law(uint64, uint64s, (a, b) => a < b ? -1 : a > b ? 1 : 0);
+  assertGolden(uint64, [[0n, "0000000000000000"], [1n, "0000000000000001"], [
+    2n ** 64n - 1n,
+    "ffffffffffffffff",
+  ]]);
+  assertOrderedRoundTrip(uint64, uint64s, (a, b) => a < b ? -1 : a > b ? 1 : 0);
 });
 
 test("int64 keeps integers and their order in 8 bytes", () => {
-  golden(int64, [
+  assertGolden(int64, [
     [-(2n ** 63n), "0000000000000000"],
     [-1n, "7fffffffffffffff"],
     [0n, "8000000000000000"],
     [1n, "8000000000000001"],
     [2n ** 63n - 1n, "ffffffffffffffff"],
   ]);
-  law(int64, int64s, (a, b) => a < b ? -1 : a > b ? 1 : 0);
+  assertOrderedRoundTrip(int64, int64s, (a, b) => a < b ? -1 : a > b ? 1 : 0);
 });
 
 test("float64 keeps doubles and their total order in 8 bytes", () => {
-  golden(float64, [
+  assertGolden(float64, [
     [-Infinity, "000fffffffffffff"],
     [-1.5, "4007ffffffffffff"],
     [-0, "7fffffffffffffff"],
@@ -98,7 +105,7 @@ test("float64 keeps doubles and their total order in 8 bytes", () => {
     [Infinity, "fff0000000000000"],
     [NaN, "fff8000000000000"],
   ]);
-  law(
+  assertOrderedRoundTrip(
     float64,
     fc.oneof(fc.double(), fc.constantFrom(0, -0, NaN, Infinity, -Infinity, 5e-324, -5e-324)),
     compareDoubles,
@@ -111,8 +118,8 @@ test("float64 reads any NaN, and a view at any offset", () => {
 });
 
 test("boolean is one byte, false first", () => {
-  golden(boolean, [[false, "00"], [true, "01"]]);
-  law(boolean, fc.boolean(), (a, b) => Number(a) - Number(b));
+  assertGolden(boolean, [[false, "00"], [true, "01"]]);
+  assertOrderedRoundTrip(boolean, fc.boolean(), (a, b) => Number(a) - Number(b));
   throwsKind(() => boolean.decode(Uint8Array.of(2)), "codec");
 });
 

@@ -12,7 +12,7 @@ import { throwsKind } from "../../helpers/error_kind.ts";
 const codec = structured<unknown>();
 
 /** What comes back. */
-function again(value: unknown): unknown {
+function roundTrip(value: unknown): unknown {
   return codec.decode(codec.encode(value));
 }
 
@@ -85,7 +85,7 @@ test("structured() keeps every kind of data, in bytes that never change", () => 
 test("structured() keeps objects that are in a value several times, or in themselves", () => {
   const shared = { a: 1 };
   assert.equal(hex(codec.encode([shared, shared])), "0182" + "d81ca1616101" + "d81d00");
-  const [first, second] = again([shared, shared]) as object[];
+  const [first, second] = roundTrip([shared, shared]) as object[];
   assert.equal(first, second);
 
   interface Node {
@@ -98,14 +98,14 @@ test("structured() keeps objects that are in a value several times, or in themse
   const root: Node = { name: "root", next: leaf, children: new Map([["leaf", leaf]]), all: new Set([leaf]) };
   leaf.next = root;
   root.all.add(root.all);
-  const seen = again({ list: [root, leaf], leaf }) as { list: [Node, Node]; leaf: Node };
-  assert.equal(seen.list[0].next, seen.leaf);
-  assert.equal(seen.leaf.next, seen.list[0]);
-  assert.equal(seen.list[0].children.get("leaf"), seen.list[1]);
-  assert.deepEqual([...seen.list[0].all], [seen.leaf, seen.list[0].all]);
+  const decoded = roundTrip({ list: [root, leaf], leaf }) as { list: [Node, Node]; leaf: Node };
+  assert.equal(decoded.list[0].next, decoded.leaf);
+  assert.equal(decoded.leaf.next, decoded.list[0]);
+  assert.equal(decoded.list[0].children.get("leaf"), decoded.list[1]);
+  assert.deepEqual([...decoded.list[0].all], [decoded.leaf, decoded.list[0].all]);
   // A reference right before an object that is referred to as well.
   const [a, b] = [{}, {}];
-  const [c, d, e, f] = again([a, a, b, b]) as object[];
+  const [c, d, e, f] = roundTrip([a, a, b, b]) as object[];
   assert.ok(c === d && e === f && c !== e);
 });
 
@@ -117,42 +117,46 @@ test("structured() reads a text that other writers let be referred to, and the l
 test("structured() keeps errors with their name, message, stack, cause and parts", () => {
   const cause = new RangeError("inner");
   const error = new TypeError("outer", { cause });
-  const seen = again(error) as Error;
-  assert.ok(seen instanceof TypeError && seen.cause instanceof RangeError);
-  assert.deepEqual([seen.name, seen.message, seen.stack], ["TypeError", "outer", error.stack]);
-  assert.deepEqual(Object.keys(seen), []);
+  const decoded = roundTrip(error) as Error;
+  assert.ok(decoded instanceof TypeError && decoded.cause instanceof RangeError);
+  assert.deepEqual([decoded.name, decoded.message, decoded.stack], ["TypeError", "outer", error.stack]);
+  assert.deepEqual(Object.keys(decoded), []);
 
   class OwnError extends Error {
     override readonly name = "OwnError";
   }
-  const own = again(new OwnError("x")) as Error;
-  assert.deepEqual([Object.getPrototypeOf(own), own.name, own.message], [Error.prototype, "OwnError", "x"]);
+  const custom = roundTrip(new OwnError("x")) as Error;
+  assert.deepEqual([Object.getPrototypeOf(custom), custom.name, custom.message], [
+    Error.prototype,
+    "OwnError",
+    "x",
+  ]);
 
-  const several = again(new AggregateError([cause, 5], "both")) as AggregateError;
-  assert.ok(several instanceof AggregateError && several.errors[0] instanceof RangeError);
-  assert.deepEqual([several.message, several.errors[1]], ["both", 5]);
+  const aggregate = roundTrip(new AggregateError([cause, 5], "both")) as AggregateError;
+  assert.ok(aggregate instanceof AggregateError && aggregate.errors[0] instanceof RangeError);
+  assert.deepEqual([aggregate.message, aggregate.errors[1]], ["both", 5]);
 
-  const circle = new Error("circle");
-  circle.cause = { error: circle };
-  const back = again(circle) as Error;
-  assert.equal((back.cause as { error: Error }).error, back);
+  const cyclic = new Error("circle");
+  cyclic.cause = { error: cyclic };
+  const restored = roundTrip(cyclic) as Error;
+  assert.equal((restored.cause as { error: Error }).error, restored);
 
   const bare = new Error("bare");
   delete bare.stack;
   assert.equal(hex(codec.encode(bare)), "01d81b82" + "654572726f72" + "a1676d657373616765" + "6462617265");
-  assert.equal((again(bare) as Error).message, "bare");
+  assert.equal((roundTrip(bare) as Error).message, "bare");
 });
 
 test("structured() keeps dates to the millisecond, as far as there are any", () => {
   const max = 8.64e15;
   fc.assert(fc.property(fc.integer({ min: -max, max }), (ms) => {
-    assert.equal((again(new Date(ms)) as Date).getTime(), ms);
+    assert.equal((roundTrip(new Date(ms)) as Date).getTime(), ms);
   }));
   // No date is equal to an invalid one in every runtime.
   assert.equal(hex(codec.encode(new Date(NaN))), "01c1f97e00");
-  assert.ok(Number.isNaN((again(new Date(NaN)) as Date).getTime()));
+  assert.ok(Number.isNaN((roundTrip(new Date(NaN)) as Date).getTime()));
   for (const ms of [-max, max, 1, -1, 4.45e15 + 1, 4.45e15 + 3]) {
-    assert.equal((again(new Date(ms)) as Date).getTime(), ms);
+    assert.equal((roundTrip(new Date(ms)) as Date).getTime(), ms);
   }
 });
 
@@ -183,9 +187,9 @@ test("structured() gives back any data that it takes", () => {
   fc.assert(
     fc.property(data, (value) => {
       const encoded = codec.encode(value);
-      const seen = codec.decode(encoded);
-      assert.deepEqual(inOrder(seen), inOrder(value));
-      assert.deepEqual(codec.encode(seen), encoded);
+      const decoded = codec.decode(encoded);
+      assert.deepEqual(inOrder(decoded), inOrder(value));
+      assert.deepEqual(codec.encode(decoded), encoded);
     }),
     { numRuns: 500 },
   );
@@ -195,24 +199,33 @@ test("structured() takes data of another realm, and objects without a prototype"
   const foreign = runInNewContext(
     `({ at: new Date(5), map: new Map([[1, [2]]]), bytes: new Uint8Array([1]), error: new TypeError("x") })`,
   );
-  const seen = again(foreign) as { at: Date; map: Map<number, number[]>; bytes: Uint8Array; error: Error };
-  assert.deepEqual([seen.at, seen.map, seen.bytes], [new Date(5), new Map([[1, [2]]]), new Uint8Array([1])]);
-  assert.ok(seen.error instanceof TypeError);
-  assert.deepEqual(again(Object.assign(Object.create(null), { a: 1 })), { a: 1 });
+  const decoded = roundTrip(foreign) as {
+    at: Date;
+    map: Map<number, number[]>;
+    bytes: Uint8Array;
+    error: Error;
+  };
+  assert.deepEqual([decoded.at, decoded.map, decoded.bytes], [
+    new Date(5),
+    new Map([[1, [2]]]),
+    new Uint8Array([1]),
+  ]);
+  assert.ok(decoded.error instanceof TypeError);
+  assert.deepEqual(roundTrip(Object.assign(Object.create(null), { a: 1 })), { a: 1 });
 });
 
 test("structured() stores a field named __proto__ as a field", () => {
   const value = JSON.parse('{"__proto__":{"isAdmin":true}}');
-  const seen = again(value) as Record<string, unknown>;
-  assert.equal(Object.getPrototypeOf(seen), Object.prototype);
-  assert.equal(seen["isAdmin"], undefined);
-  assert.deepEqual(Object.keys(seen), ["__proto__"]);
+  const decoded = roundTrip(value) as Record<string, unknown>;
+  assert.equal(Object.getPrototypeOf(decoded), Object.prototype);
+  assert.equal(decoded["isAdmin"], undefined);
+  assert.deepEqual(Object.keys(decoded), ["__proto__"]);
 });
 
 test("structured() stores the part of a buffer that an array shows, and gives a copy", () => {
   const buffer = new Uint8Array([0, 1, 0, 2, 0, 3]).buffer;
-  const seen = again(new Uint8Array(buffer, 1, 1)) as Uint8Array;
-  assert.deepEqual([seen, seen.buffer.byteLength], [new Uint8Array([1]), 1]);
+  const decoded = roundTrip(new Uint8Array(buffer, 1, 1)) as Uint8Array;
+  assert.deepEqual([decoded, decoded.buffer.byteLength], [new Uint8Array([1]), 1]);
   const encoded = codec.encode(new Uint8Array([1, 2]));
   const read = codec.decode(encoded) as Uint8Array;
   encoded.fill(9);
@@ -225,7 +238,7 @@ test("structured() refuses what is no data, and names the place", () => {
     readonly name = "Ada";
   }
   class Users extends Map<string, User> {}
-  const refused: readonly (readonly [value: unknown, message: RegExp])[] = [
+  const rejected: readonly (readonly [value: unknown, message: RegExp])[] = [
     [() => {}, /^Cannot encode a function: expected data/],
     [{ user: { save: () => {} } }, /^Cannot encode a function at "user\.save"/],
     [{ users: [1, new User()] }, /^Cannot encode an object of class "User" at "users\.1"/],
@@ -239,7 +252,7 @@ test("structured() refuses what is no data, and names the place", () => {
     ["\ud800", /lone surrogate/],
     [{ "\ud800": 1 }, /lone surrogate/],
   ];
-  for (const [value, message] of refused) {
+  for (const [value, message] of rejected) {
     assert.throws(() => codec.encode(value), { name: "TypeError", message });
   }
 });
@@ -259,7 +272,7 @@ test("structured() takes a thousand levels, and says when there are more", () =>
   ];
   for (const wrap of wraps) {
     const value = nested(1_000, wrap);
-    assert.deepEqual(codec.encode(again(value)), codec.encode(value));
+    assert.deepEqual(codec.encode(roundTrip(value)), codec.encode(value));
     assert.throws(() => codec.encode(nested(1_001, wrap)), { name: "RangeError", message: /1000 levels/ });
   }
   // What is no level of its own fits into the last one: a bigint, and an object that was there before.
@@ -267,7 +280,7 @@ test("structured() takes a thousand levels, and says when there are more", () =>
   for (
     const value of [nested(1_000, (inner) => [inner], -5n), [leaf, nested(999, (inner) => [inner], leaf)]]
   ) {
-    assert.deepEqual(codec.encode(again(value)), codec.encode(value));
+    assert.deepEqual(codec.encode(roundTrip(value)), codec.encode(value));
   }
   throwsKind(() => codec.decode(parseHex("01" + "81".repeat(1_001) + "00")), "codec");
   throwsKind(() => codec.decode(parseHex("01" + "d81c".repeat(100_000) + "00")), "codec");

@@ -204,7 +204,7 @@ test("tuple() refuses what would not come back with a TypeError", () => {
   }
 });
 
-test("tuple() refuses integers of more than 255 bytes and bottomless nesting with a RangeError", () => {
+test("tuple() refuses integers of more than 255 bytes and excessive nesting with a RangeError", () => {
   for (const value of [2n ** 2040n, -(2n ** 2040n)]) assert.throws(() => any.encode([value]), RangeError);
   const loop: TupleItem[] = [];
   loop.push(loop);
@@ -217,12 +217,12 @@ test("tuple() refuses integers of more than 255 bytes and bottomless nesting wit
 
 test("tuple() refuses bytes that it does not write", () => {
   const bad: readonly (readonly [digits: string, why: string])[] = [
-    ["01", "bytes without an end"],
-    ["0161", "bytes without an end"],
+    ["01", "unterminated bytes"],
+    ["0161", "unterminated bytes"],
     ["0100ff", "bytes that end in an escape"],
     ["02ff00", "a string that is not UTF-8"],
-    ["05", "a nested tuple without an end"],
-    ["0500ff", "a nested tuple without an end after null"],
+    ["05", "an unterminated nested tuple"],
+    ["0500ff", "an unterminated nested tuple after null"],
     ["0515", "a nested tuple that ends within an item"],
     ["15", "an integer without its byte"],
     ["1500", "a leading zero"],
@@ -231,18 +231,18 @@ test("tuple() refuses bytes that it does not write", () => {
     ["12fffe", "a leading zero of a negative integer"],
     ["1d", "a big integer without its length"],
     ["1d08ffffffffffffffff", "a big integer of 8 bytes"],
-    ["1d09010000000000000000".slice(0, -2), "a big integer that is cut"],
+    ["1d09010000000000000000".slice(0, -2), "a truncated big integer"],
     ["1d09000000000000000001", "a big integer with a leading zero"],
     ["0bf70000000000000000", "a big negative integer of 8 bytes"],
     ["0bf6fffeffffffffffffff", "a big negative integer with a leading zero"],
-    ["2180", "a double that is cut"],
+    ["2180", "a truncated double"],
     ["203dd7ffff", "a float of 32 bits"],
     ["25", "the deprecated true"],
     ["3000000000000000000000000000000000", "a UUID"],
     ["33000000000000000000000000", "a versionstamp"],
     ["03", "the deprecated nested tuple"],
     ["ff", "the escape"],
-    ["05".repeat(10_000), "bottomless nesting"],
+    ["05".repeat(10_000), "excessive nesting"],
   ];
   for (const [digits, why] of bad) {
     throwsKind(() => any.decode(parseHex(digits)), "codec", `${digits}: ${why}`);

@@ -63,14 +63,14 @@ test("what somebody has written without the indexes is made right by the next wr
     const now = books.in(await client.snapshot());
     return [(await now.byIsbn.get("1"))?.key, (await now.byIsbn.get("2"))?.key];
   };
-  const writeAround = (isbn: string): Promise<void> =>
+  const writeBypassing = (isbn: string): Promise<void> =>
     client.transaction((txn) => txn.sub("book/", codecs).put(1n, { ...book, isbn }));
   await client.transaction((txn) => books.in(txn).put(1n, book));
-  await writeAround("2");
+  await writeBypassing("2");
   assert.deepEqual(await indexed(), [undefined, undefined]);
   await client.transaction((txn) => books.in(txn).put(1n, book));
   assert.deepEqual(await indexed(), [1n, undefined]);
-  await writeAround("2");
+  await writeBypassing("2");
   assert.deepEqual(await books.reindex(client), { entries: 1, added: 1, removed: 1 });
   assert.deepEqual(await indexed(), [undefined, 1n]);
 });
@@ -81,11 +81,11 @@ test("an entry that was written without the indexes takes nothing from who has i
   const codecs = { key: codec.uint64, value: codec.json<Book>() };
   const book = { isbn: "1", author: "Lem", year: 1961 };
   for (const mode of ["optimistic", "pessimistic"] as const) {
-    for (const leave of ["put", "delete"] as const) {
+    for (const action of ["put", "delete"] as const) {
       await client.transaction((txn) => txn.sub("book/", codecs).put(1n, book));
       await client.transaction((txn) => books.in(txn).put(2n, book), { mode });
       await client.transaction(
-        (txn) => leave === "put" ? books.in(txn).put(1n, { ...book, isbn: "3" }) : books.in(txn).delete(1n),
+        (txn) => action === "put" ? books.in(txn).put(1n, { ...book, isbn: "3" }) : books.in(txn).delete(1n),
         { mode },
       );
       assert.equal((await books.in(await client.snapshot()).byIsbn.get("1"))?.key, 2n);
@@ -117,21 +117,21 @@ test("update() takes bytes that the function has changed in place", async () => 
 });
 
 test("a write costs no more requests than it has to", async () => {
-  const seen: string[] = [];
+  const methods: string[] = [];
   await using cluster = await Playground.start();
   await using client = await connect(cluster, {
-    observe: (event) => event.type === "rpc" && event.method.startsWith("Kv") && seen.push(event.method),
+    observe: (event) => event.type === "rpc" && event.method.startsWith("Kv") && methods.push(event.method),
   });
   const book = { isbn: "1", author: "Lem", year: 1961 };
   await client.transaction((txn) => books.in(txn).put(1n, book));
-  assert.deepEqual(seen.splice(0), ["KvBatchGet", "KvPrewrite"]);
+  assert.deepEqual(methods.splice(0), ["KvBatchGet", "KvPrewrite"]);
   await client.transaction((txn) => books.in(txn).put(1n, { ...book, year: 1962 }));
-  assert.deepEqual(seen.splice(0), ["KvBatchGet", "KvPrewrite"]);
+  assert.deepEqual(methods.splice(0), ["KvBatchGet", "KvPrewrite"]);
   // Whoever leaves a unique value looks whether it is still its own.
   await client.transaction((txn) => books.in(txn).put(1n, { ...book, isbn: "2" }));
-  assert.deepEqual(seen.splice(0), ["KvBatchGet", "KvBatchGet", "KvPrewrite"]);
+  assert.deepEqual(methods.splice(0), ["KvBatchGet", "KvBatchGet", "KvPrewrite"]);
   await client.transaction((txn) => books.in(txn).delete(1n));
-  assert.deepEqual(seen.splice(0), ["KvGet", "KvBatchGet", "KvPrewrite"]);
+  assert.deepEqual(methods.splice(0), ["KvGet", "KvBatchGet", "KvPrewrite"]);
 });
 
 const GOLDEN: readonly (readonly [key: string, value: string])[] = [

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, codec } from "../../../mod.ts";
-import { Claims } from "../../../src/collection/claims.ts";
+import { Reservations } from "../../../src/collection/reservations.ts";
 import { defineCollection, type TransactionRunner } from "../../../src/collection/mod.ts";
 import { inWorld } from "../../helpers/adapter_world.ts";
 import { schemaOf } from "../../helpers/function_schema.ts";
@@ -26,7 +26,7 @@ function fill(client: Client, count: number, special: Record<string, User> = {})
   );
 }
 
-async function everything(client: Client): Promise<unknown> {
+async function scanAll(client: Client): Promise<unknown> {
   return await (await client.snapshot()).scan({}).toArray();
 }
 
@@ -38,9 +38,9 @@ test("a dry run writes nothing and lists the failures of the real run, including
       u103: { name: "B", email: "SAME@x" },
       u399: { name: "C", email: "same@X" },
     });
-    const before = await everything(client);
+    const before = await scanAll(client);
     const dry = await second.migrate(client, { dryRun: true });
-    assert.deepEqual([await everything(client), warnings], [before, []]);
+    assert.deepEqual([await scanAll(client), warnings], [before, []]);
     const real = await second.migrate(client);
     assert.deepEqual(dry, real);
     const { skipped, ...counts } = real;
@@ -127,14 +127,14 @@ test("reindex() does not index a random default, and migrate() stores it", () =>
 test("migrate() does not rewrite with a codec that transforms twice, or with plain JSON", () =>
   inWorld(async ({ client }) => {
     await client.transaction((txn) => txn.put("n/a", "5.0"));
-    const before = await everything(client);
+    const before = await scanAll(client);
     const plain = codec.json<number>();
     const custom = { encode: plain.encode, decode: (bytes: Uint8Array) => plain.decode(bytes) * 100 };
     const failed = [];
     for (const value of [plain, custom, codec.json(schemaOf((n: number) => n * 100))]) {
       failed.push((await defineCollection({ prefix: "n/", key: codec.utf8, value }).migrate(client)).failed);
     }
-    assert.deepEqual([failed, await everything(client)], [[0, 1, 1], before]);
+    assert.deepEqual([failed, await scanAll(client)], [[0, 1, 1], before]);
   }));
 
 test("migrate() splits a page that outgrows a transaction, and reports a record that outgrows an entry", () =>
@@ -178,18 +178,32 @@ test("migrate() rewrites with a randomized codec, as in a rotation of encryption
   }));
 
 test("a dry run's table of unique values reports once that it is full, and keeps what it has", () => {
-  const rule = { name: "byEmail", isUnique: true, of: () => undefined };
+  const spec = { name: "byEmail", isUnique: true, extract: () => undefined };
   const entry = (key: number, owner = key) => ({
-    rule,
+    spec,
     key: Uint8Array.of(key),
     value: Uint8Array.of(owner),
   });
   let reports = 0;
-  const claims = new Claims(() => reports++, 8);
+  const reservations = new Reservations(() => reports++, 8);
   const keys = Array.from({ length: 10 }, (_, i) => i);
-  assert.deepEqual(keys.map((key) => (claims.add(entry(key)), reports)), [0, 0, 0, 0, 0, 0, 1, 1, 1, 1]);
-  assert.deepEqual(keys.map((key) => claims.isOwn(entry(key))), keys.map((key) => key < 6 || undefined));
-  assert.equal(claims.isOwn(entry(1, 2)), false);
+  assert.deepEqual(keys.map((key) => (reservations.add(entry(key)), reports)), [
+    0,
+    0,
+    0,
+    0,
+    0,
+    0,
+    1,
+    1,
+    1,
+    1,
+  ]);
+  assert.deepEqual(
+    keys.map((key) => reservations.isOwner(entry(key))),
+    keys.map((key) => key < 6 || undefined),
+  );
+  assert.equal(reservations.isOwner(entry(1, 2)), false);
 });
 
 test("migrate() leaves the entries of a duplicate as they are, so the previous release can still delete them", () =>

@@ -4,7 +4,7 @@ import { crc64 } from "../bytes/crc64.ts";
 import type { IndexEntry } from "./layout.ts";
 
 /** The unique entries that earlier pages of a dry run would have written, in a fixed-size table of checksums. */
-export class Claims {
+export class Reservations {
   readonly #keys: BigUint64Array;
   /** Zero marks a free slot. */
   readonly #owners: Uint32Array;
@@ -16,8 +16,8 @@ export class Claims {
     [this.#keys, this.#owners, this.#onFull] = [new BigUint64Array(slots), new Uint32Array(slots), onFull];
   }
 
-  add({ rule, key, value }: IndexEntry): void {
-    if (!rule.isUnique) return;
+  add({ spec, key, value }: IndexEntry): void {
+    if (!spec.isUnique) return;
     const capacity = this.#keys.length * 0.75;
     if (this.#size++ === capacity) this.#onFull();
     if (this.#size > capacity) return;
@@ -27,7 +27,7 @@ export class Claims {
   }
 
   /** Whether the entry's record has claimed it; undefined if no record has. */
-  isOwn({ key, value }: IndexEntry): boolean | undefined {
+  isOwner({ key, value }: IndexEntry): boolean | undefined {
     const owner = this.#owners[this.#slotOf(crc64(key))];
     return owner === 0 ? undefined : owner === ownerHashOf(value);
   }
