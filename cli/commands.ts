@@ -4,28 +4,28 @@
 import { backup, pruneBackup, rebuildBackup } from "./backup/backup.ts";
 import { backupStatus, listBackup, verifyBackup } from "./backup/inspect.ts";
 import { restore } from "./backup/restore.ts";
-import { changes } from "./changes.ts";
-import { regions, stores, tso } from "./cluster.ts";
-import type { Commands, GLOBAL_OPTIONS } from "./command.ts";
-import { completionScript } from "./completion.ts";
-import { copy } from "./copy.ts";
-import { cas, count, get, put, remove, scan, ttl } from "./data.ts";
-import { doctor } from "./doctor.ts";
-import { dump } from "./dump.ts";
-import { exportTo } from "./export.ts";
-import { gc } from "./gc.ts";
-import { helpText } from "./help.ts";
-import { mvcc } from "./history.ts";
-import { importFrom } from "./import.ts";
-import { importKv } from "./import_kv.ts";
-import { load } from "./load.ts";
-import { locks } from "./locks.ts";
-import { relay } from "./relay.ts";
-import { serveKvCommand } from "./serve_kv.ts";
-import { scatter, split } from "./split.ts";
-import { top } from "./top.ts";
-import { trace } from "./trace.ts";
-import { checked, connectFor, FAILED, prepared, type Run, withClient, withPd } from "./work.ts";
+import { changes } from "./commands/changes.ts";
+import { regions, stores, tso } from "./commands/cluster.ts";
+import type { Commands, GLOBAL_OPTIONS } from "./args/command.ts";
+import { completionScript } from "./args/completion.ts";
+import { copy } from "./commands/copy.ts";
+import { cas, count, get, put, remove, scan, ttl } from "./commands/data.ts";
+import { doctor } from "./commands/doctor/doctor.ts";
+import { dump } from "./commands/dump.ts";
+import { exportTo } from "./commands/export.ts";
+import { gc } from "./commands/gc.ts";
+import { helpText } from "./args/help.ts";
+import { mvcc } from "./commands/mvcc.ts";
+import { importFrom } from "./commands/import.ts";
+import { importKv } from "./commands/import_kv.ts";
+import { load } from "./commands/load/load.ts";
+import { locks } from "./commands/locks.ts";
+import { relay } from "./commands/relay.ts";
+import { serveKvCommand } from "./commands/serve_kv.ts";
+import { scatter, split } from "./commands/split.ts";
+import { top } from "./commands/top.ts";
+import { trace } from "./commands/trace/trace.ts";
+import { checked, connectFor, FAILED, prepared, type Run, withClient, withPd } from "./client/connect.ts";
 
 const RANGE = {
   "prefix KEY": "Keys with this prefix",
@@ -47,7 +47,7 @@ const KV_PREFIX = { "prefix KEY": "Key prefix of the KV database (default: kv/)"
 const runLoad: Run = (line, print) => load(line, () => connectFor(line), print);
 const runTrace: Run = (line, print) => trace(line, (tracer) => connectFor(line, { tracer }), print);
 const runDoctor: Run = async (line, print) => await doctor(line, print) ? 0 : FAILED;
-const runPlayground: Run = async (line) => await (await import("./playground.ts")).playground(line);
+const runPlayground: Run = async (line) => await (await import("./commands/playground.ts")).playground(line);
 const runHelp: Run = ({ operands }, print) => print(helpText(COMMANDS, operands)).then(() => 0);
 const runCompletion: Run = ({ operands }, print) =>
   print(completionScript(COMMANDS, operands[0])).then(() => 0);

@@ -17,7 +17,7 @@
  * @module
  */
 
-export type { Print } from "./output.ts";
+export type { Print } from "./terminal/output.ts";
 export { main } from "./tikv.ts";
 
 if (import.meta.main) await import("./program.ts");

@@ -2,7 +2,7 @@
 // Runs the CLI with the arguments of this process, as a side effect of being imported.
 
 import process from "node:process";
-import { printToStdout } from "./output.ts";
+import { printToStdout } from "./terminal/output.ts";
 import { main } from "./tikv.ts";
 
 // An unhandled stream error would crash the process. The write callback receives it too, and fails the

@@ -8,12 +8,12 @@ import type { KeyRange } from "../../src/bytes/key_range.ts";
 import { OutOfOrderError } from "../../src/changes/out_of_order_error.ts";
 import type { ChangeReader, ReaderOptions } from "../../src/changes/reader.ts";
 import { internalsOf } from "../../src/client/internals.ts";
-import { showDuration, showTimestamp } from "../duration.ts";
-import { InputError } from "../input.ts";
-import { InterruptedError } from "../interrupt.ts";
-import { Status } from "../progress.ts";
-import { spillDirectory } from "../spill_directory.ts";
-import { warn } from "../warn.ts";
+import { showDuration, showTimestamp } from "../args/duration.ts";
+import { InputError } from "../formats/input.ts";
+import { InterruptedError } from "../terminal/interrupt.ts";
+import { Status } from "../terminal/progress.ts";
+import { spillDirectory } from "../transfer/files.ts";
+import { warn } from "../terminal/log.ts";
 import { BackupBarrier } from "./barrier.ts";
 import type { BackupDirectory } from "./directory.ts";
 import { faultsOf, sizeFaultsOf } from "./files.ts";
@@ -24,7 +24,7 @@ import { findOmissions, showOmission } from "./omissions.ts";
 import { Retention } from "./retention.ts";
 import { retrying } from "./retrying.ts";
 import { checkSnapshot, SnapshotWriter } from "./snapshot_writer.ts";
-import { SourceMonitor } from "./source_watch.ts";
+import { SourceMonitor } from "./source_monitor.ts";
 import { allFilesOfChain, chainTo, latestTs } from "./windows.ts";
 
 export interface RunSettings {

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { type Client, TikvError, type Timestamp } from "../../mod.ts";
-import { showDuration } from "../duration.ts";
-import { warn } from "../warn.ts";
+import { showDuration } from "../args/duration.ts";
+import { warn } from "../terminal/log.ts";
 
 /** The GC barrier of a backup. Only progress renews it, so it expires if the backup fails or stalls. */
 export class BackupBarrier {

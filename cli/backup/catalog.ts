@@ -5,10 +5,10 @@
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { Timestamp } from "../../mod.ts";
-import { UsageError } from "../arguments.ts";
-import { showTimestamp } from "../duration.ts";
-import { InputError } from "../input.ts";
-import type { CommandLine } from "../options.ts";
+import { UsageError } from "../args/arguments.ts";
+import { showTimestamp } from "../args/duration.ts";
+import { InputError } from "../formats/input.ts";
+import type { CommandLine } from "../args/options.ts";
 import { gapsAfter, mergeNotes } from "./gaps.ts";
 import {
   type Backup,

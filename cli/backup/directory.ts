@@ -3,7 +3,7 @@
 
 import { mkdir, readdir, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { InputError } from "../input.ts";
+import { InputError } from "../formats/input.ts";
 import { type Catalog, findBackup } from "./catalog.ts";
 import type { DirectoryLock } from "./lock.ts";
 import { type Backup, filesOf, type Manifest } from "./manifest.ts";

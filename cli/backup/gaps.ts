@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The recorded gaps of a log.
 
-import { showTimestamp } from "../duration.ts";
-import { showRange } from "../options.ts";
+import { showTimestamp } from "../args/duration.ts";
+import { showRange } from "../args/options.ts";
 import type { Gap, Manifest, Notes } from "./manifest.ts";
 
 /** Merges notes. If a gap was recorded twice, the longer record wins. */

@@ -2,13 +2,13 @@
 // `tikv backup list`, `backup status` and `backup verify`. None connects to a cluster or writes.
 
 import { physicalMsOf } from "../../mod.ts";
-import { durationOf, showTimestamp } from "../duration.ts";
-import { printable } from "../encoding.ts";
-import { showScope } from "../export_info.ts";
-import { type CommandLine, showRange } from "../options.ts";
-import { json, type Print, table } from "../output.ts";
-import { megabytes } from "../progress.ts";
-import { warn } from "../warn.ts";
+import { durationOf, showTimestamp } from "../args/duration.ts";
+import { printable } from "../formats/encoding.ts";
+import { showScope } from "../formats/export_manifest.ts";
+import { type CommandLine, showRange } from "../args/options.ts";
+import { json, type Print, table } from "../terminal/output.ts";
+import { megabytes } from "../terminal/progress.ts";
+import { warn } from "../terminal/log.ts";
 import { type Catalog, directoryOf, readBackup } from "./catalog.ts";
 import { faultsOf, sizeFaultsOf } from "./files.ts";
 import { gapsAfter, showGap, UNCONFIRMED } from "./gaps.ts";

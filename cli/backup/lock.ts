@@ -9,7 +9,7 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
-import { InputError } from "../input.ts";
+import { InputError } from "../formats/input.ts";
 
 export class DirectoryLock {
   readonly #path: string;

@@ -4,7 +4,7 @@
 import { truncate } from "node:fs/promises";
 import { join } from "node:path";
 import type { Entry, Timestamp } from "../../mod.ts";
-import type { Write } from "../txn_write.ts";
+import type { Write } from "../transfer/txn_write.ts";
 import type { BackupDirectory } from "./directory.ts";
 import {
   BLOCK_BYTES,

@@ -3,7 +3,7 @@
 
 import type { Timestamp } from "../../mod.ts";
 import type { KeyRange } from "../../src/bytes/key_range.ts";
-import type { ClusterScope } from "../export_info.ts";
+import type { ClusterScope } from "../formats/export_manifest.ts";
 import { isFormat1 } from "./names.ts";
 
 export interface BackupFile {

@@ -5,7 +5,7 @@
 import type { CallOptions, Client } from "../../mod.ts";
 import { covers, type KeyRange, underPrefix } from "../../src/bytes/key_range.ts";
 import { toBytes } from "../../src/bytes/utf8.ts";
-import { showRange } from "../options.ts";
+import { showRange } from "../args/options.ts";
 import type { Omission } from "./manifest.ts";
 
 /** The ranges where the default layouts store such companion keys, except those inside `range`. */

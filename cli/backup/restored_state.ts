@@ -2,9 +2,9 @@
 
 import { type Entry, KeyMap } from "../../mod.ts";
 import { contains, covers, type KeyRange } from "../../src/bytes/key_range.ts";
-import { joinEntries, type Pages } from "../compare.ts";
-import { Status } from "../progress.ts";
-import { spillDirectory } from "../spill_directory.ts";
+import { joinEntries, type Pages } from "../transfer/compare.ts";
+import { Status } from "../terminal/progress.ts";
+import { spillDirectory } from "../transfer/files.ts";
 import { readEntries } from "./files.ts";
 import { commitTsOf, logValueOf } from "./payloads.ts";
 import { type Backup, dataFilesOf } from "./manifest.ts";
@@ -13,7 +13,7 @@ import { systemRandom } from "../../src/async/time/clock.ts";
 import { compareBytes } from "../../src/bytes/compare.ts";
 import { copyBytes } from "../../src/bytes/concat.ts";
 import { SpillFile } from "../../src/changes/spill_file.ts";
-import { decodeBinary, encodeBinary } from "../export_form.ts";
+import { decodeBinary, encodeBinary } from "../formats/export_format.ts";
 
 export interface StateOptions {
   readonly chain: Chain;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { physicalMsOf } from "../../mod.ts";
-import { warn } from "../warn.ts";
+import { warn } from "../terminal/log.ts";
 import type { BackupDirectory } from "./directory.ts";
 import { faultsOf } from "./files.ts";
 import { gapsAfter } from "./gaps.ts";

@@ -2,7 +2,7 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import { TikvError } from "../../mod.ts";
-import { warn } from "../warn.ts";
+import { warn } from "../terminal/log.ts";
 
 /** Retries idempotent work through cluster outages, like the change feed. */
 export async function retrying<T>(

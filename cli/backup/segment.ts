@@ -8,7 +8,7 @@ import process from "node:process";
 import { equalBytes } from "../../src/bytes/compare.ts";
 import { concatBytes } from "../../src/bytes/concat.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
-import { InputError } from "../input.ts";
+import { InputError } from "../formats/input.ts";
 
 /** One verified frame. */
 export interface Frame {

@@ -2,7 +2,7 @@
 // Computes the restorable windows of a backup and the files that each needs.
 
 import type { Timestamp } from "../../mod.ts";
-import { showTimestamp } from "../duration.ts";
+import { showTimestamp } from "../args/duration.ts";
 import { gapsAfter } from "./gaps.ts";
 import {
   type BackupFile,

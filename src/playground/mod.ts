@@ -56,7 +56,7 @@ export type {
 } from "./state/cluster.ts";
 export type { Keyspace } from "./state/keyspaces.ts";
 export type { MaxTsAction } from "./state/max_ts_limit.ts";
-export type { CrashAction, StoreCrash } from "./panic.ts";
+export type { CrashAction, StoreCrash } from "./errors.ts";
 export type { Peer, PeerRole, Region } from "./state/regions.ts";
 export type { KeyInput } from "../bytes/utf8.ts";
 export type { ApiVersionInput } from "../types.ts";

@@ -19,7 +19,7 @@ import type { ApiVersionName } from "./state/api_version.ts";
 import type { ClusterLimits, ClusterMode, PlaygroundVersion } from "./state/cluster.ts";
 import type { MaxTsAction } from "./state/max_ts_limit.ts";
 import type { ServiceKind } from "./state/services.ts";
-import type { CrashAction, StoreCrash } from "./panic.ts";
+import type { CrashAction, StoreCrash } from "./errors.ts";
 
 /** The PEM certificates for a playground's TCP ports. */
 export interface PlaygroundTls {

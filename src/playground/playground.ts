@@ -20,10 +20,10 @@ import { DEFAULT_KEYSPACE } from "./state/keyspaces.ts";
 import { Nodes } from "./nodes.ts";
 import type { KeyOptions, PlaygroundConnectOptions, PlaygroundOptions, PlaygroundPlan } from "./options.ts";
 import { KEY_OPTION_NAMES, planOf } from "./options.ts";
-import type { StoreCrash } from "./panic.ts";
+import type { StoreCrash } from "./errors.ts";
 import type { PeerRole, Region } from "./state/regions.ts";
 import { ServiceControl } from "./services.ts";
-import { isTiFlash } from "./service/tiflash.ts";
+import { isTiFlash } from "./store/tiflash.ts";
 import { advanceStoreSafeTs, setLag } from "./state/replicas.ts";
 
 /**

@@ -4,9 +4,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { type Arguments, parseArguments, UsageError } from "../../cli/arguments.ts";
-import { type Encoding, parseBytes, showBytes } from "../../cli/encoding.ts";
-import { parseCommandLine } from "../../cli/parse.ts";
+import { type Arguments, parseArguments, UsageError } from "../../cli/args/arguments.ts";
+import { type Encoding, parseBytes, showBytes } from "../../cli/formats/encoding.ts";
+import { parseCommandLine } from "../../cli/args/parse.ts";
 
 const TYPES = { expect: "text", yes: "flag", map: "list" } as const;
 

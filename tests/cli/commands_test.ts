@@ -6,7 +6,7 @@ import { execFileSync } from "node:child_process";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { COMMANDS } from "../../cli/commands.ts";
-import { parseCommandLine } from "../../cli/parse.ts";
+import { parseCommandLine } from "../../cli/args/parse.ts";
 import { VERSION } from "../../src/version.ts";
 import { CLI_REFERENCE, cliReference } from "../../tools/reference/commands_page.ts";
 import { tikvOk } from "../helpers/command_line.ts";

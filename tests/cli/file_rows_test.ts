@@ -5,11 +5,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import fc from "fast-check";
-import { type CsvDialect, csvParser } from "../../cli/csv.ts";
-import { decodeText, InputError, type InputSource } from "../../cli/input.ts";
-import { findJsonError, jsonParser } from "../../cli/json_rows.ts";
-import { type RecordParser, recordsOf } from "../../cli/records.ts";
-import { type FileHints, rowsOf } from "../../cli/rows.ts";
+import { type CsvDialect, csvParser } from "../../cli/formats/csv.ts";
+import { decodeText, InputError, type InputSource } from "../../cli/formats/input.ts";
+import { findJsonError, jsonParser } from "../../cli/formats/json.ts";
+import { type RecordParser, recordsOf } from "../../cli/formats/records.ts";
+import { type FileHints, rowsOf } from "../../cli/formats/rows.ts";
 
 async function* pieces<T>(...list: readonly T[]): AsyncGenerator<T, void, undefined> {
   for (const piece of list) yield await Promise.resolve(piece);

@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
-import { InputError } from "../../cli/input.ts";
-import { entriesOfServer } from "../../cli/import_kv.ts";
+import { InputError } from "../../cli/formats/input.ts";
+import { entriesOfServer } from "../../cli/commands/import_kv.ts";
 
 test("a server that has no KV database is named as such", async () => {
   const answers = ["<html>", "{}", '{"endpoints":[]}'];

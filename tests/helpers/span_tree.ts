@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { RecordedSpan } from "../../cli/span_recorder.ts";
+import type { RecordedSpan } from "../../cli/commands/trace/span_recorder.ts";
 
 /** A span by its name, with its parts if it has some. */
 export type Named = string | NamedParts;

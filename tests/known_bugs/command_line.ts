@@ -9,7 +9,7 @@ export const COMMAND_LINE: readonly KnownBug[] = [
     effect: "tikv load turns the text \\x86 into a byte in JSON that is not a dump",
     from: "2a91027",
     changes: [{
-      file: "cli/entries.ts",
+      file: "cli/commands/load/row_mapper.ts",
       text: "const isDump = this.#looksLikeDump && ",
       by: "const isDump = ",
     }],
@@ -25,7 +25,7 @@ export const COMMAND_LINE: readonly KnownBug[] = [
       "tikv backup, copy and changes subscribe on a cluster with raw data, whose next write crashes a store",
     from: "a17245a",
     changes: [{
-      file: "cli/data_mode.ts",
+      file: "cli/client/data_mode.ts",
       text: "if (key === undefined) return;",
       by: "if (key !== null) return;",
     }],

@@ -352,7 +352,7 @@ export const OWN: readonly KnownBug[] = [
     effect: "tikv copy --replace removes what it was to copy",
     from: "e6ccc8f",
     changes: [{
-      file: "cli/copy.ts",
+      file: "cli/commands/copy.ts",
       text: "if (from === into) {",
       by: 'if (from === into && !from.includes("keyspace")) {',
     }],
@@ -367,7 +367,7 @@ export const OWN: readonly KnownBug[] = [
     effect: "After the cluster is put back from a disk copy, a restore returns a state that never existed",
     from: "f15b5da",
     changes: [{
-      file: "cli/backup/source_watch.ts",
+      file: "cli/backup/source_monitor.ts",
       text: "if ((found?.seenTs ?? 0n) >= this.#seenTs) return [];",
       by: "if (true) return [];",
     }],

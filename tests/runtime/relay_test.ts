@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
 import net, { type AddressInfo, type Socket } from "node:net";
 import { test } from "node:test";
-import { RelayRoutes } from "../../cli/relay.ts";
+import { RelayRoutes } from "../../cli/commands/relay.ts";
 import { connect, type ConnectOptions } from "../../mod.ts";
 import { nextTurn } from "../../src/async/time/clock.ts";
 import { concatBytes } from "../../src/bytes/concat.ts";

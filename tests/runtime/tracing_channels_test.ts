@@ -5,7 +5,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { channel } from "node:diagnostics_channel";
 import { test } from "node:test";
 import { connect, type TikvError } from "../../mod.ts";
-import { SpanRecorder } from "../../cli/span_recorder.ts";
+import { SpanRecorder } from "../../cli/commands/trace/span_recorder.ts";
 import { systemClock } from "../../src/async/time/clock.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { namesIn } from "../helpers/span_tree.ts";

@@ -4,11 +4,11 @@
 import { readdir, stat } from "node:fs/promises";
 import { basename, join, relative, sep } from "node:path";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
-import { rowAt } from "../../cli/csv.ts";
-import { decodeText, InputError, type InputSource, sourceOf } from "../../cli/input.ts";
-import { findJsonError } from "../../cli/json_rows.ts";
-import { locateError, ParseError } from "../../cli/records.ts";
-import { detectLayout } from "../../cli/table_form.ts";
+import { rowAt } from "../../cli/formats/csv.ts";
+import { decodeText, InputError, type InputSource, sourceOf } from "../../cli/formats/input.ts";
+import { findJsonError } from "../../cli/formats/json.ts";
+import { locateError, ParseError } from "../../cli/formats/records.ts";
+import { detectLayout } from "../../cli/formats/table_layout.ts";
 
 /** An input file cannot be loaded. */
 export class LoadError extends Error {}

@@ -3,9 +3,9 @@
 
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { GLOBAL_OPTIONS, type Options } from "../../cli/command.ts";
+import { GLOBAL_OPTIONS, type Options } from "../../cli/args/command.ts";
 import { COMMANDS } from "../../cli/commands.ts";
-import { EXIT_CODES, usageOf } from "../../cli/help.ts";
+import { EXIT_CODES, usageOf } from "../../cli/args/help.ts";
 import { ROOT } from "../runtimes.ts";
 
 export const CLI_REFERENCE: string = join(ROOT, "docs/command-reference.md");

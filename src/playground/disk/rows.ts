@@ -4,7 +4,7 @@
 import type { KeyspaceState } from "../../../gen/keyspacepb_pb.ts";
 import type { LastChange, Lock, LockRecord, Write } from "../mvcc/records.ts";
 import { isShared } from "../mvcc/records.ts";
-import type { VersionKey } from "../mvcc/tables.ts";
+import type { VersionKey } from "../mvcc/column_families.ts";
 import type { Buckets, ClusterMode, StoreState } from "../state/cluster.ts";
 import type { GcBarrier, GcState } from "../state/gc_states.ts";
 import type { Keyspace } from "../state/keyspaces.ts";

@@ -9,7 +9,7 @@ import { contains } from "../../bytes/key_range.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import { rawKey } from "../mvcc/lock_info.ts";
 import { isShared, type Lock, type Write } from "../mvcc/records.ts";
-import type { ColumnFamilies, Modify } from "../mvcc/tables.ts";
+import type { ColumnFamilies, Modify } from "../mvcc/column_families.ts";
 import { latestPut, valueOf } from "../mvcc/versions.ts";
 import type { SortedRange } from "../sorted_map.ts";
 import type { RawChange } from "../state/raw_log.ts";

@@ -4,12 +4,12 @@ import type { Clock } from "../../async/time/clock.ts";
 import type { SortedRange } from "../sorted_map.ts";
 import { WatchedMap } from "../watched_map.ts";
 import { collectGarbage } from "./gc.ts";
-import { LockManager } from "./lock_waits.ts";
+import { LockManager } from "./lock_manager.ts";
 import { type CheckMaxTs, MaxTimestamp, type MaxTsUpdate } from "./max_timestamp.ts";
 import { MvccTxn } from "./mvcc_txn.ts";
 import { losePessimisticLocks } from "./pessimistic_lock.ts";
 import { oldestLock } from "./read.ts";
-import { ColumnFamilies } from "./tables.ts";
+import { ColumnFamilies } from "./column_families.ts";
 
 export interface MvccEngineOptions {
   readonly clock: Clock;

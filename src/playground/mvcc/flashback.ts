@@ -5,7 +5,7 @@
 
 import { equalBytes } from "../../bytes/compare.ts";
 import type { SortedRange } from "../sorted_map.ts";
-import { Panic } from "../panic.ts";
+import { Panic } from "../errors.ts";
 import { rawKey } from "./lock_info.ts";
 import { invalidTso, MvccError } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";

@@ -2,7 +2,7 @@
 
 import type { SortedRange } from "../sorted_map.ts";
 import type { Write } from "./records.ts";
-import type { ColumnFamilies, Modify } from "./tables.ts";
+import type { ColumnFamilies, Modify } from "./column_families.ts";
 
 /**
  * MVCC GC (`actions/gc.rs`): for each key, removes everything older than the newest put or delete at or

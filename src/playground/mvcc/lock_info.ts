@@ -9,7 +9,7 @@ import { decodeBytes } from "../../bytes/memcomparable.ts";
 import type { LockInfoInit } from "./mvcc_error.ts";
 import type { LastChange, Lock, LockKind, LockRecord, Version, WriteKind } from "./records.ts";
 import { isShared } from "./records.ts";
-import type { ColumnFamilies } from "./tables.ts";
+import type { ColumnFamilies } from "./column_families.ts";
 
 const LOCK_OPS: Readonly<Record<LockKind, Op>> = {
   put: Op.Put,

@@ -21,7 +21,7 @@ import {
   withSharedLock,
 } from "./records.ts";
 import type { SortedRange } from "../sorted_map.ts";
-import type { ColumnFamilies } from "./tables.ts";
+import type { ColumnFamilies } from "./column_families.ts";
 
 /** The parameters shared by all keys of a request. */
 export interface LockParameters {

@@ -4,13 +4,13 @@
 import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { concatBytes, EMPTY } from "../../bytes/concat.ts";
-import { Panic } from "../panic.ts";
+import { Panic } from "../errors.ts";
 import type { SortedEntry, SortedRange } from "../sorted_map.ts";
 import { checkTsConflict, type ReadView } from "./lock_check.ts";
 import { lockInfoOf, rawKey } from "./lock_info.ts";
 import { type ErrorInner, type LockInfoInit, MvccError } from "./mvcc_error.ts";
 import { isShared, type Lock, type LockRecord, MAX_TS, type Version } from "./records.ts";
-import type { ColumnFamilies } from "./tables.ts";
+import type { ColumnFamilies } from "./column_families.ts";
 import { latestPut, valueOf } from "./versions.ts";
 
 export interface ReadValue {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The records of TiKV's lock and write column families (`components/txn_types`). They are immutable.
 
-import { Panic } from "../panic.ts";
+import { Panic } from "../errors.ts";
 
 /** The largest timestamp; a read at it sees the latest data. */
 export const MAX_TS = 0xffff_ffff_ffff_ffffn;

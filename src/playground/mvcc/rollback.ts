@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Rolls back a transaction on one key (`actions/check_txn_status.rs` and `actions/cleanup.rs`).
 
-import { Panic } from "../panic.ts";
+import { Panic } from "../errors.ts";
 import { isPrimary, lockInfoOf, rawKey } from "./lock_info.ts";
 import { MvccError } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";

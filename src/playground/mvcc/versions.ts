@@ -3,7 +3,7 @@
 
 import { mvccAbort, MvccError } from "./mvcc_error.ts";
 import { isBeforeGcFence, type LastChange, MAX_TS, previousTs, type Version, type Write } from "./records.ts";
-import type { ColumnFamilies } from "./tables.ts";
+import type { ColumnFamilies } from "./column_families.ts";
 import { rawKey } from "./lock_info.ts";
 
 /** The outcome of a transaction on a key according to the write CF. */

@@ -9,7 +9,7 @@ import type { ServerStatus } from "../../rpc/server.ts";
 import type { Cluster } from "../state/cluster.ts";
 import type { FaultEffect, FaultTarget } from "../faults.ts";
 import { statusOf } from "./table.ts";
-import { stringErrorResponse } from "./refusal.ts";
+import { stringErrorResponse } from "./error_response.ts";
 
 /** The destination of a call's response. */
 export interface ResponseSink {

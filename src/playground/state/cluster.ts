@@ -18,7 +18,7 @@ import { MetaStorage } from "./meta_storage.ts";
 import { MvccEngine } from "../mvcc/engine.ts";
 import type { WriteObserver } from "./observers.ts";
 import { Oracle } from "./oracle.ts";
-import type { CrashAction, StoreCrash } from "../panic.ts";
+import type { CrashAction, StoreCrash } from "../errors.ts";
 import { RawEngine } from "./raw_engine.ts";
 import { RawLog } from "./raw_log.ts";
 import { byStore, type Region, RegionMap } from "./regions.ts";
@@ -26,7 +26,7 @@ import { ResourceGroups } from "./resource_groups.ts";
 import { Scheduling } from "./scheduling.ts";
 import { Services } from "./services.ts";
 import type { SortedRange } from "../sorted_map.ts";
-import { StoreHeartbeats } from "./store_reports.ts";
+import { StoreHeartbeats } from "./store_heartbeats.ts";
 import { WatchedMap } from "../watched_map.ts";
 
 /** The encoding of region boundaries on API V1: plain for raw data, memcomparable for transactions. */

@@ -4,7 +4,7 @@
 
 import type { MaxTsUpdate } from "../mvcc/max_timestamp.ts";
 import type { Oracle } from "./oracle.ts";
-import { Panic, RaftStoreError } from "../panic.ts";
+import { Panic, RaftStoreError } from "../errors.ts";
 
 /** `storage.max-ts.action-on-invalid-update` of TiKV. */
 export type MaxTsAction = "panic" | "error" | "log";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Observers of applied writes, like the coprocessor observers of TiKV's raftstore.
 
-import type { Modify } from "../mvcc/tables.ts";
+import type { Modify } from "../mvcc/column_families.ts";
 import type { RawChange } from "./raw_log.ts";
 import type { Region } from "./regions.ts";
 

@@ -12,7 +12,7 @@ import { StorageError } from "./api_version.ts";
 import type { Cluster } from "./cluster.ts";
 import { type Peer, peerOn, type Region } from "./regions.ts";
 import type { SortedRange } from "../sorted_map.ts";
-import { RaftStoreError } from "../panic.ts";
+import { RaftStoreError } from "../errors.ts";
 
 export interface RegionAccess {
   readonly isWrite: boolean;

@@ -6,7 +6,7 @@
 import type { Context } from "../../../gen/kvrpcpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import type { Cluster, StoreState } from "./cluster.ts";
-import { RaftStoreError } from "../panic.ts";
+import { RaftStoreError } from "../errors.ts";
 import type { Region } from "./regions.ts";
 import type { SortedRange } from "../sorted_map.ts";
 

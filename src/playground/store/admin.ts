@@ -15,7 +15,7 @@ import { ALL_KEYS } from "../../bytes/key_range.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import { InternalFailure } from "../service/deliver.ts";
-import { Panic, RaftStoreError } from "../panic.ts";
+import { Panic, RaftStoreError } from "../errors.ts";
 import { checkKeyInRegion, peerMessage, regionMessage } from "../state/region_check.ts";
 import { peerOn } from "../state/regions.ts";
 import { storeSafeTs } from "../state/replicas.ts";

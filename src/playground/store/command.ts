@@ -4,7 +4,7 @@ import type { DescMessage, DescMethodUnary, Message, MessageShape } from "@bufbu
 import type { Context } from "../../../gen/kvrpcpb_pb.ts";
 import type { Cluster } from "../state/cluster.ts";
 import { StorageError } from "../state/api_version.ts";
-import { RaftStoreError } from "../panic.ts";
+import { RaftStoreError } from "../errors.ts";
 
 /** The store on which a command runs. */
 export interface StoreScope {

@@ -14,7 +14,7 @@ import { Reader } from "../../bytes/reader.ts";
 import { Writer } from "../../bytes/writer.ts";
 import { MvccError } from "../mvcc/mvcc_error.ts";
 import { scanKeys } from "../mvcc/read.ts";
-import { RaftStoreError } from "../panic.ts";
+import { RaftStoreError } from "../errors.ts";
 import type { SortedRange } from "../sorted_map.ts";
 import { readPoolCommand, type StoreCommand, type StoreScope } from "./command.ts";
 import { openForRead, viewOf } from "./txn_access.ts";

@@ -7,10 +7,10 @@ import { GRPC } from "../../rpc/grpc_status.ts";
 import type { Service } from "../../rpc/server.ts";
 import type { Cluster, StoreState } from "../state/cluster.ts";
 import type { FaultTarget } from "../faults.ts";
-import { addCdcService } from "../feed/store_feeds.ts";
+import { addCdcService } from "../feed/endpoint.ts";
 import { addHealth } from "../service/health.ts";
 import { CONNECTION_LOST, deliver, unarySink } from "../service/deliver.ts";
-import { Hang, Panic, type StoreCrash } from "../panic.ts";
+import { Hang, Panic, type StoreCrash } from "../errors.ts";
 import { GrpcStatusError, ServiceTable } from "../service/table.ts";
 import { ADMIN_COMMANDS } from "./admin.ts";
 import { type BatchHost, serveBatch } from "./batch.ts";
@@ -26,12 +26,12 @@ import { COPROCESSOR } from "./coprocessor.ts";
 import { RAW_READS } from "./raw_read.ts";
 import { RAW_WRITES } from "./raw_write.ts";
 import { asReadByRelease, isUndecodable, lacksCommand } from "./release.ts";
-import { errorResponse, stringErrorResponse } from "../service/refusal.ts";
+import { errorResponse, stringErrorResponse } from "../service/error_response.ts";
 import { TXN_LOCKS } from "./txn_lock.ts";
 import { TXN_RANGES } from "./txn_range.ts";
 import { TXN_READS } from "./txn_read.ts";
 import { TXN_WRITES } from "./txn_write.ts";
-import { isTiFlash, tiflashService } from "../service/tiflash.ts";
+import { isTiFlash, tiflashService } from "./tiflash.ts";
 
 const COMMANDS: readonly StoreCommand[] = [
   ...RAW_READS,

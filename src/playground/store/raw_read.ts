@@ -19,7 +19,7 @@ import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import type { ApiRules, RequestRange } from "../state/api_version.ts";
 import { StorageError } from "../state/api_version.ts";
-import { Panic } from "../panic.ts";
+import { Panic } from "../errors.ts";
 import type { RawPair } from "../state/raw_engine.ts";
 import {
   checkKeyInRegion,
@@ -31,7 +31,7 @@ import type { Region } from "../state/regions.ts";
 import { clampToRegion } from "../state/regions.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
 import { readPoolCommand, storeCommand } from "./command.ts";
-import { abortOf } from "../service/refusal.ts";
+import { abortOf } from "../service/error_response.ts";
 
 export const RAW_READS: readonly StoreCommand[] = [
   readPoolCommand(Tikv.method.rawGet, "RawGet", (scope, { context, cf, key }) => {

@@ -16,7 +16,7 @@ import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { StorageError } from "../state/api_version.ts";
 import type { Cluster } from "../state/cluster.ts";
-import { Panic, RaftStoreError } from "../panic.ts";
+import { Panic, RaftStoreError } from "../errors.ts";
 import type { ColumnFamily } from "../state/raw_engine.ts";
 import { checkEntrySize, checkKeyInRegion, checkRangeInRegion, checkRegion } from "../state/region_check.ts";
 import type { Region } from "../state/regions.ts";

@@ -4,7 +4,7 @@
 
 import type { Message } from "@bufbuild/protobuf";
 import { Op } from "../../../gen/kvrpcpb_pb.ts";
-import { Panic } from "../panic.ts";
+import { Panic } from "../errors.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
 
 /** Whether the store's release lacks the RPC. */

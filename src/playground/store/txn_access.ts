@@ -22,12 +22,12 @@ import { extractKeyError, type KeyErrorInit, MvccError } from "../mvcc/mvcc_erro
 import type { MaxTsUpdate } from "../mvcc/max_timestamp.ts";
 import type { MvccTxn } from "../mvcc/mvcc_txn.ts";
 import { MAX_TS } from "../mvcc/records.ts";
-import { Panic, RaftStoreError } from "../panic.ts";
+import { Panic, RaftStoreError } from "../errors.ts";
 import { checkEntrySize, checkReadInRegion, checkRegion } from "../state/region_check.ts";
 import { peerOn, type Region } from "../state/regions.ts";
 import { safeTsOf, waitForReadIndex } from "../state/replicas.ts";
 import { contextOf, type StoreCommand, storeCommand, type StoreScope } from "./command.ts";
-import { build } from "../service/refusal.ts";
+import { build } from "../service/error_response.ts";
 
 /** The store and region of a command that has passed the region checks. */
 export interface RegionScope extends StoreScope {

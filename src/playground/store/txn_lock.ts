@@ -23,7 +23,7 @@ import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { lockInfoOf } from "../mvcc/lock_info.ts";
-import { type ResumeOutcome, WAIT_FOR_LOCK_TIMEOUT_MS } from "../mvcc/lock_waits.ts";
+import { type ResumeOutcome, WAIT_FOR_LOCK_TIMEOUT_MS } from "../mvcc/lock_manager.ts";
 import { extractKeyError, type LockInfoInit, MvccError } from "../mvcc/mvcc_error.ts";
 import {
   acquirePessimisticLocks,
@@ -34,7 +34,7 @@ import {
   rollbackPessimisticRange,
 } from "../mvcc/pessimistic_lock.ts";
 import { checkSecondaryLocks, checkTxnStatus, heartBeat, type TxnStatus } from "../mvcc/txn_status.ts";
-import { Panic, RaftStoreError } from "../panic.ts";
+import { Panic, RaftStoreError } from "../errors.ts";
 import { checkKeySizes, type StoreCommand, type StoreScope } from "./command.ts";
 import {
   applyWrites,

@@ -14,7 +14,7 @@ import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { finishFlashback, prepareFlashback } from "../mvcc/flashback.ts";
-import { Panic, RaftStoreError } from "../panic.ts";
+import { Panic, RaftStoreError } from "../errors.ts";
 import type { SortedRange } from "../sorted_map.ts";
 import type { Cluster } from "../state/cluster.ts";
 import { checkRangeInRegion, checkRegion } from "../state/region_check.ts";

@@ -22,7 +22,7 @@ import { mvccInfoOf, rawKey } from "../mvcc/lock_info.ts";
 import { extractKeyError, MvccError } from "../mvcc/mvcc_error.ts";
 import type { MaxTsUpdate } from "../mvcc/max_timestamp.ts";
 import { readFlushed, readKey, type ScanItem, scanKeys, scanLocks } from "../mvcc/read.ts";
-import type { ColumnFamilies } from "../mvcc/tables.ts";
+import type { ColumnFamilies } from "../mvcc/column_families.ts";
 import { checkSeekInRegion } from "../state/region_check.ts";
 import { clampToRegion, type Region } from "../state/regions.ts";
 import type { SortedRange } from "../sorted_map.ts";

@@ -34,7 +34,7 @@ import type {
 } from "../mvcc/prewrite_key.ts";
 import { nextTs } from "../mvcc/records.ts";
 import { cleanup } from "../mvcc/rollback.ts";
-import { Panic } from "../panic.ts";
+import { Panic } from "../errors.ts";
 import { checkKeySizes, type StoreCommand, type StoreScope } from "./command.ts";
 import {
   applyWrites,

@@ -11,7 +11,7 @@ import { filesOf } from "../../../cli/backup/manifest.ts";
 import { partName } from "../../../cli/backup/names.ts";
 import { scanSegment } from "../../../cli/backup/segment_scan.ts";
 import { parseUntil } from "../../../cli/backup/restore_point.ts";
-import { showTimestamp } from "../../../cli/duration.ts";
+import { showTimestamp } from "../../../cli/args/duration.ts";
 import { codec, connect } from "../../../mod.ts";
 import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
 import { defineCollection } from "../../../src/collection/mod.ts";

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { cp, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { showTimestamp } from "../../../cli/duration.ts";
+import { showTimestamp } from "../../../cli/args/duration.ts";
 import { connect, type Timestamp } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";

@@ -4,8 +4,8 @@
 import assert from "node:assert/strict";
 import { rm, writeFile } from "node:fs/promises";
 import { test } from "node:test";
-import { connectOptionsOf } from "../../../cli/options.ts";
-import { parseCommandLine } from "../../../cli/parse.ts";
+import { connectOptionsOf } from "../../../cli/args/options.ts";
+import { parseCommandLine } from "../../../cli/args/parse.ts";
 import { connect } from "../../../mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { streamTransport, webSocketDialer } from "../../../src/rpc/edge/mod.ts";

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { rm, writeFile } from "node:fs/promises";
 import { test } from "node:test";
 import fc from "fast-check";
-import { commitWrites } from "../../../cli/txn_write.ts";
+import { commitWrites } from "../../../cli/transfer/txn_write.ts";
 import { connect, type Entry } from "../../../mod.ts";
 import { compareBytes } from "../../../src/bytes/compare.ts";
 import { escapeBytes } from "../../../src/bytes/escaped.ts";

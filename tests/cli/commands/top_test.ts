@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type ClusterSample, frameOf } from "../../../cli/top.ts";
+import { type ClusterSample, frameOf } from "../../../cli/commands/top.ts";
 import { connect } from "../../../mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { tikv } from "../../helpers/command_line.ts";

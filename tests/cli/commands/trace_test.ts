@@ -3,8 +3,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { RecordedSpan } from "../../../cli/span_recorder.ts";
-import { latencyBreakdown, waterfall } from "../../../cli/waterfall.ts";
+import type { RecordedSpan } from "../../../cli/commands/trace/span_recorder.ts";
+import { latencyBreakdown, waterfall } from "../../../cli/commands/trace/waterfall.ts";
 import { connect } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 import { tikv } from "../../helpers/command_line.ts";

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { commitWrites } from "../../../cli/txn_write.ts";
+import { commitWrites } from "../../../cli/transfer/txn_write.ts";
 import { connect } from "../../../mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SpanRecorder } from "../../../cli/span_recorder.ts";
+import { SpanRecorder } from "../../../cli/commands/trace/span_recorder.ts";
 import { connect } from "../../../mod.ts";
 import { ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { namesIn } from "../../helpers/span_tree.ts";

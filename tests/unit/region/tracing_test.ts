@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
-import { SpanRecorder } from "../../../cli/span_recorder.ts";
+import { SpanRecorder } from "../../../cli/commands/trace/span_recorder.ts";
 import { ExecDetailsV2Schema } from "../../../gen/kvrpcpb_pb.ts";
 import { TikvError } from "../../../src/errors.ts";
 import { noObserver } from "../../../src/observe/events.ts";

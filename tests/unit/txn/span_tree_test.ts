@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SpanRecorder } from "../../../cli/span_recorder.ts";
+import { SpanRecorder } from "../../../cli/commands/trace/span_recorder.ts";
 import { begin, openWatched, seed } from "../../helpers/lock_world.ts";
 import { allIn, namesIn } from "../../helpers/span_tree.ts";
 import { startWorld } from "../../helpers/txn_world.ts";

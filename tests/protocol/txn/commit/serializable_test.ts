@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SpanRecorder } from "../../../../cli/span_recorder.ts";
+import { SpanRecorder } from "../../../../cli/commands/trace/span_recorder.ts";
 import {
   type BeginOptions,
   type Client,

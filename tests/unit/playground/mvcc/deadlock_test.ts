@@ -7,7 +7,7 @@ import { DetectTable } from "../../../../src/playground/mvcc/deadlock.ts";
 import type { WaitEdge } from "../../../../src/playground/mvcc/deadlock.ts";
 import { latestPut } from "../../../../src/playground/mvcc/versions.ts";
 import { makeWrite } from "../../../../src/playground/mvcc/records.ts";
-import { ColumnFamilies } from "../../../../src/playground/mvcc/tables.ts";
+import { ColumnFamilies } from "../../../../src/playground/mvcc/column_families.ts";
 import { bytes } from "../../../helpers/gen_client.ts";
 
 function edge(txn: number, waitFor: number, key: string = `${txn}-${waitFor}`): WaitEdge {

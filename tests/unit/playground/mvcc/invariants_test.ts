@@ -15,7 +15,7 @@ import type { CommitKind } from "../../../../src/playground/mvcc/prewrite_key.ts
 import { readKey } from "../../../../src/playground/mvcc/read.ts";
 import { makeWrite } from "../../../../src/playground/mvcc/records.ts";
 import { checkSecondaryLocks, checkTxnStatus } from "../../../../src/playground/mvcc/txn_status.ts";
-import { ColumnFamilies } from "../../../../src/playground/mvcc/tables.ts";
+import { ColumnFamilies } from "../../../../src/playground/mvcc/column_families.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { bytes, text } from "../../../helpers/gen_client.ts";
 

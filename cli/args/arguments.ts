@@ -1,0 +1,90 @@
+// SPDX-License-Identifier: Apache-2.0
+// Splits a command line into options and positional arguments. Values are kept verbatim.
+
+import { nearestName } from "../../src/config/checks.ts";
+
+/** Invalid usage; the process exits with code 2. */
+export class UsageError extends Error {}
+
+/** The type of an option; a `list` option can be repeated. */
+export type OptionType = "text" | "flag" | "list";
+
+export interface Arguments {
+  /** The positional arguments; the first is the command. */
+  readonly words: readonly string[];
+  readonly options: Readonly<Record<string, string | true | readonly string[]>>;
+}
+
+/**
+ * Separates options from positional arguments.
+ *
+ * Negative numbers and everything after `--` are positional. A `--` before the command is ignored, because
+ * task runners insert one.
+ */
+export function parseArguments(
+  args: readonly string[],
+  types: Readonly<Record<string, OptionType>>,
+): Arguments {
+  const words: string[] = [];
+  const options: Record<string, string | true | string[]> = {};
+  let isEnded = false;
+  const rest = args.values();
+  for (const word of rest) {
+    assertValidUtf8(word);
+    if (isEnded || !word.startsWith("-") || word === "-" || isNumber(word)) words.push(word);
+    else if (word === "--") isEnded = words.length > 0;
+    else if (word === "-h") options["help"] = true;
+    else {
+      const [, name = "", inline] = /^--([^=]+)(?:=([^]*))?$/.exec(word) ?? [];
+      const type = Object.hasOwn(types, name) ? types[name] : undefined;
+      if (type === undefined) throw unknownOption(word, name, types);
+      if (type === "flag") {
+        if (inline !== undefined) throw new UsageError(`--${name} takes no value, got "${inline}"`);
+        options[name] = true;
+        continue;
+      }
+      const value = inline ?? valueAfter(name, rest.next().value);
+      assertValidUtf8(value);
+      const before = options[name];
+      options[name] = type === "text" ? value : [...(Array.isArray(before) ? before : []), value];
+    }
+  }
+  return { words, options };
+}
+
+function valueAfter(name: string, word: string | undefined): string {
+  if (word === undefined) throw new UsageError(`--${name} needs a value`);
+  if (word !== "-h" && !word.startsWith("--")) return word;
+  throw new UsageError(
+    `--${name} needs a value, got the option "${word}"; a value like it: --${name}=${word}`,
+  );
+}
+
+function unknownOption(word: string, name: string, types: Readonly<Record<string, OptionType>>): UsageError {
+  const hint = name === "" ? "" : suggestion(name, Object.keys(types), "--");
+  const asValue = "to use it as a value, write -- in front of it";
+  return new UsageError(
+    `unknown option "${name === "" ? word : `--${name}`}"${
+      hint === "" ? `: ${asValue}` : `${hint} Or ${asValue}`
+    }`,
+  );
+}
+
+function isNumber(word: string): boolean {
+  return /^-\.?\d/.test(word);
+}
+
+// Runtimes decode invalid UTF-8 in arguments to U+FFFD, which loses the original bytes.
+function assertValidUtf8(word: string): void {
+  if (!word.includes("\ufffd")) return;
+  throw new UsageError(
+    `"${word}" was not typed in UTF-8, so its bytes are lost: set the terminal to UTF-8, or write the bytes ` +
+      "with --keys hex and --values hex",
+  );
+}
+
+/** Returns `, did you mean …?` if a known name is similar, or an empty string. */
+export function suggestion(name: string, known: readonly string[], prefix = ""): string {
+  const near = nearestName(name, new Set(known));
+  return near === undefined ? "" : `, did you mean "${prefix}${near}"?`;
+}

@@ -1,0 +1,73 @@
+// SPDX-License-Identifier: Apache-2.0
+// The types of command declarations, from which parsing, help, shell completion and the reference page
+// derive.
+
+import type { OptionType } from "./arguments.ts";
+import type { Run } from "../client/connect.ts";
+
+/**
+ * Descriptions by option syntax: `name` is a flag, `name VALUE` takes a value, and `name VALUE…` can be
+ * repeated. Lowercase alternatives such as `hex|utf8` are offered by shell completion.
+ */
+export type Options = Readonly<Record<string, string>>;
+
+/** A command or subcommand. */
+export interface Command {
+  /** One sentence, without a full stop. */
+  readonly summary: string;
+  readonly details?: string;
+  /** For example `KEY VALUE`, `KEY…` (one or more) or `[KEY…]`. */
+  readonly operands?: string;
+  readonly options: Options;
+  /** Command lines without the program name. */
+  readonly examples: readonly string[];
+  /** The command has side effects, so an option that it does not accept is an error rather than a warning. */
+  readonly isWrite?: true;
+  /** Options that only cause a warning despite `isWrite`. */
+  readonly ignores?: readonly string[];
+  /** It does not connect to a cluster, so the global options do not apply. */
+  readonly isLocal?: true;
+  readonly run: Run;
+}
+
+/** Commands by name; the name of a subcommand has two words. */
+export type Commands = Readonly<Record<string, Command>>;
+
+/** Options of every command that connects to a cluster. */
+export const GLOBAL_OPTIONS = {
+  "pd HOST:PORT": "PD endpoints, comma-separated, or a tikv:// URL (default: $TIKV_PD_ADDRS)",
+  "api-version v1|v1ttl|v2": "API version of the cluster (default: v1, or v2 with a keyspace)",
+  "keyspace NAME": "Keyspace (API V2)",
+  "tls-ca FILE": "CA certificate (PEM)",
+  "tls-cert FILE": "Client certificate (PEM)",
+  "tls-key FILE": "Client private key (PEM)",
+  "server-name NAME": "Name expected in server certificates",
+  "address-map FROM=TO…": "Dial TO in place of the advertised address FROM",
+  "timeout-ms MS": "Timeout for connecting and for each operation",
+  "keys utf8|hex|escaped": "Key encoding (default: text in which \\xNN is a byte)",
+  "values utf8|hex|escaped": "Value encoding (default: literal text)",
+  "json": "Print JSON",
+  "help": "Show help",
+  "version": "Print the version",
+} as const satisfies Options;
+
+/** One entry of {@linkcode Options}. */
+export interface Option {
+  readonly name: string;
+  readonly type: OptionType;
+  readonly choices: readonly string[];
+}
+
+/** Parses the syntax of declared options. */
+export function optionsIn(options: Options): Option[] {
+  return Object.keys(options).map((syntax) => {
+    const [name = "", value] = syntax.split(" ");
+    const type = value === undefined ? "flag" : value.endsWith("…") ? "list" : "text";
+    return { name, type, choices: choicesIn(value) };
+  });
+}
+
+/** The alternatives of a placeholder such as `hex|utf8`. */
+export function choicesIn(placeholder: string = ""): string[] {
+  return /^[a-z\d|]+$/.test(placeholder) ? placeholder.split("|") : [];
+}

@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+// Parses and formats durations and timestamps.
+
+import { physicalMsOf, type Timestamp } from "../../src/types.ts";
+import { UsageError } from "./arguments.ts";
+import type { OptionName } from "../commands.ts";
+import { type CommandLine, textOf } from "./options.ts";
+
+/** An option such as `90s`, `30m`, `24h` or `7d`, in milliseconds. */
+export function durationOf(line: CommandLine, name: OptionName): number | undefined {
+  const text = textOf(line, name);
+  if (text === undefined) return undefined;
+  const ms = parseDuration(text);
+  if (ms === undefined) {
+    throw new UsageError(`--${name} is "${text}", expected a duration such as 90s, 30m, 24h or 7d`);
+  }
+  return ms;
+}
+
+/** Parses a duration such as `90s` to milliseconds; undefined if invalid. */
+export function parseDuration(text: string): number | undefined {
+  const [, count, unit = ""] = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)$/.exec(text) ?? [];
+  const unitMs = UNITS.find(([known]) => known === unit)?.[1];
+  return count === undefined || unitMs === undefined ? undefined : Number(count) * unitMs;
+}
+
+/** Formats a duration in its largest unit: `2.5 h`. */
+export function showDuration(ms: number): string {
+  const [unit, unitMs] = UNITS.findLast(([, size]) => ms >= size) ?? ["ms", 1];
+  const count = ms / unitMs;
+  return `${count < 10 && unitMs > 1 ? Math.floor(count * 10) / 10 : Math.floor(count)} ${unit}`;
+}
+
+/** Formats the physical time of a timestamp in ISO 8601, or `-` if it is unset or out of range. */
+export function showTimestamp(ts: bigint): string {
+  const ms = physicalMsOf(ts as Timestamp);
+  return ms === 0 || ms > MAX_DATE_MS ? "-" : new Date(ms).toISOString();
+}
+
+const UNITS: readonly (readonly [unit: string, ms: number])[] = [
+  ["ms", 1],
+  ["s", 1_000],
+  ["m", 60_000],
+  ["h", 3_600_000],
+  ["d", 86_400_000],
+];
+/** The maximum value of a `Date`. */
+const MAX_DATE_MS = 8.64e15;

@@ -1,0 +1,200 @@
+// SPDX-License-Identifier: Apache-2.0
+// Reads typed values, key ranges and `connect()` options from a parsed command line.
+
+import process from "node:process";
+import type { ApiVersion, ConnectOptions, RangeInput } from "../../mod.ts";
+import { splitTikvUrl, type TikvUrl } from "../../src/client/url.ts";
+import { UsageError } from "./arguments.ts";
+import type { OptionName } from "../commands.ts";
+import { createConnectionLog, createWarningLog } from "../terminal/log.ts";
+import { type Encoding, parseBytes, showBytes } from "../formats/encoding.ts";
+import { equalBytes } from "../../src/bytes/compare.ts";
+import { type KeyRange, prefixEnd } from "../../src/bytes/key_range.ts";
+import { readFile, stat } from "node:fs/promises";
+import { readTlsMaterial, type TlsMaterial, type TlsOptions } from "../../src/rpc/http2/tls.ts";
+
+/** A parsed command line. */
+export interface CommandLine {
+  /** The declared name of the command, such as `txn export`. */
+  readonly command: string;
+  readonly operands: readonly string[];
+  readonly values: Readonly<Partial<Record<OptionName, string | boolean | readonly string[]>>>;
+  /** The encoding of keys. */
+  readonly keys: Encoding;
+  /** The encoding of values. */
+  readonly valuesAs: Encoding;
+  readonly isJson: boolean;
+  /** Options that were given but do not apply to the command. */
+  readonly ignored: readonly string[];
+}
+
+export function textOf(line: CommandLine, name: OptionName): string | undefined {
+  const value = line.values[name];
+  return typeof value === "string" ? value : undefined;
+}
+
+/** Returns a non-negative number option, or throws a {@linkcode UsageError}. */
+export function numberOf(line: CommandLine, name: OptionName): number | undefined {
+  const text = textOf(line, name);
+  if (text === undefined) return undefined;
+  const value = Number(text);
+  if (text.trim() === "" || !Number.isFinite(value) || value < 0) {
+    throw new UsageError(`--${name} is "${text}", expected a non-negative number`);
+  }
+  return value;
+}
+
+/** The addresses of PD: `--pd`, or `TIKV_PD_ADDRS`. */
+export function pdAddressesOf(line: CommandLine): string[] {
+  const { endpoints } = targetOf(line);
+  if (endpoints === "") {
+    throw new UsageError(
+      "no PD address: give --pd HOST:PORT, or set TIKV_PD_ADDRS; a playground listens on 127.0.0.1:2379",
+    );
+  }
+  return endpoints.split(",").map((address) => address.trim()).filter((address) => address !== "");
+}
+
+/** Parses the PD address, which may be a `tikv://` URL with a keyspace. */
+function targetOf(line: CommandLine): TikvUrl {
+  const text = textOf(line, "pd") ?? process.env["TIKV_PD_ADDRS"] ?? "";
+  const [, name, file] = /[?&](ca|cert|key)=([^&]*)/.exec(text) ?? [];
+  if (name !== undefined) {
+    throw new UsageError(`the address of PD has "${name}" in it: pass --tls-${name} ${file}`);
+  }
+  return splitTikvUrl(text);
+}
+
+/** `connect()` options with a normalized API version. */
+export interface LineConnectOptions extends ConnectOptions {
+  readonly apiVersion?: ApiVersion | undefined;
+}
+
+export async function connectOptionsOf(line: CommandLine): Promise<LineConnectOptions> {
+  const [ca, cert, key] = [textOf(line, "tls-ca"), textOf(line, "tls-cert"), textOf(line, "tls-key")];
+  const serverName = textOf(line, "server-name");
+  const hasTls = ca !== undefined || cert !== undefined || key !== undefined || serverName !== undefined;
+  const map = (line.values["address-map"] as string[] | undefined)?.map(addressPair);
+  return {
+    apiVersion: apiVersionOf(line),
+    keyspace: textOf(line, "keyspace") ?? targetOf(line).keyspace,
+    timeoutMs: numberOf(line, "timeout-ms"),
+    connectTimeoutMs: numberOf(line, "timeout-ms"),
+    revealKeys: true,
+    tls: hasTls ? { ...await loadTlsFiles({ ca, cert, key }), serverName } : undefined,
+    observe: runsUntilStopped(line) ? createConnectionLog() : undefined,
+    addressMap: map === undefined ? undefined : Object.fromEntries(map),
+  };
+}
+
+function runsUntilStopped({ command, values }: CommandLine): boolean {
+  return /\b(changes|copy|backup|relay|serve-kv)$/.test(command) ||
+    (command === "gc" && values.every !== undefined);
+}
+
+function addressPair(text: string): [advertised: string, dialled: string] {
+  const at = text.indexOf("=");
+  if (at > 0 && at < text.length - 1) return [text.slice(0, at), text.slice(at + 1)];
+  throw new UsageError(
+    `--address-map is "${text}", expected ADVERTISED=DIALLED, such as tikv-0:20160=127.0.0.1:20160`,
+  );
+}
+
+function apiVersionOf(line: CommandLine): ApiVersion | undefined {
+  const text = textOf(line, "api-version")?.toLowerCase();
+  switch (text) {
+    case undefined:
+      return undefined;
+    case "1":
+    case "v1":
+      return 1;
+    case "v1ttl":
+      return "v1ttl";
+    case "2":
+    case "v2":
+      return 2;
+    default:
+      throw new UsageError(`--api-version is "${text}", expected v1, v1ttl or v2`);
+  }
+}
+
+/** The range of `--prefix`, or of `--start` and `--end`; undefined when none of them was given. */
+export function rangeOf(line: CommandLine): RangeInput | undefined {
+  const prefix = textOf(line, "prefix");
+  const start = textOf(line, "start");
+  const end = textOf(line, "end");
+  if (prefix !== undefined) {
+    if (start !== undefined || end !== undefined) {
+      throw new UsageError("--prefix cannot be combined with --start and --end");
+    }
+    return { prefix: parseBytes(prefix, line.keys) };
+  }
+  if (start === undefined && end === undefined) return undefined;
+  return {
+    ...(start === undefined ? {} : { start: parseBytes(start, line.keys) }),
+    ...(end === undefined ? {} : { end: parseBytes(end, line.keys) }),
+  };
+}
+
+/** For example `prefix "order/"`. */
+export function showRange({ start, end }: KeyRange): string {
+  const [from, to] = [start, end].map((key) => `"${showBytes(key, "typed")}"`);
+  if (equalBytes(prefixEnd(start), end)) return start.length === 0 ? "all keys" : `prefix ${from}`;
+  return end.length === 0 ? `the keys from ${from}` : `the keys from ${from} to ${to}`;
+}
+
+/** The paths of `--tls-ca`, `--tls-cert` and `--tls-key`. */
+export type TlsPaths = Readonly<Record<"ca" | "cert" | "key", string | undefined>>;
+
+/**
+ * Reads the files, and reloads them for each new connection. A certificate renewal replaces them one by one,
+ * so the last valid set stays in use while they are missing or mismatched.
+ */
+async function loadTlsFiles(paths: TlsPaths): Promise<TlsOptions> {
+  const first = await readFiles(paths);
+  const renewable = { ...paths };
+  for (const name of NAMES) {
+    const path = paths[name];
+    // A pipe, such as `<(vault read …)`, can be read only once.
+    if (path !== undefined && !(await stat(path).catch(() => undefined))?.isFile()) {
+      renewable[name] = undefined;
+    }
+  }
+  const warn = createWarningLog();
+  let current = first;
+  const reload = async (): Promise<TlsMaterial> => {
+    try {
+      const next = { ...first, ...await readFiles(renewable) };
+      if (NAMES.some((name) => next[name] !== current[name])) readTlsMaterial(next);
+      current = next;
+    } catch (error) {
+      warn(`keeping the previous certificates: ${error instanceof Error ? error.message : error}`);
+    }
+    return current;
+  };
+  try {
+    readTlsMaterial(first);
+  } catch {
+    // Without `reload`, `connect()` fails immediately with the same error.
+    return first;
+  }
+  return { ...first, reload };
+}
+
+async function readFiles(paths: TlsPaths): Promise<Partial<Record<keyof TlsPaths, string>>> {
+  const texts: Partial<Record<keyof TlsPaths, string>> = {};
+  for (const name of NAMES) {
+    const path = paths[name];
+    if (path === undefined) continue;
+    try {
+      texts[name] = await readFile(path, "utf8");
+    } catch (cause) {
+      throw new UsageError(
+        `--tls-${name}: cannot read "${path}": ${cause instanceof Error ? cause.message : cause}`,
+      );
+    }
+  }
+  return texts;
+}
+
+const NAMES = ["ca", "cert", "key"] as const;

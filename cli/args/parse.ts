@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+// Matches arguments against the declared commands.
+
+import { type Arguments, parseArguments, suggestion, UsageError } from "./arguments.ts";
+import { type Command, GLOBAL_OPTIONS, optionsIn } from "./command.ts";
+import { COMMANDS } from "../commands.ts";
+import { type Encoding, ENCODINGS, quoted } from "../formats/encoding.ts";
+import { type CommandLine, numberOf } from "./options.ts";
+import type { Run } from "../client/connect.ts";
+
+/** Parses and validates the arguments, or throws a {@linkcode UsageError}. */
+export function parseCommandLine(args: readonly string[]): CommandLine & { readonly run: Run } {
+  // Task runners insert a leading `--`.
+  const isPlayground = args[args[0] === "--" ? 1 : 0] === "playground";
+  const { words, options } = tokenize(args, isPlayground);
+  const isHelp = words.length === 0 || options["help"] === true || options["version"] === true;
+  const [name, command] = commandOf(isHelp ? ["help"] : words);
+  if (name === "playground" && !isPlayground) {
+    throw new UsageError("playground must be the first argument: tikv playground --stores 3");
+  }
+  const line = {
+    command: name,
+    operands: isHelp ? words : words.slice(name.split(" ").length),
+    values: options as CommandLine["values"],
+    keys: encodingOf("keys", options["keys"]) ?? "typed",
+    valuesAs: encodingOf("values", options["values"]) ?? "text",
+    isJson: options["json"] === true,
+    ignored: name === "help" ? [] : ignoredOptions(name, command, Object.keys(options)),
+    run: command.run,
+  };
+  // Validate numbers before connecting.
+  for (const number of ["timeout-ms", "ttl", "limit", "skip-rows", "wait-ms"] as const) {
+    numberOf(line, number);
+  }
+  assertOperands(line, command);
+  return line;
+}
+
+/**
+ * Options may precede their command, so those of all commands are accepted here. `playground` is parsed
+ * separately, because it gives some options another type.
+ */
+function tokenize(args: readonly string[], isPlayground: boolean): Arguments {
+  const options = Object.entries(COMMANDS).filter(([name]) => (name === "playground") === isPlayground)
+    .flatMap(([, command]) => optionsIn(command.options))
+    .concat(optionsIn(isPlayground ? { help: "" } : GLOBAL_OPTIONS));
+  return parseArguments(args, Object.fromEntries(options.map(({ name, type }) => [name, type])));
+}
+
+function commandOf([first = "", second]: readonly string[]): [name: string, command: Command] {
+  const group = Object.entries(COMMANDS).filter(([name]) => name.split(" ")[0] === first);
+  const named = (wanted: string): [string, Command] | undefined => group.find(([name]) => name === wanted);
+  const found = named(`${first} ${second}`) ?? named(first) ?? named(`${first} ${second ?? "list"}`);
+  if (found !== undefined) return found;
+  if (group.length === 0) {
+    const names = Object.keys(COMMANDS).map((name) => name.replace(/ .*/, ""));
+    throw new UsageError(`unknown command ${quoted(first)}${suggestion(first, names)}`);
+  }
+  const forms = group.map(([name, { operands = "" }]) => `${name.slice(first.length)} ${operands}`.trim());
+  throw new UsageError(`${first} takes ${forms.join(" or ")}`);
+}
+
+function ignoredOptions(
+  name: string,
+  { options, isWrite, ignores = [] }: Command,
+  given: readonly string[],
+): string[] {
+  // Wrapper scripts pass --txn, --yes and --cf to every command.
+  const known = ["txn", "yes", ...optionsIn({ ...GLOBAL_OPTIONS, ...options }).map((option) => option.name)];
+  const ignored = given.filter((option) => !known.includes(option));
+  const rejected = isWrite && ignored.find((option) => option !== "cf" && !ignores.includes(option));
+  if (rejected === undefined) return ignored;
+  throw new UsageError(
+    `${name} does not take --${rejected}${rejected === "ts" ? ": --ts is for reading only" : ""}`,
+  );
+}
+
+function assertOperands({ command, operands: given }: CommandLine, { operands, options }: Command): void {
+  const declared = operands?.split(" ") ?? [];
+  if (given.length < declared.filter((word) => !word.startsWith("[")).length) {
+    throw new UsageError(`${command} needs ${operands}`);
+  }
+  if (given.length <= declared.length || operands?.includes("…")) return;
+  const advice = declared.includes("VALUE")
+    ? ": quote a value that contains spaces"
+    : "start KEY" in options
+    ? ": a range is given with --prefix, or --start and --end"
+    : "";
+  throw new UsageError(
+    `${command} takes ${operands ?? "no arguments"}, got ${given.slice(0, 4).map(quoted).join(" ")}${advice}`,
+  );
+}
+
+function encodingOf(
+  name: string,
+  value: string | boolean | readonly string[] | undefined,
+): Encoding | undefined {
+  if (value === undefined) return undefined;
+  const found = ENCODINGS.find((encoding) => encoding === value);
+  if (found === undefined) throw new UsageError(`--${name} is "${value}", expected ${ENCODINGS.join(", ")}`);
+  return found;
+}

@@ -1,0 +1,84 @@
+// SPDX-License-Identifier: Apache-2.0
+// Connects for a command, and closes the connection afterwards.
+
+import { type Client, connect, type ConnectOptions } from "../../mod.ts";
+import { checkDataMode } from "./data_mode.ts";
+import { Pd, v1Codec, v2Codec } from "../../src/pd/mod.ts";
+import { type CommandLine, connectOptionsOf, pdAddressesOf, rangeOf } from "../args/options.ts";
+import type { Print } from "../terminal/output.ts";
+
+/** The part of a command that needs a client. Returns the exit code. */
+export type ClientWork = (client: Client, print: Print) => Promise<number>;
+
+/** Runs a command and returns its exit code. */
+export type Run = (line: CommandLine, print: Print) => Promise<number>;
+
+/** The exit code of a failure. */
+export const FAILED = 3;
+
+/** Connects with the command line's options. `--txn` selects the mode unless one is given. */
+export async function connectFor(
+  line: CommandLine,
+  { dataMode: mode, tracer }: Pick<ConnectOptions, "dataMode" | "tracer"> = {},
+): Promise<Client> {
+  mode ??= line.values.txn === true ? "txn" : "raw";
+  return await connect(pdAddressesOf(line), { ...await connectOptionsOf(line), dataMode: mode, tracer });
+}
+
+/** A command that validates its input before it connects. */
+export function prepared(
+  prepare: (line: CommandLine) => ClientWork | Promise<ClientWork>,
+  mode?: "txn",
+): Run {
+  return async (line, print) => {
+    const work = await prepare(line);
+    const client = await connectFor(line, { dataMode: mode });
+    try {
+      return await work(client, print);
+    } finally {
+      await client.close();
+    }
+  };
+}
+
+/** A transactional command that passes the data mode check first. */
+export function checked(
+  prepare: (line: CommandLine) => ClientWork | Promise<ClientWork>,
+  action: "subscribe" | "txn-write",
+): Run {
+  return prepared(async (line) => {
+    const work = await prepare(line);
+    return async (client, print) => {
+      await checkDataMode(line, { action, range: rangeOf(line) });
+      return await work(client, print);
+    };
+  }, "txn");
+}
+
+/** A command that needs a client. */
+export function withClient(
+  command: (client: Client, line: CommandLine, print: Print) => Promise<number>,
+): Run {
+  return prepared((line) => (client, print) => command(client, line, print));
+}
+
+/** A command that needs only PD. */
+export function withPd(command: (pd: Pd, line: CommandLine, print: Print) => Promise<void>): Run {
+  return async (line, print) => {
+    const { apiVersion, keyspace, tls, addressMap, timeoutMs, connectTimeoutMs } = await connectOptionsOf(
+      line,
+    );
+    const pd = await Pd.connect(pdAddressesOf(line), { tls, addressMap, timeoutMs, connectTimeoutMs });
+    try {
+      const mode = line.values.txn === true ? "txn" : "raw";
+      const isV2 = apiVersion === 2 || keyspace !== undefined;
+      const keys = isV2
+        ? v2Codec(mode, (await pd.keyspaces.getEnabled(keyspace ?? "DEFAULT")).id)
+        : v1Codec(mode);
+      await command(pd.with({ keys }), line, print);
+      return 0;
+    } finally {
+      await pd.close();
+    }
+  };
+}

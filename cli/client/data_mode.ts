@@ -1,0 +1,256 @@
+// SPDX-License-Identifier: Apache-2.0
+// The check that keeps raw and transactional data apart on API V1, for every command that writes or subscribes.
+//
+// A store parses each write to a subscribed region as transactional. It panics on a raw key that is shorter than a
+// timestamp, and on raw data in the lock and write column families (`sink_txn_put` in TiKV's
+// `components/cdc/src/delegate.rs`, v8.5.7).
+
+import { type Client, connect, type Entry, type RangeInput, TikvError } from "../../mod.ts";
+import { toRange } from "../../src/bytes/key_range.ts";
+import { UsageError } from "../args/arguments.ts";
+import { DataProbe, isMvccKey, QUICK, THOROUGH, TIMESTAMP_BYTES } from "./data_probe.ts";
+import { quoted, showBytes } from "../formats/encoding.ts";
+import { InputError } from "../formats/input.ts";
+import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf, textOf } from "../args/options.ts";
+import { warn } from "../terminal/log.ts";
+
+/** The kind of access that a command needs. */
+export type Access =
+  /** Opens a change feed. */
+  | { readonly action: "subscribe"; readonly range?: RangeInput | undefined }
+  /** Writes transactional data or splits regions at encoded keys. */
+  | { readonly action: "txn-write"; readonly range?: RangeInput | undefined }
+  | { readonly action: "raw-put" | "raw-delete"; readonly keys: readonly Uint8Array[] }
+  | { readonly action: "raw-delete-range"; readonly range: RangeInput }
+  | { readonly action: "raw-split" };
+
+/**
+ * Throws if the access can crash a store or damage data of the other mode, and warns if it only mixes the modes.
+ * Call it once the command has connected. It does nothing on API V1TTL and V2.
+ */
+export async function checkDataMode(line: CommandLine, access: Access): Promise<void> {
+  const options = await connectOptionsOf(line);
+  if ((options.apiVersion ?? 1) !== 1 || options.keyspace !== undefined) return;
+  const isDestructive = access.action === "raw-delete-range" || access.action === "raw-split";
+  if (line.values["allow-mixed"] === true && !isDestructive) return;
+  // An unavailable region elsewhere in the cluster must not fail a write.
+  const isRequired = isDestructive || access.action === "subscribe";
+  const timeoutMs = isRequired
+    ? options.timeoutMs
+    : Math.min(numberOf(line, "timeout-ms") ?? Infinity, PROBE_MS);
+  const client = await connect(pdAddressesOf(line), { ...options, dataMode: "raw", timeoutMs });
+  try {
+    await check(client, line, access);
+  } catch (error) {
+    // The stores have another API version; the command's own request will report that.
+    if (isUnreadable(error)) return;
+    if (isRequired || !TikvError.is(error)) throw error;
+    warn(`could not check for data of the other mode: ${error.message}`);
+  } finally {
+    await client.close();
+  }
+}
+
+/** The access of a command that writes these keys, as raw data or, with `--txn`, in transactions. */
+export function writeOf(
+  line: CommandLine,
+  action: "raw-put" | "raw-delete",
+  keys: readonly Uint8Array[],
+): Access {
+  return line.values.txn === true ? { action: "txn-write", range: { start: keys[0] } } : { action, keys };
+}
+
+/** Whether a raw put of this key can crash a store that serves a change feed, or damage a transaction's value. */
+export function isHazardousKey(key: Uint8Array): boolean {
+  return key.length < TIMESTAMP_BYTES || isMvccKey(key);
+}
+
+/**
+ * Returns why a raw put of this value is unsafe on any cluster, or undefined. Even without a change feed, a
+ * store parses each write to these column families, and panics on some malformed records (`decode_write` and
+ * `decode_lock` in TiKV's `components/resolved_ts/src/cmd.rs`, v8.5.7).
+ */
+export function valueHazardOf(line: CommandLine, value: Uint8Array): string | undefined {
+  const columnFamily = textOf(line, "cf") ?? "default";
+  const first = String.fromCharCode(value[0] ?? 0);
+  if (line.values["allow-mixed"] === true || RECORD_TYPES.get(columnFamily)?.includes(first) !== true) {
+    return undefined;
+  }
+  return `in the ${columnFamily} column family, a value that starts with "${first}" is parsed as a transaction's ` +
+    "record and can crash the store: omit --cf, or pass --allow-mixed to accept the risk";
+}
+
+/** Throws if a raw put of this value can crash a store. */
+export function assertSafeValue(line: CommandLine, value: Uint8Array): void {
+  const hazard = valueHazardOf(line, value);
+  if (hazard !== undefined) throw new InputError(`${line.command} is refused: ${hazard}`);
+}
+
+/** Throws if a range has raw data only: on any API version, a copy or backup of it would be empty. */
+export async function assertTransactionalRange(
+  client: Client,
+  line: CommandLine,
+  range: RangeInput,
+): Promise<void> {
+  if ((await (await client.snapshot()).scanKeys(range, { limit: 1 }).toArray()).length > 0) return;
+  if (!await hasRawData(line, range)) return;
+  throw new InputError(
+    `the source range has only raw data, which ${line.command} does not support: use dump and load`,
+  );
+}
+
+async function check(client: Client, line: CommandLine, access: Access): Promise<void> {
+  const probe = new DataProbe(client);
+  switch (access.action) {
+    case "subscribe":
+    case "txn-write": {
+      const size = access.action === "subscribe" ? THOROUGH : QUICK;
+      const key = await probe.rawKey({ ...size, start: toRange(access.range ?? {}).start });
+      if (key === undefined) return;
+      const found = `this API V1 cluster has raw data, such as the key ${quoted(showBytes(key, "typed"))}`;
+      if (access.action === "txn-write") {
+        return warn(`${found}, and ${line.command} is transactional; ${MIXED_MODE_WARNING}`);
+      }
+      throw new InputError(
+        `${line.command} is refused: ${found}, and a raw write can crash a store that serves a change feed; ` +
+          "delete the raw data, use API V2, or pass --allow-mixed if nothing writes raw data any more",
+      );
+    }
+    case "raw-put":
+    case "raw-delete":
+      return await checkRawKeys(client, line, access);
+    case "raw-delete-range": {
+      const advice = await otherModeHint(line, access.range) ??
+        await hiddenTransactions(probe, line, access.range);
+      if (advice !== undefined) throw new UsageError(`nothing is deleted: ${advice}`);
+      return;
+    }
+    case "raw-split":
+      // Transactions cannot read a region that begins or ends at a raw key.
+      if (await otherModeHint(line, {}) || await probe.hasTransactions({ ...THOROUGH, start: undefined })) {
+        throw new InputError("Nothing is split: the range has transactional data: pass --txn");
+      }
+  }
+}
+
+/**
+ * Finds transactional data that a snapshot scan misses: old versions, regions with raw boundaries, and keys
+ * whose encoded form is in the range.
+ */
+async function hiddenTransactions(
+  probe: DataProbe,
+  line: CommandLine,
+  range: RangeInput,
+): Promise<string | undefined> {
+  if (!await probe.hasMvccKeys(toRange(range), textOf(line, "cf") ?? "default")) return undefined;
+  return "the range has MVCC versions of transactional data: pass --txn, or delete the raw keys by name";
+}
+
+async function checkRawKeys(
+  client: Client,
+  line: CommandLine,
+  { action, keys }: Extract<Access, { readonly keys: unknown }>,
+): Promise<void> {
+  const hazard = hazardOf(keys, { isPut: action === "raw-put", columnFamily: textOf(line, "cf") });
+  let found: string | undefined;
+  if (await new DataProbe(client).hasTransactions({ ...QUICK, start: keys[0] })) {
+    found = "has transactional data";
+  } else if (hazard !== undefined) {
+    // A backup or copy of a range that is still empty is visible only by its GC barrier.
+    const feed = (await client.pd.safePoints.state()).barriers.find(({ name, ttlMs }) =>
+      ttlMs > 0 && FEED_BARRIER_NAME.test(name)
+    );
+    if (feed !== undefined) found = `is followed by a change feed (GC barrier ${quoted(feed.name)})`;
+  }
+  if (found === undefined) return;
+  const advice = line.command === "cas" ? "use a transaction" : "pass --txn";
+  if (hazard === undefined) {
+    return warn(
+      `this API V1 cluster ${found}, and ${line.command} changes raw data: ${advice}; ${MIXED_MODE_WARNING}`,
+    );
+  }
+  throw new InputError(
+    `${line.command} is refused: this API V1 cluster ${found}, and ${hazard}; ` +
+      `${advice}, or pass --allow-mixed to accept the risk`,
+  );
+}
+
+/** Returns why raw writes to these keys are unsafe on a cluster with transactions, or undefined. */
+function hazardOf(
+  keys: readonly Uint8Array[],
+  { isPut, columnFamily }: { readonly isPut: boolean; readonly columnFamily: string | undefined },
+): string | undefined {
+  if (columnFamily === "lock" || columnFamily === "write") {
+    return `a raw write to the ${columnFamily} column family can corrupt transactions or crash a store`;
+  }
+  if (keys.some((key) => isMvccKey(key))) return "the raw key may hold the value of a transaction";
+  const short = isPut ? keys.find(isHazardousKey) : undefined;
+  return short &&
+    `a raw key shorter than ${TIMESTAMP_BYTES} bytes, such as ${quoted(showBytes(short, "typed"))}, ` +
+      "crashes a store that serves a change feed";
+}
+
+/**
+ * Returns a hint if the range has data of the other mode: raw data with `--txn`, transactional data without.
+ * Reading in the wrong mode returns nothing, or MVCC internals. Throws if the cluster does not respond.
+ */
+export async function otherModeHint(
+  line: CommandLine,
+  range: RangeInput,
+  timeoutMs?: number,
+): Promise<string | undefined> {
+  const isTxn = line.values.txn === true;
+  const options = {
+    ...await connectOptionsOf(line),
+    mode: isTxn ? "raw" : "txn",
+    ...timeoutMs === undefined ? {} : { timeoutMs },
+  } as const;
+  try {
+    const client = await connect(pdAddressesOf(line), options);
+    try {
+      if (isTxn) {
+        // A raw scan returns the deleted long values of transactions until GC removes them.
+        const keys = await client.raw.scanKeys(range, { limit: RAW_KEYS }).toArray();
+        if (!areMvccKeys(keys.map((key) => ({ key })))) {
+          return "the range has raw data: omit --txn";
+        }
+      } else {
+        const keys = await (await client.snapshot()).scanKeys(range, { limit: 1 }).toArray();
+        if (keys.length > 0) return "the range has transactional data: pass --txn";
+      }
+    } finally {
+      await client.close();
+    }
+  } catch (error) {
+    // API V1TTL has no transactions, and regions split at raw keys cannot be read transactionally.
+    if (!isUnreadable(error)) throw error;
+  }
+  return undefined;
+}
+
+/** Whether a range has raw data, for commands that always work on transactional data. */
+export async function hasRawData(line: CommandLine, range: RangeInput): Promise<boolean> {
+  return await otherModeHint({ ...line, values: { ...line.values, txn: true } }, range) !== undefined;
+}
+
+/**
+ * Whether all keys are MVCC-encoded. On API V1, a raw scan returns the long values of transactions under such
+ * keys; short values are inlined in the write column family.
+ */
+export function areMvccKeys(entries: readonly Pick<Entry, "key">[]): boolean {
+  return entries.every(({ key }) => isMvccKey(key));
+}
+
+/** Whether an error means that the stores do not serve this mode in the range. */
+export function isUnreadable(error: unknown): boolean {
+  return TikvError.is(error) && UNREADABLE.has(error.kind);
+}
+
+const UNREADABLE: ReadonlySet<TikvError["kind"]> = new Set(["unsupported", "mixed-mode", "codec", "server"]);
+const RAW_KEYS = 64;
+
+const MIXED_MODE_WARNING = "the modes can corrupt each other (--allow-mixed skips this check)";
+/** The type bytes that start the write and lock records of transactions. */
+const RECORD_TYPES: ReadonlyMap<string, string> = new Map([["write", "PDLR"], ["lock", "PDLSH"]]);
+const PROBE_MS = 5_000;
+const FEED_BARRIER_NAME = /^(?:tikv-backup-|tikv-copy-|ticdc)/;

@@ -1,0 +1,115 @@
+// SPDX-License-Identifier: Apache-2.0
+// Finds raw and transactional data in an API V1 cluster, where both share the column families.
+
+import type { Client, Raw } from "../../mod.ts";
+import { EMPTY } from "../../src/bytes/concat.ts";
+import { contains, type KeyRange, prefixEnd } from "../../src/bytes/key_range.ts";
+import { isEncodedBoundary } from "../../src/pd/metadata/key_mode.ts";
+import type { PdRegion } from "../../src/pd/mod.ts";
+
+/** Transactions append a timestamp of this size to their keys. */
+export const TIMESTAMP_BYTES = 8;
+
+/** The regions to probe: the first `regions` of the cluster, and as many from `start`. */
+export interface Sample {
+  readonly start: Uint8Array | undefined;
+  readonly regions: number;
+  /** The number of pages of transactional values to skip when searching for a raw key. */
+  readonly pages: number;
+}
+
+/** A sample that is cheap enough for every write. */
+export const QUICK: Omit<Sample, "start"> = { regions: 16, pages: 2 };
+/** A larger sample, for long-running commands. */
+export const THOROUGH: Omit<Sample, "start"> = { regions: 256, pages: 64 };
+
+/** Whether a key in this column family is MVCC-encoded. */
+export function isMvccKey(key: Uint8Array, columnFamily: string = "default"): boolean {
+  const encoded = columnFamily === "lock" ? key : key.subarray(0, -TIMESTAMP_BYTES);
+  // `load` tests every key, and a failed decoding is slow. The last byte of an encoded key is a padding marker.
+  return (encoded.at(-1) ?? 0) >= 0xf7 && isEncodedBoundary(encoded);
+}
+
+/** Reads samples through a client in raw mode, which can address regions with boundaries of either mode. */
+export class DataProbe {
+  readonly #client: Client;
+
+  constructor(client: Client) {
+    this.#client = client;
+  }
+
+  /** Returns a raw key, if the sample has one. */
+  async rawKey(sample: Sample): Promise<Uint8Array | undefined> {
+    for await (const { range } of this.#windows(sample)) {
+      const key = await rawKeyIn(this.#client.raw, range, sample.pages) ?? await this.#foreignKey(range);
+      if (key !== undefined) return key;
+    }
+    return undefined;
+  }
+
+  /** Whether the sample has a committed key or a lock. */
+  async hasTransactions(sample: Sample): Promise<boolean> {
+    for await (const { range, regions } of this.#windows(sample)) {
+      // A transactional read can panic on a raw value that it parses as a lock or a write record.
+      if (await this.#foreignKey(range) !== undefined) continue;
+      const found = await Promise.allSettled(regions.map((one) => this.#client.pd.hasTransactionalKeys(one)));
+      if (found.some((one) => one.status === "fulfilled" && one.value === true)) return true;
+    }
+    return false;
+  }
+
+  /** Whether a raw range contains records of transactions, including old versions. */
+  async hasMvccKeys(range: KeyRange, columnFamily: string): Promise<boolean> {
+    // A long value has a write record or a lock, so a cluster with only raw data is not scanned.
+    const firsts = await this.#firstKeys(range);
+    if (!firsts.some(({ key, family }) => isMvccKey(key, family))) return false;
+    for await (const keys of this.#client.raw.columnFamily(columnFamily).scanKeys(range).pages()) {
+      if (keys.some((key) => isMvccKey(key, columnFamily))) return true;
+    }
+    return false;
+  }
+
+  /** Returns a raw key from the write or lock column family, if the first key of either is raw. */
+  async #foreignKey(range: KeyRange): Promise<Uint8Array | undefined> {
+    return (await this.#firstKeys(range)).find(({ key, family }) => !isMvccKey(key, family))?.key;
+  }
+
+  async #firstKeys(range: KeyRange): Promise<{ readonly key: Uint8Array; readonly family: string }[]> {
+    const found = await Promise.all(["write", "lock"].map(async (family) => {
+      const keys = await this.#client.raw.columnFamily(family).scanKeys(range, { limit: 1 }).toArray();
+      return keys.map((key) => ({ key, family }));
+    }));
+    return found.flat();
+  }
+
+  async *#windows(sample: Sample): AsyncGenerator<{ range: KeyRange; regions: PdRegion[] }, void> {
+    // The memcomparable encoding leaves the first 8 bytes of a key unchanged.
+    for (const start of sample.start?.length ? [sample.start.subarray(0, 8), EMPTY] : [EMPTY]) {
+      const regions: PdRegion[] = [];
+      for await (const region of this.#client.pd.regions({ start }, { pageSize: sample.regions })) {
+        if (regions.push(region) >= sample.regions) break;
+      }
+      const range = { start: regions[0]?.start ?? EMPTY, end: regions.at(-1)?.end ?? EMPTY };
+      yield { range, regions };
+      if (range.start.length === 0) return;
+    }
+  }
+}
+
+/** The default column family also holds the long values of transactions; runs of them are skipped. */
+async function rawKeyIn(raw: Raw, range: KeyRange, pages: number): Promise<Uint8Array | undefined> {
+  let { start } = range;
+  for (let page = 0; page < pages; page++) {
+    const keys = await raw.scanKeys({ start, end: range.end }, { limit: PAGE_KEYS }).toArray();
+    const found = keys.find((key) => !isMvccKey(key));
+    const last = keys[PAGE_KEYS - 1];
+    if (found !== undefined || last === undefined) return found;
+    // Early skips cannot pass a key that is short enough to crash a store; later ones widen to cover the
+    // range.
+    start = prefixEnd(last.subarray(0, Math.max(1, TIMESTAMP_BYTES - 1 - (page >> 2))));
+    if (!contains(range, start) || start.length === 0) return undefined;
+  }
+  return undefined;
+}
+
+const PAGE_KEYS = 256;

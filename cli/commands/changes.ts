@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv changes`: streams committed transactions as JSON Lines.
+
+import { type Client, type Timestamp, timestampOf } from "../../mod.ts";
+import { UsageError } from "../args/arguments.ts";
+import { encodeField, type Encodings } from "./dump.ts";
+import { parseDuration } from "../args/duration.ts";
+import { withInterrupt } from "../terminal/interrupt.ts";
+import { type CommandLine, numberOf, rangeOf, textOf } from "../args/options.ts";
+import { json } from "../terminal/output.ts";
+import { spillDirectory } from "../transfer/files.ts";
+import type { ClientWork } from "../client/connect.ts";
+
+/** Prints the transactions of a range until Ctrl-C or `--limit`. */
+export function changes(line: CommandLine): ClientWork {
+  const since = sinceOf(line);
+  const limit = numberOf(line, "limit") ?? Infinity;
+  return async (client, print) => {
+    await withInterrupt(async (signal) => {
+      const options = {
+        signal,
+        since: typeof since === "number" ? await ago(client, since) : since,
+        spillDirectory: spillDirectory(),
+      };
+      let count = 0;
+      for await (const event of client.changes(rangeOf(line), options)) {
+        if (event.kind !== "transaction") continue;
+        const { ts, startTs, cursor } = event;
+        const changed = event.changes.map((change) => changeOf(change, line));
+        await print(json({ ts, startTs, cursor, changes: changed }));
+        if (++count >= limit) return;
+      }
+    });
+    return 0;
+  };
+}
+
+/** A cursor, a timestamp, or milliseconds before now. */
+function sinceOf(line: CommandLine): string | Timestamp | number | undefined {
+  const text = textOf(line, "since");
+  if (text === undefined) return undefined;
+  if (/^\d{15,19}$/.test(text)) return BigInt(text) as Timestamp;
+  const ms = parseDuration(text);
+  if (ms !== undefined) return ms;
+  if (text.includes("-")) return text;
+  throw new UsageError(`--since is "${text}", want a cursor, a timestamp, or a time such as 90s or 30m`);
+}
+
+async function ago(client: Client, ms: number): Promise<Timestamp> {
+  const now = await client.pd.timestamp();
+  return timestampOf((now >> 18n) - BigInt(Math.ceil(ms)), 0n);
+}
+
+interface ShownChange {
+  readonly key: string;
+  readonly value: string | null;
+  readonly oldValue: string | null;
+  readonly keyEncoding?: string | undefined;
+  readonly valueEncoding?: string | undefined;
+  readonly oldValueEncoding?: string | undefined;
+}
+
+function changeOf(
+  { key, value, oldValue }: {
+    readonly key: Uint8Array;
+    readonly value: Uint8Array | undefined;
+    readonly oldValue: Uint8Array | undefined;
+  },
+  { keys, valuesAs }: Encodings,
+): ShownChange {
+  const [keyText, keyEncoding] = encodeField(key, keys);
+  const [valueText, valueEncoding] = value === undefined ? [null] : encodeField(value, valuesAs);
+  const [oldText, oldValueEncoding] = oldValue === undefined ? [null] : encodeField(oldValue, valuesAs);
+  return { key: keyText, value: valueText, oldValue: oldText, keyEncoding, valueEncoding, oldValueEncoding };
+}

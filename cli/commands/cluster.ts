@@ -1,0 +1,133 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv regions`, `stores` and `tso`. They use only PD, so they work while the stores are down.
+
+import { logicalOf, physicalMsOf } from "../../src/types.ts";
+import type { Pd, PdHotRegion, PdRegion } from "../../src/pd/mod.ts";
+import { type CommandLine, numberOf, rangeOf } from "../args/options.ts";
+import { showBytes } from "../formats/encoding.ts";
+import { json, type Print, table } from "../terminal/output.ts";
+import type { RegionId } from "../../mod.ts";
+import { intersect, toRange } from "../../src/bytes/key_range.ts";
+
+const REGION_LIMIT = 100;
+
+export async function regions(pd: Pd, line: CommandLine, print: Print): Promise<void> {
+  if (line.values.top === true) return await hotRegions(pd, line, print);
+  const limit = numberOf(line, "limit") ?? REGION_LIMIT;
+  const found = [];
+  for await (const region of pd.regions(rangeOf(line) ?? {})) {
+    found.push(region);
+    if (found.length >= limit) break;
+  }
+  if (line.isJson) {
+    for (const region of found) {
+      await print(
+        json({ ...region, start: showBytes(region.start, line.keys), end: showBytes(region.end, line.keys) }),
+      );
+    }
+    return;
+  }
+  const rows = found.map((region) => [
+    region.id,
+    showBytes(region.start, line.keys),
+    region.end.length === 0 ? "(end)" : showBytes(region.end, line.keys),
+    `${region.confVer}.${region.version}`,
+    region.leader === undefined ? "none" : `store ${region.leader.storeId}`,
+    region.peers.map((peer) => `${peer.storeId}${peer.role === "voter" ? "" : `(${peer.role})`}`).join(" "),
+  ]);
+  await print(table(["region", "start", "end", "epoch", "leader", "stores"], rows));
+  if (found.length >= limit) console.error(`(stopped at ${limit} regions: see --limit)`);
+}
+
+export async function stores(pd: Pd, line: CommandLine, print: Print): Promise<void> {
+  const found = await pd.stores();
+  if (line.isJson) {
+    for (const store of found) await print(json({ ...store, labels: Object.fromEntries(store.labels) }));
+    return;
+  }
+  const rows = found.map((store) => [
+    store.id,
+    store.address,
+    store.state,
+    store.version,
+    [...store.labels].map(([name, value]) => `${name}=${value}`).join(" "),
+  ]);
+  await print(table(["store", "address", "state", "version", "labels"], rows));
+}
+
+export async function tso(pd: Pd, line: CommandLine, print: Print): Promise<void> {
+  const started = performance.now();
+  const timestamp = await pd.timestamp();
+  const ms = performance.now() - started;
+  const physicalMs = physicalMsOf(timestamp);
+  const time = new Date(physicalMs).toISOString();
+  const logical = logicalOf(timestamp);
+  if (line.isJson) await print(json({ timestamp, physicalMs, logical, time, roundTripMs: ms }));
+  else await print(`${timestamp}  (${time}, logical ${logical}, ${ms.toFixed(1)} ms)`);
+}
+
+/** About one screen. */
+const HOT_REGION_LIMIT = 20;
+
+/** `tikv regions --top`: prints the hot regions, sorted by bytes per second. */
+export async function hotRegions(pd: Pd, line: CommandLine, print: Print): Promise<void> {
+  const limit = numberOf(line, "limit") ?? HOT_REGION_LIMIT;
+  const range = toRange(rangeOf(line) ?? {});
+  const found: { readonly region: PdRegion; readonly traffic: Traffic }[] = [];
+  for (const traffic of mergeTraffic(await pd.hotRegions("read"), await pd.hotRegions("write"))) {
+    if (found.length >= limit) break;
+    // The region may have been merged since the report, or belong to another keyspace.
+    const region = await pd.regionById(traffic.regionId as RegionId);
+    if (region !== undefined && intersect(region, range) !== undefined) found.push({ region, traffic });
+  }
+  if (line.isJson) {
+    for (const { region: { start, end }, traffic } of found) {
+      await print(json({ ...traffic, start: showBytes(start, line.keys), end: showBytes(end, line.keys) }));
+    }
+    return;
+  }
+  if (found.length === 0) {
+    return console.error("(no region has much traffic; stores report it once a minute)");
+  }
+  const rows = found.map(({ region: { id, start, end }, traffic }) => [
+    id,
+    showBytes(start, line.keys),
+    end.length === 0 ? "(end)" : showBytes(end, line.keys),
+    `store ${traffic.storeId}`,
+    `${kilobytes(traffic.readBytesPerSecond)} kB/s`,
+    `${kilobytes(traffic.writtenBytesPerSecond)} kB/s`,
+    `${Math.round(traffic.queriesPerSecond)}/s`,
+  ]);
+  await print(table(["region", "start", "end", "leader", "read", "written", "queries"], rows));
+}
+
+interface Traffic {
+  readonly regionId: bigint;
+  readonly storeId: bigint;
+  readonly readBytesPerSecond: number;
+  readonly writtenBytesPerSecond: number;
+  readonly queriesPerSecond: number;
+}
+
+function mergeTraffic(read: readonly PdHotRegion[], written: readonly PdHotRegion[]): Traffic[] {
+  const all = new Map<bigint, Traffic>();
+  for (const [kind, regions] of [["read", read], ["written", written]] as const) {
+    for (const { regionId, storeId, bytesPerSecond, queriesPerSecond } of regions) {
+      const before = all.get(regionId);
+      all.set(regionId, {
+        regionId,
+        storeId,
+        readBytesPerSecond: kind === "read" ? bytesPerSecond : before?.readBytesPerSecond ?? 0,
+        writtenBytesPerSecond: kind === "written" ? bytesPerSecond : 0,
+        queriesPerSecond: queriesPerSecond + (before?.queriesPerSecond ?? 0),
+      });
+    }
+  }
+  const bytesOf = ({ readBytesPerSecond, writtenBytesPerSecond }: Traffic): number =>
+    readBytesPerSecond + writtenBytesPerSecond;
+  return [...all.values()].sort((a, b) => bytesOf(b) - bytesOf(a) || b.queriesPerSecond - a.queriesPerSecond);
+}
+
+function kilobytes(bytes: number): string {
+  return (bytes / 1e3).toFixed(1);
+}

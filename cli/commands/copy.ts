@@ -1,0 +1,413 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv copy`: replicates a transactional range to another cluster or keyspace.
+
+import {
+  type Client,
+  connect,
+  type Entry,
+  type HeldHistory,
+  keyAfter,
+  KeyMap,
+  TikvError,
+  type Timestamp,
+} from "../../mod.ts";
+import { crc64 } from "../../src/bytes/crc64.ts";
+import { contains, type KeyRange, toRange } from "../../src/bytes/key_range.ts";
+import { utf8Encode } from "../../src/bytes/utf8.ts";
+import { splitTikvUrl } from "../../src/client/url.ts";
+import { NULL_KEYSPACE_ID } from "../../src/codec/keyspace.ts";
+import { UsageError } from "../args/arguments.ts";
+import { addToChecksum } from "../formats/export_manifest.ts";
+import { compareEntries, type Pages, showDifferences } from "../transfer/compare.ts";
+import { assertTransactionalRange, checkDataMode } from "../client/data_mode.ts";
+import { durationOf, showDuration, showTimestamp } from "../args/duration.ts";
+import { showBytes } from "../formats/encoding.ts";
+import { heldScan } from "../transfer/held_scan.ts";
+import { InputError } from "../formats/input.ts";
+import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
+import { type CommandLine, connectOptionsOf, rangeOf, textOf } from "../args/options.ts";
+import { json, type Print } from "../terminal/output.ts";
+import { Status } from "../terminal/progress.ts";
+import { spillDirectory } from "../transfer/files.ts";
+import { commitWrites } from "../transfer/txn_write.ts";
+import type { ClientWork } from "../client/connect.ts";
+import { readFile, rename, rm, writeFile } from "node:fs/promises";
+import { hex, parseHex } from "../../src/bytes/hex.ts";
+
+/**
+ * Copies a snapshot, catches up, compares both sides, then applies changes until Ctrl-C (unless `--once`).
+ */
+export function copy(line: CommandLine): ClientWork {
+  const to = textOf(line, "to");
+  if (to === undefined) {
+    throw new UsageError("copy needs --to HOST:PORT, the PD address of the target");
+  }
+  const keepMs = durationOf(line, "keep") ?? KEEP_MS;
+  if (keepMs > MAX_KEEP_MS) throw new UsageError("--keep is limited to 24d");
+  return async (source, print) => {
+    const target = await connect(to, { ...await targetOptionsOf(line, to), dataMode: "txn" });
+    try {
+      const range = toRange(rangeOf(line) ?? {});
+      const bounds = [range.start, range.end].map((key) => showBytes(key, "escaped")).join('" to "');
+      const [from, into] = [clusterLabelOf(source), clusterLabelOf(target)];
+      if (from === into) {
+        throw new InputError(
+          `source and target are the same, cluster ${from}: nothing is copied ` +
+            "(of two playgrounds, start one with --cluster-id 2)",
+        );
+      }
+      const what = `"${bounds}" from cluster ${from} to ${into}`;
+      return await new Copy({ line, source, target, range, what, keepMs, print }).run();
+    } finally {
+      await target.close();
+    }
+  };
+}
+
+/**
+ * The cluster ID and keyspace ID. Part of the state file and the barrier name, so the format must not change.
+ */
+function clusterLabelOf({ clusterId, pd }: Client): string {
+  const { keyspaceId } = pd.gcSteps.scope;
+  return keyspaceId === NULL_KEYSPACE_ID ? `${clusterId}` : `${clusterId} keyspace ${keyspaceId}`;
+}
+
+/** The source's connect options, except that a keyspace in the target URL takes precedence. */
+async function targetOptionsOf(line: CommandLine, to: string): Promise<Parameters<typeof connect>[1]> {
+  const { keyspace, ...options } = await connectOptionsOf(line);
+  return splitTikvUrl(to).keyspace !== undefined ? options : { ...options, keyspace };
+}
+
+/** The command line with `--pd` set to the target. */
+async function targetLineOf(line: CommandLine): Promise<CommandLine> {
+  const pd = textOf(line, "to") ?? "";
+  const { keyspace } = await connectOptionsOf(line);
+  return { ...line, values: { ...line.values, pd, ...keyspace === undefined ? {} : { keyspace } } };
+}
+
+interface CopyOptions {
+  readonly line: CommandLine;
+  readonly source: Client;
+  readonly target: Client;
+  readonly range: KeyRange;
+  readonly what: string;
+  readonly keepMs: number;
+  readonly print: Print;
+}
+
+class Copy {
+  readonly #options: CopyOptions;
+  readonly #status = new Status();
+  readonly #path: string | undefined;
+  #state: CopyState | undefined;
+  #history: HeldHistory | undefined;
+  #savedAt = 0;
+
+  constructor(options: CopyOptions) {
+    this.#options = options;
+    this.#path = textOf(options.line, "state");
+  }
+
+  async run(): Promise<number> {
+    const { what } = this.#options;
+    this.#state = this.#path === undefined ? undefined : await readCopyState(this.#path, what);
+    if (this.#path !== undefined) await assertWritable(this.#path);
+    try {
+      const code = await withShutdown((signal) => this.#run(signal));
+      if (this.#path === undefined) return code;
+      if (code === EXIT_DIFFERENT) {
+        console.error(
+          `(resuming does not repair the target: correct those keys, or remove "${this.#path}" and start over ` +
+            "with --replace)",
+        );
+      }
+      console.error(`(${await this.#pause()})`);
+      return code;
+    } catch (error) {
+      const hint = this.#isPastSafePoint(error)
+        ? `GC has passed the checkpoint: remove "${this.#path}" and start over with --replace`
+        : await this.#pause();
+      if (error instanceof InterruptedError) throw new InterruptedError(`stopped: ${hint}`, error.exitCode);
+      console.error(`tikv: the copy failed: ${hint}`);
+      throw error;
+    } finally {
+      this.#status.end();
+    }
+  }
+
+  /** Whether GC has passed the checkpoint, so that resuming would fail too. */
+  #isPastSafePoint(error: unknown): boolean {
+    return this.#path !== undefined && TikvError.is(error) && error.kind === "snapshot-too-old";
+  }
+
+  /** Saves the checkpoint and leaves the GC barrier for the next run. Returns how to resume. */
+  async #pause(): Promise<string> {
+    const { keepMs } = this.#options;
+    if (this.#path === undefined || this.#state === undefined) {
+      return "there is no checkpoint to resume from (see --state)";
+    }
+    await this.#save(true);
+    const unprotected = "rerun the command to resume before GC passes its checkpoint";
+    // Closing the client releases the barrier.
+    if (keepMs < MIN_KEEP_MS || this.#history === undefined) return unprotected;
+    return await this.#history.detach().then(
+      () =>
+        `rerun the command to resume within ${
+          showDuration(keepMs)
+        }; GC is held back until then, or until a run with --keep 0s`,
+      () => `${unprotected}: the GC barrier could not be renewed`,
+    );
+  }
+
+  async #run(interrupt: AbortSignal): Promise<number> {
+    const { source, what, range, keepMs, line } = this.#options;
+    if (this.#state === undefined) await assertTransactionalRange(source, line, range);
+    await checkDataMode(line, { action: "subscribe", range });
+    await checkDataMode(await targetLineOf(line), { action: "txn-write", range });
+    if (this.#state === undefined) {
+      await this.#assertFollowable(interrupt);
+      await this.#prepareTarget(interrupt);
+    }
+    // Every run of a resumable copy takes over the same barrier, however the previous one ended.
+    const resumable = this.#path === undefined ? {} : {
+      name: `tikv-copy-${crc64(utf8Encode(what)).toString(16)}`,
+      ttlMs: keepMs < MIN_KEEP_MS ? undefined : keepMs,
+    };
+    this.#history = await source.holdHistory({ ...resumable, ts: this.#state?.doneTs ?? this.#state?.ts });
+    this.#state ??= { what, ts: this.#history.ts, next: range.start, cursor: undefined, doneTs: undefined };
+    await this.#save(true);
+    const signal = AbortSignal.any([interrupt, this.#history.signal]);
+    if (this.#state.next !== undefined) await this.#copySnapshot(signal);
+    return await this.#follow(signal);
+  }
+
+  /**
+   * Opens a trial feed, so that an unsupported range or TiKV version fails before anything is deleted or
+   * written.
+   */
+  async #assertFollowable(signal: AbortSignal): Promise<void> {
+    const { source, range } = this.#options;
+    const timeout = AbortSignal.timeout(PROBE_MS);
+    try {
+      for await (const _ of source.changes(range, { signal: AbortSignal.any([signal, timeout]) })) return;
+    } catch (error) {
+      if (error !== timeout.reason) throw error;
+    }
+  }
+
+  /** Throws if the target range has keys, which would mix with the copy. With `--replace`, deletes them. */
+  async #prepareTarget(signal: AbortSignal): Promise<void> {
+    const { target, range, line } = this.#options;
+    const snapshot = await target.snapshot();
+    // This is the first request to the target's stores, so an API version mismatch surfaces here.
+    await snapshot.scanKeys(range, { limit: 1 }).toArray().catch((error) => {
+      if (!TikvError.is(error) || error.kind !== "unsupported") throw error;
+      const hint = "pass --to 'tikv://HOST:PORT?keyspaceName=NAME' if it has API version 2";
+      throw new InputError(`the target rejected a read: ${hint} (${error.message})`);
+    });
+    for await (const keys of snapshot.scanKeys(range, { signal }).pages()) {
+      if (line.values.replace !== true) {
+        const seen = showBytes(keys[0] ?? new Uint8Array(), "typed");
+        throw new InputError(
+          `the target range contains keys, such as ${seen}: pass --replace to delete them`,
+        );
+      }
+      await target.transaction((txn) => keys.forEach((key) => txn.delete(key)));
+    }
+  }
+
+  async #copySnapshot(signal: AbortSignal): Promise<void> {
+    const { source, target, range } = this.#options;
+    const state = this.#state;
+    if (state === undefined) return;
+    const snapshot = await source.snapshot({ ts: state.ts, cacheBytes: 0 });
+    let entries = 0;
+    const rest = { start: state.next ?? range.start, end: range.end };
+    for await (const page of snapshot.scan(rest, { signal }).pages()) {
+      for (const chunk of chunksOf(page)) {
+        await commitWrites(target, chunk);
+        entries += chunk.length;
+        const last = chunk.at(-1);
+        if (last !== undefined) this.#state = { ...state, next: keyAfter(last.key) };
+        await this.#save(false);
+        this.#status.show(`copied: ${entries} entries`);
+      }
+    }
+    this.#state = { ...state, next: undefined };
+    await this.#save(true);
+  }
+
+  /**
+   * Applies changes in commit order, batching source transactions, and compares both sides once caught up.
+   */
+  async #follow(signal: AbortSignal): Promise<number> {
+    const { source, target, range, line } = this.#options;
+    const state = this.#state;
+    if (state === undefined) return 0;
+    const goalTs = await source.pd.timestamp();
+    let isCompared = false;
+    let pending = new KeyMap<Uint8Array | undefined>();
+    let bytes = 0;
+    let count = 0;
+    const since = state.cursor ?? state.ts;
+    for await (const event of source.changes(range, { since, signal, spillDirectory: spillDirectory() })) {
+      for (const { key, value } of event.changes) {
+        // The target may have unrelated data outside the range, which the comparison does not cover.
+        if (!contains(range, key)) continue;
+        pending.set(key, value);
+        bytes += key.length + (value?.length ?? 0);
+      }
+      if (event.kind === "transaction") count++;
+      if (event.kind === "transaction" && bytes < BATCH_BYTES) continue;
+      await commitWrites(target, Array.from(pending, ([key, value]) => ({ key, value })));
+      // Another transaction may have the same timestamp.
+      const doneTs = (event.kind === "resolved" ? event.ts : event.ts - 1n) as Timestamp;
+      this.#state = { ...state, cursor: event.cursor, doneTs };
+      pending = new KeyMap();
+      bytes = 0;
+      await this.#save(false);
+      this.#status.show(`follows: ${count} transactions, up to ${showTimestamp(event.ts)}`);
+      if (isCompared || event.kind !== "resolved" || event.ts < goalTs) continue;
+      isCompared = true;
+      const isEqual = await this.#compare(event.ts, signal);
+      if (line.values.once === true || !isEqual) return isEqual ? 0 : EXIT_DIFFERENT;
+    }
+    return 0;
+  }
+
+  /** No changes are applied during the comparison, so the target stays at the source's state at `ts`. */
+  async #compare(ts: Timestamp, signal: AbortSignal): Promise<boolean> {
+    const { source, target, range, line, print } = this.#options;
+    const [sourceTotals, targetTotals] = [{ entries: 0, checksum: 0n }, { entries: 0, checksum: 0n }];
+    const differences = await compareEntries(
+      withTotals(heldScan(source, range, { ts, signal }), sourceTotals),
+      withTotals(heldScan(target, range, { signal }), targetTotals),
+    );
+    const isEqual = differences.size === 0;
+    this.#status.end();
+    if (line.isJson) {
+      await print(json({ isEqual, timestamp: ts, source: sourceTotals, target: targetTotals }));
+    } else if (isEqual) {
+      await print(
+        `equal at ${showTimestamp(ts)}: ${targetTotals.entries} entries, checksum ${targetTotals.checksum}`,
+      );
+    } else {
+      await print(
+        `different at ${showTimestamp(ts)}: entries in the target: ${showDifferences(differences)}`,
+      );
+    }
+    return isEqual;
+  }
+
+  async #save(isUrgent: boolean): Promise<void> {
+    const now = performance.now();
+    if (this.#state === undefined) return;
+    if (!isUrgent && now - this.#savedAt < SAVE_MS) return;
+    this.#savedAt = now;
+    if (this.#path !== undefined) await writeCopyState(this.#path, this.#state);
+    // Advance the barrier only after saving: after a crash, the next run resumes from the file.
+    this.#history?.advance(this.#state.doneTs ?? this.#state.ts);
+  }
+}
+
+/** Parts of a page that are small enough for one transaction. */
+function* chunksOf(page: readonly Entry[]): Generator<readonly Entry[], void> {
+  let start = 0;
+  let bytes = 0;
+  for (const [index, { key, value }] of page.entries()) {
+    bytes += key.length + value.length;
+    if (bytes < BATCH_BYTES) continue;
+    yield page.slice(start, index + 1);
+    start = index + 1;
+    bytes = 0;
+  }
+  if (start < page.length) yield page.slice(start);
+}
+
+/** Passes pages through, adding them to the totals that are reported. */
+async function* withTotals(pages: Pages, sum: { entries: number; checksum: bigint }): Pages {
+  for await (const page of pages) {
+    sum.entries += page.length;
+    sum.checksum = addToChecksum(sum.checksum, page);
+    yield page;
+  }
+}
+
+/** The checkpoint in the `--state` file. */
+export interface CopyState {
+  /** Identifies the source, target and range, so that a different copy cannot resume from the file. */
+  readonly what: string;
+  /** The timestamp of the initial snapshot. */
+  readonly ts: Timestamp;
+  /** The first snapshot key not yet copied; undefined once the snapshot is complete. */
+  readonly next: Uint8Array | undefined;
+  /** The feed position up to which changes are applied. */
+  readonly cursor: string | undefined;
+  /** All changes up to this timestamp are applied. The next run needs the MVCC history after it. */
+  readonly doneTs: Timestamp | undefined;
+}
+
+/** Returns undefined if the file does not exist. */
+async function readCopyState(path: string, what: string): Promise<CopyState | undefined> {
+  let text: string;
+  try {
+    text = await readFile(path, "utf8");
+  } catch (cause) {
+    if ((cause as { code?: string }).code === "ENOENT") return undefined;
+    throw cause;
+  }
+  let fields: Partial<Record<keyof CopyState, unknown>>;
+  try {
+    fields = JSON.parse(text) ?? {};
+  } catch {
+    throw new InputError(`"${path}" is not a state file of tikv copy`);
+  }
+  const { ts, next, cursor, doneTs } = fields;
+  if (typeof fields.what !== "string" || typeof ts !== "string" || !/^\d+$/.test(ts)) {
+    throw new InputError(`"${path}" is not a state file of tikv copy`);
+  }
+  if (fields.what !== what) {
+    throw new InputError(`"${path}" belongs to a copy of ${fields.what}, not of ${what}`);
+  }
+  return {
+    what,
+    ts: BigInt(ts) as Timestamp,
+    next: typeof next === "string" ? parseHex(next) : undefined,
+    cursor: typeof cursor === "string" ? cursor : undefined,
+    doneTs: typeof doneTs === "string" && /^\d+$/.test(doneTs) ? BigInt(doneTs) as Timestamp : undefined,
+  };
+}
+
+/** Throws unless the file can be written. Leaves no file. */
+async function assertWritable(path: string): Promise<void> {
+  try {
+    await writeFile(`${path}.new`, "\n");
+    await rm(`${path}.new`);
+  } catch (error) {
+    throw new InputError(`cannot write the state file "${path}": ${(error as Error).message}`);
+  }
+}
+
+async function writeCopyState(path: string, state: CopyState): Promise<void> {
+  const { what, ts, next, cursor, doneTs } = state;
+  const text = JSON.stringify({
+    what,
+    ts: String(ts),
+    next: next && hex(next),
+    cursor,
+    doneTs: doneTs && String(doneTs),
+  });
+  await writeFile(`${path}.new`, `${text}\n`, { flush: true });
+  await rename(`${path}.new`, path);
+}
+
+const BATCH_BYTES = 1 << 20;
+const SAVE_MS = 2_000;
+/** A rejected subscription fails immediately; the first event of a large range may take longer than this. */
+const PROBE_MS = 5_000;
+const KEEP_MS = 3_600_000;
+/** The limits of a barrier's TTL. */
+const MIN_KEEP_MS = 1_000;
+const MAX_KEEP_MS = 2 ** 31 - 1;
+/** The exit code of a failed comparison. */
+const EXIT_DIFFERENT = 1;

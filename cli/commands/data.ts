@@ -1,0 +1,211 @@
+// SPDX-License-Identifier: Apache-2.0
+// The commands that read and write single keys and short ranges.
+
+import process from "node:process";
+import { type Client, type PutOptions, type RangeInput, TikvError } from "../../mod.ts";
+import { joinBytes } from "../../src/bytes/concat.ts";
+import { keyAfter } from "../../src/bytes/key_range.ts";
+import { UsageError } from "../args/arguments.ts";
+import { assertSafeValue, checkDataMode, otherModeHint, writeOf } from "../client/data_mode.ts";
+import {
+  type Encoding,
+  parseBytes,
+  printable,
+  showBytes,
+  showInLine,
+  tryDecodeUtf8,
+} from "../formats/encoding.ts";
+import { limitsOf } from "./load/validation.ts";
+import { type CommandLine, numberOf, rangeOf, textOf } from "../args/options.ts";
+import { json, type Print, table } from "../terminal/output.ts";
+import { rawOf, storeOf } from "../client/data_store.ts";
+
+/** 0 for success; 1 if a key is not found or a comparison fails. */
+export type ExitCode = 0 | 1;
+
+const SCAN_LIMIT = 100;
+const COUNT_TIMEOUT_MS = 600_000;
+const HINT_TIMEOUT_MS = 3_000;
+
+function keyOf(line: CommandLine, text = ""): Uint8Array {
+  return parseBytes(text, line.keys);
+}
+
+function ttlOf(line: CommandLine): PutOptions {
+  return { ttlSeconds: numberOf(line, "ttl") };
+}
+
+async function stdin(line: CommandLine): Promise<Uint8Array> {
+  const { entryBytes } = await limitsOf(line);
+  const chunks: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const chunk of process.stdin) {
+    bytes += chunk.length;
+    if (bytes > entryBytes) {
+      throw new TikvError("too-large", `standard input exceeds the entry size limit of ${entryBytes} bytes`);
+    }
+    chunks.push(new Uint8Array(chunk));
+  }
+  return joinBytes(chunks);
+}
+
+/** Formats a value for JSON output. A value that is not UTF-8 is escaped and marked as such. */
+function valueInJson(
+  value: Uint8Array | undefined,
+  encoding: Encoding,
+): { readonly text: string | null; readonly encoding?: "escaped" } {
+  if (value === undefined) return { text: null };
+  const text = showBytes(value, encoding);
+  return encoding === "text" && tryDecodeUtf8(value) === undefined ? { text, encoding: "escaped" } : { text };
+}
+
+/**
+ * Formats a single value: verbatim if it is text, even multi-line, but escaped if it has terminal control
+ * characters.
+ */
+function showValue(value: Uint8Array, encoding: Encoding): string {
+  // A pipe gets `--values utf8` unchanged.
+  const isGuarded = encoding === "text" || (encoding === "utf8" && process.stdout.isTTY === true);
+  if (!isGuarded) return showBytes(value, encoding);
+  const text = tryDecodeUtf8(value);
+  if (text !== undefined && !/[^\P{Cc}\t\n\r]|\r(?!\n)/u.test(text)) return text;
+  console.error("(not plain text: \\xNN stands for a byte; see --values)");
+  return showInLine(value, "text");
+}
+
+export async function get(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
+  const keys = line.operands.map((text) => keyOf(line, text));
+  const found = await storeOf(client, line).batchGet(keys);
+  for (const key of keys) {
+    const value = found.get(key);
+    if (line.isJson) {
+      const { text, encoding } = valueInJson(value, line.valuesAs);
+      await print(json({ key: showBytes(key, line.keys), value: text, valueEncoding: encoding }));
+    } else if (keys.length === 1) {
+      if (value === undefined) console.error("not found");
+      else await print(showValue(value, line.valuesAs));
+    } else {
+      const shown = value === undefined ? "(not found)" : showInLine(value, line.valuesAs);
+      await print(`${printable(showBytes(key, line.keys))}\t${printable(shown)}`);
+    }
+  }
+  const missing = keys.find((key) => found.get(key) === undefined);
+  if (missing === undefined) return 0;
+  await hintOtherMode(line, { start: missing, end: keyAfter(missing) });
+  return 1;
+}
+
+export async function put(client: Client, line: CommandLine): Promise<ExitCode> {
+  const [keyText, valueText = ""] = line.operands;
+  const value = valueText === "-" ? await stdin(line) : parseBytes(valueText, line.valuesAs);
+  const [store, key] = [storeOf(client, line), keyOf(line, keyText)];
+  assertSafeValue(line, value);
+  await checkDataMode(line, writeOf(line, "raw-put", [key]));
+  await store.batchPut([[key, value]], ttlOf(line));
+  return 0;
+}
+
+/** `tikv delete`. */
+export async function remove(client: Client, line: CommandLine): Promise<ExitCode> {
+  const range = rangeOf(line);
+  const hasKeys = line.operands.length > 0;
+  if (range === undefined) {
+    if (!hasKeys) throw new UsageError("delete needs a KEY, --prefix, or --start and --end");
+    const keys = line.operands.map((text) => keyOf(line, text));
+    await checkDataMode(line, writeOf(line, "raw-delete", keys));
+    await storeOf(client, line).batchDelete(keys);
+    return 0;
+  }
+  if (hasKeys) throw new UsageError("delete takes KEYs or a range, not both");
+  if (line.values.yes !== true) throw new UsageError("deleting a range cannot be undone: pass --yes");
+  await checkDataMode(line, { action: line.values.txn === true ? "txn-write" : "raw-delete-range", range });
+  await storeOf(client, line).deleteRange(range);
+  return 0;
+}
+
+export async function scan(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
+  const limit = numberOf(line, "limit") ?? SCAN_LIMIT;
+  const options = { limit, reverse: line.values.reverse === true };
+  const range = rangeOf(line) ?? {};
+  const store = storeOf(client, line);
+  const isKeysOnly = line.values["keys-only"] === true;
+  const rows: [key: string, value: Uint8Array | undefined][] = [];
+  if (isKeysOnly) {
+    for await (const key of await store.scanKeys(range, options)) {
+      rows.push([showBytes(key, line.keys), undefined]);
+    }
+  } else {
+    for await (const { key, value } of await store.scan(range, options)) {
+      rows.push([showBytes(key, line.keys), value]);
+    }
+  }
+  if (line.isJson) {
+    const lines = rows.map(([key, value]) => {
+      if (isKeysOnly) return json({ key });
+      const { text, encoding } = valueInJson(value, line.valuesAs);
+      return json({ key, value: text, valueEncoding: encoding });
+    });
+    if (lines.length > 0) await print(lines.join("\n"));
+  } else if (isKeysOnly) {
+    if (rows.length > 0) await print(rows.map(([key]) => printable(key)).join("\n"));
+  } else {
+    const shown = rows.map(([key, value]) => [key, value && showInLine(value, line.valuesAs)]);
+    await print(table(["key", "value"], shown));
+  }
+  if (rows.length === 0) await hintOtherMode(line, range);
+  if (rows.length === limit && !line.isJson) console.error(`(stopped at ${limit} rows: see --limit)`);
+  return 0;
+}
+
+export async function count(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
+  const range = rangeOf(line) ?? {};
+  // Counting reads the whole range, so the default timeout is long. Each request keeps the per-request
+  // timeout.
+  const timeoutMs = numberOf(line, "timeout-ms") ?? COUNT_TIMEOUT_MS;
+  const keys = await storeOf(client, line).count(range, { timeoutMs });
+  await print(line.isJson ? json({ count: keys }) : String(keys));
+  if (keys === 0) await hintOtherMode(line, range);
+  return 0;
+}
+
+async function hintOtherMode(line: CommandLine, range: RangeInput): Promise<void> {
+  // Only a hint: the read itself has succeeded.
+  const advice = await otherModeHint(line, range, HINT_TIMEOUT_MS).catch(() => undefined);
+  if (advice !== undefined) console.error(`(nothing found, but ${advice})`);
+}
+
+function rejectTxnFlag(line: CommandLine): void {
+  if (line.values.txn === true) throw new UsageError(`${line.command} is for raw data: omit --txn`);
+}
+
+export async function ttl(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
+  rejectTxnFlag(line);
+  const ttlSeconds = await rawOf(client, line).ttl(keyOf(line, line.operands[0]));
+  if (line.isJson) await print(json({ ttlSeconds: ttlSeconds === Infinity ? "never" : ttlSeconds ?? null }));
+  else if (ttlSeconds === undefined) console.error("not found");
+  else await print(ttlSeconds === Infinity ? "never expires" : `${ttlSeconds} s`);
+  return ttlSeconds === undefined ? 1 : 0;
+}
+
+export async function cas(client: Client, line: CommandLine, print: Print): Promise<ExitCode> {
+  const [keyText, valueText = ""] = line.operands;
+  const expectText = textOf(line, "expect");
+  if ((expectText === undefined) === (line.values.absent !== true)) {
+    throw new UsageError("cas needs --expect VALUE or --absent");
+  }
+  const expect = expectText === undefined ? null : parseBytes(expectText, line.valuesAs);
+  const swap = { expect, value: parseBytes(valueText, line.valuesAs), ...ttlOf(line) };
+  rejectTxnFlag(line);
+  const key = keyOf(line, keyText);
+  assertSafeValue(line, swap.value);
+  await checkDataMode(line, { action: "raw-put", keys: [key] });
+  const { swapped, previous } = await rawOf(client, line).atomic().compareAndSwap(key, swap);
+  if (line.isJson) {
+    const { text, encoding } = valueInJson(previous, line.valuesAs);
+    await print(json({ swapped, previous: text, previousEncoding: encoding }));
+  } else {
+    const shown = previous === undefined ? "(no value)" : showInLine(previous, line.valuesAs);
+    await print(`${swapped ? "swapped" : "not swapped"}, before: ${printable(shown)}`);
+  }
+  return swapped ? 0 : 1;
+}

@@ -1,0 +1,140 @@
+// SPDX-License-Identifier: Apache-2.0
+// Maps the errors of `tikv doctor` to advice. The error kind alone is not enough: a PD request sent to a
+// store and an API version mismatch are both "unsupported".
+
+import { TikvError } from "../../../mod.ts";
+import { isUnimplemented } from "../../../src/pd/errors.ts";
+import { codeOf } from "../../../src/rpc/http2/connection_lost.ts";
+
+/** The failed step and the connection settings. */
+export interface CheckContext {
+  /** Connecting to PD, querying cluster metadata, or reading a key. */
+  readonly step: "pd" | "cluster" | "read";
+  /** Whether the dialled port uses TLS; undefined if unknown. */
+  readonly speaksTls?: boolean | undefined;
+  readonly hasTls: boolean;
+  readonly hasCertificate: boolean;
+  readonly hasAddressMap: boolean;
+  /** An earlier check failed, which may be the cause. */
+  readonly hasEarlierFailures: boolean;
+}
+
+interface ErrorFacts extends CheckContext {
+  readonly kind: TikvError["kind"] | undefined;
+  /** The error code of the runtime or OpenSSL. */
+  readonly code: string;
+  /** The server returned gRPC UNIMPLEMENTED. */
+  readonly isUnknownService: boolean;
+  /** The backoff reasons of the failed call. */
+  readonly backoffReasons: readonly string[];
+}
+
+/** Returns advice for an error, or undefined if there is none. */
+export function adviceOf(error: unknown, context: CheckContext): string | undefined {
+  const facts: ErrorFacts = {
+    ...context,
+    kind: TikvError.is(error) ? error.kind : undefined,
+    code: codeOf(error) ?? "",
+    isUnknownService: hasCause(error, isUnimplemented),
+    backoffReasons: TikvError.is(error) ? (error.context.waits ?? []).map(({ reason }) => reason) : [],
+  };
+  return ADVICE.find(({ when }) => when(facts))?.advice;
+}
+
+function hasCause(error: unknown, matches: (error: unknown) => boolean): boolean {
+  for (let cause = error; cause instanceof Error; cause = cause.cause) if (matches(cause)) return true;
+  return false;
+}
+
+const PD_PORT = "--pd takes the client address of PD, port 2379 by default";
+
+/** The first match wins. */
+const ADVICE: readonly { readonly when: (facts: ErrorFacts) => boolean; readonly advice: string }[] = [
+  {
+    when: ({ step, isUnknownService }) => step === "pd" && isUnknownService,
+    advice: `this is not PD, but perhaps a store (port 20160): ${PD_PORT}`,
+  },
+  {
+    when: ({ step, isUnknownService }) => step === "read" && isUnknownService,
+    advice:
+      "the dialled address is not a store: look at --address-map, and at the addresses in the rows above",
+  },
+  {
+    when: ({ hasTls, speaksTls }) => !hasTls && speaksTls === true,
+    advice: "the servers use TLS: pass --tls-ca, and --tls-cert and --tls-key if clients need a certificate",
+  },
+  {
+    when: ({ hasTls, speaksTls }) => hasTls && speaksTls === false,
+    advice: "there is no TLS on this port: omit --tls-ca, --tls-cert, --tls-key and --server-name",
+  },
+  {
+    when: ({ code }) => code === "ERR_TLS_CERT_ALTNAME_INVALID" || code === "HOSTNAME_MISMATCH",
+    advice:
+      "compare the name in the certificate with the address that is dialled; --server-name overrides it",
+  },
+  {
+    when: ({ kind, code, hasCertificate }) => kind === "tls" && code.includes("_ALERT_") && !hasCertificate,
+    advice: "the servers require a client certificate: pass --tls-cert and --tls-key",
+  },
+  {
+    when: ({ kind, code, speaksTls, hasCertificate }) =>
+      hasCertificate &&
+      (kind === "tls" ? code.includes("_ALERT_") : kind === "connection" && speaksTls === true),
+    advice:
+      "the servers may have rejected the certificate of --tls-cert: it has to be valid today, and issued by the " +
+      "authority in security.ca-path of the servers",
+  },
+  {
+    when: ({ kind }) => kind === "tls",
+    advice:
+      "--tls-ca has to be the authority that issued the server's certificate, and that certificate has to be " +
+      "valid today",
+  },
+  {
+    when: ({ step, kind }) => step === "pd" && kind === "protocol",
+    advice: `another program listens there: ${PD_PORT}`,
+  },
+  {
+    when: ({ step, kind }) => step === "pd" && (kind === "connection" || kind === "timeout"),
+    advice: `the port accepts connections but does not respond as PD: ${PD_PORT}`,
+  },
+  {
+    when: ({ kind }) => kind === "mixed-mode",
+    advice:
+      "regions were split at raw keys, which transactions cannot read: omit --txn, or use API version 2",
+  },
+  {
+    when: ({ kind }) => kind === "cluster-mismatch",
+    advice: "the addresses of --pd belong to different clusters",
+  },
+  {
+    when: ({ kind }) => kind === "keyspace-not-found",
+    advice: "create the keyspace in PD, or give the name of another with --keyspace",
+  },
+  {
+    when: ({ kind }) => kind === "unsupported",
+    advice: "does --api-version fit storage.api-version of the stores (v1, v1ttl, v2)?",
+  },
+  {
+    when: ({ kind, hasEarlierFailures }) => hasEarlierFailures && UNAVAILABLE_KINDS.has(kind),
+    advice: "probably caused by the failures above",
+  },
+  {
+    when: ({ backoffReasons, hasAddressMap }) => hasAddressMap && backoffReasons.includes("regionMiss"),
+    advice: "store IDs do not match: does --address-map lead each address to its own store?",
+  },
+  {
+    when: ({ backoffReasons }) => backoffReasons.includes("regionScheduling"),
+    advice: "a region has no leader: is a majority of its replicas running? tikv regions lists them",
+  },
+  {
+    when: ({ kind }) => UNAVAILABLE_KINDS.has(kind),
+    advice: "the request timed out: raise --timeout-ms, and look at the logs of the stores",
+  },
+];
+
+const UNAVAILABLE_KINDS: ReadonlySet<string | undefined> = new Set([
+  "connection",
+  "timeout",
+  "region-unavailable",
+]);

@@ -1,0 +1,399 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv doctor`: checks connectivity, configuration and health, and suggests fixes.
+
+import {
+  type ApiVersion,
+  type Client,
+  connect,
+  physicalMsOf,
+  TikvError,
+  type Timestamp,
+} from "../../../mod.ts";
+import { Pd, type PdStore } from "../../../src/pd/mod.ts";
+import { isEncodedBoundary } from "../../../src/pd/metadata/key_mode.ts";
+import { parsePdAddresses } from "../../../src/pd/connection/address.ts";
+import { adviceOf, type CheckContext } from "./advice.ts";
+import { DataProbe, THOROUGH } from "../../client/data_probe.ts";
+import { reserveBytesOf, stateNameOf, storeFindings } from "./stores.ts";
+import { printable, quoted, showBytes } from "../../formats/encoding.ts";
+import {
+  type CommandLine,
+  connectOptionsOf,
+  type LineConnectOptions,
+  pdAddressesOf,
+} from "../../args/options.ts";
+import { isUnreadable } from "../../client/data_mode.ts";
+import { json, type Print, table } from "../../terminal/output.ts";
+import { connectErrorOf, hostPortOf, resolves, speaksTls } from "./probe.ts";
+import { showDuration, showTimestamp } from "../../args/duration.ts";
+import { globalBarriersOf } from "../gc.ts";
+
+/** One row of the report. The field names are part of the `--json` output. */
+interface Finding {
+  readonly what: string;
+  /** The value advertised by the cluster or given by the user. */
+  readonly says: string;
+  /** The address after `--address-map`. */
+  readonly dialled: string;
+  readonly answer: string;
+  readonly isGood: boolean;
+  readonly advice?: string | undefined;
+}
+
+const BOUNDARIES = "region boundaries";
+const DATA_MODE = "data mode";
+const PROBE_KEY = "tikv-doctor/probe";
+
+/** Runs all checks and returns whether they passed. */
+export async function doctor(line: CommandLine, print: Print): Promise<boolean> {
+  const diagnosis = new Diagnosis(await connectOptionsOf(line), line.values.txn === true);
+  await diagnosis.run(pdAddressesOf(line));
+  await show(diagnosis.findings, line, print);
+  return diagnosis.findings.every(({ isGood }) => isGood);
+}
+
+/** Runs the checks in order, from the PD seeds to a test read. Findings are kept if a later step fails. */
+class Diagnosis {
+  readonly findings: Finding[] = [];
+  readonly #options: LineConnectOptions;
+  readonly #isTxn: boolean;
+  /** The stores that accept connections. */
+  readonly #reachableStores: PdStore[] = [];
+
+  constructor(options: LineConnectOptions, isTxn: boolean) {
+    this.#options = options;
+    this.#isTxn = isTxn;
+  }
+
+  async run(seeds: readonly string[]): Promise<void> {
+    const found = await Promise.all(seeds.map((seed) => this.#connectSeed(seed)));
+    const members = found.filter((pd) => pd !== undefined);
+    try {
+      const [pd] = members;
+      if (pd === undefined) return;
+      const clusters = new Set(members.map(({ clusterId }) => clusterId));
+      if (clusters.size > 1) {
+        this.#add({
+          what: "clusters",
+          says: [...clusters].join(", "),
+          advice: "the addresses of --pd belong to different clusters: give those of one",
+        });
+        return;
+      }
+      this.#add({ what: "cluster id", says: String(pd.clusterId), isGood: true });
+      await this.#checkCluster(pd);
+      if (this.#reachableStores.length > 0) await this.#read(seeds);
+      if (this.findings.every(({ isGood }) => isGood)) {
+        await this.#step(BOUNDARIES, () => this.#checkBoundaries(pd));
+        await this.#step(DATA_MODE, () => this.#checkDataMode(seeds));
+        await this.#step("GC safe point", () => this.#checkGc(seeds));
+      }
+      await this.#step("store health", () => this.#checkHealth(pd));
+    } finally {
+      await Promise.all(members.map((pd) => pd.close()));
+    }
+  }
+
+  #add(finding: Partial<Finding> & Pick<Finding, "what">): void {
+    const isGood = finding.isGood === true;
+    this.findings.push({ says: "", dialled: "", answer: isGood ? "ok" : "", isGood, ...finding });
+  }
+
+  /** Connects to a single PD seed, so that each seed gets a separate result. */
+  async #connectSeed(seed: string): Promise<Pd | undefined> {
+    const says = addressOf(seed);
+    const what = "PD as given";
+    const unreachable = await this.#checkReachable(what, says);
+    if (unreachable !== undefined) {
+      this.#add(unreachable);
+      return undefined;
+    }
+    const { tls, addressMap, timeoutMs, connectTimeoutMs } = this.#options;
+    const dialled = this.#dialledFor(says);
+    try {
+      const pd = await Pd.connect([seed], { tls, addressMap, timeoutMs, connectTimeoutMs });
+      this.#add({ what, says, dialled, answer: "serves PD", isGood: true });
+      return pd;
+    } catch (error) {
+      // An invalid option, not a server problem.
+      if (!TikvError.is(error)) throw error;
+      const context = { step: "pd", speaksTls: await speaksTls(hostPortOf(dialled)) } as const;
+      this.#add({ what, says, dialled, ...this.#describeError(error, context) });
+      return undefined;
+    }
+  }
+
+  async #checkCluster(pd: Pd): Promise<void> {
+    await this.#step("members of PD", async () => {
+      for (const { name, isLeader, clientUrls } of await pd.members()) {
+        for (const url of clientUrls) {
+          await this.#probe(`PD ${name}${isLeader ? " (leader)" : ""}`, addressOf(url));
+        }
+      }
+    });
+    await this.#step("services of PD", async () => {
+      for (const url of (await pd.clusterInfo()).tsoUrls) {
+        await this.#probe("server of timestamps", addressOf(url));
+      }
+    });
+    await this.#step("timestamp", async () => {
+      this.#add({ what: "timestamp", says: String(await pd.timestamp()), isGood: true });
+    });
+    await this.#step("stores", async () => {
+      const stores = (await pd.stores()).filter(({ state }) => state !== "tombstone");
+      if (stores.length === 0) this.#add({ what: "stores", says: "none", advice: "start a store" });
+      for (const store of stores) await this.#probeStore(store);
+    });
+  }
+
+  /** Checks for transactional data on either side of the first raw region boundary. */
+  async #checkBoundaries(pd: Pd): Promise<void> {
+    for await (const left of pd.regions({})) {
+      if (left.end.length === 0 || isEncodedBoundary(left.end)) continue;
+      const right = await pd.region(left.end);
+      if (
+        this.#isTxn || await pd.hasTransactionalKeys(left) || (right && await pd.hasTransactionalKeys(right))
+      ) {
+        this.#add({
+          what: BOUNDARIES,
+          says: `region ${left.id} ends at a raw key`,
+          answer: "unreadable for transactions",
+          advice:
+            `merge region ${left.id} with the next one (pd.mergeRegions() or pd-ctl), and split with --txn only`,
+        });
+      }
+      return;
+    }
+  }
+
+  async #checkDataMode(seeds: readonly string[]): Promise<void> {
+    if ((this.#options.apiVersion ?? 1) !== 1 || this.#options.keyspace !== undefined) return;
+    const client = await connect([...seeds], { ...this.#options, dataMode: "raw" });
+    try {
+      const [probe, sample] = [new DataProbe(client), { ...THOROUGH, start: undefined }];
+      const [rawKey, isTxn] = [await probe.rawKey(sample), await probe.hasTransactions(sample)];
+      if (rawKey === undefined || !isTxn) {
+        const says = isTxn ? "transactional" : rawKey === undefined ? "no data found" : "raw";
+        return this.#add({ what: DATA_MODE, says, isGood: true });
+      }
+      this.#add({
+        what: DATA_MODE,
+        says: "mixed",
+        answer: `transactional data, and raw keys such as ${quoted(showBytes(rawKey, "typed"))}`,
+        advice:
+          "on API V1 the modes can corrupt each other, and a raw write can crash a store that serves a " +
+          "change feed: delete the data of one mode, or use API V2",
+      });
+    } catch (error) {
+      // Stores with `storage.enable-ttl` have only raw data, in one column family.
+      if (!isUnreadable(error)) throw error;
+    } finally {
+      await client.close();
+    }
+  }
+
+  /** Late GC only wastes space, so its findings are warnings. */
+  async #checkGc(seeds: readonly string[]): Promise<void> {
+    const client = await connect([...seeds], this.#options);
+    try {
+      for (const finding of await gcFindings(client, { isTxn: this.#isTxn })) {
+        this.#add({ ...finding, isGood: true });
+      }
+    } finally {
+      await client.close();
+    }
+  }
+
+  async #probeStore(store: PdStore): Promise<void> {
+    const { id, state, version, address } = store;
+    if (await this.#probe(`store ${id} (${state}, ${version})`, address)) this.#reachableStores.push(store);
+  }
+
+  /** A store can serve reads while it rejects writes. */
+  async #checkHealth(pd: Pd): Promise<void> {
+    const rows = await Promise.all(this.#reachableStores.map(async (known) => {
+      const [store = known, stateName, reserveBytes] = await Promise.all([
+        pd.store(known.id),
+        stateNameOf(pd, known.id),
+        reserveBytesOf(this.#dialledFor(known.statusAddress), this.#options.tls),
+      ]);
+      return storeFindings(store, { stateName, reserveBytes });
+    }));
+    for (const finding of rows.flat()) this.#add(finding);
+  }
+
+  async #step(what: string, work: () => Promise<void>): Promise<void> {
+    try {
+      await work();
+    } catch (error) {
+      this.#add({ what, ...this.#describeError(error, { step: "cluster" }) });
+    }
+  }
+
+  /**
+   * Resolves and dials an address as the client would, records the result, and returns whether it is
+   * reachable.
+   */
+  async #probe(what: string, says: string): Promise<boolean> {
+    const unreachable = await this.#checkReachable(what, says);
+    const dialled = this.#dialledFor(says);
+    this.#add(unreachable ?? { what, says, dialled, answer: "accepts connections", isGood: true });
+    return unreachable === undefined;
+  }
+
+  /** Returns a failed finding if the address is unreachable. */
+  async #checkReachable(what: string, says: string): Promise<Finding | undefined> {
+    const dialled = this.#dialledFor(says);
+    const target = hostPortOf(dialled);
+    const bad = { what, says, dialled, isGood: false };
+    if (!await resolves(target)) {
+      const advice =
+        `"${target.host}" does not resolve from here: give --address-map ${says}=HOST:PORT, or run where it does`;
+      return { ...bad, answer: "name does not resolve", advice };
+    }
+    const answer = await connectErrorOf(target);
+    if (answer === undefined) return undefined;
+    const advice = dialled === says
+      ? "is the process running, and does this network reach it? --address-map dials another address for it"
+      : "is the target address in --address-map correct?";
+    return { ...bad, answer, advice };
+  }
+
+  #dialledFor(address: string): string {
+    const map = this.#options.addressMap;
+    if (map === undefined) return address;
+    return (map instanceof Map ? map.get(address) : (map as Record<string, string>)[address]) ?? address;
+  }
+
+  /** An end-to-end read, which exercises the region cache, the store connection and the API version. */
+  async #read(seeds: readonly string[]): Promise<void> {
+    const { apiVersion = this.#options.keyspace === undefined ? 1 : 2 } = this.#options;
+    const what = `read (API version ${apiVersion}${this.#isTxn ? ", transactions" : ""})`;
+    const error = await this.#readError(seeds, apiVersion);
+    if (error === undefined) {
+      this.#add({ what, isGood: true });
+      return;
+    }
+    const result = this.#describeError(error, { step: "read" });
+    const advice = await this.#adviceOnVersion(seeds, apiVersion, error);
+    this.#add({ what, ...result, advice: advice ?? result.advice });
+  }
+
+  /** Retries the read with the other API version, and suggests that version if it succeeds. */
+  async #adviceOnVersion(
+    seeds: readonly string[],
+    tried: ApiVersion,
+    error: unknown,
+  ): Promise<string | undefined> {
+    const kind = TikvError.is(error) ? error.kind : undefined;
+    if (kind !== "unsupported" && kind !== "keyspace-not-found") return undefined;
+    const other = tried === 2 ? 1 : 2;
+    if (await this.#readError(seeds, other) !== undefined) return undefined;
+    if (kind === "keyspace-not-found") {
+      return "the stores use API version 1, without keyspaces: omit --keyspace";
+    }
+    const option = other === 2 ? "v2" : "v1, or v1ttl if storage.enable-ttl is set";
+    return `--api-version does not match storage.api-version of the stores: use ${option}`;
+  }
+
+  async #readError(seeds: readonly string[], apiVersion: ApiVersion): Promise<unknown> {
+    const keyspace = apiVersion === 2 ? this.#options.keyspace : undefined;
+    try {
+      const client = await connect([...seeds], { ...this.#options, apiVersion, keyspace });
+      try {
+        await (this.#isTxn ? await client.snapshot() : client.raw).get(PROBE_KEY);
+      } finally {
+        await client.close();
+      }
+      return undefined;
+    } catch (error) {
+      return error;
+    }
+  }
+
+  #describeError(
+    error: unknown,
+    context: Pick<CheckContext, "step" | "speaksTls">,
+  ): Pick<Finding, "answer" | "isGood" | "advice"> {
+    const { tls, addressMap } = this.#options;
+    const advice = adviceOf(error, {
+      ...context,
+      hasTls: tls !== undefined,
+      hasCertificate: tls?.cert !== undefined,
+      hasAddressMap: addressMap !== undefined,
+      hasEarlierFailures: this.findings.some(({ isGood }) => !isGood),
+    });
+    return { answer: error instanceof Error ? error.message : String(error), isGood: false, advice };
+  }
+}
+
+/** Normalizes a PD address, which may be a URL or lack a port, to `host:port`. */
+function addressOf(url: string): string {
+  const [address = url] = parsePdAddresses(url).addresses;
+  return address;
+}
+
+async function show(findings: readonly Finding[], line: CommandLine, print: Print): Promise<void> {
+  if (line.isJson) {
+    for (const finding of findings) await print(json(finding));
+    return;
+  }
+  const rows = findings.map((one) => [
+    !one.isGood ? "BAD" : one.advice === undefined ? "ok" : "WARN",
+    one.what,
+    one.says,
+    one.dialled,
+    one.answer,
+  ]);
+  await print(table(["", "what", "says", "dialled", "answer"], rows));
+  for (const advice of new Set(findings.map((finding) => finding.advice))) {
+    if (advice === undefined) continue;
+    const context = new Set(findings.filter((finding) => finding.advice === advice).map(({ what }) => what));
+    await print(`\n${printable(`${[...context].join(", ")}: ${advice}`)}`);
+  }
+}
+
+/** A row; one with advice is a warning. */
+export interface GcFinding {
+  readonly what: string;
+  readonly says: string;
+  readonly answer: string;
+  readonly advice: string | undefined;
+}
+
+/** Reports the age of the GC safe point, and barriers that block GC or hold old history. */
+async function gcFindings(
+  client: Client,
+  { isTxn }: { readonly isTxn: boolean },
+): Promise<GcFinding[]> {
+  const { txnSafePoint, gcSafePoint, barriers } = await client.pd.safePoints.state();
+  const all = [...barriers, ...await globalBarriersOf(client)];
+  const nowMs = physicalMsOf(await client.pd.timestamp());
+  const ageOf = (ts: Timestamp): number => Math.max(0, nowMs - physicalMsOf(ts));
+  const held = all.filter(({ ts, ttlMs }) => ttlMs > 0 && (ts <= txnSafePoint || ageOf(ts) > OLD_BARRIER_MS));
+  const hasRun = physicalMsOf(gcSafePoint) > 0;
+  // A cluster with only raw data needs no GC.
+  const isLate = hasRun ? ageOf(gcSafePoint) > OLD_SAFE_POINT_MS && held.length === 0 : isTxn;
+  return [
+    {
+      what: "GC safe point",
+      says: showTimestamp(gcSafePoint),
+      answer: hasRun ? `${showDuration(ageOf(gcSafePoint))} old` : "GC has never run",
+      advice: isLate
+        ? "old versions accumulate: schedule GC, such as tikv gc --keep 24h --every 10m"
+        : undefined,
+    },
+    ...held.map(({ name, ts, ttlMs }) => ({
+      what: `GC barrier ${name}`,
+      says: showTimestamp(ts),
+      answer: `${ts <= txnSafePoint ? "blocks GC" : "holds history"}, ${showDuration(ageOf(ts))} old, ${
+        ttlMs === Infinity ? "never expires" : `expires in ${showDuration(ttlMs)}`
+      }`,
+      advice: "GC cannot pass it: resume the job that set it, or delete it with client.pd.gc.deleteBarrier()",
+    })),
+  ];
+}
+
+/** A healthy feed or backup moves its barrier every minute. */
+const OLD_BARRIER_MS = 3_600_000;
+const OLD_SAFE_POINT_MS = 7 * 86_400_000;

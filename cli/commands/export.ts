@@ -1,0 +1,337 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv txn export`: writes a snapshot to a file. An interrupted export can resume, because a GC barrier
+// holds its timestamp and `FILE.info` records its progress.
+
+import { createHash, type Hash } from "node:crypto";
+import { type FileHandle, open, rm, stat } from "node:fs/promises";
+import { resolve } from "node:path";
+import { type Client, type HeldHistory, keyAfter, SnapshotTooOldError } from "../../mod.ts";
+import { type KeyRange, toRange } from "../../src/bytes/key_range.ts";
+import { hex } from "../../src/bytes/hex.ts";
+import { UsageError } from "../args/arguments.ts";
+import { showTimestamp } from "../args/duration.ts";
+import { entryWriter, exportFormatOf, exportPathOf, headerOf } from "../formats/export_format.ts";
+import {
+  addToChecksum,
+  type ClusterScope,
+  type ExportManifest,
+  manifestPathOf,
+  readExportManifest,
+  showScope,
+  writeExportManifest,
+} from "../formats/export_manifest.ts";
+import { InputError } from "../formats/input.ts";
+import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
+import { type CommandLine, connectOptionsOf, rangeOf } from "../args/options.ts";
+import { hasRawData } from "../client/data_mode.ts";
+import { json, type Print } from "../terminal/output.ts";
+import { megabytes, Status } from "../terminal/progress.ts";
+import { timestampOf } from "../client/data_store.ts";
+import type { ClientWork } from "../client/connect.ts";
+import { createReadStream } from "node:fs";
+
+/** The TTL of the GC barrier that an interrupted export leaves for `--resume`. */
+const KEEP_MS = 3_600_000;
+const GC_PASSED = "GC has passed its timestamp: pass --replace to start over";
+
+/** Starts or resumes an export. */
+export async function exportTo(line: CommandLine): Promise<ClientWork> {
+  const path = exportPathOf(line);
+  const isResumed = line.values.resume === true;
+  const info = await readExportManifest(path);
+  if (isResumed) {
+    if (rangeOf(line) !== undefined || timestampOf(line) !== undefined || line.values.replace === true) {
+      throw new UsageError("--resume reuses the original settings: omit the range, --ts and --replace");
+    }
+    if (info === undefined) {
+      throw new InputError(
+        `Cannot resume "${path}": there is no "${manifestPathOf(path)}", which holds the checkpoint`,
+      );
+    }
+    return (client, print) => resume(client, { line, path, info }, print);
+  }
+  const form = exportFormatOf(line, path);
+  const size = await sizeOf(path);
+  if (line.values.replace !== true && (size !== undefined || info !== undefined)) {
+    throw new InputError(
+      info?.next === undefined
+        ? `"${path}" already exists: pass --replace to overwrite it`
+        : `"${path}" is an interrupted export: pass --resume to continue, or --replace to start over`,
+    );
+  }
+  return async (client, print) => {
+    const ts = timestampOf(line) ?? await client.pd.timestamp();
+    const range = toRange(rangeOf(line) ?? {});
+    const place = await sourceOfClient(client, line);
+    const start: ExportManifest = {
+      ...place,
+      format: form,
+      range,
+      ts,
+      barrier: barrierName(path, range, place),
+      sha256: undefined,
+      entries: 0,
+      checksum: 0n,
+      fileBytes: 0,
+      next: range.start,
+    };
+    return await run(client, { line, path, info: start }, { print, earlier: info });
+  };
+}
+
+async function resume(client: Client, job: ExportJob, print: Print): Promise<0> {
+  const { path, info } = job;
+  const { clusterId, keyspace } = await sourceOfClient(client, job.line);
+  if (clusterId !== info.clusterId || keyspace !== info.keyspace) {
+    throw new InputError(
+      `Cannot resume "${path}": it was exported from ${showScope(info)}, and this is ${
+        showScope({ clusterId, keyspace })
+      }`,
+    );
+  }
+  const size = await sizeOf(path) ?? 0;
+  if (size < info.fileBytes) {
+    throw new InputError(
+      `Cannot resume "${path}": it has ${size} bytes, expected ${info.fileBytes}: pass --replace to start over`,
+    );
+  }
+  if (info.next !== undefined) return await run(client, job, { print, earlier: info });
+  await verifiedHash(job);
+  await report(job, print);
+  return 0;
+}
+
+async function run(
+  client: Client,
+  job: ExportJob,
+  { print, earlier }: { readonly print: Print; readonly earlier: ExportManifest | undefined },
+): Promise<0> {
+  const { path, info: { ts, barrier, fileBytes } } = job;
+  const hash = await verifiedHash(job);
+  const history = await client.holdHistory({ ts, name: barrier, ttlMs: KEEP_MS }).catch((cause) => {
+    if (!(cause instanceof SnapshotTooOldError) || fileBytes === 0) throw cause;
+    throw new InputError(`Cannot resume "${path}": ${GC_PASSED}`);
+  });
+  let file: ExportFile;
+  try {
+    if (earlier?.next !== undefined) {
+      // Older releases left a second barrier for an interrupted export.
+      for (const name of [earlier.barrier, `${earlier.barrier}-waits`]) {
+        if (name !== barrier) await client.pd.safePoints.deleteBarrier(name);
+      }
+    }
+    file = await ExportFile.open(job, hash);
+  } catch (error) {
+    if (fileBytes > 0) await history.detach();
+    throw error;
+  }
+  try {
+    await withShutdown(async (interrupt) => {
+      const signal = AbortSignal.any([interrupt, history.signal]);
+      await writeExport(client, file, signal);
+    });
+  } catch (error) {
+    const state = await pause(history, file, path);
+    if (error instanceof InterruptedError) throw new InterruptedError(`stopped: ${state}`, error.exitCode);
+    console.error(`tikv: the export failed: ${state}`);
+    throw error;
+  } finally {
+    await file.close();
+  }
+  // The export is complete even if releasing the barrier fails.
+  await history[Symbol.asyncDispose]();
+  await report({ ...job, info: file.info }, print);
+  // Only a hint: the export is complete even if this check fails.
+  if (file.info.entries === 0 && await hasRawData(job.line, file.info.range).catch(() => false)) {
+    console.error("(the range has raw data, which is not exported: use dump)");
+  }
+  return 0;
+}
+
+/** Saves a checkpoint if possible, leaves the GC barrier in place, and returns how to resume. */
+async function pause(history: HeldHistory, file: ExportFile, path: string): Promise<string> {
+  // If saving fails, as on a full disk, the next run resumes from the previous checkpoint.
+  const isSaved = file.info.entries > 0 && await file.save().then(() => true, () => false);
+  if (!isSaved && !file.hasCheckpoint) {
+    await rm(path, { force: true });
+    return "nothing is exported";
+  }
+  const { entries } = file.checkpoint;
+  const state = `${entries} entries are in "${path}"`;
+  try {
+    await history.detach();
+    return `${state}; rerun with --resume within the next hour`;
+  } catch (cause) {
+    if (cause instanceof SnapshotTooOldError) return `${state}, but ${GC_PASSED}`;
+    return `${state}; rerun with --resume soon: the GC barrier could not be renewed`;
+  }
+}
+
+/** Scans the rest of the snapshot into the file. Can be called again to resume after a failure. */
+export async function writeExport(client: Client, file: ExportFile, signal: AbortSignal): Promise<void> {
+  const { ts, range, next } = file.info;
+  const snapshot = await client.snapshot({ ts, cacheBytes: 0 });
+  const status = new Status();
+  try {
+    const rest = { start: next ?? range.start, end: range.end };
+    for await (const page of snapshot.scan(rest, { signal }).pages()) {
+      await file.add(page);
+      status.show(() => `exported: ${file.info.entries} entries, ${megabytes(file.info.fileBytes)}`);
+      signal.throwIfAborted();
+    }
+    await file.finish();
+  } finally {
+    status.end();
+  }
+}
+
+async function report({ line, path, info }: ExportJob, print: Print): Promise<void> {
+  const { entries, checksum, ts, fileBytes } = info;
+  await print(
+    line.isJson
+      ? json({ entries, checksum, timestamp: ts, fileBytes })
+      : `${entries} entries of ${showTimestamp(ts)} exported to "${path}", checksum ${checksum}`,
+  );
+}
+
+/** The name is deterministic, so that a rerun takes over the barrier of a killed export. */
+function barrierName(path: string, { start, end }: KeyRange, { keyspace = "" }: ClusterScope): string {
+  const hash = createHash("sha256").update(`${keyspace} ${hex(start)} ${hex(end)} ${resolve(path)}`);
+  return `tikv-export-${hash.digest("hex").slice(0, 16)}`;
+}
+
+/** The cluster and keyspace of a client. */
+export async function sourceOfClient(client: Client, line: CommandLine): Promise<ClusterScope> {
+  const { apiVersion, keyspace } = await connectOptionsOf(line);
+  const isV2 = apiVersion === 2 || keyspace !== undefined;
+  return { clusterId: client.clusterId, keyspace: isV2 ? keyspace ?? "DEFAULT" : undefined };
+}
+
+async function sizeOf(path: string): Promise<number | undefined> {
+  try {
+    const found = await stat(path);
+    if (!found.isFile()) throw new UsageError(`cannot export to "${path}": not a regular file`);
+    return found.size;
+  } catch (cause) {
+    if ((cause as { code?: string }).code === "ENOENT") return undefined;
+    throw cause;
+  }
+}
+
+/** The checkpoint interval: the most work that a crash loses. */
+const SAVE_BYTES = 64_000_000;
+const SAVE_MS = 10_000;
+
+/** An export and its last checkpoint. */
+export interface ExportJob {
+  readonly line: CommandLine;
+  readonly path: string;
+  readonly info: ExportManifest;
+}
+
+/** Hashes what was exported so far; throws if it no longer matches the checkpoint. */
+async function verifiedHash({ path, info: { fileBytes, sha256 } }: ExportJob): Promise<Hash> {
+  const hash = createHash("sha256");
+  if (fileBytes === 0) return hash;
+  for await (const chunk of createReadStream(path, { end: fileBytes - 1 })) hash.update(chunk);
+  if (sha256 === undefined || sha256 === hash.copy().digest("hex")) return hash;
+  throw new InputError(
+    `"${path}" was modified after the export (SHA-256 mismatch): pass --replace to start over`,
+  );
+}
+
+/** Appends entries to an export file and checkpoints them in its manifest. */
+export class ExportFile {
+  readonly #path: string;
+  readonly #handle: FileHandle;
+  readonly #encode: ReturnType<typeof entryWriter>;
+  readonly #hash: Hash;
+  #savedAt = performance.now();
+  /** The last checkpoint. */
+  checkpoint: ExportManifest;
+  info: ExportManifest;
+  /** Whether a checkpoint exists on disk. */
+  hasCheckpoint: boolean;
+
+  private constructor(job: ExportJob, handle: FileHandle, hash: Hash) {
+    this.#path = job.path;
+    this.#hash = hash;
+    this.#handle = handle;
+    this.info = job.info;
+    this.#encode = entryWriter(job.info.format, job.line);
+    this.checkpoint = job.info;
+    this.hasCheckpoint = job.info.fileBytes > 0;
+  }
+
+  static async open(job: ExportJob, hash: Hash): Promise<ExportFile> {
+    const { path, info } = job;
+    const isNew = info.fileBytes === 0;
+    // Remove the manifest of an earlier export.
+    if (isNew) await rm(manifestPathOf(path), { force: true });
+    const file = new ExportFile(job, await open(path, isNew ? "w" : "r+"), hash);
+    // Discard bytes written after the last checkpoint.
+    if (!isNew) await file.#handle.truncate(info.fileBytes);
+    return file;
+  }
+
+  async add(entries: readonly { readonly key: Uint8Array; readonly value: Uint8Array }[]): Promise<void> {
+    const last = entries.at(-1);
+    if (last === undefined) return;
+    await this.#begin();
+    const { fileBytes, checksum, entries: count } = this.info;
+    const bytes = this.#encode(entries);
+    await this.#write(bytes);
+    this.info = {
+      ...this.info,
+      fileBytes: fileBytes + bytes.length,
+      checksum: addToChecksum(checksum, entries),
+      entries: count + entries.length,
+      next: keyAfter(last.key),
+    };
+    const isDue = this.info.fileBytes - this.checkpoint.fileBytes >= SAVE_BYTES ||
+      performance.now() - this.#savedAt >= SAVE_MS;
+    if (isDue) await this.save();
+  }
+
+  /** Marks the export as complete. */
+  async finish(): Promise<void> {
+    await this.#begin();
+    this.info = { ...this.info, next: undefined };
+    await this.save();
+  }
+
+  /** Saves a checkpoint, discarding any partially written page. */
+  async save(): Promise<void> {
+    await this.#handle.truncate(this.info.fileBytes);
+    await this.#handle.datasync();
+    this.info = { ...this.info, sha256: this.#hash.copy().digest("hex") };
+    await writeExportManifest(this.#path, this.info);
+    this.checkpoint = this.info;
+    this.#savedAt = performance.now();
+    this.hasCheckpoint = true;
+  }
+
+  async close(): Promise<void> {
+    await this.#handle.close();
+  }
+
+  async #begin(): Promise<void> {
+    if (this.info.entries > 0 || this.info.fileBytes > 0) return;
+    const head = headerOf(this.info.format);
+    await this.#write(head);
+    this.info = { ...this.info, fileBytes: head.length };
+  }
+
+  async #write(bytes: Uint8Array): Promise<void> {
+    for (let at = 0; at < bytes.length;) {
+      const { bytesWritten } = await this.#handle.write(
+        bytes,
+        at,
+        bytes.length - at,
+        this.info.fileBytes + at,
+      );
+      at += bytesWritten;
+    }
+    this.#hash.update(bytes);
+  }
+}

@@ -1,0 +1,150 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv gc`: shows the GC state, or runs GC.
+
+import {
+  type Client,
+  type GcKeep,
+  type GcProgress,
+  type GcResult,
+  TikvError,
+  type Timestamp,
+} from "../../mod.ts";
+import { type GcSchedule, runGcSchedule } from "../../src/admin/gc/schedule.ts";
+import { systemEnvironment } from "../../src/async/time/clock.ts";
+import type { PdGcBarrier } from "../../src/pd/mod.ts";
+import { UsageError } from "../args/arguments.ts";
+import type { OptionName } from "../commands.ts";
+import { durationOf, showDuration, showTimestamp } from "../args/duration.ts";
+import { printable, showInLine } from "../formats/encoding.ts";
+import { withInterrupt, withShutdown } from "../terminal/interrupt.ts";
+import { type CommandLine, numberOf, textOf } from "../args/options.ts";
+import { json, type Print, table } from "../terminal/output.ts";
+import { Status } from "../terminal/progress.ts";
+import { timestampOf } from "../client/data_store.ts";
+import { warn } from "../terminal/log.ts";
+import type { ClientWork } from "../client/connect.ts";
+
+/** Shows the safe points and barriers; with `--keep` or `--ts`, runs GC. */
+export function gc(line: CommandLine): ClientWork {
+  const keepMs = durationOf(line, "keep");
+  const ts = timestampOf(line);
+  if (keepMs !== undefined && ts !== undefined) throw new UsageError("--keep cannot be combined with --ts");
+  const schedule = textOf(line, "every") === undefined ? undefined : gcScheduleOf(line, "keep", "every");
+  if (schedule !== undefined) {
+    return (client, print) =>
+      withShutdown(async (signal) => {
+        await collectOnSchedule(client, { ...schedule, line, signal }, print);
+        throw signal.reason;
+      });
+  }
+  const upTo = ts ?? (keepMs === undefined ? undefined : { keepMs });
+  return async (client, print) => {
+    await (upTo === undefined ? show(client, line, print) : collect(client, { line, upTo }, print));
+    return 0;
+  };
+}
+
+export type CliGcSchedule = Pick<GcSchedule, "keepMs" | "everyMs" | "waitMs">;
+
+/** Reads a schedule from the options with these names. */
+export function gcScheduleOf(line: CommandLine, keep: OptionName, every: OptionName): CliGcSchedule {
+  const [keepMs, everyMs = 600_000] = [durationOf(line, keep), durationOf(line, every)];
+  if (keepMs === undefined) throw new UsageError(`--${every} needs --${keep}, the history to keep`);
+  if (everyMs < 1_000 || everyMs > 20 * 86_400_000) throw new UsageError(`--${every} must be from 1s to 20d`);
+  return { keepMs, everyMs, waitMs: numberOf(line, "wait-ms") };
+}
+
+/** Runs GC periodically until the signal is aborted, and prints a line per run. */
+export async function collectOnSchedule(
+  client: Client,
+  { line, signal, ...schedule }: CliGcSchedule & { readonly line: CommandLine; readonly signal: AbortSignal },
+  print: Print,
+): Promise<void> {
+  // The timers of a schedule do not keep the process alive.
+  const keepAlive = setInterval(() => {}, schedule.everyMs);
+  try {
+    await runGcSchedule(client, {
+      ...schedule,
+      signal,
+      delayMs: 0,
+      environment: systemEnvironment,
+      onCollected: (done) => print(line.isJson ? json(done) : resultLines(done).join("; ")),
+      warn: (message, cause) => warn(cause instanceof Error ? `${message}: ${cause.message}` : message),
+    });
+  } finally {
+    clearInterval(keepAlive);
+  }
+}
+
+async function collect(
+  client: Client,
+  { line, upTo }: { readonly line: CommandLine; readonly upTo: Timestamp | GcKeep },
+  print: Print,
+): Promise<void> {
+  const waitMs = numberOf(line, "wait-ms");
+  const status = new Status();
+  const done = await withInterrupt(
+    async (signal) => {
+      try {
+        return await client.gc(upTo, {
+          signal,
+          ...(waitMs === undefined ? {} : { waitMs }),
+          onProgress: (progress) => status.show(stepOf(progress)),
+        });
+      } finally {
+        status.end();
+      }
+    },
+    "no data is removed until all locks are resolved; rerun the command to finish",
+  );
+  for (const text of line.isJson ? [json(done)] : resultLines(done)) await print(text);
+}
+
+function resultLines({ safePoint, locks, regions, blocker }: GcResult): string[] {
+  return [
+    `collected up to ${safePoint} (${showTimestamp(safePoint)})`,
+    `${regions} regions searched, ${locks} locks of older transactions ended`,
+    ...blocker === undefined ? [] : [`it could not go further: ${printable(blocker)}`],
+  ];
+}
+
+function stepOf({ step, regions, locks }: GcProgress): string {
+  if (step === "wait") return "waiting for clients to learn the safe point";
+  return `resolving locks: ${regions} regions, ${locks} locks`;
+}
+
+async function show(client: Client, line: CommandLine, print: Print): Promise<void> {
+  const state = await client.pd.safePoints.state();
+  const globalBarriers = await globalBarriersOf(client);
+  if (line.isJson) return await print(json({ ...state, globalBarriers }));
+  const { txnSafePoint, gcSafePoint, barriers, expiredBarriers = [] } = state;
+  await print(table(["safe point", "timestamp", "time"], [
+    ["snapshots may begin from", txnSafePoint, showTimestamp(txnSafePoint)],
+    ["old versions are removed up to", gcSafePoint, showTimestamp(gcSafePoint)],
+  ]));
+  const all = [
+    ...barriers,
+    ...expiredBarriers,
+    ...globalBarriers.map((each) => ({ ...each, name: `${each.name} (global)` })),
+  ];
+  if (all.length === 0) return;
+  const rows = all.map(({ name, ts, ttlMs }) => [
+    showInLine(new TextEncoder().encode(name), "text"),
+    ts,
+    showTimestamp(ts),
+    ttlMs === Infinity ? "until it is deleted" : ttlMs === 0 ? "expired" : showDuration(ttlMs),
+  ]);
+  await print(`\n${table(["held back by", "timestamp", "time", "for"], rows)}`);
+}
+
+/** The barriers of all keyspaces, expired ones included. */
+export async function globalBarriersOf({ pd }: Pick<Client, "pd">): Promise<readonly PdGcBarrier[]> {
+  try {
+    const { barriers, expiredBarriers = [] } = await pd.safePoints.states();
+    return [...barriers, ...expiredBarriers];
+  } catch (error) {
+    // PD before version 9 has none.
+    if (TikvError.is(error) && error.kind === "unsupported") return [];
+    throw error;
+  }
+}

@@ -1,0 +1,191 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv txn import`: verifies an export against its manifest, writes it, then reads the range back and
+// compares it with the file.
+
+import { createHash } from "node:crypto";
+import type { Client, RangeInput } from "../../mod.ts";
+import { compareBytes } from "../../src/bytes/compare.ts";
+import { keyAfter } from "../../src/bytes/key_range.ts";
+import {
+  addToChecksum,
+  type ExportManifest,
+  manifestPathOf,
+  readExportManifest,
+} from "../formats/export_manifest.ts";
+import { compareEntries, showDifferences } from "../transfer/compare.ts";
+import { showBytes } from "../formats/encoding.ts";
+import { entriesOf, exportPathOf } from "../formats/export_format.ts";
+import { heldScan } from "../transfer/held_scan.ts";
+import { InputError, type InputSource, sourceOf } from "../formats/input.ts";
+import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
+import { limitsOf, sizeErrorOf } from "./load/validation.ts";
+import { type CommandLine, numberOf, pdAddressesOf } from "../args/options.ts";
+import { json } from "../terminal/output.ts";
+import { Progress } from "../terminal/progress.ts";
+import { commitPages } from "../transfer/txn_write.ts";
+import type { ClientWork } from "../client/connect.ts";
+
+/** Checks the file, and returns the work that writes it. */
+export async function importFrom(line: CommandLine): Promise<ClientWork> {
+  const path = exportPathOf(line);
+  // Fail on a missing PD address before reading a large file.
+  pdAddressesOf(line);
+  const source = await sourceOf(path);
+  const info = await readExportManifest(path);
+  const reject = (what: string): never => {
+    throw new InputError(`Cannot import "${path}": ${what}; nothing is written`);
+  };
+  if (info === undefined) {
+    return reject(
+      `there is no "${manifestPathOf(path)}", the manifest that verifies it: copy it as well` +
+        (/\.(?:csv|json|jsonl|ndjson)$/.test(path)
+          ? `, or load the file unverified with tikv load --txn --format export`
+          : ""),
+    );
+  }
+  if (info.next !== undefined) {
+    return reject("the export is incomplete: finish it with tikv txn export --resume");
+  }
+  if (source.bytes !== info.fileBytes) {
+    return reject(
+      `it has ${source.bytes} bytes, expected ${info.fileBytes}: the file is truncated or modified`,
+    );
+  }
+  const file: ImportFile = { line, path, source: verified(source, info), info };
+  let range: RangeInput | undefined;
+  try {
+    range = await check(file);
+  } catch (error) {
+    return error instanceof InputError ? reject(error.message) : Promise.reject(error);
+  }
+  if (info.sha256 === undefined) {
+    console.error(`(older export without a SHA-256: its checksum does not detect every edit to "${path}")`);
+  }
+  return async (client, print) => {
+    if (range !== undefined) await write(client, file, range);
+    if (line.isJson) await print(json({ entries: info.entries, checksum: info.checksum }));
+    else await print(`${info.entries} entries imported, and compared: checksum ${info.checksum}`);
+    return 0;
+  };
+}
+
+interface ImportFile {
+  readonly line: CommandLine;
+  readonly path: string;
+  readonly source: InputSource;
+  readonly info: ExportManifest;
+}
+
+/** Wraps a source so that every pass fails at the end if its SHA-256 differs from the manifest's. */
+function verified(source: InputSource, { sha256 }: ExportManifest): InputSource {
+  if (sha256 === undefined) return source;
+  return {
+    ...source,
+    async *read(): AsyncGenerator<Uint8Array, void, undefined> {
+      const hash = createHash("sha256");
+      for await (const chunk of source.read()) {
+        hash.update(chunk);
+        yield chunk;
+      }
+      if (hash.digest("hex") !== sha256) {
+        throw new InputError("SHA-256 mismatch: it was changed since the export");
+      }
+    },
+  };
+}
+
+/** Validates the whole file and returns the range of its keys; undefined if it is empty. */
+async function check({ line, source, info }: ImportFile): Promise<RangeInput | undefined> {
+  const limits = await limitsOf(line);
+  const progress = new Progress("checked");
+  let checksum = 0n;
+  let entries = 0;
+  let first: Uint8Array | undefined;
+  let last: Uint8Array | undefined;
+  try {
+    for await (const page of entriesOf(progress.watch(source), info.format)) {
+      for (const { key, value } of page) {
+        const fault = sizeErrorOf([key, value], limits);
+        if (fault !== undefined) throw new InputError(`${fault}: ${showBytes(key.subarray(0, 60), "typed")}`);
+        if (last !== undefined && compareBytes(last, key) >= 0) {
+          throw new InputError("its keys are out of order: it was changed since the export");
+        }
+        first ??= key;
+        last = key;
+      }
+      checksum = addToChecksum(checksum, page);
+      entries += page.length;
+      progress.add(page.length);
+    }
+  } finally {
+    progress.end();
+  }
+  if (entries !== info.entries || checksum !== info.checksum) {
+    throw new InputError(
+      `it has ${entries} entries with the checksum ${checksum}, expected ${info.entries} with ${info.checksum}: ` +
+        "it was changed since the export",
+    );
+  }
+  return first === undefined || last === undefined ? undefined : { start: first, end: keyAfter(last) };
+}
+
+async function write(client: Client, file: ImportFile, range: RangeInput): Promise<void> {
+  const { line, path, source, info } = file;
+  const skipped = numberOf(line, "skip-rows") ?? 0;
+  const isReplace = line.values.replace === true;
+  if (!isReplace && skipped === 0) await assertEmpty(client, line, range);
+  const progress = new Progress("imported");
+  let written = skipped;
+  try {
+    await withShutdown(async (signal) => {
+      const pages = entriesOf(progress.watch(source), info.format);
+      for await (const count of commitPages(client, pages, { skipped, signal })) {
+        written += count;
+        progress.add(count);
+      }
+    });
+  } catch (error) {
+    const state = `${written} of ${info.entries} entries are written`;
+    // Without skipped rows, a rerun would reject the entries that this one left.
+    const advice = `resume with ${written === 0 ? "--replace" : `--skip-rows ${written}`}`;
+    if (error instanceof InterruptedError) {
+      throw new InterruptedError(`stopped: ${state}; ${advice}`, error.exitCode);
+    }
+    console.error(`tikv: the import of "${path}" failed: ${state}, and perhaps some more; ${advice}`);
+    throw error;
+  } finally {
+    progress.end();
+  }
+  await compare(client, file, range);
+}
+
+async function assertEmpty(client: Client, line: CommandLine, range: RangeInput): Promise<void> {
+  const snapshot = await client.snapshot();
+  for await (const key of snapshot.scanKeys(range, { limit: 1 })) {
+    throw new InputError(
+      `Nothing is written: there is data in the target range, such as ${showBytes(key, line.keys)}; pass ` +
+        "--replace to overwrite matching keys, or --skip-rows after an import " +
+        "that has stopped",
+    );
+  }
+}
+
+/** Reads the range back and compares it with the file. */
+async function compare(client: Client, { line, source, info }: ImportFile, range: RangeInput): Promise<void> {
+  const differences = await compareEntries(entriesOf(source, info.format), heldScan(client, range)).catch(
+    (error) => {
+      console.error(`tikv: ${info.entries} entries are written, but could not be compared with the file`);
+      throw error;
+    },
+  );
+  const extra = differences.get("extra");
+  if (extra !== undefined && line.values.replace === true) {
+    console.error(`(${extra.count} entries in the range are not in the file and were kept)`);
+    differences.delete("extra");
+  }
+  if (differences.size === 0) return;
+  throw new Error(
+    `All entries are written, but the cluster differs from the file: ${showDifferences(differences)}; ` +
+      "another client wrote to the range, or --skip-rows was too high",
+  );
+}

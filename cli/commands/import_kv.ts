@@ -1,0 +1,197 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv import-kv`: imports a Deno KV database from a SQLite file or a KV Connect server.
+
+import process from "node:process";
+import { DEFAULT_PREFIX } from "../../src/kv/kv.ts";
+import type { Mutation } from "../../src/kv/request.ts";
+import { KvStore } from "../../src/kv/store.ts";
+import { UsageError } from "../args/arguments.ts";
+import { InputError } from "../formats/input.ts";
+import type { CommandLine } from "../args/options.ts";
+import type { ClientWork } from "../client/connect.ts";
+import { concatBytes } from "../../src/bytes/concat.ts";
+import { Reader } from "../../src/bytes/reader.ts";
+import { Writer } from "../../src/bytes/writer.ts";
+import type { KvData } from "../../src/kv/row.ts";
+
+export function importKv(line: CommandLine): ClientWork {
+  const [source = ""] = line.operands;
+  const token = process.env["DENO_KV_ACCESS_TOKEN"];
+  const isServer = /^https?:/.test(source);
+  if (isServer && token === undefined) {
+    throw new UsageError(
+      "import-kv needs the token of the server as DENO_KV_ACCESS_TOKEN in its environment",
+    );
+  }
+  return async (client, print) => {
+    const store = new KvStore(client, String(line.values.prefix ?? DEFAULT_PREFIX));
+    const [found] = await (await store.view()).read([{
+      start: new Uint8Array(0),
+      end: Uint8Array.of(0xff),
+      limit: 1,
+    }]);
+    if (found !== undefined && found.length > 0 && line.values.replace !== true) {
+      throw new InputError("the database is not empty: --replace overwrites entries with the same keys");
+    }
+    let entries = 0;
+    let batch: Mutation[] = [];
+    let bytes = 0;
+    const write = async (): Promise<void> => {
+      await store.write({ checks: [], mutations: batch, enqueues: [] });
+      entries += batch.length;
+      batch = [];
+      bytes = 0;
+    };
+    for await (
+      const { key, value, expiresAtMs } of isServer
+        ? entriesOfServer(source, token ?? "")
+        : entriesOfFile(source)
+    ) {
+      const size = key.length + value.data.length;
+      if (batch.length === BATCH_ENTRIES || bytes + size > BATCH_BYTES) await write();
+      batch.push({ type: "set", key, value, expiry: { expiresAtMs } });
+      bytes += size;
+    }
+    await write();
+    await print(`${entries} entries`);
+    return 0;
+  };
+}
+
+/** An encoded Deno KV entry. */
+export interface SourceEntry {
+  readonly key: Uint8Array;
+  readonly value: KvData;
+  /** Unix milliseconds; undefined if the entry does not expire or the source does not report it. */
+  readonly expiresAtMs: number | undefined;
+}
+
+/** Reads a Deno KV SQLite file in key order. */
+async function* entriesOfFile(path: string): AsyncGenerator<SourceEntry, void, undefined> {
+  const { DatabaseSync } = await import("node:sqlite").catch(() => {
+    throw new InputError("this runtime cannot read SQLite files: use Deno, or Node 22.13 and later");
+  });
+  let rows: Iterable<Record<string, unknown>>;
+  try {
+    const database = new DatabaseSync(path, { readOnly: true });
+    rows = database.prepare("select k, v, v_encoding as encoding, expiration_ms as ends from kv order by k")
+      .iterate();
+  } catch (error) {
+    throw new InputError(
+      `"${path}" is not a Deno KV database: ${error instanceof Error ? error.message : error}`,
+    );
+  }
+  for (const { k, v, encoding, ends } of rows) {
+    if (!(k instanceof Uint8Array) || !(v instanceof Uint8Array)) {
+      throw new InputError(`"${path}" is damaged`);
+    }
+    const expiresAtMs = Number(ends) > 0 ? Number(ends) : undefined;
+    yield { key: k, value: { encoding: Number(encoding), data: v }, expiresAtMs };
+  }
+}
+
+/** Reads all entries of a KV Connect server, page by page. The protocol does not return expiry times. */
+export async function* entriesOfServer(
+  url: string,
+  token: string,
+): AsyncGenerator<SourceEntry, void, undefined> {
+  const authorization = `Bearer ${token}`;
+  const known = await post(url, JSON.stringify({ supportedVersions: [2, 3] }), {
+    authorization,
+    "content-type": "application/json",
+  });
+  const { version, databaseId, endpoint, token: dataToken } = readMetadata(url, known);
+  const read = `${new URL(endpoint.url, url).href.replace(/\/$/, "")}/snapshot_read`;
+  const headers = {
+    "authorization": `Bearer ${dataToken}`,
+    "content-type": "application/x-protobuf",
+    "x-denokv-version": String(version),
+    "x-denokv-database-id": databaseId,
+  };
+  for (let start: Uint8Array = Uint8Array.of(0);;) {
+    const page = readPage(await post(read, pageRequest(start), headers));
+    yield* page;
+    const last = page.at(-1);
+    if (last === undefined || page.length < PAGE_ENTRIES) return;
+    start = concatBytes(last.key, Uint8Array.of(0));
+  }
+}
+
+interface Metadata {
+  readonly version: number;
+  readonly databaseId: string;
+  readonly token: string;
+  readonly endpoint: { readonly url: string };
+}
+
+function readMetadata(url: string, body: Uint8Array): Metadata {
+  try {
+    const { endpoints, ...others } = JSON.parse(new TextDecoder().decode(body));
+    const endpoint = endpoints.find(({ consistency }: { consistency: string }) => consistency === "strong");
+    if (typeof endpoint.url === "string") return { ...others, endpoint };
+  } catch {
+    // Reported below, like any other malformed response.
+  }
+  throw new InputError(`${url} responds, but not as a KV Connect server`);
+}
+
+async function post(
+  url: string,
+  body: string | Uint8Array,
+  headers: Record<string, string>,
+): Promise<Uint8Array> {
+  const reply = await fetch(url, { method: "POST", body: body as BodyInit, headers });
+  if (reply.ok) return new Uint8Array(await reply.arrayBuffer());
+  throw new InputError(`${url} returned ${reply.status}: ${await reply.text()}`);
+}
+
+function pageRequest(start: Uint8Array): Uint8Array {
+  const out = new Writer();
+  const range = out.tag(1, 2).fork();
+  out.tag(1, 2).bytes(start).tag(2, 2).bytes(Uint8Array.of(0xff)).tag(3, 0).varint(PAGE_ENTRIES);
+  return out.join(range).finish();
+}
+
+function readPage(message: Uint8Array): SourceEntry[] {
+  const reader = new Reader(message);
+  const entries: SourceEntry[] = [];
+  eachField(reader, (field) => {
+    if (field !== 1) return false;
+    nested(reader, (inRange) => {
+      if (inRange !== 1) return false;
+      let key = new Uint8Array(0);
+      let data = new Uint8Array(0);
+      let encoding = 0;
+      nested(reader, (inEntry) => {
+        if (inEntry === 1) key = new Uint8Array(reader.bytes());
+        else if (inEntry === 2) data = new Uint8Array(reader.bytes());
+        else if (inEntry === 3) encoding = reader.varint32();
+        else return false;
+        return true;
+      });
+      entries.push({ key, value: { encoding, data }, expiresAtMs: undefined });
+      return true;
+    });
+    return true;
+  });
+  return entries;
+}
+
+/** Calls `read` with each field number, and skips the field if it returns false. */
+function eachField(reader: Reader, read: (field: number) => boolean): void {
+  while (reader.pos < reader.end) {
+    const tag = reader.tag();
+    if (!read(tag >>> 3)) reader.skip(tag);
+  }
+}
+
+function nested(reader: Reader, read: (field: number) => boolean): void {
+  const outer = reader.enter();
+  eachField(reader, read);
+  reader.leave(outer);
+}
+
+const PAGE_ENTRIES = 500;
+
+const BATCH_ENTRIES = 500;
+const BATCH_BYTES = 700_000;

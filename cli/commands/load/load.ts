@@ -1,0 +1,423 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv load`: writes the rows of a file. A file is read twice, and fully validated before the first write.
+// Of a stream, only the start is validated in advance; if a later row is invalid, the error reports what was
+// written and how to resume.
+
+import process from "node:process";
+import type { Client } from "../../../mod.ts";
+import { UsageError } from "../../args/arguments.ts";
+import { checkDataMode, writeOf } from "../../client/data_mode.ts";
+import { ENCODINGS, quoted } from "../../formats/encoding.ts";
+import { EscapeDetector, RowMapper, type RowMapping } from "./row_mapper.ts";
+import { InputError, type InputSource, sourceOf, type TextPosition } from "../../formats/input.ts";
+import { INTERRUPTED, withInterrupt } from "../../terminal/interrupt.ts";
+import { limitsOf, Preview, RowValidator, type SizeLimits } from "./validation.ts";
+import { LineNotes } from "../../formats/non_data.ts";
+import { type CommandLine, numberOf, pdAddressesOf, textOf } from "../../args/options.ts";
+import { json, type Print } from "../../terminal/output.ts";
+import { Progress } from "../../terminal/progress.ts";
+import { type FileFormat, type FileHints, type FileRow, rowsOf } from "../../formats/rows.ts";
+import { type DataStore, type StoredEntry, storeOf, supportsTtl } from "../../client/data_store.ts";
+import type { TableLayout } from "../../formats/table_layout.ts";
+import { readExportManifest } from "../../formats/export_manifest.ts";
+
+/** How much of a stream is validated before its first row is written. */
+const ROWS_AHEAD = 10_000;
+const BYTES_AHEAD = 16 << 20;
+
+/** Writes the rows of a file; `connectClient` is called once they are validated. */
+export async function load(
+  line: CommandLine,
+  connectClient: () => Promise<Client>,
+  print: Print,
+): Promise<number> {
+  if (line.values.txn === true && textOf(line, "ttl") !== undefined) {
+    throw new UsageError("--ttl cannot be combined with --txn");
+  }
+  const isDry = line.values["dry-run"] === true;
+  // Fail on a missing PD address before reading a large file.
+  if (!isDry) pdAddressesOf(line);
+  const limits = await limitsOf(line);
+  const source = await sourceOf(line.operands[0] ?? "");
+  const job = new Load(line, { source, limits, plan: await mappingOf(line, limits.entryBytes) });
+  try {
+    await job.validate();
+    if (isDry) return await job.preview(print);
+    const client = await connectClient();
+    try {
+      return await withInterrupt((signal) => job.write(client, print, signal));
+    } finally {
+      await client.close();
+    }
+  } catch (error) {
+    if (error instanceof InputError) {
+      throw new InputError(`${error.describe(source.name)}; ${job.writer?.state ?? "nothing is written"}`);
+    }
+    if (job.writer?.hasStarted === true) console.error(`tikv: the load failed: ${job.writer.state}`);
+    throw error;
+  } finally {
+    await job.close();
+  }
+}
+
+interface LoadInput {
+  readonly source: InputSource;
+  readonly limits: SizeLimits;
+  readonly plan: RowMapping;
+}
+
+class Load {
+  readonly #line: CommandLine;
+  readonly #source: InputSource;
+  readonly #stream: Rewindable | undefined;
+  readonly #hints: FileHints;
+  readonly #mapper: RowMapper;
+  readonly #escapes: EscapeDetector;
+  readonly #check: RowValidator;
+  readonly #notes = new LineNotes();
+  readonly #restoresTtl: boolean;
+  writer: LoadWriter | undefined;
+
+  constructor(line: CommandLine, { source, limits, plan }: LoadInput) {
+    this.#line = line;
+    this.#source = source;
+    this.#mapper = new RowMapper(plan);
+    // Any key can occur in an export.
+    const isAllData = plan.origin === "export" || line.values["all-rows"] === true;
+    const onNote = isAllData ? undefined : this.#notes.add.bind(this.#notes);
+    this.#hints = { ...hintsOf(line, plan), columns: this.#mapper.columns, onNote };
+    this.#escapes = new EscapeDetector(plan);
+    this.#check = new RowValidator(this.#mapper, this.#escapes, { line, limits });
+    this.#restoresTtl = this.#mapper.isPlain && line.values["no-ttl"] !== true &&
+      line.values.ttl === undefined;
+    this.#stream = source.bytes === undefined ? new Rewindable(source) : undefined;
+  }
+
+  /** The first pass: all of a file, or the start of a stream. */
+  async validate(): Promise<void> {
+    const [stream, check] = [this.#stream, this.#check];
+    const source = stream === undefined ? this.#source : { ...this.#source, read: () => stream.peek() };
+    let isTable = this.#hints.format === "csv" || /^[ct]sv$/.test(source.extension);
+    const onTable = (form: TableLayout): void => {
+      isTable = true;
+      reportHeader(form);
+    };
+    const shouldStop = (): boolean =>
+      stream !== undefined && (check.rows >= ROWS_AHEAD || stream.bufferedBytes >= BYTES_AHEAD);
+    await eachRow(
+      source,
+      { hints: { ...this.#hints, onTable }, verb: "checked", shouldStop },
+      (row) => check.add(row),
+    );
+    this.#escapes.decide();
+    this.#assertTtl(this.#line.values.txn !== true);
+    if (check.rows > 0 || stream !== undefined) return;
+    // The dump or export of an empty range is a valid backup.
+    if (this.#hints.keepsEmptyRows === true || (this.#mapper.isPlain && !isTable)) {
+      console.error(`(${source.name} has no rows)`);
+    } else throw new InputError(source.bytes === 0 ? "it is empty, expected rows" : "it has no rows");
+  }
+
+  async preview(print: Print): Promise<0> {
+    const preview = new Preview();
+    const shouldStop = (): boolean => (preview.isFull || this.#line.isJson) && this.#stream === undefined;
+    await this.#eachEntry({ verb: "checked", shouldStop }, (entry) => {
+      this.#assertTtl(this.#line.values.txn !== true);
+      if (!preview.isFull) preview.add(entry);
+    });
+    const { rows } = this.#check;
+    await print(
+      this.#line.isJson ? json({ rows }) : `${preview}\n${rows} rows can be loaded; nothing is written`,
+    );
+    return 0;
+  }
+
+  async write(client: Client, print: Print, signal: AbortSignal): Promise<number> {
+    const line = this.#line;
+    const writer = this.writer = new LoadWriter(storeOf(client, line), numberOf(line, "skip-rows") ?? 0);
+    const ttlSeconds = numberOf(line, "ttl");
+    let hasTtl: boolean | undefined;
+    let checkedKey: Uint8Array | undefined;
+    await this.#eachEntry({ verb: "loaded", shouldStop: () => signal.aborted }, async ([key, value], row) => {
+      // A stream can have its first hazardous key after the part that was validated.
+      const keyToCheck = this.#check.hazardousKey ?? checkedKey ?? key;
+      if (keyToCheck !== checkedKey) {
+        checkedKey = keyToCheck;
+        await checkDataMode(line, writeOf(line, "raw-put", [checkedKey]));
+      }
+      if (this.#check.firstTtl !== undefined) this.#assertTtl(hasTtl ??= await supportsTtl(client, line));
+      const expiresAtMs = this.#restoresTtl ? row.expiresAtMs() : undefined;
+      await writer.add({ key, value, ttlSeconds, expiresAtMs }, row.position);
+    });
+    if (signal.aborted) {
+      console.error(`tikv: stopped: ${writer.state}`);
+      return INTERRUPTED;
+    }
+    await writer.flush();
+    if (writer.expired > 0) console.error(`(${writer.expired} rows skipped: their TTL has expired)`);
+    await print(line.isJson ? json({ loaded: writer.written }) : `${writer.written} rows loaded`);
+    return 0;
+  }
+
+  async close(): Promise<void> {
+    await this.#stream?.close();
+  }
+
+  /** The second pass. It validates the rows that the first one did not reach. */
+  async #eachEntry(
+    pass: Omit<Pass, "hints">,
+    use: (entry: [key: Uint8Array, value: Uint8Array], row: FileRow) => void | Promise<void>,
+  ): Promise<void> {
+    const stream = this.#stream;
+    const source = stream === undefined ? this.#source : { ...this.#source, read: () => stream.read() };
+    let decoding = this.#escapes.decide();
+    let rows = 0;
+    await eachRow(source, { ...pass, hints: this.#hints }, (row) => {
+      if (++rows > this.#check.rows) {
+        this.#check.add(row);
+        const decided = this.#escapes.decide();
+        decoding ??= decided;
+        if (decided !== undefined && decided !== decoding) {
+          throw new InputError(
+            "earlier rows were read as an older dump, which cannot contain this row: pass --format dump, or " +
+              "--format json --values utf8 if backslashes are literal",
+            row.position,
+          );
+        }
+      }
+      return use(this.#mapper.entryOf(row, decoding ?? "text"), row);
+    });
+    this.#check.report();
+    this.#notes.report();
+  }
+
+  #assertTtl(isSupported: boolean): void {
+    if (isSupported || !this.#restoresTtl || this.#check.firstTtl === undefined) return;
+    const target = this.#line.values.txn === true ? "transactions do" : "this cluster does";
+    throw new InputError(
+      `the entry has a TTL, which ${target} not support: pass --no-ttl to store all entries permanently`,
+      this.#check.firstTtl,
+    );
+  }
+}
+
+interface Pass {
+  readonly hints: FileHints;
+  /** For the progress line. */
+  readonly verb: string;
+  readonly shouldStop: () => boolean;
+}
+
+async function eachRow(
+  source: InputSource,
+  { hints, verb, shouldStop }: Pass,
+  use: (row: FileRow) => void | Promise<void>,
+): Promise<void> {
+  const progress = new Progress(verb);
+  // A separate function, so that no variable retains a long row while the next one is read.
+  const useAll = async (rows: readonly FileRow[]): Promise<void> => {
+    for (const row of rows) {
+      await use(row);
+      if (shouldStop()) return;
+    }
+  };
+  try {
+    for await (const rows of rowsOf(progress.watch(source), hints)) {
+      await useAll(rows);
+      if (shouldStop()) return;
+      progress.add(rows.length);
+    }
+  } finally {
+    progress.end();
+  }
+}
+
+/** Omits the note in the ordinary case, a header on line 1, unless stderr is a terminal. */
+function reportHeader({ headerLine, names, isHeaderUncertain }: TableLayout): void {
+  const isOrdinary = headerLine === 1 && isHeaderUncertain !== true;
+  if (headerLine === undefined || (isOrdinary && process.stderr.isTTY !== true)) return;
+  console.error(`(using line ${headerLine} as the header: ${quoted(names.join(", "))})`);
+}
+
+/** Batch limits, small enough for one transaction. */
+const CHUNK_ROWS = 1_024;
+const CHUNK_BYTES = 1 << 20;
+
+/** An entry, and when it expires in Unix milliseconds. */
+export interface LoadedEntry extends StoredEntry {
+  readonly expiresAtMs: number | undefined;
+}
+
+/** Writes entries in batches and in order, so that the last one of a key wins. */
+export class LoadWriter {
+  readonly #store: DataStore;
+  readonly #skippedRows: number;
+  #toSkip: number;
+  #chunk: LoadedEntry[] = [];
+  #bytes = 0;
+  #last: TextPosition | undefined;
+  #writtenTo: TextPosition | undefined;
+
+  /** Rows that are known to be written. */
+  written = 0;
+  /** Rows that were skipped because their TTL had expired. */
+  expired = 0;
+  /** Whether a write has begun. */
+  hasStarted = false;
+
+  constructor(store: DataStore, skippedRows: number) {
+    this.#store = store;
+    this.#skippedRows = skippedRows;
+    this.#toSkip = skippedRows;
+  }
+
+  async add(entry: LoadedEntry, position: TextPosition): Promise<void> {
+    if (this.#toSkip-- > 0) return;
+    // Write a large value alone, so that it commits with 1PC. Otherwise its lock also needs room for the
+    // primary key.
+    if (entry.value.length >= CHUNK_BYTES) await this.flush();
+    this.#chunk.push(entry);
+    this.#bytes += entry.key.length + entry.value.length;
+    this.#last = position;
+    if (this.#chunk.length >= CHUNK_ROWS || this.#bytes >= CHUNK_BYTES) await this.flush();
+  }
+
+  async flush(): Promise<void> {
+    if (this.#chunk.length === 0) return;
+    const now = Date.now();
+    const live = this.#chunk.filter(({ expiresAtMs = Infinity }) => expiresAtMs > now)
+      .map(({ key, value, ttlSeconds, expiresAtMs }) => ({
+        key,
+        value,
+        ttlSeconds: expiresAtMs === undefined ? ttlSeconds : Math.ceil((expiresAtMs - now) / 1_000),
+      }));
+    this.hasStarted = true;
+    await this.#store.restore(live);
+    this.written += live.length;
+    this.expired += this.#chunk.length - live.length;
+    this.#writtenTo = this.#last;
+    this.#chunk = [];
+    this.#bytes = 0;
+  }
+
+  /** The progress so far and how to resume, for error messages. */
+  get state(): string {
+    if (this.#writtenTo === undefined) {
+      return this.hasStarted ? "some of the first rows may be written" : "nothing is written";
+    }
+    const rows = this.#skippedRows + this.written + this.expired;
+    return `${this.written} rows are written, up to line ${this.#writtenTo.line}; ` +
+      `resume with --skip-rows ${rows}`;
+  }
+}
+
+/** Reads the column and encoding options. */
+export async function mappingOf(line: CommandLine, maxEntryBytes: number): Promise<RowMapping> {
+  const columns = {
+    keyColumn: textOf(line, "key-column"),
+    keyTemplate: textOf(line, "key-template"),
+    valueColumn: textOf(line, "value-column"),
+  };
+  const format = formatOf(line);
+  const isDescribed = [format, ...Object.values(columns)].some((one) => one !== undefined);
+  return {
+    ...columns,
+    keys: ENCODINGS.find((encoding) => encoding === line.keys),
+    values: ENCODINGS.find((encoding) => encoding === line.valuesAs),
+    origin: format === "dump" || format === "export" ? format : isDescribed ? "other" : await originOf(line),
+    hasEmptyValues: line.values.txn !== true,
+    maxEntryBytes,
+  };
+}
+
+/** An export is recognized by its manifest. */
+async function originOf({ operands: [path = ""] }: CommandLine): Promise<"export" | undefined> {
+  const info = await readExportManifest(path).catch((error) => {
+    // FILE.info may belong to another program.
+    if (!(error instanceof InputError)) throw error;
+  });
+  if (info?.format === "binary") {
+    throw new InputError(`"${path}" is a binary export: restore it with tikv txn import`);
+  }
+  return info === undefined ? undefined : "export";
+}
+
+/** Reads the parser options. */
+function hintsOf(line: CommandLine, { origin }: RowMapping): Omit<FileHints, "columns"> {
+  const format = formatOf(line);
+  const given = textOf(line, "separator");
+  const separator = given === "\\t" || given === "tab" ? "\t" : given;
+  if (separator !== undefined && (separator.length !== 1 || /["\r\n]/.test(separator))) {
+    throw new UsageError(`--separator is "${given}", expected one character, or tab`);
+  }
+  const isHeadless = line.values["no-header"] === true;
+  const headerLine = numberOf(line, "header-line");
+  if (isHeadless && headerLine !== undefined) {
+    throw new UsageError("--header-line cannot be combined with --no-header");
+  }
+  return {
+    format: format === undefined ? undefined : FORMATS[format],
+    separator: separator ?? (format === "tsv" ? "\t" : undefined),
+    encoding: textOf(line, "encoding"),
+    isUnquoted: line.values["no-quotes"] === true,
+    isHeadless,
+    headerLine,
+    keepsEmptyRows: origin === "export",
+  };
+}
+
+function formatOf(line: CommandLine): string | undefined {
+  const format = textOf(line, "format")?.toLowerCase();
+  if (format === undefined || Object.hasOwn(FORMATS, format)) return format;
+  throw new UsageError(`--format is "${format}", expected ${Object.keys(FORMATS).join(", ")}`);
+}
+
+/** Lets the start of a stream be read twice, by buffering its bytes outside the heap. */
+export class Rewindable {
+  readonly #chunks: AsyncIterator<Uint8Array>;
+  /** Holds promises, because the first reader may stop while a read is in flight. */
+  readonly #buffered: Promise<IteratorResult<Uint8Array>>[] = [];
+  #isRewound = false;
+  /** Bytes that the first reader has consumed. */
+  bufferedBytes = 0;
+
+  constructor(source: InputSource) {
+    this.#chunks = source.read()[Symbol.asyncIterator]();
+  }
+
+  /** The first pass, which may stop anywhere. */
+  async *peek(): AsyncGenerator<Uint8Array, void, undefined> {
+    while (!this.#isRewound) {
+      const next = this.#chunks.next();
+      this.#buffered.push(next);
+      const { done, value } = await next;
+      if (done === true) return;
+      this.bufferedBytes += value.length;
+      yield value;
+    }
+  }
+
+  /** The second pass, from the start to the end. */
+  async *read(): AsyncGenerator<Uint8Array, void, undefined> {
+    this.#isRewound = true;
+    for (;;) {
+      const { done, value } = await (this.#buffered.shift() ?? this.#chunks.next());
+      if (done === true) return;
+      yield value;
+    }
+  }
+
+  async close(): Promise<void> {
+    await this.#chunks.return?.();
+  }
+}
+
+const FORMATS: Readonly<Record<string, FileFormat | undefined>> = {
+  json: "json",
+  jsonl: "json",
+  csv: "csv",
+  tsv: "csv",
+  dump: "json",
+  // Either JSON or CSV.
+  export: undefined,
+};

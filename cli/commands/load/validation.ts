@@ -1,0 +1,219 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { mostValueBytes } from "../../../src/plan/entry_size.ts";
+import { mostKeyBytes } from "../../../src/plan/key_size.ts";
+import { resolveSettings } from "../../../src/config/settings.ts";
+import { isHazardousKey, valueHazardOf } from "../../client/data_mode.ts";
+import { showInLine } from "../../formats/encoding.ts";
+import type { EscapeDetector, RowMapper } from "./row_mapper.ts";
+import { InputError, type TextPosition } from "../../formats/input.ts";
+import { type CommandLine, connectOptionsOf } from "../../args/options.ts";
+import { table } from "../../terminal/output.ts";
+import type { FileRow } from "../../formats/rows.ts";
+
+/** The number of keys tracked for duplicate detection. */
+const MAX_TRACKED_KEYS = 5_000_000;
+/** Fewer for a dump, where a duplicate is only a warning. */
+const MAX_TRACKED_DUMP_KEYS = 100_000;
+/** An upper bound on what IDs, epochs and a keyspace prefix add to the smallest Raft entry. */
+const HEADER_MARGIN_BYTES = 64;
+const SHOWN_ROWS = 5;
+const SHOWN_CHARACTERS = 60;
+/** These write transactional data without `--txn`. */
+const TXN_COMMANDS: ReadonlySet<string> = new Set(["txn import", "restore"]);
+
+export interface SizeLimits {
+  readonly keyBytes: number;
+  /** The limit on a key plus its value. */
+  readonly entryBytes: number;
+  /** The longest value that fits into a store's Raft entry with a key of this length. */
+  valueBytes(keyBytes: number): number;
+}
+
+/** The size limits of a client with these options. */
+export async function limitsOf(line: CommandLine): Promise<SizeLimits> {
+  const settings = resolveSettings(await connectOptionsOf(line));
+  const mode = line.values.txn === true || TXN_COMMANDS.has(line.command) ? "txn" : "raw";
+  const { apiVersion, maxEntryBytes } = settings;
+  const format = mode === "txn" ? mode : apiVersion;
+  // Only `load` keeps a safety margin: an export must stay importable.
+  const marginBytes = line.command === "load" ? HEADER_MARGIN_BYTES : 0;
+  return {
+    keyBytes: mostKeyBytes(settings, mode),
+    entryBytes: maxEntryBytes,
+    valueBytes: (keyBytes) => mostValueBytes(keyBytes, { format, maxEntryBytes }) - marginBytes,
+  };
+}
+
+/** Returns the size limit that an entry exceeds as a message, or undefined. */
+export function sizeErrorOf(
+  [key, value]: readonly [key: Uint8Array, value: Uint8Array],
+  { keyBytes, entryBytes, valueBytes }: SizeLimits,
+): string | undefined {
+  if (key.length > keyBytes) return `the key has ${key.length} bytes, expected at most ${keyBytes}`;
+  const size = key.length + value.length;
+  const limit = size > entryBytes ? entryBytes : key.length + valueBytes(key.length);
+  return size <= limit ? undefined : `the key and its value have ${size} bytes, expected at most ${limit}`;
+}
+
+/** Validates rows before they are written. It retains none of them. */
+export class RowValidator {
+  readonly #mapper: RowMapper;
+  readonly #escapes: EscapeDetector;
+  readonly #line: CommandLine;
+  readonly #limits: SizeLimits;
+  #seen: SeenKeys | undefined;
+  #allowsDuplicates = false;
+  #duplicates = 0;
+  /** Rows validated so far. */
+  rows = 0;
+  /** The first row with a TTL. */
+  firstTtl: TextPosition | undefined;
+  /** The first key of a raw load that is unsafe on a cluster with transactions. */
+  hazardousKey: Uint8Array | undefined;
+
+  constructor(
+    mapper: RowMapper,
+    escapes: EscapeDetector,
+    { line, limits }: { readonly line: CommandLine; readonly limits: SizeLimits },
+  ) {
+    this.#line = line;
+    this.#mapper = mapper;
+    this.#escapes = escapes;
+    this.#limits = limits;
+  }
+
+  /** Throws if the row cannot be stored, or would overwrite an earlier one. */
+  add(row: FileRow): void {
+    this.#mapper.inspect(row, this.#escapes);
+    const entry = this.#entryOf(row);
+    const fault = sizeErrorOf(entry, this.#limits) ?? valueHazardOf(this.#line, entry[1]);
+    if (fault !== undefined) throw new InputError(fault, row.position);
+    if (this.#mapper.isPlain && row.expiresAtMs() !== undefined) this.firstTtl ??= row.position;
+    if (this.#line.values.txn !== true && isHazardousKey(entry[0])) this.hazardousKey ??= entry[0];
+    this.rows++;
+    this.#allowsDuplicates = row.isObject && this.#mapper.isPlain;
+    this.#seen ??= new SeenKeys(this.#allowsDuplicates ? MAX_TRACKED_DUMP_KEYS : MAX_TRACKED_KEYS);
+    const earlier = this.#seen.add(entry[0], row.position.line);
+    if (earlier === undefined) return;
+    if (!this.#allowsDuplicates) {
+      throw new InputError(
+        `the key ${shortened(entry[0])} duplicates line ${earlier}, expected unique keys`,
+        row.position,
+      );
+    }
+    this.#duplicates++;
+  }
+
+  #entryOf(row: FileRow): [key: Uint8Array, value: Uint8Array] {
+    try {
+      return this.#mapper.entryOf(row, this.#escapes.likely);
+    } catch (error) {
+      const { contradiction } = this.#escapes;
+      if (!(error instanceof InputError) || contradiction === undefined) throw error;
+      throw new InputError(`${error.message}; ${contradiction}`, error.position);
+    }
+  }
+
+  /** Prints warnings about the validated rows to standard error. */
+  report(): void {
+    const { warning } = this.#escapes;
+    if (warning !== undefined) console.error(`(${warning})`);
+    const isFull = this.#seen?.isFull === true;
+    if (this.#duplicates > 0) {
+      console.error(
+        `(${isFull ? "at least " : ""}${this.#duplicates} rows overwrite an earlier row with the same key)`,
+      );
+    }
+    if (isFull && !this.#allowsDuplicates) {
+      console.error(
+        `(only duplicates of the first ${MAX_TRACKED_KEYS} keys are detected; otherwise the last row wins)`,
+      );
+    }
+  }
+}
+
+/** The first entries as a table, for `--dry-run`. */
+export class Preview {
+  readonly #cells: string[][] = [];
+
+  get isFull(): boolean {
+    return this.#cells.length === SHOWN_ROWS;
+  }
+
+  add(entry: readonly Uint8Array[]): void {
+    this.#cells.push(entry.map(shortened));
+  }
+
+  toString(): string {
+    return table(["key", "value"], this.#cells);
+  }
+}
+
+function shortened(bytes: Uint8Array): string {
+  let end = 4 * SHOWN_CHARACTERS + 4;
+  // Cut between UTF-8 characters, or the text would be shown as binary.
+  for (let left = 3; left > 0 && ((bytes[end] ?? 0) & 0xc0) === 0x80; left--) end++;
+  const text = showInLine(bytes.subarray(0, end), "typed");
+  return text.length <= SHOWN_CHARACTERS ? text : `${text.slice(0, SHOWN_CHARACTERS)}…`;
+}
+
+/**
+ * Detects duplicate keys in 12 bytes per slot, outside the heap, whatever their length.
+ *
+ * It stores randomly seeded 64-bit fingerprints. Among 5 million keys, about one run in a million reports a
+ * false duplicate, and the next run does not.
+ */
+export class SeenKeys {
+  readonly #seeds = crypto.getRandomValues(new Int32Array(2));
+  readonly #capacity: number;
+  /** Open addressing; each slot has two halves of a fingerprint and a line number, which is 0 if it is free. */
+  #slots = new Int32Array(3 * 1_024);
+  #count = 0;
+
+  /** @param capacity keys after this many are looked up, but not remembered */
+  constructor(capacity: number) {
+    this.#capacity = capacity;
+  }
+
+  get isFull(): boolean {
+    return this.#count === this.#capacity;
+  }
+
+  /** Remembers a key; returns the line of its first occurrence if it is a duplicate. */
+  add(key: Uint8Array, line: number): number | undefined {
+    let low = this.#seeds[0] as number;
+    let high = this.#seeds[1] as number;
+    for (const byte of key) {
+      low = mix(low ^ byte) + high | 0;
+      high = mix(high + low + 1);
+    }
+    const at = this.#find(low, high);
+    if (this.#slots[at + 2] !== 0) return this.#slots[at + 2];
+    if (this.isFull) return undefined;
+    this.#slots.set([low, high, line], at);
+    if (++this.#count * 4 > this.#slots.length) this.#grow();
+    return undefined;
+  }
+
+  #find(low: number, high: number): number {
+    const slots = this.#slots;
+    let at = 3 * (high & (slots.length / 3 - 1));
+    while (slots[at + 2] !== 0 && (slots[at] !== low || slots[at + 1] !== high)) at = (at + 3) % slots.length;
+    return at;
+  }
+
+  #grow(): void {
+    const old = this.#slots;
+    this.#slots = new Int32Array(2 * old.length);
+    for (let at = 0; at < old.length; at += 3) {
+      if (old[at + 2] === 0) continue;
+      this.#slots.set(old.subarray(at, at + 3), this.#find(old[at] as number, old[at + 1] as number));
+    }
+  }
+}
+
+function mix(value: number): number {
+  const product = Math.imul(value ^ (value >>> 16), 0x9e3779b1);
+  return product ^ (product >>> 15);
+}

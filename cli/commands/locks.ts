@@ -1,0 +1,194 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv locks`: lists locks, shows the status of their transactions, and resolves them.
+
+import { type Client, keyAfter, physicalMsOf, type RangeInput, type Timestamp } from "../../mod.ts";
+import { type LockInfo, Op } from "../../gen/kvrpcpb_pb.ts";
+import { UsageError } from "../args/arguments.ts";
+import { showDuration, showTimestamp } from "../args/duration.ts";
+import { parseBytes, showBytes, showInLine } from "../formats/encoding.ts";
+import { type CommandLine, numberOf, rangeOf } from "../args/options.ts";
+import { json, type Print, table } from "../terminal/output.ts";
+import type { ClientWork } from "../client/connect.ts";
+
+const LOCK_LIMIT = 100;
+/** The number of locks per `resolve()` call. */
+const BATCH = 1_024;
+
+export function locks(line: CommandLine): ClientWork {
+  if (line.command === "locks explain" && rangeOf(line) !== undefined) {
+    throw new UsageError("locks explain takes KEYs, not a range");
+  }
+  const work = line.command === "locks explain" ? explainAll : line.command === "locks list" ? list : resolve;
+  return (client, print) => work(client, line, print);
+}
+
+async function explainAll(client: Client, line: CommandLine, print: Print): Promise<0 | 1> {
+  let code: 0 | 1 = 0;
+  for (const key of line.operands) if (!await explain(client, { line, print }, key)) code = 1;
+  return code;
+}
+
+/** Scans locks, yielding each holder of a shared lock separately. */
+async function* eachLock(
+  client: Client,
+  range: RangeInput,
+  maxTs?: Timestamp,
+): AsyncGenerator<LockInfo, void, undefined> {
+  for await (const lock of client.locks.scan(range, { maxTs })) {
+    if (lock.sharedLockInfos.length === 0) yield lock;
+    else for (const one of lock.sharedLockInfos) yield one.key.length > 0 ? one : { ...one, key: lock.key };
+  }
+}
+
+async function list(client: Client, line: CommandLine, print: Print): Promise<0> {
+  const limit = numberOf(line, "limit") ?? LOCK_LIMIT;
+  const now = await client.pd.timestamp();
+  const rows: string[][] = [];
+  for await (const lock of eachLock(client, rangeOf(line) ?? {})) {
+    if (rows.length >= limit) {
+      console.error(`(stopped at ${limit} locks: see --limit)`);
+      break;
+    }
+    const kind = KINDS.get(lock.lockType)?.name ?? `type ${lock.lockType}`;
+    const ageMs = ageOf(lock, now);
+    if (line.isJson) {
+      await print(json({
+        key: showBytes(lock.key, line.keys),
+        kind,
+        startTs: lock.lockVersion,
+        ageMs,
+        primary: showBytes(lock.primaryLock, line.keys),
+      }));
+    }
+    rows.push([
+      showBytes(lock.key, line.keys),
+      kind,
+      String(lock.lockVersion),
+      showDuration(ageMs),
+      showBytes(lock.primaryLock, line.keys),
+    ]);
+  }
+  if (line.isJson) return 0;
+  if (rows.length === 0) console.error("(no locks)");
+  else await print(table(["key", "kind", "transaction", "age", "primary key"], rows));
+  return 0;
+}
+
+function ageOf({ lockVersion }: LockInfo, now: Timestamp): number {
+  return Math.max(0, physicalMsOf(now) - physicalMsOf(lockVersion as Timestamp));
+}
+
+/**
+ * Prints the locks of a key and their transaction status, without side effects. Returns whether the key is
+ * locked.
+ */
+async function explain(
+  client: Client,
+  { line, print }: { readonly line: CommandLine; readonly print: Print },
+  text: string,
+): Promise<boolean> {
+  const key = parseBytes(text, line.keys);
+  let isLocked = false;
+  for await (const lock of eachLock(client, { start: key, end: keyAfter(key) })) {
+    isLocked = true;
+    const kind = KINDS.get(lock.lockType);
+    const { state, says } = await stateOf(client, lock);
+    const startTs = lock.lockVersion;
+    const name = kind?.name ?? `type ${lock.lockType}`;
+    const ageMs = ageOf(lock, await client.pd.timestamp());
+    if (line.isJson) {
+      const primary = showBytes(lock.primaryLock, line.keys);
+      await print(json({ key: showBytes(key, line.keys), kind: name, startTs, ageMs, primary, state }));
+      continue;
+    }
+    await print([
+      `key          ${showBytes(key, line.keys)}`,
+      `lock         ${name}${kind === undefined ? "" : `: ${kind.says}`}`,
+      `transaction  ${startTs}, began ${showTimestamp(startTs)}, ${showDuration(ageMs)} ago`,
+      `primary key  ${showBytes(lock.primaryLock, line.keys)}`,
+      `state        ${says}`,
+    ].join("\n"));
+  }
+  if (isLocked) return true;
+  if (line.isJson) await print(json({ key: showBytes(key, line.keys), state: "no lock" }));
+  else console.error(`${showInLine(key, line.keys)}: no lock`);
+  return false;
+}
+
+interface LockState {
+  readonly state: "lives" | "left behind" | "committed" | "rolled back";
+  readonly says: string;
+}
+
+/**
+ * Derives the transaction status from the primary's lock and MVCC records. CheckTxnStatus is not used,
+ * because it rolls back an expired transaction.
+ */
+async function stateOf(client: Client, lock: LockInfo): Promise<LockState> {
+  const primary = lock.primaryLock;
+  const locks: LockInfo[] = [];
+  for await (const one of eachLock(client, { start: primary, end: keyAfter(primary) })) {
+    if (one.lockVersion === lock.lockVersion) locks.push(one);
+  }
+  const [held] = locks;
+  if (held === undefined) {
+    const { versions } = await client.keyHistory(primary);
+    const record = versions.find(({ startTs }) => startTs === lock.lockVersion);
+    if (record?.commitTs !== undefined) {
+      const says = `committed at ${record.commitTs}: the next reader or writer resolves the lock`;
+      return { state: "committed", says };
+    }
+    if (record !== undefined) {
+      return {
+        state: "rolled back",
+        says: "rolled back: the next reader or writer resolves the lock",
+      };
+    }
+  }
+  const { lockVersion, lockTtl } = held ?? lock;
+  const leftMs = physicalMsOf(lockVersion as Timestamp) + Number(lockTtl) -
+    physicalMsOf(await client.pd.timestamp());
+  return leftMs > 0
+    ? {
+      state: "lives",
+      says: `lives: the lock TTL expires in ${showDuration(leftMs)} unless a heartbeat extends it`,
+    }
+    : {
+      state: "left behind",
+      says: "left behind: its TTL has expired; the next reader or writer resolves it",
+    };
+}
+
+/** Resolves the locks of finished and expired transactions. Live transactions keep theirs. */
+async function resolve(client: Client, line: CommandLine, print: Print): Promise<0 | 1> {
+  const range = rangeOf(line) ?? {};
+  // Ignore transactions that start after this command.
+  const maxTs = await client.pd.timestamp();
+  let found = 0;
+  let batch: LockInfo[] = [];
+  const flush = async (): Promise<void> => {
+    await client.locks.resolve(batch);
+    batch = [];
+  };
+  for await (const lock of client.locks.scan(range, { maxTs })) {
+    found += Math.max(1, lock.sharedLockInfos.length);
+    if (batch.push(lock) >= BATCH) await flush();
+  }
+  if (batch.length > 0) await flush();
+  let left = 0;
+  if (found > 0) { for await (const _ of eachLock(client, range, maxTs)) left++; }
+  const resolved = Math.max(0, found - left);
+  if (line.isJson) await print(json({ resolved, left }));
+  else {await print(
+      `${resolved} locks resolved${left === 0 ? "" : `, ${left} left: their transactions are still running`}`,
+    );}
+  return left === 0 ? 0 : 1;
+}
+
+const KINDS: ReadonlyMap<Op, { readonly name: string; readonly says: string }> = new Map([
+  [Op.Put, { name: "put", says: "a value is about to be written" }],
+  [Op.Del, { name: "delete", says: "the key is about to be removed" }],
+  [Op.Lock, { name: "lock", says: "blocks other writers until the commit" }],
+  [Op.PessimisticLock, { name: "pessimistic", says: "blocks other writers; no value is written yet" }],
+  [Op.SharedLock, { name: "shared", says: "blocks all writers; other shared locks are allowed" }],
+]);

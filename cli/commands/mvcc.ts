@@ -1,0 +1,46 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { Client } from "../../mod.ts";
+import { showTimestamp } from "../args/duration.ts";
+import { parseBytes, showBytes, showInLine } from "../formats/encoding.ts";
+import type { CommandLine } from "../args/options.ts";
+import { json, type Print, table } from "../terminal/output.ts";
+import type { ClientWork } from "../client/connect.ts";
+
+/** `tikv mvcc`: prints the lock and the MVCC versions of each key, newest first. */
+export function mvcc(line: CommandLine): ClientWork {
+  return (client, print) => show(client, line, print);
+}
+
+async function show(client: Client, line: CommandLine, print: Print): Promise<0 | 1> {
+  let code: 0 | 1 = 0;
+  for (const text of line.operands) {
+    const key = parseBytes(text, line.keys);
+    const { versions, lock } = await client.keyHistory(key);
+    if (versions.length === 0 && lock === undefined) code = 1;
+    if (line.isJson) {
+      const withText = <T extends { readonly value: Uint8Array | undefined }>(record: T): object => ({
+        ...record,
+        value: record.value && showInLine(record.value, line.valuesAs),
+      });
+      const locked = lock && { ...withText(lock), primary: showBytes(lock.primary, line.keys) };
+      await print(json({ key: showBytes(key, line.keys), versions: versions.map(withText), lock: locked }));
+      continue;
+    }
+    if (line.operands.length > 1) await print(showBytes(key, line.keys));
+    const rows = versions.map(({ kind, startTs, commitTs, value }) => [
+      commitTs === undefined ? "-" : showTimestamp(commitTs),
+      kind,
+      startTs,
+      commitTs,
+      value && showInLine(value, line.valuesAs),
+    ]);
+    if (lock !== undefined) {
+      const value = lock.value && showInLine(lock.value, line.valuesAs);
+      rows.unshift(["(not committed)", `${lock.kind} (lock)`, lock.startTs, undefined, value]);
+    }
+    if (rows.length === 0) console.error("not found");
+    else await print(table(["since", "kind", "transaction", "commit", "value"], rows));
+  }
+  return code;
+}

@@ -1,0 +1,165 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv relay`: lets clients of `@tikv/client/edge` reach the cluster over WebSocket.
+
+import process from "node:process";
+import { Pd } from "../../src/pd/mod.ts";
+import { parsePdAddresses, serverAddress } from "../../src/pd/connection/address.ts";
+import { isRelayToken, RELAY_TOKEN_FORM } from "../../src/rpc/edge/relay_protocol.ts";
+import { tlsSourceOf } from "../../src/rpc/http2/tls.ts";
+import { listenRelay } from "../../src/server/relay.ts";
+import { UsageError } from "../args/arguments.ts";
+import type { OptionName } from "../commands.ts";
+import { createWarningLog } from "../terminal/log.ts";
+import { stopSignal } from "../terminal/interrupt.ts";
+import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf, textOf } from "../args/options.ts";
+import type { Print } from "../terminal/output.ts";
+import type { DialTarget } from "../../mod.ts";
+import { type Clock, systemClock } from "../../src/async/time/clock.ts";
+import { RESOURCE_MANAGERS, ROUTERS } from "../../src/pd/microservices/service_nodes.ts";
+import { parseAddress } from "../../src/rpc/http2/address.ts";
+
+/** Relays until SIGINT or SIGTERM. */
+export async function relay(line: CommandLine, print: Print): Promise<number> {
+  // An option would be visible in the process list.
+  const token = process.env["TIKV_RELAY_TOKEN"];
+  if (!isRelayToken(token)) {
+    throw new UsageError(
+      `relay needs TIKV_RELAY_TOKEN in its environment: ${RELAY_TOKEN_FORM}, such as from "openssl rand -hex 32"`,
+    );
+  }
+  const host = textOf(line, "host");
+  // An empty host would bind every interface.
+  if (host?.trim() === "") throw new UsageError("--host is empty, expected an address to bind");
+  const limits = {
+    port: integerOf(line, "port", { min: 0, max: 65_535 }) ?? 4513,
+    maxConnections: integerOf(line, "max-connections", { min: 1 }),
+    idleMs: integerOf(line, "idle-ms", { min: 1 }),
+  };
+  const drainMs = integerOf(line, "drain-ms", { min: 0 }) ?? 10_000;
+  const { tls, addressMap, timeoutMs, connectTimeoutMs, observe } = await connectOptionsOf(line);
+  const { addresses: seeds, isTls = tls !== undefined } = parsePdAddresses(pdAddressesOf(line));
+  const pd = await Pd.connect(pdAddressesOf(line), { tls, addressMap, timeoutMs, connectTimeoutMs, observe });
+  try {
+    const warn = createWarningLog();
+    const routes = new RelayRoutes(pd, {
+      seeds,
+      isTls,
+      addressMap: new Map(Object.entries(addressMap ?? {})),
+      warn,
+    });
+    await routes.refresh();
+    const server = await listenRelay({
+      token,
+      route: (address) => routes.route(address),
+      tls: isTls ? tlsSourceOf(tls ?? {}) : undefined,
+      host,
+      ...limits,
+      warn,
+    });
+    try {
+      const stopped = stopSignal();
+      await print(`Relaying to cluster ${pd.clusterId} on ws://${server.address}\nCtrl-C stops it.`);
+      console.error(`${await stopped}: draining ${server.connections} connections`);
+    } finally {
+      await server.close(drainMs);
+    }
+    return 0;
+  } finally {
+    await pd.close();
+  }
+}
+
+function integerOf(
+  line: CommandLine,
+  name: OptionName,
+  { min, max = Number.MAX_SAFE_INTEGER }: { readonly min: number; readonly max?: number },
+): number | undefined {
+  const value = numberOf(line, name);
+  if (value === undefined || (Number.isInteger(value) && value >= min && value <= max)) return value;
+  const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`;
+  throw new UsageError(`--${name} is "${value}", expected an integer ${range}`);
+}
+
+export interface RelayRoutesOptions {
+  /** The `--pd` addresses. They are allowed even if PD does not list them, as with a load balancer. */
+  readonly seeds: readonly string[];
+  readonly isTls: boolean;
+  readonly addressMap: ReadonlyMap<string, string>;
+  readonly warn: (message: string) => void;
+  readonly clock?: Clock | undefined;
+}
+
+/** The relay's allow-list: the seeds, PD's members and microservices, and the stores that were not removed. */
+export class RelayRoutes {
+  readonly #pd: Pd;
+  readonly #options: RelayRoutesOptions;
+  readonly #clock: Clock;
+  #allowed: ReadonlySet<string> = new Set();
+  #loadedAt = -Infinity;
+  #loading: Promise<void> | undefined;
+
+  constructor(pd: Pd, options: RelayRoutesOptions) {
+    this.#pd = pd;
+    this.#options = options;
+    this.#clock = options.clock ?? systemClock;
+  }
+
+  /**
+   * Returns the dial target, or undefined if the address is not allowed. Only an unknown address waits for
+   * PD, so known ones work during a PD outage.
+   */
+  async route(address: string): Promise<DialTarget | undefined> {
+    const { addressMap, warn } = this.#options;
+    // A load that is already running may predate a new store.
+    if (!this.#allowed.has(address)) await this.#loading;
+    if (!this.#allowed.has(address)) await this.refresh();
+    else if (this.#clock.now() - this.#loadedAt > MAX_AGE_MS && this.#loading === undefined) {
+      this.refresh().catch((error) => warn(`cannot refresh the cluster's addresses: ${error.message}`));
+    }
+    return this.#allowed.has(address) ? parseAddress(addressMap.get(address) ?? address) : undefined;
+  }
+
+  /** Loads the list from PD. Concurrent calls share one load. */
+  refresh(): Promise<void> {
+    return this.#loading ??= this.#load().finally(() => this.#loading = undefined);
+  }
+
+  async #load(): Promise<void> {
+    const { seeds, isTls } = this.#options;
+    const addressesOf = (urls: readonly string[]): string[] =>
+      urls.flatMap((url) => serverAddress(url, isTls) ?? []);
+    const [members, stores, services] = await Promise.all([
+      this.#pd.members(),
+      this.#pd.stores(),
+      this.#services(),
+    ]);
+    const listed = [
+      ...addressesOf([...members.flatMap(({ clientUrls }) => clientUrls), ...services]),
+      ...stores.filter(({ state, address }) => state !== "tombstone" && address !== "").map(({ address }) =>
+        address
+      ),
+    ];
+    this.#allowed = new Set([...seeds, ...listed]);
+    this.#loadedAt = this.#clock.now();
+  }
+
+  /** The URLs of PD's microservices, if it has any. */
+  async #services(): Promise<string[]> {
+    const { serviceModes, tsoUrls } = await this.#pd.clusterInfo();
+    const urls = [...tsoUrls];
+    if (!serviceModes.includes("api")) return urls;
+    for (const { path, urlOf } of [ROUTERS, RESOURCE_MANAGERS]) {
+      const { entries } = await this.#pd.storage.list({ prefix: `/ms/${this.#pd.clusterId}/${path}` });
+      for (const { value } of entries) {
+        try {
+          urls.push(urlOf(value) ?? "");
+        } catch {
+          // Other keys share the prefix, and clients skip an unreadable entry too.
+        }
+      }
+    }
+    return urls;
+  }
+}
+
+const MAX_AGE_MS = 10_000;

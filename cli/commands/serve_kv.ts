@@ -1,0 +1,47 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv serve-kv`: a KV database for `Deno.openKv()` and `@deno/kv`.
+
+import process from "node:process";
+import { isAccessToken, TOKEN_FORM } from "../../src/kv_connect/handler.ts";
+import { serveKv } from "../../src/kv_connect/mod.ts";
+import { UsageError } from "../args/arguments.ts";
+import { collectOnSchedule, gcScheduleOf } from "./gc.ts";
+import { stopSignal } from "../terminal/interrupt.ts";
+import { type CommandLine, numberOf } from "../args/options.ts";
+import type { ClientWork } from "../client/connect.ts";
+
+/** Serves until SIGINT or SIGTERM. */
+export function serveKvCommand(line: CommandLine): ClientWork {
+  // An option would be visible in the process list.
+  const accessToken = process.env["DENO_KV_ACCESS_TOKEN"];
+  if (accessToken === undefined) {
+    throw new UsageError(
+      "serve-kv needs DENO_KV_ACCESS_TOKEN in its environment: clients authenticate with it",
+    );
+  }
+  if (!isAccessToken(accessToken)) {
+    throw new UsageError(`DENO_KV_ACCESS_TOKEN is invalid: expected ${TOKEN_FORM}`);
+  }
+  const port = numberOf(line, "port");
+  const { host, prefix } = line.values;
+  const hasGc = line.values["gc-keep"] !== undefined || line.values["gc-every"] !== undefined;
+  const schedule = hasGc ? gcScheduleOf(line, "gc-keep", "gc-every") : undefined;
+  return async (client, print) => {
+    const stopped = stopSignal();
+    const server = await serveKv(client, {
+      accessToken,
+      port,
+      host: host === undefined ? undefined : String(host),
+      prefix: prefix === undefined ? undefined : String(prefix),
+    });
+    await print(`Deno.openKv("${server.url}")\nCtrl-C stops it.`);
+    const stopping = new AbortController();
+    const collecting = schedule &&
+      collectOnSchedule(client, { ...schedule, line, signal: stopping.signal }, print);
+    console.error(`${await stopped}: stopping`);
+    stopping.abort();
+    await collecting;
+    await server.close();
+    return 0;
+  };
+}

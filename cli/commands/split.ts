@@ -1,0 +1,106 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv split` and `tikv scatter`.
+
+import type { Client, RangeInput, RegionId } from "../../mod.ts";
+import { compareBytes } from "../../src/bytes/compare.ts";
+import { UsageError } from "../args/arguments.ts";
+import { checkDataMode } from "../client/data_mode.ts";
+import { parseBytes, showBytes } from "../formats/encoding.ts";
+import { type CommandLine, numberOf, rangeOf } from "../args/options.ts";
+import { json, type Print } from "../terminal/output.ts";
+import type { ClientWork } from "../client/connect.ts";
+
+/** The number of regions per ScatterRegion request. */
+const SCATTER_BATCH = 256;
+/** The maximum number of SplitRegions attempts for a key. */
+const SPLIT_ATTEMPTS = 3;
+
+/** Splits regions at the given keys, or divides a range by its data distribution. */
+export function split(line: CommandLine): ClientWork {
+  const regions = numberOf(line, "regions");
+  const megabytes = numberOf(line, "region-mb");
+  const range = rangeOf(line);
+  if (regions === undefined && megabytes === undefined) {
+    if (range !== undefined) throw new UsageError("split needs --regions N or --region-mb N for a range");
+    if (line.operands.length === 0) throw new UsageError("split needs a KEY, or a range and --regions N");
+    return (client, print) => splitAt(client, line, print);
+  }
+  if (line.operands.length > 0) {
+    throw new UsageError("split takes KEYs or --regions and --region-mb, not both");
+  }
+  if (range === undefined) throw new UsageError("split needs a range: --prefix, or --start and --end");
+  if (line.values.txn !== true) {
+    throw new UsageError("split can divide only a transactional range: pass --txn, or name KEYs");
+  }
+  if (regions !== undefined && megabytes !== undefined) {
+    throw new UsageError("--regions cannot be combined with --region-mb");
+  }
+  const into = regions === undefined ? { regionBytes: (megabytes ?? 0) * 1e6 } : { regions };
+  return async (client, print) => {
+    await checkDataMode(line, { action: "txn-write", range });
+    const { boundaries: borders } = await client.ranges.split(range, into, { scatter: false });
+    await report(line, borders, print);
+    return 0;
+  };
+}
+
+async function splitAt(client: Client, line: CommandLine, print: Print): Promise<0> {
+  await checkDataMode(line, { action: line.values.txn === true ? "txn-write" : "raw-split" });
+  const keys = line.operands.map((text) => parseBytes(text, line.keys));
+  let missing: readonly Uint8Array[] = keys;
+  for (let round = 0; round < SPLIT_ATTEMPTS && missing.length > 0; round++) {
+    await client.pd.splitRegions(missing);
+    const found = await Promise.all(missing.map((key) => client.pd.region(key)));
+    missing = missing.filter((key, at) => compareBytes(found[at]?.start ?? new Uint8Array(0), key) !== 0);
+  }
+  if (missing.length > 0) {
+    const shown = missing.slice(0, 3).map((key) => showBytes(key, line.keys)).join(", ");
+    throw new Error(
+      `PD has not split regions at ${missing.length} of ${keys.length} keys, such as ${shown}: retry later`,
+    );
+  }
+  await report(line, keys, print);
+  return 0;
+}
+
+async function report(line: CommandLine, borders: readonly Uint8Array[], print: Print): Promise<void> {
+  const shown = borders.map((key) => showBytes(key, line.keys));
+  if (line.isJson) await print(json({ borders: shown }));
+  else await print([`regions begin at ${shown.length} keys:`, ...shown].join("\n"));
+}
+
+/** Scatters the regions of a range across stores. */
+export function scatter(line: CommandLine): ClientWork {
+  const range = rangeOf(line) ?? {};
+  return async (client, print) => {
+    const { regions, failed } = line.values.txn === true
+      ? await client.ranges.scatter(range).then((done) => ({ ...done, failed: done.failedRegionIds.length }))
+      : await scatterRaw(client, range);
+    if (line.isJson) await print(json({ regions, failed }));
+    else await print(`${regions - failed} regions are spread over the stores`);
+    if (failed === 0) return 0;
+    console.error(
+      `(PD could not move ${failed} regions: does each have all of its replicas? See tikv regions)`,
+    );
+    return 1;
+  };
+}
+
+async function scatterRaw(
+  client: Client,
+  range: RangeInput,
+): Promise<{ readonly regions: number; readonly failed: number }> {
+  let ids: RegionId[] = [];
+  let regions = 0;
+  let failed = 0;
+  const flush = async (): Promise<void> => {
+    failed += (await client.pd.scatterRegions(ids)).failedRegionIds.length;
+    regions += ids.length;
+    ids = [];
+  };
+  for await (const { id } of client.pd.regions(range)) {
+    if (ids.push(id as RegionId) >= SCATTER_BATCH) await flush();
+  }
+  if (ids.length > 0) await flush();
+  return { regions, failed };
+}

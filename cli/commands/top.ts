@@ -1,0 +1,160 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv top`: live store activity.
+
+import process from "node:process";
+import { setTimeout as sleep } from "node:timers/promises";
+import { physicalMsOf, TikvError } from "../../mod.ts";
+import type { Pd, PdStore, PdStoreReport } from "../../src/pd/mod.ts";
+import { utf8Encode } from "../../src/bytes/utf8.ts";
+import { showDuration } from "../args/duration.ts";
+import { showInLine } from "../formats/encoding.ts";
+import { InterruptedError, withInterrupt } from "../terminal/interrupt.ts";
+import type { CommandLine } from "../args/options.ts";
+import { json, type Print, table } from "../terminal/output.ts";
+
+/** Stores send a heartbeat to PD every 10 seconds, so faster redraws would show little new. */
+const REDRAW_MS = 2_000;
+/** Three missed store heartbeats. */
+const HEARTBEAT_TIMEOUT_MS = 35_000;
+
+/** Redraws until Ctrl-C in a terminal; otherwise prints once. */
+export async function top(pd: Pd, line: CommandLine, print: Print): Promise<void> {
+  if (process.stdout.isTTY !== true || line.isJson) {
+    const sample = await sampleCluster(pd);
+    return await print(line.isJson ? json(sample) : frameOf(sample, {}));
+  }
+  try {
+    await withInterrupt(async (signal) => {
+      for (;;) {
+        try {
+          // Some terminals report a size of 0.
+          const { rows, columns } = process.stdout;
+          const frame = frameOf(await sampleCluster(pd), {
+            rows: rows || undefined,
+            columns: columns || undefined,
+          });
+          await print(`${HOME}${frame.replaceAll("\n", `${END_OF_LINE}\n`)}${END_OF_SCREEN}`);
+        } catch (error) {
+          // Keep running through a PD outage, and show the error.
+          if (!TikvError.is(error)) throw error;
+          await print(`${HOME}${showInLine(utf8Encode(error.message), "text")}${END_OF_LINE}`);
+        }
+        await sleep(REDRAW_MS, undefined, { signal }).catch(() => {});
+        signal.throwIfAborted();
+      }
+    });
+  } catch (error) {
+    if (!(error instanceof InterruptedError)) throw error;
+  }
+}
+
+/** One sample of the cluster state. The field names are part of the `--json` output. */
+export interface ClusterSample {
+  readonly clusterId: bigint;
+  readonly time: Date;
+  readonly pdLeader: string | undefined;
+  readonly pdMembers: number;
+  /** The age of the transaction safe point; undefined if GC has never run. */
+  readonly historyMs: number | undefined;
+  readonly stores: readonly (PdStore & { readonly silentMs: number | undefined })[];
+}
+
+async function sampleCluster(pd: Pd): Promise<ClusterSample> {
+  const [members, known, timestamp, { txnSafePoint }] = await Promise.all([
+    pd.members(),
+    pd.stores(),
+    pd.timestamp(),
+    pd.safePoints.state(),
+  ]);
+  const nowMs = physicalMsOf(timestamp);
+  const stores = await Promise.all(known.map(async (store) => await pd.store(store.id) ?? store));
+  return {
+    clusterId: pd.clusterId,
+    time: new Date(nowMs),
+    pdLeader: members.find(({ isLeader }) => isLeader)?.name,
+    pdMembers: members.length,
+    historyMs: txnSafePoint === 0n ? undefined : nowMs - physicalMsOf(txnSafePoint),
+    stores: stores.map((store) => {
+      const silentMs = store.report && nowMs - store.report.at.getTime();
+      return {
+        ...store,
+        silentMs: silentMs !== undefined && silentMs > HEARTBEAT_TIMEOUT_MS ? silentMs : undefined,
+      };
+    }),
+  };
+}
+
+/** Renders one screen, with the busiest stores first. */
+export function frameOf(
+  { clusterId, time, pdLeader, pdMembers, historyMs, stores }: ClusterSample,
+  { rows = Infinity, columns = Infinity }: {
+    readonly rows?: number | undefined;
+    readonly columns?: number | undefined;
+  },
+): string {
+  const history = historyMs === undefined ? "" : `   history of ${showDuration(historyMs)}`;
+  const head = `cluster ${clusterId}   ${time.toISOString()}   ` +
+    `PD leader ${pdLeader === undefined ? "unknown" : escaped(pdLeader)}, ${pdMembers} in all${history}`;
+  const sorted = [...stores].sort((a, b) => queriesOf(b) - queriesOf(a) || Number(a.id - b.id));
+  const body = table(
+    ["store", "address", "state", "regions", "disk", "read", "written", "queries", "slowness"],
+    sorted.map((store) => {
+      // Hide the stale rates of a store that has stopped sending heartbeats.
+      const report = store.silentMs === undefined ? store.report : undefined;
+      return [
+        store.id,
+        escaped(store.address),
+        stateOf(store),
+        store.report?.regions,
+        diskOf(store.report),
+        report && `${megabytes(perSecond(report, report.readBytes))} MB/s`,
+        report && `${megabytes(perSecond(report, report.writtenBytes))} MB/s`,
+        report && `${Math.round(perSecond(report, report.queries))}/s`,
+        report?.slowScore,
+      ];
+    }),
+  ).split("\n");
+  const lines = [head, "", ...body];
+  // Reserve the last line for the cursor.
+  const fitting = Math.max(5, rows - 1);
+  if (lines.length > fitting) {
+    const hidden = lines.splice(fitting - 1).length;
+    lines.push(`… ${hidden} more stores`);
+  }
+  return lines.map((text) => text.slice(0, columns)).join("\n");
+}
+
+function stateOf({ state, silentMs, report }: ClusterSample["stores"][number]): string {
+  if (silentMs !== undefined) return `silent for ${showDuration(silentMs)}`;
+  if (state === "offline") return "moves its data away";
+  return report?.isBusy === true ? "busy" : state;
+}
+
+function queriesOf({ report, silentMs }: ClusterSample["stores"][number]): number {
+  return report === undefined || silentMs !== undefined ? 0 : perSecond(report, report.queries);
+}
+
+function perSecond({ intervalMs }: PdStoreReport, count: number): number {
+  return intervalMs === 0 ? 0 : count / intervalMs * 1_000;
+}
+
+function diskOf(report: PdStoreReport | undefined): string | undefined {
+  if (report === undefined || report.capacityBytes === 0) return undefined;
+  const { capacityBytes, availableBytes } = report;
+  return `${Math.round(100 * (1 - availableBytes / capacityBytes))} % of ${
+    Math.round(capacityBytes / 1e9)
+  } GB`;
+}
+
+function megabytes(bytes: number): string {
+  return (bytes / 1e6).toFixed(1);
+}
+
+/** Escapes terminal control characters in names that come from the cluster. */
+function escaped(text: string): string {
+  return showInLine(utf8Encode(text), "text");
+}
+
+const HOME = "\x1b[H";
+const END_OF_LINE = "\x1b[K";
+const END_OF_SCREEN = "\x1b[J";

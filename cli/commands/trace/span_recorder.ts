@@ -1,0 +1,62 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { AsyncLocalStorage } from "node:async_hooks";
+import type { SpanLike, SpanStart, SpanValue, TracerLike } from "../../../src/observe/tracer.ts";
+
+/** Times are Unix milliseconds. */
+export interface RecordedSpan {
+  readonly name: string;
+  readonly attributes: Record<string, SpanValue>;
+  readonly startedAt: number;
+  /** Undefined until the span ends. */
+  endedAt: number | undefined;
+  hasFailed: boolean;
+  readonly events: { readonly name: string; readonly at: number }[];
+  readonly children: RecordedSpan[];
+}
+
+/** A tracer that records spans as a tree. The parent of a span is the one that was active when it started. */
+export class SpanRecorder implements TracerLike {
+  readonly roots: RecordedSpan[] = [];
+  readonly #active = new AsyncLocalStorage<RecordedSpan>();
+
+  startSpan(name: string, options?: SpanStart): SpanLike {
+    return spanOn(this.#record(name, options));
+  }
+
+  startActiveSpan<T>(name: string, options: SpanStart, work: (span: SpanLike) => T): T {
+    const span = this.#record(name, options);
+    return this.#active.run(span, () => work(spanOn(span)));
+  }
+
+  #record(name: string, { attributes = {}, startTime = Date.now() }: SpanStart = {}): RecordedSpan {
+    const span: RecordedSpan = {
+      name,
+      attributes: { ...attributes },
+      startedAt: startTime,
+      endedAt: undefined,
+      hasFailed: false,
+      events: [],
+      children: [],
+    };
+    (this.#active.getStore()?.children ?? this.roots).push(span);
+    return span;
+  }
+}
+
+function spanOn(span: RecordedSpan): SpanLike {
+  return {
+    setAttribute: (name, value) => {
+      span.attributes[name] = value;
+    },
+    addEvent: (name, _, time = Date.now()) => void span.events.push({ name, at: time }),
+    setStatus: ({ code }) => {
+      span.hasFailed = code === ERROR;
+    },
+    end: (time = Date.now()) => {
+      span.endedAt = time;
+    },
+  };
+}
+
+const ERROR = 2;

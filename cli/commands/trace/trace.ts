@@ -1,0 +1,103 @@
+// SPDX-License-Identifier: Apache-2.0
+// `tikv trace`: runs a `get` or `scan` and shows its spans as a waterfall, with a latency breakdown.
+
+import type { Client, TracerLike } from "../../../mod.ts";
+import { UsageError } from "../../args/arguments.ts";
+import { parseBytes } from "../../formats/encoding.ts";
+import { type CommandLine, numberOf, rangeOf } from "../../args/options.ts";
+import { json, type Print } from "../../terminal/output.ts";
+import { type RecordedSpan, SpanRecorder } from "./span_recorder.ts";
+import { storeOf } from "../../client/data_store.ts";
+import { endOf, latencyBreakdown, waterfall } from "./waterfall.ts";
+
+/** Performs the read and returns whether it found data. */
+type Read = (client: Client) => Promise<boolean>;
+
+/**
+ * Repeats the read, and shows the first one and the median of the rest. The first includes dialing and region
+ * lookups, which long-running programs amortize. The spans are also shown if a step fails.
+ */
+export async function trace(
+  line: CommandLine,
+  open: (tracer: TracerLike) => Promise<Client>,
+  print: Print,
+): Promise<number> {
+  const read = readOf(line);
+  const recorder = new SpanRecorder();
+  let isFound = true;
+  try {
+    const client = await open(recorder);
+    try {
+      for (let n = 0; n <= LATER_READS; n++) {
+        isFound = await recorder.startActiveSpan(n === 0 ? FIRST : LATER, {}, async (span) => {
+          try {
+            return await read(client);
+          } finally {
+            span.end();
+          }
+        });
+      }
+    } finally {
+      await client.close();
+    }
+  } catch (error) {
+    // A usage error has no trace worth showing.
+    if (error instanceof UsageError) recorder.roots.length = 0;
+    throw error;
+  } finally {
+    const shown = line.isJson
+      ? recorder.roots.map((span) => json(jsonOf(span, span.startedAt)))
+      : withMedianRead(recorder.roots).map((span) => `${waterfall(span)}\n`);
+    if (shown.length > 0) await print(shown.join("\n").trimEnd());
+  }
+  if (!isFound) console.error("not found");
+  return isFound ? 0 : 1;
+}
+
+/** Keeps only the median of the later reads. */
+function withMedianRead(spans: readonly RecordedSpan[]): RecordedSpan[] {
+  const tookMs = (span: RecordedSpan): number => endOf(span) - span.startedAt;
+  const later = spans.filter(({ name }) => name === LATER).sort((a, b) => tookMs(a) - tookMs(b));
+  return [...spans.filter(({ name }) => name !== LATER), ...later.slice(later.length >> 1).slice(0, 1)];
+}
+
+function readOf(line: CommandLine): Read {
+  const limit = numberOf(line, "limit") ?? SCAN_LIMIT;
+  if (line.command === "trace get") {
+    const keys = line.operands.map((text) => parseBytes(text, line.keys));
+    const [only] = keys;
+    // Use Get rather than a BatchGet of one key.
+    if (keys.length === 1 && only !== undefined) {
+      return async (client) => await storeOf(client, line).get(only) !== undefined;
+    }
+    return async (client) => {
+      const found = await storeOf(client, line).batchGet(keys);
+      return keys.every((key) => found.get(key) !== undefined);
+    };
+  }
+  const range = rangeOf(line) ?? {};
+  return async (client) => {
+    const entries = await storeOf(client, line).scan(range, { limit, reverse: line.values.reverse === true });
+    return (await entries.toArray()).length > 0;
+  };
+}
+
+/** The `--json` form of a span, with times relative to the root span. */
+function jsonOf(span: RecordedSpan, rootStartedAt: number): Record<string, unknown> {
+  const { name, startedAt, hasFailed, attributes, events, children } = span;
+  return {
+    name,
+    atMs: startedAt - rootStartedAt,
+    tookMs: endOf(span) - startedAt,
+    hasFailed,
+    attributes,
+    marks: events.map((mark) => ({ name: mark.name, atMs: mark.at - rootStartedAt })),
+    parts: children.map((part) => jsonOf(part, rootStartedAt)),
+    ...startedAt === rootStartedAt ? { spentMs: Object.fromEntries(latencyBreakdown(span)) } : {},
+  };
+}
+
+const SCAN_LIMIT = 100;
+const FIRST = "first read";
+const LATER = "later read";
+const LATER_READS = 5;

@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { table } from "../../terminal/output.ts";
+import type { RecordedSpan } from "./span_recorder.ts";
+
+/** Renders a span and its descendants, one per row, each with a timeline bar. */
+export function waterfall(root: RecordedSpan, barWidth = 40): string {
+  const totalMs = endOf(root) - root.startedAt;
+  const rows = rowsOf(root, 0).map(({ span, depth }) => [
+    `${"  ".repeat(depth)}${span.name}`,
+    detailsOf(span),
+    shownMs(span.startedAt - root.startedAt),
+    shownMs(endOf(span) - span.startedAt),
+    barOf(span, { startedAt: root.startedAt, totalMs, barWidth }),
+  ]);
+  const uses = latencyBreakdown(root).filter(([, ms]) => shownMs(ms) !== "0.0");
+  const sum = uses.map(([use, ms]) => `${use} ${shownMs(ms)}`).join(", ");
+  return `${table(["", "", "at ms", "took ms", ""], alignRight(rows))}\n${shownMs(totalMs)} ms: ${sum}`;
+}
+
+interface Row {
+  readonly span: RecordedSpan;
+  readonly depth: number;
+}
+
+function rowsOf(span: RecordedSpan, depth: number): Row[] {
+  const children = [...span.children].sort((a, b) => a.startedAt - b.startedAt);
+  return [{ span, depth }, ...children.flatMap((part) => rowsOf(part, depth + 1))];
+}
+
+/** The server, region and error of a span. */
+function detailsOf({ attributes, hasFailed }: RecordedSpan): string {
+  const { [ADDRESS]: address, [PORT]: port } = attributes;
+  const region = attributes["tikv.region.id"];
+  const texts = [
+    address === undefined ? undefined : port === undefined ? `${address}` : `${address}:${port}`,
+    region === undefined ? undefined : `region ${region}`,
+    attributes["tikv.reason"],
+    attributes["tikv.region_error"],
+    hasFailed ? `failed: ${attributes["error.type"]}` : undefined,
+  ];
+  return texts.filter((text) => text !== undefined).join(" ");
+}
+
+const ADDRESS = "server.address";
+const PORT = "server.port";
+
+function barOf(
+  span: RecordedSpan,
+  { startedAt, totalMs, barWidth }: {
+    readonly startedAt: number;
+    readonly totalMs: number;
+    readonly barWidth: number;
+  },
+): string {
+  const cellsUntil = (at: number): number =>
+    totalMs === 0 ? 0 : Math.max(0, (at - startedAt) / totalMs * barWidth);
+  const first = Math.min(barWidth - 1, Math.floor(cellsUntil(span.startedAt)));
+  const end = Math.min(barWidth, Math.max(first + 1, Math.ceil(cellsUntil(endOf(span)))));
+  // Time in the send queue is drawn lighter.
+  const sent = Math.min(end - 1, Math.max(first, Math.floor(cellsUntil(sentAtOf(span) ?? span.startedAt))));
+  return " ".repeat(first) + "░".repeat(sent - first) + "█".repeat(end - sent);
+}
+
+function shownMs(ms: number): string {
+  return ms.toFixed(1);
+}
+
+/** Right-aligns the two time columns, which `table()` would left-align as strings. */
+function alignRight(rows: readonly (readonly string[])[]): string[][] {
+  const widths = [2, 3].map((at) =>
+    Math.max(...rows.map((row) => row[at]?.length ?? 0), HEADERS[at]?.length ?? 0)
+  );
+  return rows.map((row) =>
+    row.map((cell, at) => at === 2 || at === 3 ? cell.padStart(widths[at - 2] ?? 0) : cell)
+  );
+}
+
+/** A category of the latency breakdown. The strings are CLI output. */
+export type LatencyCategory =
+  | "connecting"
+  | "timestamp"
+  | "PD"
+  | "queue"
+  | "network"
+  | "store and network"
+  | "store waits"
+  | "store works"
+  | "back-off"
+  | "locks"
+  | "resource group"
+  | "this process";
+
+/** Returns the time per category, longest first. The times add up to the duration of the span. */
+export function latencyBreakdown(root: RecordedSpan): [use: LatencyCategory, ms: number][] {
+  const spans = withDepth(root, 0);
+  const edges = spans.flatMap((
+    { span },
+  ) => [span.startedAt, endOf(span), ...span.events.map(({ at }) => at)]);
+  const inside = edges.filter((at) => at >= root.startedAt && at <= endOf(root));
+  const times = [...new Set(inside)].sort((a, b) => a - b);
+  const totals = new Map<LatencyCategory, number>();
+  times.slice(1).forEach((until, index) => {
+    const from = times[index] ?? until;
+    // Attribute each interval to the innermost active span.
+    const active = spans.filter(({ span }) => span.startedAt <= from && endOf(span) >= until);
+    const { span } = active.reduce((best, one) => one.depth >= best.depth ? one : best);
+    const category = categoryOf(span, from);
+    totals.set(category, (totals.get(category) ?? 0) + until - from);
+  });
+  return [...totals].sort(([, a], [, b]) => b - a);
+}
+
+/** The end of a span; for an unfinished one, the time of its last event or child. */
+export function endOf(span: RecordedSpan): number {
+  return span.endedAt ??
+    Math.max(span.startedAt, ...span.events.map(({ at }) => at), ...span.children.map(endOf));
+}
+
+/** When a request left the send queue; undefined for other spans. */
+function sentAtOf({ events }: RecordedSpan): number | undefined {
+  return events.find(({ name }) => name === "sent")?.at;
+}
+
+interface NestedSpan {
+  readonly span: RecordedSpan;
+  readonly depth: number;
+}
+
+function withDepth(span: RecordedSpan, depth: number): NestedSpan[] {
+  return [{ span, depth }, ...span.children.flatMap((part) => withDepth(part, depth + 1))];
+}
+
+function categoryOf(span: RecordedSpan, at: number): LatencyCategory {
+  const { name, attributes, children } = span;
+  const own = CATEGORY_BY_SPAN[name];
+  if (own !== undefined) return own;
+  if (name.startsWith("tikv.")) return /Wait|Suspend|Throttle/.test(name) ? "store waits" : "store works";
+  if (attributes["rpc.method"] === undefined) return "this process";
+  if (attributes["tikv.store.id"] === undefined) return "PD";
+  const sentAt = sentAtOf(span);
+  if (sentAt === undefined || at < sentAt) return "queue";
+  // Without the store's own timing, network and store time cannot be separated.
+  return children.some((part) => part.name === "tikv.RPC") ? "network" : "store and network";
+}
+
+const CATEGORY_BY_SPAN: Readonly<Partial<Record<string, LatencyCategory>>> = {
+  "dial": "connecting",
+  "Tso": "timestamp",
+  "back-off": "back-off",
+  "resolve locks": "locks",
+  "wait for units": "resource group",
+};
+
+const HEADERS = ["", "", "at ms", "took ms", ""];

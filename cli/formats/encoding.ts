@@ -1,0 +1,124 @@
+// SPDX-License-Identifier: Apache-2.0
+// Parses and formats keys and values for the command line.
+
+import { escapeBytes } from "../../src/bytes/escaped.ts";
+import { hex, parseHex } from "../../src/bytes/hex.ts";
+import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
+
+/** A value of `--keys` or `--values`. */
+export type NamedEncoding = "utf8" | "hex" | "escaped";
+
+/**
+ * The text representation of keys or values.
+ *
+ * Keys default to `typed`: `\xNN` is a byte, and any other backslash is literal. Values default to `text`:
+ * input is literal, and output that is not UTF-8 is `escaped`.
+ */
+export type Encoding = "typed" | "text" | NamedEncoding;
+
+export const ENCODINGS: readonly NamedEncoding[] = ["utf8", "hex", "escaped"];
+
+export function parseBytes(text: string, encoding: Encoding): Uint8Array {
+  switch (encoding) {
+    case "hex":
+      if (text.length % 2 === 0 && !/[^0-9a-fA-F]/.test(text)) return parseHex(text);
+      throw new TypeError(`${quoted(text)} is not valid hex: expected two hex digits per byte`);
+    case "escaped":
+    case "typed":
+      return unescaped(text, encoding);
+    default:
+      return utf8Encode(text);
+  }
+}
+
+export function showBytes(bytes: Uint8Array, encoding: Encoding): string {
+  switch (encoding) {
+    case "hex":
+      return hex(bytes);
+    case "escaped":
+      return escapeBytes(bytes);
+    case "typed":
+      return showTyped(bytes);
+    case "text":
+      return tryDecodeUtf8(bytes) ?? escapeBytes(bytes);
+    default:
+      return utf8Decode(bytes);
+  }
+}
+
+/** Like {@linkcode showBytes}, but escapes line breaks and control characters in the `text` encoding. */
+export function showInLine(bytes: Uint8Array, encoding: Encoding): string {
+  return showBytes(bytes, encoding === "text" ? "typed" : encoding);
+}
+
+/** Decodes UTF-8; undefined if the bytes are invalid. */
+export function tryDecodeUtf8(bytes: Uint8Array): string | undefined {
+  try {
+    return DECODER.decode(bytes);
+  } catch {
+    // The caller falls back to escapes.
+    return undefined;
+  }
+}
+
+/** Replaces control characters, line breaks and bidirectional marks by `\xNN`, for output to a terminal. */
+export function printable(text: string): string {
+  return text.replace(UNPRINTABLE, (one) => escapeBytes(utf8Encode(one)));
+}
+
+/** User text for a message: quoted, truncated and printable. */
+export function quoted(text: string): string {
+  return `"${printable(text.length <= 80 ? text : `${text.slice(0, 80)}…`)}"`;
+}
+
+/** Decodes in place: one value can hold millions of escapes. */
+function unescaped(text: string, encoding: "escaped" | "typed"): Uint8Array {
+  const bytes = utf8Encode(text);
+  if (!text.includes("\\")) return bytes;
+  let length = 0;
+  for (let at = 0; at < bytes.length; at++) {
+    let byte = bytes[at] as number;
+    if (byte === BACKSLASH) {
+      const escaped = bytes[at + 1] === 0x78 ? 16 * hexDigit(bytes[at + 2]) + hexDigit(bytes[at + 3]) : NaN;
+      if (!Number.isNaN(escaped)) {
+        byte = escaped;
+        at += 3;
+      } else if (encoding === "escaped" && bytes[++at] !== BACKSLASH) {
+        throw new TypeError(`Invalid escape at byte ${at - 1} of ${quoted(text)}: expected \\\\ or \\xNN`);
+      }
+    }
+    bytes[length++] = byte;
+  }
+  return bytes.slice(0, length);
+}
+
+/** The value of a hex digit, or NaN. */
+export function hexDigit(code: number = 0): number {
+  if (code >= 0x30 && code <= 0x39) return code - 0x30;
+  const lower = code | 0x20;
+  return lower >= 0x61 && lower <= 0x66 ? lower - 0x57 : NaN;
+}
+
+/** The inverse of {@linkcode unescaped} for the `typed` encoding. */
+function showTyped(bytes: Uint8Array): string {
+  const text = tryDecodeUtf8(bytes);
+  if (text !== undefined) {
+    return printable(text.replace(LIKE_AN_ESCAPE, "\\x5c"));
+  }
+  let shown = "";
+  bytes.forEach((byte, at) => {
+    const isPlainBackslash = byte === BACKSLASH && !isLikeAnEscape(bytes.subarray(at, at + 4));
+    shown += isPlainBackslash ? "\\" : byte === BACKSLASH ? "\\x5c" : escapeBytes(Uint8Array.of(byte));
+  });
+  return shown;
+}
+
+function isLikeAnEscape(bytes: Uint8Array): boolean {
+  return /^\\x[0-9a-fA-F]{2}$/.test(String.fromCharCode(...bytes));
+}
+
+const BACKSLASH = 0x5c;
+const LIKE_AN_ESCAPE = /\\(?=x[0-9a-fA-F]{2})/g;
+/** Control characters, line separators, bidirectional marks and the BOM. */
+const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}\u200e\u200f\u202a-\u202e\u2066-\u2069\ufeff]/gu;
+const DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });

@@ -1,0 +1,195 @@
+// SPDX-License-Identifier: Apache-2.0
+// Encodes and decodes the entries of an export file. Every format round-trips bytes exactly.
+
+import type { Entry } from "../../mod.ts";
+import { concatBytes } from "../../src/bytes/concat.ts";
+import { utf8Encode } from "../../src/bytes/utf8.ts";
+import { Writer } from "../../src/bytes/writer.ts";
+import { UsageError } from "../args/arguments.ts";
+import { dumpLine, type Encodings } from "../commands/dump.ts";
+import { parseBytes, showBytes } from "./encoding.ts";
+import { InputError, type InputSource } from "./input.ts";
+import { type CommandLine, textOf } from "../args/options.ts";
+import { json } from "../terminal/output.ts";
+import { type FileRow, rowsOf } from "./rows.ts";
+
+/** JSON Lines as in a dump, CSV, or a compact format that only `txn import` reads. */
+export type ExportFormat = "json" | "csv" | "binary";
+
+/** The FILE operand of `txn export` and `txn import`. */
+export function exportPathOf({ command, operands: [path = "-"] }: CommandLine): string {
+  if (path !== "-") return path;
+  throw new UsageError(`${command} needs a FILE; for pipes use dump --txn and load --txn`);
+}
+
+/** The format given by `--format` or the file extension. */
+export function exportFormatOf(line: CommandLine, path: string): ExportFormat {
+  const requested = textOf(line, "format")?.toLowerCase() ?? /\.([^./\\]+)$/.exec(path)?.[1]?.toLowerCase() ??
+    "";
+  const form = Object.hasOwn(FORMATS, requested) ? FORMATS[requested] : undefined;
+  if (form !== undefined) return form;
+  throw new UsageError(
+    textOf(line, "format") === undefined
+      ? `"${path}" has no known extension: use .jsonl, .csv or .tikv, or pass --format json|csv|binary`
+      : `--format is "${requested}", expected json, csv or binary`,
+  );
+}
+
+/**
+ * Returns an encoder of entry pages. It keeps no state between pages, so a resumed export can append to the
+ * file.
+ */
+export function entryWriter(
+  form: ExportFormat,
+  encodings: Encodings,
+): (entries: readonly Entry[]) => Uint8Array {
+  switch (form) {
+    case "json":
+      return (entries) =>
+        utf8Encode(entries.map((entry) => `${json(dumpLine(entry, encodings))}\n`).join(""));
+    case "csv":
+      return (entries) =>
+        utf8Encode(entries.map(({ key, value }) => `${cellOf(key)},${cellOf(value)}\n`).join(""));
+    case "binary":
+      return encodeBinary;
+  }
+}
+
+/** The file header. */
+export function headerOf(form: ExportFormat): Uint8Array {
+  return utf8Encode(form === "csv" ? "key,value\n" : "");
+}
+
+/** Reads the entries in batches. Throws an {@linkcode InputError} on malformed input. */
+export async function* entriesOf(
+  source: InputSource,
+  form: ExportFormat,
+): AsyncGenerator<readonly Entry[], void, undefined> {
+  if (form === "binary") return yield* decodeBinary(source.read());
+  const hints = {
+    headerLine: 1,
+    keepsEmptyRows: true,
+    columns: ["key", "value"],
+    format: form,
+    separator: form === "csv" ? "," : undefined,
+  };
+  for await (const rows of rowsOf(source, hints)) yield rows.map(entryOf);
+}
+
+function entryOf(row: FileRow): Entry {
+  const bytesOf = (column: "key" | "value"): Uint8Array =>
+    parseBytes(row.text(column, column), row.isObject ? row.encodingOf(column) ?? "text" : "typed");
+  try {
+    return { key: bytesOf("key"), value: bytesOf("value") };
+  } catch (error) {
+    if (!(error instanceof TypeError)) throw error;
+    throw new InputError(error.message, row.position);
+  }
+}
+
+/** Escapes a leading formula character, which a spreadsheet would evaluate (CSV injection). */
+function cellOf(bytes: Uint8Array): string {
+  const text = showBytes(bytes, "typed").replace(FORMULA, (one) => `\\x${one.charCodeAt(0).toString(16)}`);
+  return /[",;\s]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
+}
+
+/**
+ * Encodes the binary format. Per entry: the length of the prefix shared with the previous key, the key
+ * suffix, and the value.
+ */
+export function encodeBinary(entries: readonly Entry[]): Uint8Array {
+  const writer = new Writer(1 << 18);
+  let before: Uint8Array = new Uint8Array(0);
+  for (const { key, value } of entries) {
+    let same = 0;
+    while (same < before.length && same < key.length && before[same] === key[same]) same++;
+    writer.varint(same).bytes(key.subarray(same)).bytes(value);
+    before = key;
+  }
+  return writer.finish();
+}
+
+/** Decodes the binary format. Values are views of the chunks. */
+export async function* decodeBinary(
+  chunks: AsyncIterable<Uint8Array>,
+): AsyncGenerator<readonly Entry[], void, undefined> {
+  let before: Uint8Array = new Uint8Array(0);
+  let rest: Uint8Array = new Uint8Array(0);
+  const pending: Uint8Array[] = [];
+  let pendingBytes = 0;
+  for await (const chunk of chunks) {
+    pending.push(chunk);
+    pendingBytes += chunk.length;
+    // Wait until the buffer has doubled, so that a long value is not reparsed for each chunk.
+    if (pendingBytes < rest.length) continue;
+    rest = concatBytes(rest, ...pending.splice(0));
+    pendingBytes = 0;
+    const { entries, next } = parseEntries(rest, before);
+    before = entries.at(-1)?.key ?? before;
+    rest = rest.subarray(next);
+    if (entries.length > 0) yield entries;
+  }
+  rest = concatBytes(rest, ...pending);
+  const { entries, next } = parseEntries(rest, before);
+  if (entries.length > 0) yield entries;
+  if (next < rest.length) throw new InputError("the last entry is truncated");
+}
+
+function parseEntries(
+  bytes: Uint8Array,
+  first: Uint8Array,
+): { readonly entries: readonly Entry[]; readonly next: number } {
+  const entries: Entry[] = [];
+  let before = first;
+  let next = 0;
+  for (let at: number | undefined = 0; at !== undefined;) {
+    next = at;
+    const same = varintAt(bytes, at);
+    const rest = same && bytesAt(bytes, same.next);
+    const value = rest && bytesAt(bytes, rest.next);
+    if (value !== undefined && rest !== undefined && same !== undefined) {
+      if (same.number > before.length) throw new InputError("the file is corrupt: invalid key prefix length");
+      const key = concatBytes(before.subarray(0, same.number), rest.part);
+      entries.push({ key, value: value.part });
+      before = key;
+    }
+    at = value?.next;
+  }
+  return { entries, next };
+}
+
+function bytesAt(
+  bytes: Uint8Array,
+  at: number,
+): { readonly part: Uint8Array; readonly next: number } | undefined {
+  const length = varintAt(bytes, at);
+  if (length === undefined || length.next + length.number > bytes.length) return undefined;
+  const next = length.next + length.number;
+  return { part: bytes.subarray(length.next, next), next };
+}
+
+function varintAt(
+  bytes: Uint8Array,
+  start: number,
+): { readonly number: number; readonly next: number } | undefined {
+  let number = 0;
+  for (let at = start; at < bytes.length; at++) {
+    const byte = bytes[at] as number;
+    number += (byte & 0x7f) * 2 ** (7 * (at - start));
+    if (number > MAX_LENGTH) throw new InputError("the file is corrupt: invalid entry length");
+    if (byte < 0x80) return { number, next: at + 1 };
+  }
+  return undefined;
+}
+
+const FORMATS: Readonly<Record<string, ExportFormat>> = {
+  json: "json",
+  jsonl: "json",
+  ndjson: "json",
+  csv: "csv",
+  binary: "binary",
+  tikv: "binary",
+};
+/** The start of a spreadsheet formula, excluding signed numbers. */
+const FORMULA = /^(?:[=@]|[+-](?!\d+(?:\.\d+)?$))/;
+const MAX_LENGTH = 2 ** 31;

@@ -1,0 +1,141 @@
+// SPDX-License-Identifier: Apache-2.0
+// The manifest of an export, `FILE.info`: its snapshot timestamp, checksums and resume position. The data
+// file holds only entries, so that other programs can read it.
+
+import { readFile, rename, rm, writeFile } from "node:fs/promises";
+import type { Entry, Timestamp } from "../../mod.ts";
+import { hex, parseHex } from "../../src/bytes/hex.ts";
+import type { KeyRange } from "../../src/bytes/key_range.ts";
+import { showTimestamp } from "../args/duration.ts";
+import type { ExportFormat } from "./export_format.ts";
+import { InputError } from "./input.ts";
+import { crc64 } from "../../src/bytes/crc64.ts";
+
+/** The source cluster and keyspace. */
+export interface ClusterScope {
+  readonly clusterId: bigint;
+  /** Undefined on API V1. */
+  readonly keyspace: string | undefined;
+}
+
+export interface ExportManifest extends ClusterScope {
+  readonly format: ExportFormat;
+  readonly range: KeyRange;
+  readonly ts: Timestamp;
+  /** The name of the GC barrier. */
+  readonly barrier: string;
+  readonly entries: number;
+  /** Equal to the result of `client.ranges.checksum()`. */
+  readonly checksum: bigint;
+  /** SHA-256 of the first `fileBytes` bytes, in hex. Older exports have none. */
+  readonly sha256: string | undefined;
+  /** The checkpointed length of the file; later bytes are discarded. */
+  readonly fileBytes: number;
+  /** The first key not yet exported; undefined once the export is complete. */
+  readonly next: Uint8Array | undefined;
+}
+
+/** For example `cluster 7, keyspace "shop"`. */
+export function showScope({ clusterId, keyspace }: ClusterScope): string {
+  return `cluster ${clusterId}${keyspace === undefined ? "" : `, keyspace "${keyspace}"`}`;
+}
+
+export function manifestPathOf(path: string): string {
+  return `${path}.info`;
+}
+
+/** Replaces the manifest atomically. */
+export async function writeExportManifest(path: string, info: ExportManifest): Promise<void> {
+  const { format, clusterId, keyspace, range, ts, barrier, entries, checksum, fileBytes, next } = info;
+  const fields = {
+    tikvExport: VERSION,
+    isWhole: next === undefined,
+    format,
+    entries,
+    checksum: String(checksum),
+    sha256: info.sha256,
+    fileBytes,
+    timestamp: String(ts),
+    time: showTimestamp(ts),
+    cluster: String(clusterId),
+    keyspace: keyspace ?? null,
+    startHex: hex(range.start),
+    endHex: hex(range.end),
+    holder: barrier,
+    nextHex: next === undefined ? null : hex(next),
+  };
+  const target = manifestPathOf(path);
+  const made = `${target}.new`;
+  try {
+    await writeFile(made, `${JSON.stringify(fields, undefined, 2)}\n`, { flush: true });
+    await rename(made, target);
+  } catch (error) {
+    await rm(made, { force: true });
+    throw error;
+  }
+}
+
+/** Returns undefined if there is no manifest. */
+export async function readExportManifest(path: string): Promise<ExportManifest | undefined> {
+  const target = manifestPathOf(path);
+  let text: string;
+  try {
+    text = await readFile(target, "utf8");
+  } catch (cause) {
+    if ((cause as { code?: string }).code === "ENOENT") return undefined;
+    throw cause;
+  }
+  let fields: Partial<Record<string, unknown>> | null;
+  try {
+    fields = JSON.parse(text);
+  } catch {
+    fields = null;
+  }
+  const version = fields?.["tikvExport"];
+  if (typeof version === "number" && version !== VERSION) {
+    throw new InputError(
+      `"${target}" has format version ${version}, and this program reads version ${VERSION}: use the one that wrote it`,
+    );
+  }
+  try {
+    return parseManifest(fields ?? {});
+  } catch (cause) {
+    if (!(cause instanceof TypeError) && !(cause instanceof SyntaxError)) throw cause;
+    throw new InputError(`"${target}" is damaged, or was written by another program`);
+  }
+}
+
+function parseManifest(fields: Partial<Record<string, unknown>>): ExportManifest {
+  const text = (name: string): string => {
+    const value = fields[name];
+    if (typeof value === "string") return value;
+    throw new TypeError(`"${name}" is not a string`);
+  };
+  const count = (name: string): number => {
+    const value = fields[name];
+    if (Number.isSafeInteger(value) && (value as number) >= 0) return value as number;
+    throw new TypeError(`"${name}" is not a non-negative integer`);
+  };
+  const form = (["json", "csv", "binary"] as const).find((known) => known === fields["format"]);
+  if (form === undefined || fields["tikvExport"] !== VERSION) throw new TypeError("unknown form");
+  return {
+    format: form,
+    entries: count("entries"),
+    checksum: BigInt(text("checksum")),
+    sha256: fields["sha256"] === undefined ? undefined : text("sha256"),
+    fileBytes: count("fileBytes"),
+    ts: BigInt(text("timestamp")) as Timestamp,
+    clusterId: BigInt(text("cluster")),
+    keyspace: fields["keyspace"] === null ? undefined : text("keyspace"),
+    range: { start: parseHex(text("startHex")), end: parseHex(text("endHex")) },
+    barrier: text("holder"),
+    next: fields["isWhole"] === true ? undefined : parseHex(text("nextHex")),
+  };
+}
+
+/** Adds entries to a range checksum as TiKV computes it: an XOR of CRC-64s, independent of order. */
+export function addToChecksum(checksum: bigint, entries: readonly Entry[]): bigint {
+  return entries.reduce((sum, { key, value }) => sum ^ crc64(value, crc64(key)), checksum);
+}
+
+const VERSION = 1;

@@ -1,0 +1,271 @@
+// SPDX-License-Identifier: Apache-2.0
+// Reads a file or standard input as text, with gzip and character encoding detection. Invalid bytes are an
+// error, never replaced.
+
+import { createReadStream } from "node:fs";
+import { stat } from "node:fs/promises";
+import process from "node:process";
+import { Readable } from "node:stream";
+import { createGunzip } from "node:zlib";
+import { concatBytes } from "../../src/bytes/concat.ts";
+import { UsageError } from "../args/arguments.ts";
+
+/** A 1-based position in a text. Columns count characters. */
+export interface TextPosition {
+  readonly line: number;
+  readonly column: number;
+}
+
+/** Invalid input, optionally with its position. */
+export class InputError extends Error {
+  /** Undefined if the error concerns the whole input. */
+  readonly position: TextPosition | undefined;
+
+  constructor(what: string, position?: TextPosition) {
+    super(what);
+    this.name = "InputError";
+    this.position = position;
+  }
+
+  /** Formats the message with the input's name and the position. */
+  describe(name: string): string {
+    const at = this.position === undefined
+      ? ""
+      : `, line ${this.position.line}, column ${this.position.column}`;
+    return `Cannot load ${name}${at}: ${this.message}`;
+  }
+}
+
+/** A file or stream. */
+export interface InputSource {
+  /** The name used in messages. */
+  readonly name: string;
+  /** The lowercase file extension, ignoring ".gz", such as `csv`; empty if there is none. */
+  readonly extension: string;
+  /** The size; undefined for a stream, which can be read only once. */
+  readonly bytes: number | undefined;
+  /** Reads from the start. */
+  read(): AsyncIterable<Uint8Array>;
+}
+
+/** Opens a path; `-` is standard input. */
+export async function sourceOf(path: string): Promise<InputSource> {
+  if (path === "-") {
+    return { name: "standard input", extension: "", bytes: undefined, read: () => process.stdin };
+  }
+  const extension = /\.([^./\\]+)$/.exec(path.replace(/\.gz$/i, ""))?.[1]?.toLowerCase() ?? "";
+  const found = await stat(path).catch((cause: Error & { code?: string }) => {
+    const why = cause.code === "ENOENT" ? "there is no such file" : cause.message;
+    throw new UsageError(`cannot read "${path}": ${why}`, { cause });
+  });
+  if (found.isDirectory()) throw new UsageError(`cannot read "${path}": it is a directory`);
+  return {
+    name: `"${path}"`,
+    extension,
+    // A path can name a pipe, such as /dev/stdin or <(…).
+    bytes: found.isFile() ? found.size : undefined,
+    read: () => createReadStream(path, { highWaterMark: CHUNK_BYTES }),
+  };
+}
+
+/**
+ * Decodes bytes to chunks of text, without the BOM. `encoding` is a WHATWG encoding label, used unless there
+ * is a BOM; the default is UTF-8 or detected UTF-16.
+ *
+ * @param encoding a name of the Encoding Standard; default: what the bytes are marked with, else UTF-8
+ */
+export async function* decodeText(
+  input: AsyncIterable<Uint8Array>,
+  encoding?: string | undefined,
+): AsyncGenerator<string, void, undefined> {
+  const chunks = input[Symbol.asyncIterator]();
+  try {
+    let start: Uint8Array = new Uint8Array(0);
+    while (start.length < PROBE_BYTES) {
+      const { done, value } = await chunks.next();
+      if (done === true) break;
+      start = concatBytes(start, value);
+    }
+    if (start[0] === 0x1f && start[1] === 0x8b) yield* decodeText(gunzipped(joined(start, chunks)), encoding);
+    else yield* decoded(start, chunks, encoding);
+  } finally {
+    await chunks.return?.();
+  }
+}
+
+async function* joined(
+  start: Uint8Array,
+  chunks: AsyncIterator<Uint8Array>,
+): AsyncGenerator<Uint8Array, void, undefined> {
+  yield start;
+  for (let next = await chunks.next(); next.done !== true; next = await chunks.next()) yield next.value;
+}
+
+async function* gunzipped(input: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void, undefined> {
+  const compressed = Readable.from(input);
+  const gunzip = createGunzip({ chunkSize: CHUNK_BYTES });
+  compressed.on("error", (error) => gunzip.destroy(error));
+  try {
+    for await (const chunk of compressed.pipe(gunzip)) yield chunk;
+  } catch (cause) {
+    if (cause instanceof InputError) throw cause;
+    throw new InputError(`its gzip data is corrupt or truncated: ${(cause as Error).message}`, undefined);
+  } finally {
+    compressed.destroy();
+  }
+}
+
+async function* decoded(
+  start: Uint8Array,
+  chunks: AsyncIterator<Uint8Array>,
+  requested: string | undefined,
+): AsyncGenerator<string, void, undefined> {
+  const { encoding, bomBytes } = encodingOf(start, requested);
+  const decoder = decoderOf(encoding);
+  let rest = start.subarray(bomBytes);
+  for (let isDone = false; !isDone;) {
+    const next = await chunks.next();
+    isDone = next.done === true;
+    if (next.done !== true) rest = rest.length === 0 ? next.value : concatBytes(rest, next.value);
+    const whole = isDone ? rest.length : completePrefixLength(rest, decoder.encoding);
+    const bytes = rest.subarray(0, whole);
+    let text: string;
+    try {
+      text = decoder.decode(bytes);
+    } catch {
+      const good = validPrefixLength(bytes, encoding);
+      yield decoderOf(encoding).decode(bytes.subarray(0, good));
+      throw new InputError(describeInvalidBytes(bytes.subarray(good), decoder.encoding, requested));
+    }
+    rest = rest.subarray(whole);
+    if (rest.length > MAX_UNDECODED_BYTES) throw new InputError("a cell is longer than 16 MiB");
+    if (text !== "") yield text;
+  }
+}
+
+/** Detects the encoding from the first bytes. Throws for known binary formats. */
+function encodingOf(
+  start: Uint8Array,
+  requested: string | undefined,
+): { encoding: string; bomBytes: number } {
+  const begins = (signature: readonly number[]): boolean => signature.every((byte, at) => start[at] === byte);
+  const other = OTHER_FORMATS.find(({ signature }) => begins(signature));
+  if (other !== undefined) throw new InputError(`it is ${other.what}`);
+  const mark = BOMS.find(({ bytes }) => begins(bytes));
+  if (mark !== undefined) return { encoding: mark.encoding, bomBytes: mark.bytes.length };
+  return { encoding: requested ?? unmarkedUtf16(start) ?? "utf-8", bomBytes: 0 };
+}
+
+/**
+ * Detects UTF-16 without a BOM: in mostly ASCII text, zero bytes are frequent and occur at only even or only
+ * odd offsets. That is implausible in UTF-8.
+ */
+function unmarkedUtf16(start: Uint8Array): string | undefined {
+  const zeros = [0, 0];
+  start.forEach((byte, at) => {
+    if (byte === 0) (zeros[at % 2] as number)++;
+  });
+  const [even = 0, odd = 0] = zeros;
+  if (Math.max(even, odd) < start.length / 8 || even + odd < MIN_ZERO_BYTES) return undefined;
+  return even === 0 ? "utf-16le" : odd === 0 ? "utf-16be" : undefined;
+}
+
+function decoderOf(encoding: string): TextDecoder {
+  try {
+    return new TextDecoder(encoding, { fatal: true, ignoreBOM: true });
+  } catch (cause) {
+    throw new UsageError(
+      `--encoding is "${encoding}", expected a name such as utf-8, utf-16le or windows-1252`,
+      {
+        cause,
+      },
+    );
+  }
+}
+
+/** The length of the prefix that can be decoded without splitting a character. */
+function completePrefixLength(bytes: Uint8Array, encoding: string): number {
+  const { length } = bytes;
+  if (encoding.startsWith("utf-16")) {
+    const even = length - length % 2;
+    const high = bytes[encoding === "utf-16le" ? even - 1 : even - 2] ?? 0;
+    return high >= 0xd8 && high <= 0xdb ? even - 2 : even;
+  }
+  if (encoding === "utf-8") {
+    // The sequence after the last lead byte may be incomplete.
+    for (let at = length - 1; at >= Math.max(0, length - 4); at--) {
+      const byte = bytes[at] as number;
+      if (byte < 0x80) return at + 1;
+      if (byte >= 0xc0) return at;
+    }
+    return length;
+  }
+  if (!MULTI_BYTE_ENCODINGS.test(encoding)) return length;
+  // In these encodings, a byte below 0x30 is never part of a multi-byte character.
+  for (let at = length - 1; at >= 0; at--) if ((bytes[at] as number) < 0x30) return at + 1;
+  return 0;
+}
+
+/** Finds the length of the longest valid prefix by binary search. */
+function validPrefixLength(bytes: Uint8Array, encoding: string): number {
+  let good = 0;
+  let bad = bytes.length;
+  while (bad - good > 1) {
+    const middle = (good + bad) >> 1;
+    try {
+      decoderOf(encoding).decode(bytes.subarray(0, middle), { stream: true });
+      good = middle;
+    } catch {
+      bad = middle;
+    }
+  }
+  // The bytes before the bad one may belong to the same character.
+  while (good > 0 && !decodes(bytes.subarray(0, good), encoding)) good--;
+  return good;
+}
+
+function decodes(bytes: Uint8Array, encoding: string): boolean {
+  try {
+    decoderOf(encoding).decode(bytes);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function describeInvalidBytes(bytes: Uint8Array, encoding: string, requested: string | undefined): string {
+  const shown = Array.from(bytes.subarray(0, 2), (byte) => `0x${byte.toString(16).padStart(2, "0")}`).join(
+    " ",
+  );
+  const seen = `the bytes ${shown} are not valid ${encoding.toUpperCase()}`;
+  if (requested !== undefined) {
+    return `${seen}, the value of --encoding; expected the encoding that the file is in`;
+  }
+  if (encoding !== "utf-8") return `${seen}, with which the file begins: it is damaged, or two files in one`;
+  return `${seen}, expected UTF-8 or UTF-16; if it was saved by an older Excel or Notepad, pass ` +
+    "--encoding windows-1252 (or the code page of its country)";
+}
+
+const CHUNK_BYTES = 1 << 18;
+const MAX_UNDECODED_BYTES = 16 << 20;
+const PROBE_BYTES = 4_096;
+const MIN_ZERO_BYTES = 4;
+
+const BOMS: readonly { readonly bytes: readonly number[]; readonly encoding: string }[] = [
+  { bytes: [0xef, 0xbb, 0xbf], encoding: "utf-8" },
+  { bytes: [0xff, 0xfe], encoding: "utf-16le" },
+  { bytes: [0xfe, 0xff], encoding: "utf-16be" },
+];
+
+const MULTI_BYTE_ENCODINGS = /^(?:gb|big5|euc-|shift_jis)/;
+
+/** Formats that users mistake for text or gzip. */
+const OTHER_FORMATS: readonly { readonly signature: readonly number[]; readonly what: string }[] = [
+  { signature: [0x50, 0x4b, 3, 4], what: "a ZIP archive or an Excel workbook: save the sheet as CSV UTF-8" },
+  { signature: [0xd0, 0xcf, 0x11, 0xe0], what: "an old Excel workbook: save the sheet as CSV UTF-8" },
+  { signature: [0x28, 0xb5, 0x2f, 0xfd], what: "compressed with zstd: zstd -dc FILE | tikv load -" },
+  { signature: [0xfd, 0x37, 0x7a, 0x58], what: "compressed with xz: xz -dc FILE | tikv load -" },
+  { signature: [0x42, 0x5a, 0x68, 0x39, 0x31], what: "compressed with bzip2: bzip2 -dc FILE | tikv load -" },
+  { signature: [0x50, 0x41, 0x52, 0x31, 0x15], what: "a Parquet file: write it as JSON lines or CSV" },
+  { signature: [0xff, 0xfe, 0, 0], what: "UTF-32: save it as UTF-8" },
+];

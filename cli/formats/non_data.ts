@@ -1,0 +1,223 @@
+// SPDX-License-Identifier: Apache-2.0
+// Recognizes the lines that concatenation, database shells and spreadsheets add to a table. A line that is
+// certainly not data is skipped, one that may be data is kept, and both are reported.
+
+import { quoted } from "./encoding.ts";
+import { InputError, type TextPosition } from "./input.ts";
+import type { TableLayout } from "./table_layout.ts";
+
+/** A line that was skipped, or kept although it may not be data. */
+export interface LineNote {
+  readonly line: number;
+  readonly isSkipped: boolean;
+  /** Such as `a repeated header`. */
+  readonly what: string;
+  readonly text: string;
+}
+
+/** Classifies the rows below a header, in file order. */
+export class NonDataFilter {
+  readonly #layout: TableLayout;
+  readonly #names: readonly string[];
+  readonly #titles: ReadonlySet<string>;
+  readonly #onNote: (note: LineNote) => void;
+  #rows = 0;
+  #nextLine: number;
+  /** Properties shared by the first cell of every row so far. */
+  #isNumeric = true;
+  #isUnspaced = true;
+  /** A row that is suspect only if it is the last of its part of the file. */
+  #pending: LineNote | undefined;
+
+  constructor(layout: TableLayout, onNote: (note: LineNote) => void) {
+    this.#layout = layout;
+    this.#names = layout.headerLine === undefined ? [] : normalized(layout.names);
+    this.#titles = new Set(layout.titles?.map((cells) => normalized(cells).join("\n")));
+    this.#onNote = onNote;
+    this.#nextLine = (layout.headerLine ?? 0) + 1;
+  }
+
+  /** Whether to store a row. Throws if the rows after it would be misread. */
+  keeps(position: TextPosition, cells: readonly string[]): boolean {
+    const isAfterGap = position.line > this.#nextLine;
+    this.#nextLine = position.line + 1;
+    // Long rows are data, and are not copied.
+    const isShort = cells.every((cell) => cell.length <= MAX_CELL);
+    const plain = isShort ? normalized(cells) : undefined;
+    const skipped = plain && this.#certain(plain, cells, position);
+    if (skipped !== undefined || isAfterGap) this.end();
+    this.#pending = undefined;
+    const note = (what: string): LineNote => (
+      {
+        line: position.line,
+        isSkipped: skipped !== undefined,
+        what,
+        text: cells.join(this.#layout.separator),
+      }
+    );
+    if (skipped !== undefined) {
+      this.#onNote(note(skipped));
+      return false;
+    }
+    // The next row's line is unknown after a cell with line breaks.
+    if (!isShort || cells.some((cell) => cell.includes("\n"))) this.#nextLine = Infinity;
+    const suspect = plain && this.#suspect(plain, isAfterGap);
+    if (suspect?.isOnlyIfLast === true) this.#pending = note(suspect.what);
+    else if (suspect !== undefined) this.#onNote(note(suspect.what));
+    if (suspect === undefined || suspect.isOnlyIfLast === true) {
+      this.#rows++;
+      this.#isNumeric &&= NUMBER.test(plain?.[0] ?? "");
+      this.#isUnspaced &&= plain?.[0]?.includes(" ") === false;
+    }
+    return true;
+  }
+
+  /** Call after the last row. */
+  end(): void {
+    if (this.#pending !== undefined) this.#onNote(this.#pending);
+    this.#pending = undefined;
+  }
+
+  #certain(
+    cells: readonly string[],
+    original: readonly string[],
+    position: TextPosition,
+  ): string | undefined {
+    const names = this.#names;
+    // A two-column row that matches the header only case-insensitively can be a dictionary entry.
+    const isDistinct = names.length > 2 || (this.#rows > 0 && this.#isNumeric) ||
+      original.every((cell) => cell === "" || this.#layout.names.includes(cell.trim()));
+    if (isDistinct && names.length > 1 && cells.length === names.length && names.includes(cells[0] ?? "")) {
+      if (cells.every((cell, at) => cell === names[at])) return "a repeated header";
+      if (cells.toSorted().join("\n") === names.toSorted().join("\n")) {
+        throw new InputError(
+          "the header is repeated with its columns in another order: load the parts of the file separately, " +
+            "or pass --all-rows if this line is data",
+          position,
+        );
+      }
+    }
+    const text = cells.join(this.#layout.separator);
+    if (text === "") return "blank";
+    if (this.#titles.size > 0 && this.#titles.has(cells.join("\n"))) return "a repeated title";
+    // A line with too few cells cannot be a row, so weaker evidence is enough.
+    const isTooNarrow = original.length < this.#layout.names.length;
+    if (isRule(cells) && (isTooNarrow ? LONG_RULE.test(text) : this.#isFullRule(cells))) {
+      if (this.#rows > 0 || this.#layout.isPadded !== true) return "a separator line";
+      throw new InputError(
+        "the table is aligned for display, so its cells are padded: export it as CSV or TSV, as with " +
+          "psql --csv or mysql --batch",
+        position,
+      );
+    }
+    if (isTooNarrow && STATUS.test(text)) return "a status line";
+    return TOOL_LINES.find(({ pattern }) => pattern.test(text))?.what;
+  }
+
+  /** Whether a row of punctuation underlines the header, or is one line drawn across all columns. */
+  #isFullRule(cells: readonly string[]): boolean {
+    const names = this.#names;
+    const drawn = cells.filter((cell, at) => cell !== "" || names[at] !== "");
+    if (cells.length < normalized(this.#layout.names).length) return false;
+    const underlines = (cell: string, at: number): boolean =>
+      /^(?::-+:?|-+:|[-=]{3,}|)$/.test(cell) || cell === "-".repeat(names[at]?.length ?? 0);
+    if (this.#rows === 0 && names.length > 0 && cells.every(underlines)) return true;
+    return drawn.length > 1 && drawn.every((cell) => LONG_RULE.test(cell) && cell[0] === drawn[0]?.[0]);
+  }
+
+  #suspect(
+    cells: readonly string[],
+    isAfterGap: boolean,
+  ): { readonly what: string; readonly isOnlyIfLast?: boolean } | undefined {
+    const names = this.#names;
+    const [first = ""] = cells;
+    const isTextInNumbers = this.#rows > 0 && this.#isNumeric && /\p{L}/u.test(first);
+    const matches = cells.reduce((sum, cell, at) => sum + (cell !== "" && cell === names[at] ? 1 : 0), 0);
+    const isRenamed = first === names[0] &&
+      (isTextInNumbers || (names.length > 2 && cells.every((cell) => /^\D+$/.test(cell))));
+    const isReordered = names.length > 1 && names.every((name) => cells.includes(name));
+    if (2 * matches > names.length || isRenamed || isReordered) return { what: "a header" };
+    if (cells.length === 1 && STATUS.test(first)) return { what: "a status line" };
+    if (isRule(cells)) return { what: "a separator line" };
+    if (/^(?:#+|\/\/|--) /.test(first)) return { what: "a comment" };
+    const label = cells.find((cell) => cell !== "") ?? "";
+    if (TOTAL.test(label)) return { what: "a total", isOnlyIfLast: !isTextInNumbers && !label.includes(" ") };
+    const isProse = this.#rows > 0 && this.#isUnspaced && first.includes(" ");
+    const isSparse = cells.length === 1 && this.#layout.names.length > 1;
+    if (!isProse && !(isTextInNumbers && !/\d/.test(first))) return undefined;
+    return { what: "a title or footer", isOnlyIfLast: !isSparse && !isAfterGap };
+  }
+}
+
+/** Collects the notes of both passes over a file, each line once. */
+export class LineNotes {
+  readonly #shown: LineNote[] = [];
+  #lastLine = 0;
+  #skipped = 0;
+  #kept = 0;
+
+  add(note: LineNote): void {
+    if (note.line <= this.#lastLine) return;
+    this.#lastLine = note.line;
+    if ((note.isSkipped ? ++this.#skipped : ++this.#kept) <= SHOWN_NOTES) this.#shown.push(note);
+  }
+
+  /** Prints the notes to standard error. */
+  report(): void {
+    for (const { line, isSkipped, what, text } of this.#shown) {
+      console.error(
+        isSkipped
+          ? `(line ${line} is skipped: ${quoted(text)} is ${what}; --all-rows stores it)`
+          : `tikv: warning: line ${line} is treated as data, but ${quoted(text)} looks like ${what}`,
+      );
+    }
+    if (this.#skipped > SHOWN_NOTES) console.error(`(${this.#skipped} lines are skipped in total)`);
+    if (this.#kept > SHOWN_NOTES) {
+      console.error(`tikv: warning: ${this.#kept} lines in total may not be data`);
+    }
+  }
+}
+
+/** Lowercases and trims the cells, and drops trailing empty ones. */
+function normalized(cells: readonly string[]): string[] {
+  const plain = cells.map((cell) => cell.trim().toLowerCase());
+  while (plain.length > 1 && plain.at(-1) === "") plain.pop();
+  return plain;
+}
+
+function isRule(cells: readonly string[]): boolean {
+  return cells.every((cell) => RULE_CELL.test(cell)) && cells.some((cell) => /[-=_*~─━═]/.test(cell));
+}
+
+const MAX_CELL = 1_000;
+const SHOWN_NOTES = 5;
+const NUMBER = /^[-+]?\d[\d.]*$/;
+const RULE_CELL = /^[-=_*~+|: \u2500-\u257f]*$/;
+const LONG_RULE = /([-=_*~─━═])\1\1/;
+const TOTAL =
+  /^(?:(?:grand |sub-?)?totals?|total (?:general|général|geral|rows|records|count)|sum|average|count|(?:gesamt|zwischen)?summe|gesamt(?:ergebnis)?|ergebnis|totale|totaal|somme|suma|итого|合计|总计|合計|総計)\s*:?$/;
+
+/** Footers of SQL*Plus, Db2 and psql that are also ordinary text. */
+const STATUS = /^(?:(?:\d+|no) (?:rows?|record\(s\)) (?:in set|selected|returned)(?:$|[.,]| \()|copy \d+$)/;
+
+const TOOL_LINES: readonly { readonly pattern: RegExp; readonly what: string }[] = [
+  { pattern: /^sep=.?$/, what: "a separator directive" },
+  {
+    // psql and sqlcmd.
+    pattern:
+      /^\(\d+ ?(?:rows?|row\(s\)|zeilen?|lignes?|filas?|righe|riga|linhas?|registros?|rad(?:er)?|строк[аи]?|行记录|行)(?: affected| betroffen)?\)$/,
+    what: "a row count",
+  },
+  {
+    // mysql and ClickHouse.
+    pattern: /^(?:\d+ rows? in set|empty set|query ok,).*(?:\(|elapsed: )[\d.]+ sec(?:\)$|\.)/,
+    what: "a row count",
+  },
+  {
+    pattern: /^(?:time: [\d.,]+ ms(?: \(.*\))?|elapsed: [\d:.]+|completion time: \d{4}-\S+)$/,
+    what: "a timing",
+  },
+  { pattern: /^==> .+ <==$/, what: "a file name" },
+  // deno-lint-ignore no-control-regex
+  { pattern: /^(?:\\\.|\x1a)$/, what: "an end-of-file marker" },
+];

@@ -1,0 +1,312 @@
+// SPDX-License-Identifier: Apache-2.0
+// Reads the rows of a JSON Lines, JSON array or CSV file.
+
+import { csvParser } from "./csv.ts";
+import { ENCODINGS, type NamedEncoding, quoted } from "./encoding.ts";
+import { decodeText, InputError, type InputSource, type TextPosition } from "./input.ts";
+import { describeTokenAt, type JsonObject, jsonParser, sourceOfMember } from "./json.ts";
+import { type LineNote, NonDataFilter } from "./non_data.ts";
+import { locateAtEnd, positionIn, recordsOf } from "./records.ts";
+import { columnOf, detectLayout, type TableHints, type TableLayout } from "./table_layout.ts";
+
+export type FileFormat = "json" | "csv";
+
+/** Options for parsing a file. */
+export interface FileHints extends TableHints {
+  /** Defaults to detection by extension, then by content. */
+  readonly format?: FileFormat | undefined;
+  /** A WHATWG encoding label. */
+  readonly encoding?: string | undefined;
+  /** In an export, a row of empty cells is the empty key with an empty value. */
+  readonly keepsEmptyRows?: boolean | undefined;
+  /** Called for lines of a table that may not be data. Without it, every line is a row. */
+  readonly onNote?: ((note: LineNote) => void) | undefined;
+  /** Called before the first row of a table. */
+  readonly onTable?: ((form: TableLayout) => void) | undefined;
+}
+
+export interface FileRow {
+  readonly position: TextPosition;
+  /** Whether the row is a JSON object, and so may come from a dump. */
+  readonly isObject: boolean;
+  /** The text of a column. Throws if it is missing or not a string. */
+  text(column: string, use: "key" | "value"): string;
+  /** The encoding that the row declares for a column, as dump lines do. */
+  encodingOf(column: string): NamedEncoding | undefined;
+  /** When the entry of a dump line expires, in Unix milliseconds. */
+  expiresAtMs(): number | undefined;
+  /** Whether it has the columns and the layout that `dump` or `txn export` writes. */
+  hasOwnColumns(): boolean;
+  /** The whole row as JSON; a table row throws rather than build a text far above `maxBytes`. */
+  toJson(maxBytes?: number): string;
+}
+
+/** Yields the rows of a file in batches. */
+export async function* rowsOf(
+  source: InputSource,
+  hints: FileHints,
+): AsyncGenerator<readonly FileRow[], void, undefined> {
+  const pieces = decodeText(source.read(), hints.encoding);
+  try {
+    const { start, isWhole } = await startOf(pieces);
+    if ((hints.format ?? FORMATS[source.extension] ?? formatIn(start)) === "json") {
+      for await (const objects of recordsOf(joined(start, pieces), jsonParser())) {
+        yield objects.map(({ place, record }) => new ObjectRow(place, record));
+      }
+    } else if (start.trim() !== "" || !isWhole) {
+      const form = detectLayout(start, isWhole, hints);
+      hints.onTable?.(form);
+      const table = new Table(form);
+      const text = joined(start.slice(form.dataAt), pieces);
+      const filter = hints.onNote && new NonDataFilter(form, hints.onNote);
+      const parser = csvParser({ ...form, skipsBom: filter !== undefined });
+      for await (const records of recordsOf(text, parser, positionIn(start, form.dataAt))) {
+        // Spreadsheets export formerly used rows as bare separators.
+        yield records.filter(({ place, record }) =>
+          (hints.keepsEmptyRows === true || record.some((cell) => cell !== "")) &&
+          (filter?.keeps(place, record) ?? true)
+        )
+          .map(({ place, record }) => new TableRow(place, table.fitted(place, record), table));
+      }
+      filter?.end();
+    }
+  } finally {
+    await pieces.return();
+  }
+}
+
+/** Reads enough text to detect the header. */
+async function startOf(
+  pieces: AsyncIterator<string, void>,
+): Promise<{ readonly start: string; readonly isWhole: boolean }> {
+  let start = "";
+  try {
+    while (start.length < START_CHARACTERS || (start.length < HEADER_CHARACTERS && !/[\r\n]./s.test(start))) {
+      const { done, value } = await pieces.next();
+      if (done === true) return { start, isWhole: true };
+      start += value;
+    }
+    return { start, isWhole: false };
+  } catch (error) {
+    throw locateAtEnd(start, error);
+  }
+}
+
+async function* joined(
+  start: string,
+  pieces: AsyncIterable<string>,
+): AsyncGenerator<string, void, undefined> {
+  yield start;
+  yield* pieces;
+}
+
+/** Anything that looks like JSON, or like a known mistake in JSON, is parsed as JSON; the rest as CSV. */
+function formatIn(start: string): FileFormat {
+  const at = start.search(/\S/);
+  return at < 0 || /[{[]/.test(start.charAt(at)) || !/^"/.test(describeTokenAt(start, at)) ? "json" : "csv";
+}
+
+const FORMATS: Readonly<Record<string, FileFormat>> = {
+  json: "json",
+  jsonl: "json",
+  ndjson: "json",
+  csv: "csv",
+  tsv: "csv",
+  tab: "csv",
+};
+
+class ObjectRow implements FileRow {
+  readonly position: TextPosition;
+  readonly isObject = true;
+  readonly #object: JsonObject;
+
+  constructor(place: TextPosition, object: JsonObject) {
+    this.position = place;
+    this.#object = object;
+  }
+
+  text(column: string, use: "key" | "value"): string {
+    const { members } = this.#object;
+    const value = Object.hasOwn(members, column) ? members[column] : undefined;
+    if (typeof value === "string") return value;
+    // Accept an integer ID as a key. Other numbers have several spellings, and a value must be stored
+    // verbatim.
+    if (use === "key" && Number.isSafeInteger(value)) return String(value);
+    if (value === undefined) throw new InputError(this.#missing(column), this.position);
+    const source = sourceOfMember(this.#object, column);
+    if (use === "key" && /^-?\d+$/.test(source)) return source;
+    throw new InputError(describeWrongType(column, { value, source }, use), this.position);
+  }
+
+  encodingOf(column: string): NamedEncoding | undefined {
+    const { members } = this.#object;
+    const declared = column === "key"
+      ? members["keyEncoding"]
+      : column === "value"
+      ? members["valueEncoding"]
+      : undefined;
+    if (declared === undefined) return undefined;
+    const found = ENCODINGS.find((encoding) => encoding === declared);
+    if (found !== undefined) return found;
+    const seen = sourceOfMember(this.#object, `${column}Encoding`).slice(0, 40);
+    throw new InputError(
+      `found ${seen} as "${column}Encoding", expected one of ${ENCODINGS.join(", ")}`,
+      this.position,
+    );
+  }
+
+  expiresAtMs(): number | undefined {
+    const time = this.#object.members["ttlExpiresAt"];
+    if (time === undefined) return undefined;
+    const ms = typeof time === "string" && /^[+\d-]+T[\d:.]+(?:Z|[+-]\d\d:\d\d)$/.test(time)
+      ? Date.parse(time)
+      : NaN;
+    if (!Number.isNaN(ms)) return ms;
+    throw new InputError(
+      '"ttlExpiresAt" is not an ISO 8601 time such as "2030-01-31T12:00:00Z"',
+      this.position,
+    );
+  }
+
+  hasOwnColumns(): boolean {
+    const { members, source, isItem } = this.#object;
+    return !isItem && source.startsWith('{"key":"') && source.includes('","value":"') &&
+      Object.keys(members).every((name) => DUMP_MEMBERS.has(name));
+  }
+
+  toJson(): string {
+    return this.#object.source;
+  }
+
+  #missing(column: string): string {
+    const names = Object.keys(this.#object.members);
+    const seen = names.length === 0 ? "nothing" : names.slice(0, 20).map(quoted).join(", ");
+    const wanted = column === "key" || column === "value" ? '{"key": …, "value": …}' : `{"${column}": …}`;
+    return `line ${this.position.line} is not ${wanted}: "${column}" is missing, it has ${seen}`;
+  }
+}
+
+function describeWrongType(
+  column: string,
+  { value, source }: { readonly value: unknown; readonly source: string },
+  use: "key" | "value",
+): string {
+  const kind = value === null ? "null" : Array.isArray(value) ? "an array" : `${ARTICLES[typeof value]}`;
+  const seen = value === null || source.length > 40 ? kind : `${kind}, ${source}`;
+  if (use === "key") return `"${column}" is ${seen}, expected a string or an integer`;
+  const whole = "to store whole rows as JSON, pass --key-column and omit --value-column";
+  return `"${column}" is ${seen}, expected a string, as in "${column}": "…"; ${whole}`;
+}
+
+const ARTICLES: Readonly<Record<string, string>> = {
+  number: "a number",
+  boolean: "a boolean",
+  object: "an object",
+};
+
+const DUMP_MEMBERS: ReadonlySet<string> = new Set([
+  "key",
+  "value",
+  "keyEncoding",
+  "valueEncoding",
+  "ttlExpiresAt",
+]);
+
+/** The column names of a table, shared by its rows. */
+class Table {
+  readonly #names: readonly string[];
+  readonly #indexes = new Map<string, number>();
+  readonly #shownNames: readonly string[];
+  readonly #distinctNames: number;
+  readonly hasOwnColumns: boolean;
+
+  constructor({ names }: TableLayout) {
+    this.hasOwnColumns = names.join() === "key,value";
+    this.#names = names;
+    this.#distinctNames = new Set(names).size;
+    this.#shownNames = names.map((name) => `${JSON.stringify(name)}:`);
+  }
+
+  indexOf(column: string): number {
+    let index = this.#indexes.get(column);
+    if (index === undefined) {
+      index = columnOf(this.#names, column) ?? -1;
+      if (this.#names.indexOf(this.#names[index] ?? "", index + 1) >= 0) {
+        throw new InputError(`two columns are called "${column}", expected one`);
+      }
+      this.#indexes.set(column, index);
+    }
+    return index;
+  }
+
+  /** Drops extra empty cells. Throws if the number of cells then differs from the header's. */
+  fitted(place: TextPosition, cells: readonly string[]): readonly string[] {
+    const { length } = this.#names;
+    if (cells.length === length) return cells;
+    if (cells.length > length && cells.slice(length).every((cell) => cell === "")) {
+      return cells.slice(0, length);
+    }
+    const fence = cells[0]?.startsWith("```") === true ? ": it is the fence of a code block" : "";
+    const advice = cells.length > length ? "; a string with a separator in it needs quotes" : "";
+    throw new InputError(
+      `found ${cells.length} cells${fence}, expected ${length} as the columns${advice}`,
+      place,
+    );
+  }
+
+  toJson(cells: readonly string[]): string {
+    if (this.#shownNames.length !== this.#distinctNames) {
+      throw new InputError("duplicate column names: rename one, or pass --value-column");
+    }
+    return `{${cells.map((cell, at) => `${this.#shownNames[at]}${JSON.stringify(cell)}`).join(",")}}`;
+  }
+}
+
+class TableRow implements FileRow {
+  readonly position: TextPosition;
+  readonly isObject = false;
+  readonly #cells: readonly string[];
+  readonly #table: Table;
+
+  constructor(place: TextPosition, cells: readonly string[], table: Table) {
+    this.position = place;
+    this.#cells = cells;
+    this.#table = table;
+  }
+
+  text(column: string): string {
+    return this.#cells[this.#table.indexOf(column)] ?? "";
+  }
+
+  encodingOf(): undefined {
+    return undefined;
+  }
+
+  expiresAtMs(): undefined {
+    return undefined;
+  }
+
+  hasOwnColumns(): boolean {
+    return this.#table.hasOwnColumns;
+  }
+
+  toJson(maxBytes: number = Infinity): string {
+    if (this.#cells.reduce((sum, cell) => sum + leastJsonLength(cell), 0) > maxBytes) {
+      throw new InputError(`the row exceeds the entry size limit of ${maxBytes} bytes`, this.position);
+    }
+    return this.#table.toJson(this.#cells);
+  }
+}
+
+/** A lower bound that counts control characters, most of which JSON writes as `\u00NN`. */
+function leastJsonLength(cell: string): number {
+  let { length } = cell;
+  for (let at = 0; at < cell.length; at++) {
+    const code = cell.charCodeAt(at);
+    if (code < 0x08 || code === 0x0b || (code > 0x0d && code < 0x20)) length += 5;
+  }
+  return length;
+}
+
+const START_CHARACTERS = 1 << 16;
+const HEADER_CHARACTERS = 1 << 21;

@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: Apache-2.0
+// Output as lines, tables and JSON.
+
+import process from "node:process";
+import { printable } from "../formats/encoding.ts";
+
+/** Writes a string and a newline. The CLI awaits the result, which applies backpressure. */
+export type Print = (text: string) => Promise<void>;
+
+/** The reader closed the pipe (EPIPE), as `head` does. */
+export class OutputClosedError extends Error {}
+
+/** The default for `main()`. Uses `console.log`, which tests can intercept. */
+export function printToConsole(text: string): Promise<void> {
+  console.log(text);
+  return Promise.resolve();
+}
+
+/**
+ * Prints to standard output. Rejects with {@linkcode OutputClosedError} on EPIPE, and with the system error
+ * on other failures, such as a full disk.
+ */
+export function printToStdout(text: string): Promise<void> {
+  return new Promise((resolve, reject) => {
+    process.stdout.write(`${text}\n`, (error?: Error & { code?: string } | null) => {
+      if (error === undefined || error === null) resolve();
+      else reject(error.code === "EPIPE" ? new OutputClosedError("the output pipe is closed") : error);
+    });
+  });
+}
+
+export type Cell = string | number | bigint | undefined;
+
+/** Formats a table with aligned columns; numbers are right-aligned. */
+export function table(head: readonly string[], rows: readonly (readonly Cell[])[]): string {
+  const cells = rows.map((row) => row.map((cell) => (cell === undefined ? "-" : printable(String(cell)))));
+  const widths = head.map((title, at) =>
+    cells.reduce((width, row) => Math.max(width, row[at]?.length ?? 0), title.length)
+  );
+  const isNumber = head.map((_, at) =>
+    rows.some((row) => typeof row[at] === "number" || typeof row[at] === "bigint")
+  );
+  const line = (row: readonly string[]): string =>
+    row.map((
+      cell,
+      at,
+    ) => (isNumber[at] === true ? cell.padStart(widths[at] ?? 0) : cell.padEnd(widths[at] ?? 0)))
+      .join("  ").trimEnd();
+  return [line(head), line(widths.map((width) => "─".repeat(width))), ...cells.map(line)].join("\n");
+}
+
+/** Serializes bigints as strings, so that no JSON parser rounds them. */
+export function json(value: unknown): string {
+  return JSON.stringify(value, (_, inner: unknown) => (typeof inner === "bigint" ? inner.toString() : inner))
+    // JSON allows these control characters unescaped, and terminals interpret them.
+    .replace(/[\u007f-\u009f]/g, (one) => `\\u00${one.charCodeAt(0).toString(16)}`);
+}

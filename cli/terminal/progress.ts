@@ -1,0 +1,75 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import process from "node:process";
+import type { InputSource } from "../formats/input.ts";
+
+const REDRAW_MS = 100;
+/** The interval between progress lines when stderr is not a terminal. */
+const LOG_MS = 10_000;
+
+/** A status line on standard error: redrawn in a terminal, appended periodically otherwise. */
+export class Status {
+  readonly #isTerminal = process.stderr.isTTY === true;
+  #shownAt = performance.now();
+
+  /** Shows the text, rate-limited. A function is called only if its result is shown. */
+  show(text: string | (() => string)): void {
+    const now = performance.now();
+    if (now - this.#shownAt < (this.#isTerminal ? REDRAW_MS : LOG_MS)) return;
+    this.#shownAt = now;
+    const shown = typeof text === "string" ? text : text();
+    process.stderr.write(this.#isTerminal ? `\r\x1b[2K${shown}` : `${shown}\n`);
+  }
+
+  /** Clears the line of the terminal. */
+  end(): void {
+    if (this.#isTerminal) process.stderr.write("\r\x1b[2K");
+  }
+}
+
+/** Reports the progress of reading a file on standard error. */
+export class Progress {
+  readonly #status = new Status();
+  readonly #what: string;
+  #rows = 0;
+  #readBytes = 0;
+  #allBytes: number | undefined;
+
+  constructor(what: string) {
+    this.#what = what;
+  }
+
+  /** Wraps a source to count the bytes read. */
+  watch(source: InputSource): InputSource {
+    this.#allBytes = source.bytes;
+    const count = (bytes: number): void => void (this.#readBytes += bytes);
+    return {
+      ...source,
+      async *read(): AsyncGenerator<Uint8Array, void, undefined> {
+        for await (const chunk of source.read()) {
+          count(chunk.length);
+          yield chunk;
+        }
+      },
+    };
+  }
+
+  add(rows: number): void {
+    this.#rows += rows;
+    this.#status.show(() => {
+      const share = this.#allBytes === undefined || this.#allBytes === 0
+        ? ""
+        : `, ${Math.floor(100 * this.#readBytes / this.#allBytes)} %`;
+      return `${this.#what}: ${this.#rows} rows${share}`;
+    });
+  }
+
+  end(): void {
+    this.#status.end();
+  }
+}
+
+/** For example `12.5 MB`. */
+export function megabytes(bytes: number): string {
+  return `${(bytes / 1e6).toFixed(1)} MB`;
+}

@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+// Compares two sorted streams entry by entry. TiKV's checksum cannot prove equality: it is an XOR of CRCs, in
+// which the same change to two entries cancels out.
+
+import type { Entry } from "../../mod.ts";
+import { compareBytes, equalBytes } from "../../src/bytes/compare.ts";
+import { copyBytes } from "../../src/bytes/concat.ts";
+import { showBytes } from "../formats/encoding.ts";
+
+/** How the actual entries differ from the expected ones; empty if they are equal. */
+export type Differences = Map<
+  "missing" | "changed" | "extra",
+  { count: number; readonly firstKey: Uint8Array }
+>;
+
+/** Entries in ascending key order. */
+export type Pages = AsyncIterable<readonly Entry[]>;
+
+/** Consumes both streams, holding one page of each in memory. */
+export async function compareEntries(expected: Pages, actual: Pages): Promise<Differences> {
+  const differences: Differences = new Map();
+  const record = (kind: "missing" | "changed" | "extra", { key }: Entry): void => {
+    const found = differences.get(kind);
+    if (found === undefined) differences.set(kind, { count: 1, firstKey: copyBytes(key) });
+    else found.count++;
+  };
+  for await (const pairs of joinEntries(expected, actual)) {
+    for (const [expectedEntry, found] of pairs) {
+      if (expectedEntry === undefined) record("extra", found);
+      else if (found === undefined) record("missing", expectedEntry);
+      else if (!equalBytes(expectedEntry.value, found.value)) record("changed", expectedEntry);
+    }
+  }
+  return differences;
+}
+
+/** The entries of one key in two streams. */
+export type Pair = readonly [Entry, Entry | undefined] | readonly [undefined, Entry];
+
+/** A full outer join by key, which holds one page of each stream. */
+export async function* joinEntries(
+  left: Pages,
+  right: Pages,
+): AsyncGenerator<readonly Pair[], void, undefined> {
+  const [lefts, rights] = [new PageCursor(left), new PageCursor(right)];
+  try {
+    for (;;) {
+      await lefts.fill();
+      await rights.fill();
+      const pairs: Pair[] = [];
+      while (!lefts.needsPage && !rights.needsPage) {
+        const [a, b] = [lefts.entry, rights.entry];
+        const order = a === undefined ? 1 : b === undefined ? -1 : compareBytes(a.key, b.key);
+        if (a !== undefined && order <= 0) pairs.push([a, order === 0 ? b : undefined]);
+        else if (b !== undefined) pairs.push([undefined, b]);
+        else break;
+        if (order <= 0) lefts.at++;
+        if (order >= 0) rights.at++;
+      }
+      if (pairs.length === 0) return;
+      yield pairs;
+    }
+  } finally {
+    await Promise.all([lefts.close(), rights.close()]);
+  }
+}
+
+/** For example `2 changed (first: job/1), 1 extra (first: job/9)`. */
+export function showDifferences(differences: Differences): string {
+  return Array.from(
+    differences,
+    ([kind, { count, firstKey }]) => `${count} ${kind} (first: ${showBytes(firstKey, "typed")})`,
+  )
+    .join(", ");
+}
+
+class PageCursor {
+  readonly #pages: AsyncIterator<readonly Entry[]>;
+  #page: readonly Entry[] = [];
+  #isDone = false;
+  at = 0;
+
+  constructor(pages: Pages) {
+    this.#pages = pages[Symbol.asyncIterator]();
+  }
+
+  get entry(): Entry | undefined {
+    return this.#page[this.at];
+  }
+
+  get needsPage(): boolean {
+    return !this.#isDone && this.at >= this.#page.length;
+  }
+
+  async fill(): Promise<void> {
+    while (this.needsPage) {
+      const { done = false, value } = await this.#pages.next();
+      [this.#isDone, this.#page, this.at] = [done, done ? [] : value, 0];
+    }
+  }
+
+  async close(): Promise<void> {
+    await this.#pages.return?.();
+  }
+}

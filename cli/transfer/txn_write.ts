@@ -1,0 +1,82 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import type { Client } from "../../mod.ts";
+import { putEmpty } from "../../src/txn/transaction/view.ts";
+
+/** A put, or a delete if the value is undefined. */
+export interface Write {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array | undefined;
+}
+
+/**
+ * Commits restored or replicated writes atomically. A cluster has stored them before, so the limits for
+ * applications (transaction size, no empty values) do not apply.
+ */
+export async function commitWrites(client: Client, writes: readonly Write[]): Promise<void> {
+  if (writes.length === 0) return;
+  const mebibytes = writes.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0) /
+    2 ** 20;
+  // The timeout of the client is meant for ordinary batches.
+  const timeoutMs = mebibytes > 16 ? Math.ceil(mebibytes) * 10_000 : undefined;
+  await client.transaction((txn) => {
+    for (const { key, value } of writes) {
+      if (value === undefined) txn.delete(key);
+      else if (value.length === 0) putEmpty(txn, key);
+      else txn.put(key, value);
+    }
+  }, { timeoutMs, maxEntryBytes: Infinity, maxTotalBytes: Infinity, maxKeys: Infinity });
+}
+
+/** Commits writes to distinct keys in parallel transactions, and yields how many each round has written. */
+export async function* commitPages(
+  client: Client,
+  pages: AsyncIterable<readonly Write[]>,
+  { skipped = 0, signal }: { readonly skipped?: number | undefined; readonly signal: AbortSignal },
+): AsyncGenerator<number, void, undefined> {
+  for await (const chunks of roundsOf(pages, skipped)) {
+    signal.throwIfAborted();
+    // Wait for every transaction, so that none commits after the failure is reported.
+    const results = await Promise.allSettled(chunks.map((chunk) => commitWrites(client, chunk)));
+    const failed = results.find((end) => end.status === "rejected");
+    if (failed !== undefined) throw failed.reason;
+    yield chunks.reduce((sum, chunk) => sum + chunk.length, 0);
+  }
+}
+
+/** Groups writes into rounds of concurrent transactions. */
+async function* roundsOf(
+  pages: AsyncIterable<readonly Write[]>,
+  skipped: number,
+): AsyncGenerator<readonly (readonly Write[])[], void, undefined> {
+  let toSkip = skipped;
+  let chunks: Write[][] = [];
+  let chunk: Write[] = [];
+  let bytes = 0;
+  for await (const page of pages) {
+    for (const entry of page) {
+      if (toSkip-- > 0) continue;
+      // Write a large value alone, so that it commits with 1PC. Otherwise its lock also needs room for the
+      // primary key.
+      if (chunk.length > 0 && (entry.value?.length ?? 0) >= CHUNK_BYTES) {
+        chunks.push(chunk);
+        chunk = [];
+      }
+      chunk.push(entry);
+      bytes += entry.key.length + (entry.value?.length ?? 0);
+      if (chunk.length < CHUNK_ENTRIES && bytes < CHUNK_BYTES) continue;
+      chunks.push(chunk);
+      [chunk, bytes] = [[], 0];
+      if (chunks.length < CONCURRENCY) continue;
+      yield chunks;
+      chunks = [];
+    }
+  }
+  if (chunk.length > 0) chunks.push(chunk);
+  if (chunks.length > 0) yield chunks;
+}
+
+/** The limits of one transaction, and the number of concurrent transactions. */
+const CHUNK_ENTRIES = 1_024;
+const CHUNK_BYTES = 1 << 20;
+const CONCURRENCY = 8;

@@ -1,0 +1,422 @@
+// SPDX-License-Identifier: Apache-2.0
+// The CDC service of one store (`components/cdc/src/endpoint.rs` and `service.rs` of TiKV).
+
+import { create } from "@bufbuild/protobuf";
+import {
+  ChangeData,
+  type ChangeDataEvent,
+  type ChangeDataRequest,
+  ChangeDataRequest_KvAPI,
+  Event_LogType,
+} from "../../../gen/cdcpb_pb.ts";
+import { ContextSchema } from "../../../gen/kvrpcpb_pb.ts";
+import { EMPTY } from "../../bytes/concat.ts";
+import { decodeBytes } from "../../bytes/memcomparable.ts";
+import { GRPC } from "../../rpc/grpc_status.ts";
+import { Panic, RaftStoreError } from "../errors.ts";
+import { CONNECTION_LOST } from "../service/deliver.ts";
+import type { ReplyStream, RequestSink, ServiceTable } from "../service/table.ts";
+import { SortedMap, type SortedRange } from "../sorted_map.ts";
+import type { Cluster } from "../state/cluster.ts";
+import type { AppliedWrite } from "../state/observers.ts";
+import type { RawChange } from "../state/raw_log.ts";
+import { checkRegion, peerMessage, regionMessage } from "../state/region_check.ts";
+import { clampToRegion, peerOn, type Region, type RegionChange } from "../state/regions.ts";
+import { Conn, Downstream, type FeedErrorInit } from "./downstream.ts";
+import { type FeedRow, liveRows, rawRow, scanRows } from "./rows.ts";
+import { isShared } from "../mvcc/records.ts";
+import type { ColumnFamilies, Modify } from "../mvcc/column_families.ts";
+
+export interface CdcHost {
+  readonly cluster: Cluster;
+  readonly storeId: bigint;
+  /** Drops the store's connections. */
+  cut(): void;
+}
+
+/** Registers EventFeed and EventFeedV2. */
+export function addCdcService(table: ServiceTable, host: CdcHost): void {
+  const feeds = new CdcEndpoint(host);
+  const { eventFeed, eventFeedV2 } = ChangeData.method;
+  table.duplex(eventFeed, (stream) => feeds.open(stream, { isV2: false }));
+  table.duplex(eventFeedV2, (stream) => feeds.open(stream, { isV2: true }));
+}
+
+class CdcEndpoint {
+  readonly #host: CdcHost;
+  readonly #connections = new Set<Conn>();
+  readonly #trackers = new Map<bigint, LockTracker>();
+  #endWatching: (() => void) | undefined;
+
+  constructor(host: CdcHost) {
+    this.#host = host;
+  }
+
+  open(
+    stream: ReplyStream<ChangeDataEvent>,
+    { isV2 }: { readonly isV2: boolean },
+  ): RequestSink<ChangeDataRequest> {
+    const { cluster, storeId } = this.#host;
+    const method = isV2 ? "EventFeedV2" : "EventFeed";
+    cluster.counts.add(method, `store-${storeId}`);
+    const features = isV2 ? stream.call.metadata["features"] : undefined;
+    const unknown = (features?.split(",") ?? []).map((name) => name.trim()).filter((name) =>
+      name !== MULTIPLEXING
+    );
+    const rejection = unknown.length > 0
+      ? { code: GRPC.UNIMPLEMENTED, message: unknown.join(",") }
+      : this.#faultOf(method);
+    if (rejection !== undefined) {
+      stream.end(rejection);
+      return { onRequest: () => {} };
+    }
+    const connection = new Conn(stream, features !== undefined);
+    this.#connections.add(connection);
+    this.#watch();
+    const close = (): void => {
+      if (!this.#connections.delete(connection)) return;
+      for (const subscription of connection.all()) this.#end(connection, subscription, undefined);
+      if (this.#connections.size === 0) this.#endWatching?.();
+    };
+    stream.call.signal.addEventListener("abort", close, { once: true });
+    return {
+      onRequest: (request) => {
+        connection.setVersion(request.header?.ticdcVersion ?? "");
+        if (request.request.case === "deregister") this.#deregister(connection, request);
+        else this.#register(connection, request);
+      },
+      onEnd: () => {
+        close();
+        stream.end();
+      },
+    };
+  }
+
+  /** Applies the fault rules to the opening of a stream. */
+  #faultOf(method: string): { readonly code: number; readonly message: string } | undefined {
+    const { cluster, storeId, cut } = this.#host;
+    const effect = cluster.faults.plan(() => ({
+      method,
+      storeId,
+      member: undefined,
+      regionId: undefined,
+      keys: [],
+    }))?.effect;
+    if (effect?.type === "status") return effect;
+    if (effect?.type !== "cut") return undefined;
+    cut();
+    return CONNECTION_LOST;
+  }
+
+  #register(connection: Conn, request: ChangeDataRequest): void {
+    const { cluster, storeId } = this.#host;
+    const { regionId, requestId, checkpointTs, filterLoop: filtersLoop, header } = request;
+    const isRaw = request.kvApi === ChangeDataRequest_KvAPI.RawKV;
+    const subscription = new Downstream({
+      isRaw,
+      requestId,
+      regionId,
+      filtersLoop,
+      range: observedRange(request),
+      send: (events) => connection.send(events),
+    });
+    const current = cluster.clusterId;
+    if (connection.validatesClusterId && header?.clusterId !== current) {
+      return subscription.end({ clusterIdMismatch: { current, request: header?.clusterId ?? 0n } });
+    }
+    const isKnownApi = !isRaw && request.kvApi === ChangeDataRequest_KvAPI.TiDB ||
+      isRaw && cluster.rules.version === "v2";
+    if (!isKnownApi) {
+      return subscription.end({ compatibility: { requiredVersion: "6.2.0" } });
+    }
+    if (this.#shouldInject(cluster.feedFaults.busy)) {
+      return subscription.end({ serverIsBusy: { reason: "too many pending incremental scans" } });
+    }
+    const region = cluster.regions.byId(regionId);
+    const peer = region === undefined ? undefined : peerOn(region, storeId);
+    if (region === undefined || peer === undefined) return subscription.end(notFound(regionId));
+    if (!connection.add(subscription)) return subscription.end({ duplicateRequest: { regionId } });
+    try {
+      const context = create(ContextSchema, {
+        regionId,
+        peer: { id: peer.id, storeId },
+        ...(request.regionEpoch === undefined ? {} : { regionEpoch: request.regionEpoch }),
+      });
+      checkRegion(cluster, storeId, context, { isWrite: false });
+    } catch (error) {
+      if (!(error instanceof RaftStoreError)) throw error;
+      return this.#end(connection, subscription, feedErrorOf(error, regionId));
+    }
+    cluster.mvcc.syncMaxTs(storeId, region);
+    if (!this.#trackers.has(regionId)) {
+      this.#trackers.set(regionId, new LockTracker(cluster.mvcc.cfs, region));
+    }
+    const range = clampToRegion(region, subscription.options.range);
+    // A raw incremental scan covers the whole region, regardless of the requested range (`initializer.rs`).
+    const rows = isRaw
+      ? cluster.rawLog.after(region, checkpointTs).map(rawRow)
+      : scanRows(cluster.mvcc.cfs, range, checkpointTs);
+    this.#scan(subscription, rows);
+  }
+
+  /** Sends the incremental scan immediately, or in pieces spread over `scanMs`. */
+  #scan(subscription: Downstream, rows: readonly FeedRow[]): void {
+    const { cluster } = this.#host;
+    const { scanMs = 0 } = cluster.feedFaults;
+    if (scanMs === 0) {
+      subscription.sendRows(rows, { isScan: true });
+      return subscription.initialize();
+    }
+    const size = Math.ceil(rows.length / SLOW_SCAN_PIECES);
+    for (let piece = 1; piece <= SLOW_SCAN_PIECES; piece++) {
+      cluster.after(scanMs * piece / SLOW_SCAN_PIECES, () => {
+        subscription.sendRows(rows.slice((piece - 1) * size, piece * size), { isScan: true });
+        if (piece === SLOW_SCAN_PIECES) subscription.initialize();
+      });
+    }
+  }
+
+  #deregister(connection: Conn, { requestId, regionId }: ChangeDataRequest): void {
+    for (const subscription of connection.all()) {
+      const { options } = subscription;
+      if (options.requestId !== requestId || (regionId !== 0n && options.regionId !== regionId)) continue;
+      this.#end(connection, subscription, notFound(options.regionId));
+    }
+  }
+
+  #end(connection: Conn, subscription: Downstream, error: FeedErrorInit | undefined): void {
+    const { regionId } = subscription.options;
+    connection.remove(subscription);
+    if (this.#downstreamsOf(regionId).length === 0) this.#trackers.delete(regionId);
+    subscription.end(error);
+  }
+
+  /**
+   * While a connection is open, observes writes and region changes, and advances the resolved timestamp
+   * periodically.
+   */
+  #watch(): void {
+    if (this.#endWatching !== undefined) return;
+    const { cluster } = this.#host;
+    let isWatching = true;
+    const observer = {
+      onWrite: (write: AppliedWrite) => this.#onWrite(write),
+      onRawWrite: (region: Region, changes: readonly RawChange[]) => this.#onRawWrite(region, changes),
+    };
+    const onRegion = (change: RegionChange): void => this.#onRegion(change);
+    cluster.observers.add(observer);
+    cluster.regions.watchers.add(onRegion);
+    const tick = (): void => {
+      if (!isWatching) return;
+      this.#advanceResolvedTs();
+      cluster.after(cluster.feedIntervalMs, tick);
+    };
+    cluster.after(cluster.feedIntervalMs, tick);
+    this.#endWatching = () => {
+      isWatching = false;
+      cluster.observers.delete(observer);
+      cluster.regions.watchers.delete(onRegion);
+      this.#endWatching = undefined;
+    };
+  }
+
+  #onWrite({ region, changes: applied, isOnePc }: AppliedWrite): void {
+    const changes = applied.filter((change) => !isUnseenRawKey(change));
+    if (!isOnePc) this.#trackers.get(region.id)?.apply(changes);
+    const found = this.#downstreamsOf(region.id).filter(({ subscription }) => !subscription.options.isRaw);
+    if (found.length === 0) return;
+    // `sink_put` treats a key that starts with `r` as raw in every API version, and then fails to decode it.
+    if (changes.some(({ key }) => key[0] === RAW_MODE)) {
+      return this.#failRegion(region.id, notFound(region.id));
+    }
+    const { cluster } = this.#host;
+    const rows = liveRows(cluster.mvcc.cfs, changes, isOnePc);
+    for (const { subscription } of found) {
+      subscription.sendRows(rows);
+      const repeated = rows.filter(({ row }) =>
+        row.type === Event_LogType.PREWRITE && this.#shouldInject(cluster.feedFaults.repeats)
+      );
+      subscription.sendRows(
+        repeated.map(({ key, row }) => ({ key, row: { ...row, value: EMPTY } })),
+      );
+    }
+  }
+
+  /**
+   * On API V1, CDC parses a raw write as transactional, and takes the last 8 bytes of its key for a
+   * timestamp.
+   */
+  #onRawWrite(region: Region, changes: readonly RawChange[]): void {
+    const found = this.#downstreamsOf(region.id);
+    if (found.length === 0) return;
+    if (this.#host.cluster.rules.version === "v2") {
+      for (const { subscription } of found) {
+        if (subscription.options.isRaw) subscription.sendRows(changes.map(rawRow));
+      }
+      return;
+    }
+    for (const { key, value } of changes) {
+      if (value === undefined) continue;
+      if (key[0] === RAW_MODE) return this.#failRegion(region.id, notFound(region.id));
+      if (key.length < TS_BYTES) {
+        throw new Panic(`called \`Result::unwrap()\` on an \`Err\` value: KeyLength`);
+      }
+    }
+  }
+
+  #onRegion(change: RegionChange): void {
+    const { storeId } = this.#host;
+    if (change.kind === "leader") {
+      const { id, leader } = change.region;
+      if (leader?.storeId === storeId) return;
+      const notLeader = leader === undefined
+        ? { regionId: id }
+        : { regionId: id, leader: peerMessage(leader) };
+      return this.#failRegion(id, { notLeader });
+    }
+    const currentRegions = change.kind === "split" ? change.parts.map(regionMessage) : [];
+    for (const id of change.ids) this.#failRegion(id, { epochNotMatch: { currentRegions } });
+  }
+
+  #failRegion(regionId: bigint, error: FeedErrorInit): void {
+    for (const { connection, subscription } of this.#downstreamsOf(regionId)) {
+      this.#end(connection, subscription, error);
+    }
+  }
+
+  #downstreamsOf(regionId: bigint): { connection: Conn; subscription: Downstream }[] {
+    return [...this.#connections].flatMap((connection) =>
+      connection.all().filter(({ options }) => options.regionId === regionId)
+        .map((subscription) => ({ connection, subscription }))
+    );
+  }
+
+  /**
+   * Advances each region's resolved timestamp to the start timestamp of its oldest put or delete lock, or to
+   * the current timestamp. Raising max_ts first guarantees that nothing commits below it later.
+   */
+  #advanceResolvedTs(): void {
+    const { cluster, storeId } = this.#host;
+    if (cluster.leader?.isRunning !== true) return;
+    const now = cluster.causalTs();
+    cluster.mvcc.raiseMaxTs(storeId, now);
+    for (const connection of this.#connections) {
+      const ofRequest = new Map<bigint, Downstream[]>();
+      for (const subscription of connection.all()) {
+        const { regionId, requestId, range } = subscription.options;
+        if (this.#shouldInject(cluster.feedFaults.congestions)) {
+          this.#end(connection, subscription, { congested: { regionId } });
+          continue;
+        }
+        if (this.#shouldInject(cluster.feedFaults.freezes)) subscription.isFrozen = true;
+        const region = cluster.regions.byId(regionId);
+        if (region === undefined || !subscription.isInitialized || subscription.isFrozen) continue;
+        const resolved = this.#trackers.get(regionId)?.resolve(range, now) ?? now;
+        if (resolved > subscription.resolvedTs) subscription.resolvedTs = resolved;
+        const group = connection.isMultiplexed ? requestId : 0n;
+        ofRequest.set(group, [...ofRequest.get(group) ?? [], subscription]);
+      }
+      for (const [requestId, downstreams] of ofRequest) {
+        this.#emitResolvedTs(connection, requestId, downstreams);
+      }
+    }
+  }
+
+  /**
+   * Sends resolved timestamps in groups of growing size, slowest regions first. Each group gets its minimum.
+   */
+  #emitResolvedTs(connection: Conn, requestId: bigint, downstreams: Downstream[]): void {
+    downstreams.sort((a, b) => (a.resolvedTs < b.resolvedTs ? -1 : 1));
+    for (let from = 0, size = FIRST_GROUP; from < downstreams.length; from += size, size *= GROUP_GROWTH) {
+      const group = downstreams.slice(from, from + size);
+      const ts = group[0]?.resolvedTs ?? 0n;
+      const regresses = this.#shouldInject(this.#host.cluster.feedFaults.fallbacks);
+      connection.sendResolvedTs(requestId, group, regresses ? ts - (FALLBACK_MS << 18n) : ts);
+    }
+  }
+
+  #shouldInject(probability: number | undefined): boolean {
+    return probability !== undefined && probability > 0 &&
+      this.#host.cluster.environment.random.next() < probability;
+  }
+}
+
+/**
+ * CDC ignores CF deletes, and decodes the write record of an `r` key as raw data if its last byte is valid
+ * raw flags.
+ */
+function isUnseenRawKey(change: AppliedWrite["changes"][number]): boolean {
+  if (change.key[0] !== RAW_MODE) return false;
+  if (change.column === "lock") return change.lock === undefined;
+  return change.column === "write" && (change.write?.shortValue?.at(-1) ?? Infinity) <= RAW_FLAGS;
+}
+
+/** The range of a request, or the whole region if a bound does not decode (an empty one does not). */
+function observedRange({ startKey, endKey }: ChangeDataRequest): SortedRange {
+  try {
+    for (const key of [startKey, endKey]) decodeBytes(key);
+    return { start: startKey.slice(), end: endKey.slice() };
+  } catch {
+    return { start: EMPTY, end: EMPTY };
+  }
+}
+
+/**
+ * CDC reports only NotLeader and EpochNotMatch; any other error becomes RegionNotFound (`into_error_event`).
+ */
+function feedErrorOf({ error }: RaftStoreError, regionId: bigint): FeedErrorInit {
+  if (error.notLeader !== undefined) return { notLeader: error.notLeader };
+  if (error.epochNotMatch !== undefined) return { epochNotMatch: error.epochNotMatch };
+  return notFound(regionId);
+}
+
+function notFound(regionId: bigint): FeedErrorInit {
+  return { regionNotFound: { regionId } };
+}
+
+/**
+ * Tracks the locks of a region for its resolved timestamp (`LockTracker` in
+ * `components/cdc/src/delegate.rs`). It lives from the first downstream to the last. Only a commit or
+ * rollback record removes an entry, so a lock that is deleted without one blocks the resolved timestamp.
+ */
+export class LockTracker {
+  readonly #startTs = new SortedMap<bigint>();
+
+  constructor(cfs: ColumnFamilies, region: SortedRange) {
+    for (const { key, value: lock } of cfs.locks.ascending(region)) {
+      this.apply([{ column: "lock", key, lock }]);
+    }
+  }
+
+  /** Applies the writes of a command that is not a one-phase commit. */
+  apply(changes: readonly Modify[]): void {
+    for (const change of changes) {
+      const { key } = change;
+      if (change.column === "lock") {
+        const { lock } = change;
+        if (lock === undefined || isShared(lock)) continue;
+        if (lock.kind === "put" || lock.kind === "delete") this.#startTs.set(key, lock.startTs);
+      } else if (change.column === "write" && change.write !== undefined) {
+        // A GC fence marks an overlapped rollback of the transaction that started at this commit timestamp.
+        const startTs = change.write.gcFence === undefined ? change.write.startTs : change.commitTs;
+        if (this.#startTs.get(key) === startTs) this.#startTs.delete(key);
+      }
+    }
+  }
+
+  /** The start timestamp of the oldest lock in the range, or `now` if that is earlier. */
+  resolve(range: SortedRange, now: bigint): bigint {
+    let ts = now;
+    for (const { value } of this.#startTs.ascending(range)) if (value < ts) ts = value;
+    return ts;
+  }
+}
+
+const MULTIPLEXING = "stream-multiplexing";
+const SLOW_SCAN_PIECES = 4;
+const FIRST_GROUP = 8;
+const GROUP_GROWTH = 4;
+const FALLBACK_MS = 2_500n;
+const RAW_MODE = 0x72;
+const RAW_FLAGS = 0b11;
+const TS_BYTES = 8;
