@@ -4,7 +4,7 @@
 
 import { Deadline } from "../src/async/time/deadline.ts";
 import { Operation } from "../src/async/operation/operation.ts";
-import { Pace } from "../src/async/time/time_slice.ts";
+import { TimeSlicer } from "../src/async/time/time_slice.ts";
 import { pooledCopy } from "../src/bytes/pool.ts";
 import { EMPTY } from "../src/bytes/concat.ts";
 import { KeyMap } from "../src/bytes/key_map.ts";
@@ -52,7 +52,7 @@ export async function flatBatchGet(
   for (const pair of pairs) found.set(pair.key, pair);
   const checking = parts.safePoint.check(ts, operation);
   if (checking !== undefined) await checking;
-  await snapshot.cache?.setAll(keys, found, new Pace(settings.environment.clock));
+  await snapshot.cache?.setAll(keys, found, new TimeSlicer(settings.environment.clock));
   return found;
 }
 

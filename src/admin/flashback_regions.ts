@@ -8,7 +8,7 @@ import { equalBytes } from "../bytes/compare.ts";
 import { keyAfter, type KeyRange } from "../bytes/key_range.ts";
 import { encodeBytes } from "../bytes/memcomparable.ts";
 import { TikvError } from "../errors.ts";
-import { runByRegion, runShares } from "../plan/range_task.ts";
+import { runByRegion, runSubranges } from "../plan/range_task.ts";
 import { serverError } from "../plan/server_error.ts";
 import type { Region } from "../region/cache/region.ts";
 import { flashbackStartOf, isRegionError } from "../region/failure/region_error.ts";
@@ -102,7 +102,7 @@ export async function prepareRegions(
         regionOperation,
       );
     } finally {
-      if (regionOperation.pastDoubt === "open") isCertain = false;
+      if (regionOperation.pastUncertainty === "open") isCertain = false;
     }
   }, operation);
   return isCertain;
@@ -258,7 +258,7 @@ async function forEachRegion(
   operation: Operation,
 ): Promise<void> {
   const { routing: { regions }, settings } = session;
-  await runShares(regions, {
+  await runSubranges(regions, {
     range,
     regionsPerTask: 1,
     concurrency,

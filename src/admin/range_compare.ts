@@ -2,7 +2,7 @@
 
 import { equalBytes } from "../bytes/compare.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
-import { sessionOfBegun } from "../plan/session.ts";
+import { admittedSession } from "../plan/session.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import type { TxnLayers } from "./txn_layers.ts";
@@ -13,7 +13,7 @@ export async function hasSameEntries(
   { range, at }: { readonly range: KeyRange; readonly at: readonly [Timestamp, Timestamp] },
   defaults: CallOptions,
 ): Promise<boolean> {
-  const session = sessionOfBegun(parts.session);
+  const session = admittedSession(parts.session);
   const scanAt = async (ts: Timestamp) => {
     const snapshot = await openSnapshot({ ...parts, session }, { ts, cacheBytes: 0 }, {
       defaults,

@@ -11,7 +11,7 @@ import { utf8Encode } from "../bytes/utf8.ts";
 import { TikvError, TimeoutError, UnfinishedFlashbackError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
 import { decodeCursor, encodeCursor } from "../plan/cursor.ts";
-import { runShares } from "../plan/range_task.ts";
+import { runSubranges } from "../plan/range_task.ts";
 import { runOperation, startOfLongCall } from "../plan/session.ts";
 import { isRegionError } from "../region/failure/region_error.ts";
 import type { Hold, HoldRequest } from "./gc/barriers.ts";
@@ -255,7 +255,7 @@ async function resolveRangeLocks(
 ): Promise<void> {
   const maxTs = await oracle.timestamp(operation);
   try {
-    await runShares(routing.regions, {
+    await runSubranges(routing.regions, {
       range,
       regionsPerTask: 1,
       concurrency,

@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 // Physically deletes unused ranges, including all MVCC versions and locks.
 
-import type { Doubt, Operation } from "../async/operation/operation.ts";
+import type { Operation, Uncertainty } from "../async/operation/operation.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
 import { sendRange } from "../plan/dispatch.ts";
 import type { PlanStore, StoreTargets } from "../plan/plan.ts";
-import { runShares } from "../plan/range_task.ts";
-import { runParts } from "../plan/run.ts";
+import { runSubranges } from "../plan/range_task.ts";
+import { runShards } from "../plan/run.ts";
 import { serverError } from "../plan/server_error.ts";
 import { runOperation, startOfLongCall } from "../plan/session.ts";
 import { textErrorOf } from "../region/failure/reply_error.ts";
@@ -119,8 +119,8 @@ async function destroyOnAll(
     throw error;
   });
   const failures: { readonly store: PlanStore; readonly error: unknown }[] = [];
-  const undetermined: Doubt[] = [];
-  await runParts(all, async (store, child) => {
+  const undetermined: Uncertainty[] = [];
+  await runShards(all, async (store, child) => {
     try {
       await destroyOn(store, { stores, range }, child);
     } catch (error) {
@@ -128,7 +128,7 @@ async function destroyOnAll(
       child.deadline.throwIfExpired("destroy a range");
       // Continue, so that the other stores still free their space.
       failures.push({ store, error });
-      if (child.doubt !== undefined) undetermined.push(child.doubt);
+      if (child.uncertainty !== undefined) undetermined.push(child.uncertainty);
     }
     return undefined;
   }, { operation, concurrency });
@@ -173,7 +173,7 @@ async function deleteInRegions(
   operation: Operation,
 ): Promise<number> {
   let regions = 0;
-  await runShares(routing.regions, {
+  await runSubranges(routing.regions, {
     range,
     regionsPerTask: 1,
     concurrency,

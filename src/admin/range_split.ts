@@ -9,8 +9,8 @@ import { checkNames, checkNumber, namesOf } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import type { PdOperator } from "../pd/metadata/meta.ts";
 import { pdStep } from "../pd/pd_step.ts";
-import { runShares } from "../plan/range_task.ts";
-import { runOperation, sessionOfBegun, startOfLongCall } from "../plan/session.ts";
+import { runSubranges } from "../plan/range_task.ts";
+import { admittedSession, runOperation, startOfLongCall } from "../plan/session.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 import type { CallOptions, RegionId } from "../types.ts";
 import { cutByWeight, cutEvenly, joinPairs, sampleEntries, type Segment } from "./range_pieces.ts";
@@ -133,10 +133,10 @@ async function sampleRange(
 ): Promise<readonly Segment[]> {
   const { session } = parts;
   const { routing: { regions, concurrency }, settings } = session;
-  const layers = { ...parts, session: sessionOfBegun(session) };
+  const layers = { ...parts, session: admittedSession(session) };
   let found: { readonly start: Uint8Array; pieces: readonly Segment[] }[] = [];
   let size = 0;
-  await runShares(regions, {
+  await runSubranges(regions, {
     range,
     regionsPerTask: 1,
     concurrency,

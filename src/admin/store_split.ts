@@ -7,7 +7,7 @@ import { keyAfter } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
 import type { PdMeta } from "../pd/metadata/meta.ts";
 import type { RequestSender } from "../plan/dispatch.ts";
-import { runParts } from "../plan/run.ts";
+import { runShards } from "../plan/run.ts";
 import { shardItems } from "../plan/shard.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
 import { STALE } from "../region/stale.ts";
@@ -73,7 +73,7 @@ async function sendSplits(
 ): Promise<void> {
   const shard = (items: readonly Uint8Array[], batchOperation: Operation) =>
     shardItems(items, { regions, operation: batchOperation, keyOf: (key) => key, cut: (all) => [all] });
-  await runParts(await shard(keys, operation), async ({ region, items }, batchOperation) => {
+  await runShards(await shard(keys, operation), async ({ region, items }, batchOperation) => {
     const splitKeys = items.filter((key) => compareBytes(key, region.start) > 0);
     if (splitKeys.length === 0) return undefined;
     const reply = await sender.send(

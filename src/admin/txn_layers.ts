@@ -2,8 +2,8 @@
 
 import { Background } from "../async/operation/background.ts";
 import type { Deadline } from "../async/time/deadline.ts";
-import type { Running } from "../async/operation/in_flight_calls.ts";
-import type { Turnstile } from "../async/turnstile.ts";
+import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
+import type { BurstLimiter } from "../async/turnstile.ts";
 import type { GcSteps } from "../pd/api/gc.ts";
 import type { PdMeta } from "../pd/metadata/meta.ts";
 import type { PdService } from "../pd/pd_service.ts";
@@ -53,8 +53,8 @@ export function createTxnLayers(
     readonly stores: SafeTsStores;
     readonly targets: StoreTargets;
     readonly closing: AbortSignal;
-    readonly running: Running;
-    readonly turnstile: Turnstile;
+    readonly running: InFlightCalls;
+    readonly turnstile: BurstLimiter;
     readonly onUse: () => void;
   },
 ): TxnCoreLayers {

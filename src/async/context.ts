@@ -6,11 +6,11 @@ import { HAS_REQUEST_SCOPES } from "./request_scope.ts";
 import { runtimeModule } from "./runtime.ts";
 
 /** Runs a function in a captured async context. */
-export type CallFrom = <T>(work: () => T) => T;
+export type ContextRunner = <T>(work: () => T) => T;
 
 /** Captures the current async context, for work that another task will start. */
-export function here(): CallFrom {
-  return hooks?.snapshot?.() ?? plainly;
+export function captureContext(): ContextRunner {
+  return hooks?.snapshot?.() ?? runDirectly;
 }
 
 const hooks = runtimeModule<AsyncHooks>("node:async_hooks")?.AsyncLocalStorage;
@@ -22,7 +22,7 @@ const hooks = runtimeModule<AsyncHooks>("node:async_hooks")?.AsyncLocalStorage;
  * In Cloudflare Workers a snapshot is valid only in the request that took it, and frameworks load modules
  * during a request. There it clears only the values of {@linkcode contextVariable}.
  */
-export const outside: CallFrom = HAS_REQUEST_SCOPES ? withoutValues : here();
+export const runDetached: ContextRunner = HAS_REQUEST_SCOPES ? withoutValues : captureContext();
 
 /** The values of all {@linkcode ContextVariable}s. */
 const values = hooks && new hooks<ReadonlyMap<object, unknown> | undefined>();
@@ -31,12 +31,12 @@ function withoutValues<T>(work: () => T): T {
   return values?.getStore() === undefined ? work() : values.run(undefined, work);
 }
 
-function plainly<T>(work: () => T): T {
+function runDirectly<T>(work: () => T): T {
   return work();
 }
 
 /** A value scoped to an async context. */
-export interface CallValue<V> {
+export interface ContextVariable<V> {
   /** Returns the current value; undefined outside `run()`. */
   getStore(): V | undefined;
   /** Runs `work` with the value set. */
@@ -44,9 +44,9 @@ export interface CallValue<V> {
 }
 
 /** Creates a variable; undefined if the runtime lacks `AsyncLocalStorage`. */
-export function callValue<V>(): CallValue<V> | undefined {
+export function contextVariable<V>(): ContextVariable<V> | undefined {
   if (values === undefined) return undefined;
-  const own: CallValue<V> = {
+  const own: ContextVariable<V> = {
     getStore: () => values.getStore()?.get(own) as V | undefined,
     run: (value, work) => values.run(new Map(values.getStore()).set(own, value), work),
   };
@@ -54,5 +54,5 @@ export function callValue<V>(): CallValue<V> | undefined {
 }
 
 interface AsyncHooks {
-  readonly AsyncLocalStorage: { new <V>(): CallValue<V>; snapshot?(): CallFrom };
+  readonly AsyncLocalStorage: { new <V>(): ContextVariable<V>; snapshot?(): ContextRunner };
 }

@@ -4,21 +4,21 @@
  * Resolves to the first result that satisfies `isGood`, or else to the first result. If all promises reject,
  * rejects with the last error.
  */
-export function firstGood<T>(answers: readonly Promise<T>[], isGood: (answer: T) => boolean): Promise<T> {
+export function firstGood<T>(promises: readonly Promise<T>[], isGood: (result: T) => boolean): Promise<T> {
   return new Promise<T>((resolve, reject) => {
-    let other: { readonly answer: T } | undefined;
+    let other: { readonly result: T } | undefined;
     let lastError: unknown;
-    let waiting = answers.length;
-    for (const one of answers) {
-      one.then((answer) => {
-        if (isGood(answer)) resolve(answer);
-        else other ??= { answer };
+    let waiting = promises.length;
+    for (const promise of promises) {
+      promise.then((result) => {
+        if (isGood(result)) resolve(result);
+        else other ??= { result };
       }, (error) => {
         lastError = error;
       }).then(() => {
         if (--waiting > 0) return;
         if (other === undefined) reject(lastError);
-        else resolve(other.answer);
+        else resolve(other.result);
       });
     }
   });

@@ -4,7 +4,7 @@ import { onAborted } from "./sync/abort.ts";
 import type { Clock } from "./time/clock.ts";
 import type { Deadline } from "./time/deadline.ts";
 import { DeadlineWatch } from "./time/deadline_watch.ts";
-import { WaitingLine } from "./sync/wait_queue.ts";
+import { WaitQueue } from "./sync/wait_queue.ts";
 
 interface Wait {
   readonly deadline: Deadline;
@@ -16,7 +16,7 @@ interface Wait {
 export class SharedDeadlines {
   readonly #what: string;
   readonly #watch: DeadlineWatch;
-  readonly #waits = new WaitingLine<Wait>();
+  readonly #waits = new WaitQueue<Wait>();
 
   /** `what` names the action in timeout errors. */
   constructor(clock: Clock, what: string) {
@@ -25,7 +25,7 @@ export class SharedDeadlines {
   }
 
   /** Like {@linkcode Deadline.onExpired}. The deadline must not have expired yet. */
-  onOver(deadline: Deadline, callback: (reason: unknown) => void): () => void {
+  onExpired(deadline: Deadline, callback: (reason: unknown) => void): () => void {
     const { signal } = deadline;
     const stop = (): void => {
       if (wait.isDone) return;

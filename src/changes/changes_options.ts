@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { nameOf } from "../bytes/utf8.ts";
-import { assertOfCluster } from "../config/checks.ts";
+import { assertValidTs } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import type { Timestamp } from "../types.ts";
 
@@ -57,7 +57,7 @@ export function checkChangesOptions(options: ChangesOptions): void {
 // No defaults here: they depend on the client, or are applied by the reader, which other features also use.
 const CHANGES = schema.object<ChangesOptions, ChangesOptions>({
   since: schema.asGiven((name, since) => {
-    if (typeof since === "bigint") return assertOfCluster(name, since);
+    if (typeof since === "bigint") return assertValidTs(name, since);
     if (typeof since === "string") return;
     throw new TypeError(`Cannot use ${nameOf(since)} as "${name}": expected a cursor or a timestamp`);
   }),

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { withCallerFrames } from "../async/operation/caller_frames.ts";
-import type { Running } from "../async/operation/in_flight_calls.ts";
+import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 
 /** Rejects use from another Worker request than the client's. */
-export type ScopeGuard = Pick<Running, "assertInScope">;
+export type ScopeGuard = Pick<InFlightCalls, "assertInScope">;
 
 /** An endless stream of items. */
 export interface ItemSource<T> {

@@ -5,7 +5,7 @@ import { Deadline } from "../async/time/deadline.ts";
 import type { Permit } from "../async/sync/semaphore.ts";
 import { intersect, type KeyRange } from "../bytes/key_range.ts";
 import { SnapshotTooOldError, TikvError } from "../errors.ts";
-import { eitherOf } from "../plan/session.ts";
+import { anySignal } from "../plan/session.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import type { HeldHistory, HoldHistoryOptions } from "../admin/gc/history.ts";
 import type { SafePointQuery } from "../admin/gc/safe_point_query.ts";
@@ -84,7 +84,7 @@ async function startReader(
 ): Promise<ChangeReader> {
   const { feed, clusterId, defaults, hold } = context;
   const { since, historyTtlMs: ttlMs = HISTORY_TTL_MS } = options;
-  const signal = eitherOf(defaults.signal, options.signal);
+  const signal = anySignal(defaults.signal, options.signal);
   if (signal?.aborted) throw signal.reason;
   assertSupported(feed, ranges);
   // Fail now if the directory is unusable, not at the first large backlog.
@@ -99,7 +99,7 @@ async function startReader(
   const ts = position === undefined ? undefined : checkpointOf(position) as Timestamp;
   const { background, settings: { environment } } = feed.session;
   const holding = options.hasOwnBarrier && ts !== undefined ? noBarrier(ts) : hold({ ts, ttlMs });
-  const startAbort = eitherOf(signal, startSignal);
+  const startAbort = anySignal(signal, startSignal);
   let held: FeedHistory;
   try {
     held = await new Deadline(environment.clock, Infinity, startAbort).race(holding, "hold history");
@@ -230,7 +230,7 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
     const deadline = new Deadline(
       feed.session.settings.environment.clock,
       Infinity,
-      eitherOf(this.#signal, signal),
+      anySignal(this.#signal, signal),
     );
     return hubOf(feed).reads[kind].acquire(deadline, "read the watched keys");
   }

@@ -15,7 +15,7 @@ import type { Codec } from "../codec/codec.ts";
 import { type ByteKeys, type ByteValues, ROOT_CODING, subCoding, type ValueOut } from "../codec/coding.ts";
 import { TikvError } from "../errors.ts";
 import { checkMethods, checkNames, checkSignal, namesOf } from "../config/checks.ts";
-import { eitherOf } from "../plan/session.ts";
+import { anySignal } from "../plan/session.ts";
 import type { Timestamp } from "../types.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
 import type { ReadKind } from "./feed_hub.ts";
@@ -178,7 +178,7 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
   async #read(kind: ReadKind): Promise<Timestamp> {
     const { reader, watched: { keys, ranges }, context, signal } = this.#options;
     const ts = kind === "first" ? reader.startTs : undefined;
-    const snapshot = await context.snapshot({ ts, signal: eitherOf(signal, this.#closed.signal) });
+    const snapshot = await context.snapshot({ ts, signal: anySignal(signal, this.#closed.signal) });
     const found = new KeyMap<Uint8Array>();
     const permit = await reader.admitRead(kind, this.#closed.signal);
     try {

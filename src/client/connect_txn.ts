@@ -31,7 +31,7 @@ export async function connectTxn(
   pd: string | readonly string[] | EmbeddedCluster,
   options: TxnConnectOptions = {},
 ): Promise<TxnClient> {
-  const parts = await connectWith(pd, options, {
+  const layers = await connectWith(pd, options, {
     resolve: (given) => {
       const checked = checkOptions(given);
       const name = FULL_ONLY.find((one) => checked[one]);
@@ -46,7 +46,7 @@ export async function connectTxn(
       throw new TypeError('connectTxn() needs the option "transport", such as streamTransport(dialer)');
     },
   });
-  return new ConnectedTxnClient(parts, {});
+  return new ConnectedTxnClient(layers, {});
 }
 
 const FULL_ONLY = ["meter", "resourceControl", "gcSchedule"] as const;

@@ -78,7 +78,7 @@ export async function connectWith<P>(
   // A cluster in this process has no round trips to save.
   const prefetches = target.transport === undefined;
   const open = () => assemble({ endpoints: target.endpoints, settings, transport, prefetches }, deadline);
-  const inSpan = settings.tracer?.ofParts && spanFor({ settings }, "connect");
+  const inSpan = settings.tracer?.nested && spanFor({ settings }, "connect");
   return await (inSpan === undefined ? open() : inSpan(open));
 }
 

@@ -4,7 +4,7 @@ import type { PrefixInput, RangeInput } from "../bytes/key_range.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
 import type { Codec } from "../codec/codec.ts";
 import type { ByteValues, ValueOut } from "../codec/coding.ts";
-import type { ClientParts } from "./layers.ts";
+import type { ClientLayers } from "./layers.ts";
 import { checkHealth, type Health, isServing } from "./health.ts";
 import type { Pd } from "../pd/client.ts";
 import { createPlan, type PlanStart } from "../plan/plan.ts";
@@ -29,40 +29,40 @@ import { ConnectedTxnClient, defaultsOfView } from "./txn_client.ts";
 
 /** Implements {@linkcode Client} by delegating each call to its layer. */
 export class ConnectedClient extends ConnectedTxnClient implements Client {
-  readonly #parts: ClientParts;
+  readonly #layers: ClientLayers;
   readonly #defaults: CallOptions;
   readonly raw: Raw;
 
-  constructor(parts: ClientParts, defaults: CallOptions) {
-    super(parts, defaults, () => startFeeds(parts, { mode: "txn", defaults }));
-    this.#parts = parts;
+  constructor(layers: ClientLayers, defaults: CallOptions) {
+    super(layers, defaults, () => startFeeds(layers, { mode: "txn", defaults }));
+    this.#layers = layers;
     this.#defaults = defaults;
-    this.raw = createRaw(parts.session, defaults);
+    this.raw = createRaw(layers.session, defaults);
   }
 
   get pd(): Pd {
-    return this.#parts.pd();
+    return this.#layers.pd();
   }
 
   get locks(): Locks {
-    return createLocks(this.#parts.txn(), this.#defaults);
+    return createLocks(this.#layers.txn(), this.#defaults);
   }
 
   get ranges(): Ranges {
-    return createRanges(this.#parts, {
+    return createRanges(this.#layers, {
       defaults: this.#defaults,
       changes: (range, options) => this.changes(range, { ...options, dataMode: "txn" }),
     });
   }
 
   async holdHistory(options?: HoldHistoryOptions): Promise<HeldHistory> {
-    const { session, clock, barriers } = this.#parts.txn();
+    const { session, clock, barriers } = this.#layers.txn();
     return await holdHistory({ session, clock, defaults: this.#defaults, barriers }, options);
   }
 
   changes(range?: RangeInput, options?: ChangesOptions): Changes {
     const load = (mode: ChangesOptions["dataMode"]): Promise<FeedStart> => this.#startFeeds(mode);
-    return createChanges({ load, guard: this.#parts.running }, range, options);
+    return createChanges({ load, guard: this.#layers.running }, range, options);
   }
 
   watch<V extends Codec<unknown> = ByteValues>(
@@ -71,50 +71,50 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
   ): AsyncIterable<WatchedState<ValueOut<V>>> {
     const context = {
       load: () => this.#startFeeds("txn"),
-      guard: this.#parts.running,
+      guard: this.#layers.running,
       snapshot: (of: SnapshotOptions) => this.snapshot(of),
     };
     return createWatch(context, target, options);
   }
 
   async keyHistory(key: KeyInput, options?: CallOptions): Promise<KeyHistory> {
-    const { session } = this.#parts.txn();
+    const { session } = this.#layers.txn();
     return await readKeyHistory({ session, defaults: this.#defaults }, key, options);
   }
 
   async gc(upTo: Timestamp | GcKeep, options?: GcOptions): Promise<GcResult> {
-    const { session, clock, barriers, gc } = this.#parts.txn();
-    const { gcSpace: spaceOf } = this.#parts;
+    const { session, clock, barriers, gc } = this.#layers.txn();
+    const { gcSpace: spaceOf } = this.#layers;
     const context = { session, clock, defaults: this.#defaults, gc, barriers, spaceOf };
     return await collectGarbage(context, upTo, options);
   }
 
   plan<I, O>(command: Command<I, O>, body: Partial<I>): PlanStart<I, O> {
-    const { storeTargets: stores } = this.#parts;
+    const { storeTargets: stores } = this.#layers;
     // `createPlan()` rejects an invalid command.
     const keys: Command<I, O>["keys"] = command?.keys;
     return createPlan({ session: this.#sessionOf(keys), stores, defaults: this.#defaults }, command, body);
   }
 
   override with(options: CallOptions): Client {
-    return new ConnectedClient(this.#parts, defaultsOfView(this.#defaults, options));
+    return new ConnectedClient(this.#layers, defaultsOfView(this.#defaults, options));
   }
 
   health(options?: CallOptions): Promise<Health> {
-    return checkHealth(this.#parts, { options, defaults: this.#defaults });
+    return checkHealth(this.#layers, { options, defaults: this.#defaults });
   }
 
   isHealthy(options?: CallOptions): Promise<boolean> {
-    return isServing(this.#parts, { options, defaults: this.#defaults });
+    return isServing(this.#layers, { options, defaults: this.#defaults });
   }
 
   #startFeeds(mode: ChangesOptions["dataMode"]): Promise<FeedStart> {
-    return startFeeds(this.#parts, { mode, defaults: this.#defaults });
+    return startFeeds(this.#layers, { mode, defaults: this.#defaults });
   }
 
   /** Each data mode has its own key encoding and region cache. */
   #sessionOf(keys: Command<unknown, unknown>["keys"]): Session {
-    if (keys === "raw") return this.#parts.session;
-    return keys === "txn" ? this.#parts.txn().session : this.#parts.anySession();
+    if (keys === "raw") return this.#layers.session;
+    return keys === "txn" ? this.#layers.txn().session : this.#layers.anySession();
   }
 }

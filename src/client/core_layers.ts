@@ -3,11 +3,11 @@
 // `connectTxn()` omits it.
 
 import type { Deadline } from "../async/time/deadline.ts";
-import type { Idleness } from "../async/time/idle_detector.ts";
+import type { IdleDetector } from "../async/time/idle_detector.ts";
 import { Operation } from "../async/operation/operation.ts";
-import { outside } from "../async/context.ts";
-import { Running } from "../async/operation/in_flight_calls.ts";
-import { Turnstile } from "../async/turnstile.ts";
+import { runDetached } from "../async/context.ts";
+import { InFlightCalls } from "../async/operation/in_flight_calls.ts";
+import { BurstLimiter } from "../async/turnstile.ts";
 import type { ApiKeyCodec } from "../codec/keyspace.ts";
 import { TikvError } from "../errors.ts";
 import { enabledKeyspace } from "../pd/api/keyspaces.ts";
@@ -42,7 +42,7 @@ import { Shutdown } from "./shutdown.ts";
 import { createTxnLayers, type SafeTsStores, type TxnCoreLayers } from "../admin/txn_layers.ts";
 
 /** The layers of every client. */
-export interface CoreParts {
+export interface CoreLayers {
   /** The session for raw data. */
   readonly session: Session;
   /** A session for mode-independent calls, such as health checks, with the keys of the mode in use. */
@@ -57,12 +57,12 @@ export interface CoreParts {
   readonly guard: ModeGuard;
   readonly transport: Transport;
   readonly stores: StoreCache;
-  readonly ofMode: (mode: DataMode) => OfMode;
+  readonly ofMode: (mode: DataMode) => ModeLayers;
   /** Creates a region cache and a sender for keys outside the client's keyspace. */
-  readonly routingOf: (keys: ApiKeyCodec, meta: PdMeta) => OfMode["routing"];
+  readonly routingOf: (keys: ApiKeyCodec, meta: PdMeta) => ModeLayers["routing"];
   /** Checks the liveness of the store at an address. */
   readonly probe: (address: string, deadline: Deadline) => Promise<Liveness>;
-  readonly running: Running;
+  readonly running: InFlightCalls;
   /** Drains and closes the client; see {@linkcode Shutdown}. */
   close(timeoutMs?: number): Promise<void>;
 }
@@ -84,15 +84,15 @@ export interface CoreOptions {
 }
 
 /** Connects to PD and creates the core layers. Releases all resources on failure. */
-export async function assembleCore(options: CoreOptions, deadline: Deadline): Promise<CoreParts> {
+export async function assembleCore(options: CoreOptions, deadline: Deadline): Promise<CoreLayers> {
   const { settings, throttleOf, prefetches = false } = options;
   const endpoints = parsePdAddresses(options.endpoints);
   const isTls = endpoints.isTls ?? settings.tls !== undefined;
   const { transport, idleness, close } = await openTransport(settings, isTls, options.transport);
-  const running = new Running(idleness);
+  const running = new InFlightCalls(idleness);
   const prefetchKeyspace = prefetches ? settings.keyspace : undefined;
-  const parts = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
-  const pd = await openPdCore(parts, deadline);
+  const layers = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
+  const pd = await openPdCore(layers, deadline);
   try {
     // Prefetch the service mode, which the keyspace's first timestamp needs.
     if (prefetchKeyspace !== undefined) pd.mode.keepFresh(0);
@@ -121,7 +121,7 @@ async function lookUpKeyspace(
 }
 
 /** The layers that exist once per data mode. */
-export interface OfMode {
+export interface ModeLayers {
   readonly pd: PdService;
   readonly routing: Routing & { readonly regions: RegionCache };
 }
@@ -139,7 +139,7 @@ interface Foundation {
   /** With raw key encoding. */
   readonly pd: PdService;
   readonly transport: Transport;
-  readonly idleness: Idleness | undefined;
+  readonly idleness: IdleDetector | undefined;
   /** Present with `resourceControl`. */
   readonly throttle: Throttle | undefined;
 }
@@ -179,8 +179,8 @@ function storeLayersOf(
     loadScore: async (store, deadline) => {
       if (!supports(store.version, HEALTH_FEEDBACK)) return 1;
       const operation = new Operation("stores.slowness", { deadline, environment, observer: observe });
-      const question = { command: COMMANDS.GetHealthFeedback, body: {} };
-      return (await targets.send(store, question, operation)).healthFeedback?.slowScore ?? 1;
+      const request = { command: COMMANDS.GetHealthFeedback, body: {} };
+      return (await targets.send(store, request, operation)).healthFeedback?.slowScore ?? 1;
     },
   });
   return { client, stores, targets };
@@ -191,7 +191,7 @@ function routingOf(
   { settings, throttle, idleness, pd: { clusterId } }: Foundation,
   { client, stores }: StoreLayers,
   { api, meta }: { readonly api: ApiCodec; readonly meta: PdMeta },
-): OfMode["routing"] {
+): ModeLayers["routing"] {
   const { environment, observe } = settings;
   const loader = new RegionLoader({ meta, stores, environment, settings, observe });
   const { regionCacheBytes, regionsRefreshMs } = settings;
@@ -219,8 +219,8 @@ function safeTsStoresOf({ pd: { meta } }: Foundation, { targets }: StoreLayers):
       return all.filter(({ state, address }) => state !== "tombstone" && address !== "");
     },
     ask: async (store, operation) => {
-      const question = { command: COMMANDS.GetStoreSafeTS, body: {} };
-      return (await targets.send(store, question, operation)).safeTs;
+      const request = { command: COMMANDS.GetStoreSafeTS, body: {} };
+      return (await targets.send(store, request, operation)).safeTs;
     },
   };
 }
@@ -229,13 +229,13 @@ function layersOf(
   settings: Settings,
   { pd: core, running, transport, keyspace, prefetches, throttleOf }: {
     readonly pd: PdCore;
-    readonly running: Running;
+    readonly running: InFlightCalls;
     readonly transport: Transport;
     readonly keyspace: Keyspace | undefined;
     readonly prefetches: boolean;
     readonly throttleOf: CoreOptions["throttleOf"];
   },
-): CoreParts {
+): CoreLayers {
   const keys = keysOf(settings, keyspace, "raw");
   const api = createApiCodec(keys, keyspace?.name);
   const pd = new PdService(core, keys);
@@ -247,7 +247,7 @@ function layersOf(
   const { client, stores, targets: storeTargets } = ofStores;
 
   const closing = new AbortController();
-  const turnstile = new Turnstile(settings.environment.clock);
+  const turnstile = new BurstLimiter(settings.environment.clock);
   const common = { settings, closing: closing.signal, running, turnstile };
 
   let isCold = prefetches;
@@ -255,17 +255,17 @@ function layersOf(
     guard.use(mode);
     if (!isCold) return;
     isCold = false;
-    outside(() => {
+    runDetached(() => {
       stores.prefetch();
       // A raw call looks up its region immediately, but a transaction has no key until its timestamp arrives.
       if (mode === "txn") txn?.routing.regions.prefetch(closing.signal);
     });
   };
 
-  const ofRaw: OfMode = { pd, routing: routingOf(foundation, ofStores, { api, meta: pd.meta }) };
+  const ofRaw: ModeLayers = { pd, routing: routingOf(foundation, ofStores, { api, meta: pd.meta }) };
   const session: Session = { routing: ofRaw.routing, ...common, onUse: () => use("raw") };
 
-  let txn: OfMode & { readonly layers: TxnCoreLayers } | undefined;
+  let txn: ModeLayers & { readonly layers: TxnCoreLayers } | undefined;
   const openTxn = (): NonNullable<typeof txn> => {
     const txnKeys = keysOf(settings, keyspace, "txn");
     const txnApi = createApiCodec(txnKeys, keyspace?.name);
@@ -281,7 +281,7 @@ function layersOf(
     });
     return { layers, routing, pd: txnPd };
   };
-  const ofMode = (mode: DataMode | undefined): OfMode => mode === "txn" ? txn ??= openTxn() : ofRaw;
+  const ofMode = (mode: DataMode | undefined): ModeLayers => mode === "txn" ? txn ??= openTxn() : ofRaw;
 
   // Scheduled work keeps the client awake.
   if (settings.regionsRefreshMs > 0 || settings.gcSchedule !== undefined) idleness?.hold();

@@ -2,8 +2,8 @@
 
 import { withJsonWithin } from "../bytes/json_form.ts";
 import { type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
-import type { CoreParts } from "./core_layers.ts";
-import type { ClientParts } from "./layers.ts";
+import type { CoreLayers } from "./core_layers.ts";
+import type { ClientLayers } from "./layers.ts";
 import { TikvError } from "../errors.ts";
 import { checkCallOptions } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
@@ -61,20 +61,20 @@ export interface WarmUp {
   readonly stores: number;
 }
 
-interface Call<O> {
+interface HealthCall<O> {
   readonly options: O | undefined;
   readonly defaults: CallOptions;
 }
 
 /** Queries PD, and then probes all stores in parallel. */
 export async function checkHealth(
-  parts: ClientParts,
-  { options, defaults }: Call<CallOptions>,
+  layers: ClientLayers,
+  { options, defaults }: HealthCall<CallOptions>,
 ): Promise<Health> {
   checkCallOptions(options);
-  const { probe } = parts;
-  const session = parts.anySession();
-  const pd = parts.pd();
+  const { probe } = layers;
+  const session = layers.anySession();
+  const pd = layers.pd();
   return await runOperation(session, { name: "health", options, defaults }, async ({ deadline }) => {
     const { storeLivenessTimeoutMs, pdTimeoutMs } = session.settings;
     const ofPd = {
@@ -101,20 +101,20 @@ export async function checkHealth(
         error: members.status === "rejected" ? members.reason : undefined,
       },
       stores: health,
-      cachedRegions: parts.regions().size,
-      cachedRegionBytes: parts.regions().sizeBytes,
+      cachedRegions: layers.regions().size,
+      cachedRegionBytes: layers.regions().sizeBytes,
     });
   });
 }
 
 /** Implements {@linkcode Client.isHealthy}. Rejects only on abort or invalid options. */
 export async function isServing(
-  parts: ClientParts,
-  { options, defaults }: Call<CallOptions>,
+  layers: ClientLayers,
+  { options, defaults }: HealthCall<CallOptions>,
 ): Promise<boolean> {
   const call = { timeoutMs: PROBE_MS, ...options };
   try {
-    const { pd, stores } = await checkHealth(parts, { options: call, defaults });
+    const { pd, stores } = await checkHealth(layers, { options: call, defaults });
     const serving = stores.filter(({ liveness }) => liveness !== "unreachable");
     return pd.isReachable && serving.length * 2 > stores.length;
   } catch (error) {
@@ -126,14 +126,14 @@ export async function isServing(
 
 /** Loads the regions of ranges and connects to their leaders. */
 export async function loadRegions(
-  parts: CoreParts,
-  { options, defaults }: Call<WarmUpOptions>,
+  layers: CoreLayers,
+  { options, defaults }: HealthCall<WarmUpOptions>,
 ): Promise<WarmUp> {
   const { ranges: given } = WARM_UP.ofCall(options === undefined ? {} : options);
   const ranges = Array.from(given ?? [{}], (range) => toRange(range));
-  const { probe } = parts;
-  const session = parts.anySession();
-  const regions = parts.regions();
+  const { probe } = layers;
+  const session = layers.anySession();
+  const regions = layers.regions();
   return await runOperation(session, { name: "warmUp", options, defaults }, async (operation) => {
     const addresses = new Set<string>();
     let count = 0;
@@ -149,10 +149,10 @@ export async function loadRegions(
       }
     }
     const { storeLivenessTimeoutMs } = session.settings;
-    const answers = await Promise.all(
+    const results = await Promise.all(
       [...addresses].map((address) => probe(address, operation.deadline.within(storeLivenessTimeoutMs))),
     );
-    return { regions: count, stores: answers.filter((answer) => answer !== "unreachable").length };
+    return { regions: count, stores: results.filter((liveness) => liveness !== "unreachable").length };
   });
 }
 

@@ -2,12 +2,12 @@
 // Non-public client features for the layers above it (expiry, KV, adapters).
 
 import { type Environment, systemEnvironment } from "../async/time/clock.ts";
-import { sessionOfBegun } from "../plan/session.ts";
+import { admittedSession } from "../plan/session.ts";
 import type { FeedStart } from "../changes/reader.ts";
 import { Transactions } from "../txn/transactions.ts";
 import type { WriteQueueClient } from "../txn/write_queue.ts";
 import { physicalMsOf } from "../types.ts";
-import type { CoreParts } from "./core_layers.ts";
+import type { CoreLayers } from "./core_layers.ts";
 
 /** A client's logger and clocks. */
 export interface ClientInternals {
@@ -27,21 +27,21 @@ export interface ClientInternals {
 /** Registered globally, because after a hot reload the client belongs to another copy of this module. */
 export const INTERNALS: unique symbol = Symbol.for("@tikv/client/internals");
 
-export function createInternals(parts: CoreParts, feeds: ClientInternals["feeds"]): ClientInternals {
-  const { environment, observe } = parts.session.settings;
+export function createInternals(layers: CoreLayers, feeds: ClientInternals["feeds"]): ClientInternals {
+  const { environment, observe } = layers.session.settings;
   return {
     environment,
     feeds,
     draining: {
       transaction: (body, options) => {
-        const txn = parts.txn();
-        return new Transactions({ ...txn, session: sessionOfBegun(txn.session) }, {}).run(body, options);
+        const txn = layers.txn();
+        return new Transactions({ ...txn, session: admittedSession(txn.session) }, {}).run(body, options);
       },
     },
     warn: (message, cause) => void observe({ type: "warning", message, cause }),
-    assertInScope: () => parts.running.assertInScope(),
+    assertInScope: () => layers.running.assertInScope(),
     clusterTimeMs: () => {
-      const { last } = parts.txn().clock;
+      const { last } = layers.txn().clock;
       return last && physicalMsOf(last.ts) + environment.clock.now() - last.at;
     },
   };

@@ -22,13 +22,13 @@ import { budgetedSender } from "../plan/resource_group.ts";
 import { createHttp2Transport, type TransportMaker } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
 import { PIPELINING } from "../txn/pipelined/pipelining.ts";
-import { assembleCore, type CoreOptions, type CoreParts, type Throttle } from "./core_layers.ts";
+import { assembleCore, type CoreLayers, type CoreOptions, type Throttle } from "./core_layers.ts";
 import { keysOf } from "./keys.ts";
 import { assertMode } from "./mode_check.ts";
 import type { DataMode } from "./mode_guard.ts";
 
 /** The layers of a full client. */
-export interface ClientParts extends CoreParts {
+export interface ClientLayers extends CoreLayers {
   /** The public PD client, with the keys of the mode in use. */
   readonly pd: () => Pd;
   /** The backups that a range deletion must respect. */
@@ -49,7 +49,7 @@ export interface AssembleOptions extends Pick<CoreOptions, "endpoints" | "settin
 }
 
 /** Connects to PD and creates all layers. Releases all resources on failure. */
-export async function assemble(options: AssembleOptions, deadline: Deadline): Promise<ClientParts> {
+export async function assemble(options: AssembleOptions, deadline: Deadline): Promise<ClientLayers> {
   const { settings, transport = createHttp2Transport } = options;
   const core = await assembleCore({ ...options, transport, throttleOf }, deadline);
   let layers: TxnLayers | undefined;
@@ -79,7 +79,7 @@ function throttleOf(pd: PdService, settings: CoreOptions["settings"]): Throttle 
   };
 }
 
-function withGc(core: CoreParts): TxnLayers {
+function withGc(core: CoreLayers): TxnLayers {
   const layers = core.txn();
   const { closing, background, settings: { environment, observe } } = layers.session;
   const { pd } = core.ofMode("txn");
@@ -89,7 +89,7 @@ function withGc(core: CoreParts): TxnLayers {
   return { ...layers, gc, barriers: new GcBarriers(options), gcSafePoint: createSafePointQuery(options) };
 }
 
-function pdOf(core: CoreParts, mode: DataMode): Pd {
+function pdOf(core: CoreLayers, mode: DataMode): Pd {
   const { pd, routing } = core.ofMode(mode);
   const sources = { guard: core.guard, raw: core.session, txn: core.txn };
   return createPd(pd, {
@@ -99,7 +99,7 @@ function pdOf(core: CoreParts, mode: DataMode): Pd {
   });
 }
 
-function feedsOf(core: CoreParts): ClientParts["feeds"] {
+function feedsOf(core: CoreLayers): ClientLayers["feeds"] {
   const { transport, clusterId, stores, guard, keyspace, session: { settings, closing } } = core;
   const { environment: { clock }, connectionsPerStore: lane } = settings;
   const openStreams = async (): Promise<FeedParts["streams"]> => {
@@ -120,7 +120,7 @@ function feedsOf(core: CoreParts): ClientParts["feeds"] {
   };
 }
 
-function spaceOf(core: CoreParts, state: PdGcState): GcSpace {
+function spaceOf(core: CoreLayers, state: PdGcState): GcSpace {
   const { locks, locksOf } = core.txn();
   const { pd: { core: { link, support } }, routing } = core.ofMode("txn");
   return gcSpaceOf({

@@ -3,7 +3,7 @@
 
 import type { Operation } from "../async/operation/operation.ts";
 import { TikvError } from "../errors.ts";
-import { type Session, sessionOfBegun } from "../plan/session.ts";
+import { admittedSession, type Session } from "../plan/session.ts";
 import { createRaw } from "../raw/raw.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 import type { DataMode, ModeGuard } from "./mode_guard.ts";
@@ -35,13 +35,13 @@ export async function assertMode(sources: ModeSources, mode: DataMode, operation
 async function hasOnlyRawData({ raw, txn }: ModeSources, { deadline }: Operation): Promise<boolean> {
   const options = () => ({ timeoutMs: Math.max(1, deadline.remainingMs()), signal: deadline.signal });
   // These reads must not count as the client's first use.
-  const probing = <S extends Session>(session: S): S => ({ ...sessionOfBegun(session), onUse: undefined });
-  const parts = txn();
+  const probing = <S extends Session>(session: S): S => ({ ...admittedSession(session), onUse: undefined });
+  const layers = txn();
   let isTxnRejected = false;
   try {
-    const snapshot = await openSnapshot({ ...parts, session: probing(parts.session) }, {}, {
+    const snapshot = await openSnapshot({ ...layers, session: probing(layers.session) }, {}, {
       defaults: options(),
-      timestamp: (operation) => parts.session.oracle.timestamp(operation),
+      timestamp: (operation) => layers.session.oracle.timestamp(operation),
     });
     if ((await snapshot.scanKeys({}, { limit: 1 }).toArray()).length > 0) return false;
   } catch (error) {

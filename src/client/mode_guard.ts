@@ -11,7 +11,7 @@ export type DataMode = "raw" | "txn";
 export class ModeGuard {
   readonly #fixed: DataMode | undefined;
   readonly #allowsBoth: boolean;
-  readonly #hasOwnKeys: boolean;
+  readonly #hasSeparateKeys: boolean;
   #first: DataMode | undefined;
   #hasUsedBoth = false;
 
@@ -19,10 +19,10 @@ export class ModeGuard {
    * @param mode the configured mode; if undefined, the first use decides
    * @param hasSeparateKeys whether the modes have disjoint key spaces, as in API V2
    */
-  constructor(mode: DataMode | "mixed" | undefined, hasOwnKeys: boolean) {
+  constructor(mode: DataMode | "mixed" | undefined, hasSeparateKeys: boolean) {
     this.#fixed = mode === "mixed" ? undefined : mode;
-    this.#hasOwnKeys = hasOwnKeys;
-    this.#allowsBoth = mode === "mixed" || (hasOwnKeys && mode === undefined);
+    this.#hasSeparateKeys = hasSeparateKeys;
+    this.#allowsBoth = mode === "mixed" || (hasSeparateKeys && mode === undefined);
   }
 
   /** The mode whose key encoding PD calls use. */
@@ -50,7 +50,7 @@ export class ModeGuard {
     const reason = this.#fixed === undefined
       ? `it has used ${NAMES[first]} before, and in API V1 both would share their keys`
       : `it was connected with "dataMode" "${first}"`;
-    const remedy = this.#hasOwnKeys ? 'omit "dataMode"' : "run the cluster with API V2";
+    const remedy = this.#hasSeparateKeys ? 'omit "dataMode"' : "run the cluster with API V2";
     throw new TikvError(
       "unsupported",
       `Cannot use ${NAMES[mode]} with this client: ${reason}; to use both, ${remedy}`,

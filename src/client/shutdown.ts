@@ -2,11 +2,11 @@
 
 import type { Clock, Timer } from "../async/time/clock.ts";
 import { Deadline } from "../async/time/deadline.ts";
-import type { Running } from "../async/operation/in_flight_calls.ts";
+import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 
 export interface ShutdownOptions {
   readonly clock: Clock;
-  readonly running: Running;
+  readonly running: InFlightCalls;
   /** Cancels the remaining calls and releases all resources. Background work may run until the deadline. */
   readonly end: (deadline: Deadline) => Promise<void>;
 }
@@ -19,11 +19,11 @@ export class Shutdown {
   readonly #options: ShutdownOptions;
   readonly #timers = new Set<Timer>();
   /** Aborted when the drain period ends. */
-  readonly #callsAreLate = new AbortController();
+  readonly #drainTimeout = new AbortController();
   /** Aborted when the whole timeout ends. */
-  readonly #allIsLate = new AbortController();
+  readonly #closeTimeout = new AbortController();
   #closing: Promise<void> | undefined;
-  #isOver = false;
+  #isClosed = false;
 
   constructor(options: ShutdownOptions) {
     this.#options = options;
@@ -31,10 +31,10 @@ export class Shutdown {
 
   /** A timeout of 0 skips the drain. */
   close(timeoutMs: number): Promise<void> {
-    this.#options.running.shut();
-    if (!this.#isOver) {
-      this.#abortIn(timeoutMs * SHARE_OF_CALLS, this.#callsAreLate);
-      this.#abortIn(timeoutMs, this.#allIsLate);
+    this.#options.running.close();
+    if (!this.#isClosed) {
+      this.#abortIn(timeoutMs * DRAIN_FRACTION, this.#drainTimeout);
+      this.#abortIn(timeoutMs, this.#closeTimeout);
     }
     return this.#closing ??= this.#close();
   }
@@ -42,10 +42,10 @@ export class Shutdown {
   async #close(): Promise<void> {
     const { clock, running, end } = this.#options;
     try {
-      await running.none(clock, this.#callsAreLate.signal);
-      await end(new Deadline(clock, Infinity, this.#allIsLate.signal));
+      await running.drain(clock, this.#drainTimeout.signal);
+      await end(new Deadline(clock, Infinity, this.#closeTimeout.signal));
     } finally {
-      this.#isOver = true;
+      this.#isClosed = true;
       for (const timer of this.#timers) timer.cancel();
       this.#timers.clear();
     }
@@ -58,4 +58,4 @@ export class Shutdown {
 }
 
 /** The remaining time is for background rollbacks and secondary commits. */
-const SHARE_OF_CALLS = 0.75;
+const DRAIN_FRACTION = 0.75;

@@ -11,7 +11,7 @@ import type { BeginOptions } from "../txn/transaction/options.ts";
 import { type TransactionOptions, Transactions } from "../txn/transactions.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import type { Client, CloseOptions } from "./client.ts";
-import type { CoreParts } from "./core_layers.ts";
+import type { CoreLayers } from "./core_layers.ts";
 import { loadRegions, type WarmUp, type WarmUpOptions } from "./health.ts";
 import { type ClientInternals, createInternals, INTERNALS } from "./internals.ts";
 
@@ -26,22 +26,22 @@ export interface TxnClient
 
 /** Implements {@linkcode TxnClient}, and is the base of the full client. */
 export class ConnectedTxnClient implements TxnClient {
-  readonly #parts: CoreParts;
+  readonly #layers: CoreLayers;
   readonly #defaults: CallOptions;
   #transactionsOfView: Transactions | undefined;
 
-  constructor(parts: CoreParts, defaults: CallOptions, feeds?: ClientInternals["feeds"]) {
-    this.#parts = parts;
+  constructor(layers: CoreLayers, defaults: CallOptions, feeds?: ClientInternals["feeds"]) {
+    this.#layers = layers;
     this.#defaults = defaults;
-    Object.defineProperty(this, INTERNALS, { value: createInternals(parts, feeds) });
+    Object.defineProperty(this, INTERNALS, { value: createInternals(layers, feeds) });
   }
 
   get clusterId(): bigint {
-    return this.#parts.clusterId;
+    return this.#layers.clusterId;
   }
 
   get isClosed(): boolean {
-    return this.#parts.running.isShut;
+    return this.#layers.running.isClosed;
   }
 
   async transaction<T>(
@@ -56,21 +56,22 @@ export class ConnectedTxnClient implements TxnClient {
   }
 
   async snapshot(options: SnapshotOptions = {}): Promise<Snapshot> {
-    const parts = this.#parts.txn();
-    const timestamp = (operation: Operation): Promise<Timestamp> => parts.session.oracle.timestamp(operation);
-    return await openSnapshot(parts, options, { defaults: this.#defaults, timestamp });
+    const layers = this.#layers.txn();
+    const timestamp = (operation: Operation): Promise<Timestamp> =>
+      layers.session.oracle.timestamp(operation);
+    return await openSnapshot(layers, options, { defaults: this.#defaults, timestamp });
   }
 
   warmUp(options?: WarmUpOptions): Promise<WarmUp> {
-    return loadRegions(this.#parts, { options, defaults: this.#defaults });
+    return loadRegions(this.#layers, { options, defaults: this.#defaults });
   }
 
   async close(options: CloseOptions = {}): Promise<void> {
-    await this.#parts.close(CLOSE.read("the options of the close", options).timeoutMs);
+    await this.#layers.close(CLOSE.read("the options of the close", options).timeoutMs);
   }
 
   #transactions(): Transactions {
-    return this.#transactionsOfView ??= new Transactions(this.#parts.txn(), this.#defaults);
+    return this.#transactionsOfView ??= new Transactions(this.#layers.txn(), this.#defaults);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -78,7 +79,7 @@ export class ConnectedTxnClient implements TxnClient {
   }
 
   with(options: CallOptions): TxnClient {
-    return new ConnectedTxnClient(this.#parts, defaultsOfView(this.#defaults, options));
+    return new ConnectedTxnClient(this.#layers, defaultsOfView(this.#defaults, options));
   }
 }
 

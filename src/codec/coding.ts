@@ -2,7 +2,7 @@
 // How a view's keys and values become the bytes of the whole data, and back.
 
 import type { Clock } from "../async/time/clock.ts";
-import { Pace } from "../async/time/time_slice.ts";
+import { TimeSlicer } from "../async/time/time_slice.ts";
 import { pooledBytes, pooledCopy } from "../bytes/pool.ts";
 import { concatBytes, copyBytes, EMPTY } from "../bytes/concat.ts";
 import {
@@ -224,13 +224,13 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     decode: (value: T, key: Uint8Array) => U,
     clock: Clock,
   ): Promise<ReadonlyKeyMap<U, KeyOut<K>>> {
-    const pace = new Pace(clock);
+    const pace = new TimeSlicer(clock);
     const { table, values } = entriesOf<unknown>(found);
     for (let index = 0; index < values.length; index++) {
       const value = values[index];
       if (value === undefined) table.remove(index);
       else values[index] = decode(value as T, table.keys[index] ?? EMPTY);
-      if (pace.isOver()) await pace.next();
+      if (pace.isExpired()) await pace.next();
     }
     return new TypedKeyMap(this.#mapKeys, found as KeyMap<unknown> as KeyMap<U>);
   }

@@ -48,7 +48,7 @@ export function checkCallOptions(
 }
 
 /** Validates `signal` and `timeoutMs` eagerly, for calls that start later. */
-export function checkCallEnd({ signal, timeoutMs }: CallOptions): void {
+export function checkSignalAndTimeout({ signal, timeoutMs }: CallOptions): void {
   checkSignal(signal);
   if (timeoutMs !== undefined) checkTimeout("timeoutMs", timeoutMs);
 }
@@ -131,7 +131,7 @@ export function entriesOf(name: string, value: unknown): [string, unknown][] {
 }
 
 /** Accepts a string or undefined. */
-export function checkText(name: string, value: string | undefined): string | undefined {
+export function checkString(name: string, value: string | undefined): string | undefined {
   if (value === undefined || typeof value === "string") return value;
   throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a string`);
 }
@@ -201,7 +201,7 @@ const API_VERSIONS = { 1: "v1", 2: "v2", v1: "v1", v1ttl: "v1ttl", v2: "v2" } as
 >;
 
 /** Rejects a value that PD cannot have issued as a timestamp. */
-export function assertOfCluster(name: string, ts: bigint): void {
+export function assertValidTs(name: string, ts: bigint): void {
   if (ts > 0n && ts < FIRST_RESERVED_TS) return;
   throw new RangeError(`Cannot use ${ts} as "${name}": expected a timestamp of the cluster`);
 }

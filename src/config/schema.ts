@@ -10,7 +10,7 @@
 import { nameOf } from "../bytes/utf8.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import {
-  assertOfCluster,
+  assertValidTs,
   checkBoolean,
   checkFunction,
   checkMethods,
@@ -18,7 +18,7 @@ import {
   checkNumber,
   checkOneOf,
   checkSignal,
-  checkText,
+  checkString,
   checkTimeout,
 } from "./checks.ts";
 
@@ -223,7 +223,7 @@ export const uint64: Field<number | bigint, bigint> = custom((name, value) => {
 
 /** A timestamp that PD can have issued. */
 export const timestamp: Field<Timestamp, Timestamp> = asGiven((name, value) => {
-  if (typeof value === "bigint") return assertOfCluster(name, value);
+  if (typeof value === "bigint") return assertValidTs(name, value);
   throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a timestamp`);
 });
 
@@ -231,7 +231,7 @@ export const timestamp: Field<Timestamp, Timestamp> = asGiven((name, value) => {
 export const boolean: Field<boolean, boolean> = custom(checkBoolean);
 
 /** A string. */
-export const text: Field<string, string> = asGiven<string>(checkText);
+export const text: Field<string, string> = asGiven<string>(checkString);
 
 /** A positive, finite number of milliseconds. */
 export const duration: Field<number, number> = custom(checkTimeout);

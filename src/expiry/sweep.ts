@@ -9,7 +9,7 @@ import { internalsOf } from "../client/internals.ts";
 import type { Codec, KeyCodec } from "../codec/codec.ts";
 import { bytes } from "../codec/scalars.ts";
 import { kindOf, TikvError } from "../errors.ts";
-import { checkCallEnd, checkMethods } from "../config/checks.ts";
+import { checkMethods, checkSignalAndTimeout } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
@@ -57,7 +57,7 @@ export class IndexSweep {
     this.#client = client;
     this.#within = within;
     this.#call = { signal, timeoutMs };
-    checkCallEnd(this.#call);
+    checkSignalAndTimeout(this.#call);
   }
 
   /** Removes the entries that are due when the pass starts. */

@@ -8,7 +8,7 @@ import type { Codec } from "../codec/codec.ts";
 import { type ByteKeys, ROOT_CODING, subCoding } from "../codec/coding.ts";
 import { checkMethods } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
-import { eitherOf } from "../plan/session.ts";
+import { anySignal } from "../plan/session.ts";
 import { POSITION_OPTION } from "./layout.ts";
 import { followLog, readLog, type StoredLog, trimLog } from "./reader.ts";
 import type {
@@ -52,7 +52,7 @@ export function defineLog<V extends Codec<unknown>>(options: LogOptions<V>): Log
             guard,
             (leaving) =>
               Promise.resolve(
-                followLog(log, { after, pollMs, signal: eitherOf(signal, leaving) ?? leaving }),
+                followLog(log, { after, pollMs, signal: anySignal(signal, leaving) ?? leaving }),
               ),
             (entry) => entry,
           ),

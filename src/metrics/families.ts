@@ -11,9 +11,9 @@ export interface FamilyOptions {
 type Kind = "counter" | "gauge" | "histogram" | "summary";
 
 /** A node in a trie of label values, which is cheaper to look up than a concatenated key. */
-interface Branch<S> {
-  readonly branches: Map<string, Branch<S>>;
-  readonly from: { readonly parent: Branch<S>; readonly value: string } | undefined;
+interface TrieNode<S> {
+  readonly branches: Map<string, TrieNode<S>>;
+  readonly from: { readonly parent: TrieNode<S>; readonly value: string } | undefined;
   series: { readonly values: readonly string[]; readonly state: S } | undefined;
 }
 
@@ -21,9 +21,9 @@ interface Branch<S> {
 abstract class Family<S> {
   readonly #kind: Kind;
   readonly #options: FamilyOptions;
-  readonly #root: Branch<S> = { branches: new Map(), from: undefined, series: undefined };
+  readonly #root: TrieNode<S> = { branches: new Map(), from: undefined, series: undefined };
   /** The nodes that hold a series, in creation order. */
-  readonly #ends = new Set<Branch<S>>();
+  readonly #leaves = new Set<TrieNode<S>>();
 
   constructor(kind: Kind, options: FamilyOptions) {
     this.#kind = kind;
@@ -34,15 +34,15 @@ abstract class Family<S> {
   forget(label: string, value: string): void {
     const at = this.#options.labels.indexOf(label);
     if (at < 0) return;
-    for (const end of this.#ends) if (end.series?.values[at] === value) this.#cut(end);
+    for (const end of this.#leaves) if (end.series?.values[at] === value) this.#prune(end);
   }
 
   /** Renders the family; empty if it has no series. */
   lines(common: readonly string[]): string[] {
-    if (this.#ends.size === 0) return [];
+    if (this.#leaves.size === 0) return [];
     const { name, help, labels } = this.#options;
     const lines = [`# HELP ${name} ${help}`, `# TYPE ${name} ${this.#kind}`];
-    for (const { series } of this.#ends) {
+    for (const { series } of this.#leaves) {
       if (series === undefined) continue;
       const own = series.values.map((value, index) => labelText(labels[index] ?? "", value));
       lines.push(...this.samples(name, [...common, ...own], series.state));
@@ -51,18 +51,18 @@ abstract class Family<S> {
   }
 
   protected series(values: readonly string[]): S {
-    const end = this.#branchOf(values);
+    const end = this.#nodeOf(values);
     if (end.series !== undefined) return end.series.state;
     end.series = { values, state: this.start() };
-    this.#ends.add(end);
+    this.#leaves.add(end);
     return end.series.state;
   }
 
   protected end(values: readonly string[]): void {
-    this.#cut(this.#branchOf(values));
+    this.#prune(this.#nodeOf(values));
   }
 
-  #branchOf(values: readonly string[]): Branch<S> {
+  #nodeOf(values: readonly string[]): TrieNode<S> {
     let at = this.#root;
     for (const value of values) {
       let next = at.branches.get(value);
@@ -78,9 +78,9 @@ abstract class Family<S> {
   }
 
   /** Deletes a series and prunes its empty ancestors. */
-  #cut(end: Branch<S>): void {
+  #prune(end: TrieNode<S>): void {
     end.series = undefined;
-    this.#ends.delete(end);
+    this.#leaves.delete(end);
     for (let at = end; at.from !== undefined && at.series === undefined && at.branches.size === 0;) {
       const { parent, value } = at.from;
       parent.branches.delete(value);

@@ -86,7 +86,7 @@ class ClientFamilies {
   readonly #prefix: string;
   readonly #measure: Observer;
   /** Addresses of the stores that were removed or moved since the last scrape. */
-  readonly #left = new Set<string>();
+  readonly #removed = new Set<string>();
 
   constructor(prefix: string) {
     this.#prefix = prefix;
@@ -103,13 +103,13 @@ class ClientFamilies {
 
   lines(common: readonly string[]): string[] {
     // Requests that were still in flight may have recreated their series.
-    for (const address of this.#left) this.#forget(address);
-    this.#left.clear();
+    for (const address of this.#removed) this.#forget(address);
+    this.#removed.clear();
     return [...this.#families.values()].flatMap((family) => family.lines(common));
   }
 
   #forget(address: string): void {
-    this.#left.add(address);
+    this.#removed.add(address);
     for (const family of this.#families.values()) {
       for (const label of STORE_LABELS) family.forget(label, address);
     }

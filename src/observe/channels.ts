@@ -22,7 +22,7 @@ export class TracingChannel {
   }
 
   /** Callers skip tracing when this is false. */
-  get isHeard(): boolean {
+  get isActive(): boolean {
     const channel = this.#channel;
     // Bun lacks `hasSubscribers` on the tracing channel itself.
     return channel !== undefined && (
@@ -56,17 +56,17 @@ interface DiagnosticsChannel {
   tracingChannel(name: string): RuntimeChannel;
 }
 
-interface Listened {
+interface Subscribable {
   readonly hasSubscribers: boolean;
 }
 
 /** The part of the runtime's `TracingChannel` that is used. */
 interface RuntimeChannel {
-  readonly start: Listened;
-  readonly end: Listened;
-  readonly asyncStart: Listened;
-  readonly asyncEnd: Listened;
-  readonly error: Listened;
+  readonly start: Subscribable;
+  readonly end: Subscribable;
+  readonly asyncStart: Subscribable;
+  readonly asyncEnd: Subscribable;
+  readonly error: Subscribable;
   tracePromise<T>(work: () => Promise<T>, message: object): Promise<T>;
 }
 

@@ -19,7 +19,7 @@ export class DialTimes {
     this.#clock = clock;
   }
 
-  hear(event: ClientEvent): void {
+  record(event: ClientEvent): void {
     if (event.type !== "connection") return;
     const { address, state } = event;
     const now = this.#clock.now();

@@ -8,15 +8,15 @@ import { type ClientEvent, noObserver, type Observer, ONLY_COUNTS } from "./even
 import { type LoggerLike, loggingObserver } from "./logger.ts";
 
 /** The event sinks from the client's options. */
-export interface Listeners {
+export interface EventSinks {
   readonly observe?: Observer | undefined;
   readonly logger?: LoggerLike | undefined;
   readonly meter?: Observer | undefined;
 }
 
 interface Listener {
-  readonly name: keyof Listeners;
-  readonly hear: (event: ClientEvent) => unknown;
+  readonly name: keyof EventSinks;
+  readonly emit: (event: ClientEvent) => unknown;
 }
 
 /**
@@ -24,49 +24,49 @@ interface Listener {
  * (or to itself, if it is the only one), once per event type.
  */
 export function observerOf(
-  { observe, logger, meter, dials }: Listeners & {
+  { observe, logger, meter, dials }: EventSinks & {
     readonly dials?: DialTimes | undefined;
   },
 ): Observer {
   const listeners: Listener[] = [];
-  if (logger !== undefined) listeners.push({ name: "logger", hear: loggingObserver(logger) });
-  if (meter !== undefined) listeners.push({ name: "meter", hear: meter });
-  if (observe !== undefined) listeners.push({ name: "observe", hear: observe });
+  if (logger !== undefined) listeners.push({ name: "logger", emit: loggingObserver(logger) });
+  if (meter !== undefined) listeners.push({ name: "meter", emit: meter });
+  if (observe !== undefined) listeners.push({ name: "observe", emit: observe });
   // Error contexts include connection times even without a sink.
-  if (listeners.length === 0) return dials === undefined ? noObserver : (event) => dials.hear(event);
+  if (listeners.length === 0) return dials === undefined ? noObserver : (event) => dials.record(event);
   const isWritten = observe !== undefined && !(ONLY_COUNTS in observe);
-  const told = new Set<string>();
-  const onFault = (listener: Listener, event: ClientEvent, cause: unknown): void => {
+  const reported = new Set<string>();
+  const onError = (listener: Listener, event: ClientEvent, cause: unknown): void => {
     const message = `Ignored an error from "${listener.name}" on an event of type "${event.type}"`;
-    if (told.has(message)) return;
-    told.add(message);
+    if (reported.has(message)) return;
+    reported.add(message);
     const warning: ClientEvent = withJson({ type: "warning", message, cause });
     const others = listeners.filter((other) => other !== listener);
     for (const other of others.length > 0 ? others : listeners) {
       // The warning failed too, so use the console as a last resort. This is the library's only direct
       // output.
       // deno-lint-ignore style/no-runtime
-      tell(other, warning, () => console.error(`tikv: ${message}`, cause));
+      emitTo(other, warning, () => console.error(`tikv: ${message}`, cause));
     }
   };
   return (event) => {
     // Skip `toJSON()` where it is not needed: `call` events have no bigints, and `rpc` events are not logged.
     if (event.type === "rpc" ? isWritten : event.type !== "call") withJson(event);
-    dials?.hear(event);
-    for (const listener of listeners) tell(listener, event, onFault);
+    dials?.record(event);
+    for (const listener of listeners) emitTo(listener, event, onError);
   };
 }
 
-function tell(
+function emitTo(
   listener: Listener,
   event: ClientEvent,
-  onFault: (listener: Listener, event: ClientEvent, cause: unknown) => void,
+  onError: (listener: Listener, event: ClientEvent, cause: unknown) => void,
 ): void {
   try {
-    const result = listener.hear(event);
+    const result = listener.emit(event);
     // An async observer's rejection would otherwise crash the process.
-    if (isPromise(result)) result.then(undefined, (cause) => onFault(listener, event, cause));
+    if (isPromise(result)) result.then(undefined, (cause) => onError(listener, event, cause));
   } catch (cause) {
-    onFault(listener, event, cause);
+    onError(listener, event, cause);
   }
 }

@@ -47,8 +47,8 @@ export function requestTracerOf(
   }
   return (active) => {
     try {
-      const asked = given();
-      return withActive(asked === undefined ? undefined : fieldsOf(asked), active);
+      const trace = given();
+      return withActive(trace === undefined ? undefined : fieldsOf(trace), active);
     } catch (cause) {
       // Tracing must not fail the request.
       observe({ type: "warning", message: 'Ignored an error from "requestTrace"', cause });

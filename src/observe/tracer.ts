@@ -2,13 +2,13 @@
 // The subset of OpenTelemetry's tracing API that is used, typed structurally to avoid a dependency.
 
 import { type Clock, systemClock } from "../async/time/clock.ts";
-import { callValue } from "../async/context.ts";
+import { contextVariable } from "../async/context.ts";
 import type {
   ActiveSpan,
-  PastSpan,
+  FinishedSpan,
   SpanAttributes,
+  SpanOptions,
   SpanValue,
-  TracedPart,
   Tracing,
 } from "../async/operation/tracing.ts";
 import { TikvError } from "../errors.ts";
@@ -68,7 +68,7 @@ export class GuardedTracer implements Tracing {
   #offsetMs = 0;
   #hasFailed = false;
   /** Set within a public call, so that background work creates no orphan spans. */
-  readonly #isCalled = callValue<true>();
+  readonly #isInCall = contextVariable<true>();
 
   /** @param options.observe receives a warning for the tracer's first error */
   constructor(
@@ -81,26 +81,26 @@ export class GuardedTracer implements Tracing {
   }
 
   /** The tracer for child spans; undefined if it lacks `startActiveSpan()` and so cannot parent them. */
-  get ofParts(): Tracing | undefined {
+  get nested(): Tracing | undefined {
     return typeof this.#tracer.startActiveSpan === "function" ? this : undefined;
   }
 
-  run<T>(name: string, part: TracedPart<T>): Promise<T> {
-    const isCalled = this.#isCalled;
-    if (part.isWhole === true && isCalled !== undefined) {
-      return isCalled.run(true, () => this.#run(name, part));
+  run<T>(name: string, part: SpanOptions<T>): Promise<T> {
+    const isInCall = this.#isInCall;
+    if (part.isRoot === true && isInCall !== undefined) {
+      return isInCall.run(true, () => this.#run(name, part));
     }
-    return isCalled === undefined || isCalled.getStore() === true
+    return isInCall === undefined || isInCall.getStore() === true
       ? this.#run(name, part)
       : this.#during(undefined, part.work);
   }
 
-  #run<T>(name: string, { isCall = false, attributes = {}, work }: TracedPart<T>): Promise<T> {
+  #run<T>(name: string, { isClient = false, attributes = {}, work }: SpanOptions<T>): Promise<T> {
     let result: Promise<T> | undefined;
     const options = {
-      kind: isCall ? KIND_CLIENT : KIND_INTERNAL,
+      kind: isClient ? KIND_CLIENT : KIND_INTERNAL,
       attributes: { ...attributes },
-      startTime: this.#beginning(),
+      startTime: this.#startTime(),
     };
     this.guarded(() => {
       const tracer = this.#tracer;
@@ -117,7 +117,7 @@ export class GuardedTracer implements Tracing {
   }
 
   /** Adds a finished span as a child of the active one. */
-  add({ name, startedAt, durationMs, parts = [] }: PastSpan): void {
+  add({ name, startedAt, durationMs, parts = [] }: FinishedSpan): void {
     const tracer = this.#tracer;
     const options = { kind: KIND_INTERNAL, attributes: {}, startTime: this.wallTimeAt(startedAt) };
     const endTime = this.wallTimeAt(startedAt + durationMs);
@@ -152,14 +152,14 @@ export class GuardedTracer implements Tracing {
    * before its parent. Wall time is truncated to milliseconds, so the largest offset seen is the most
    * accurate, unless the clock was set back.
    */
-  #beginning(): number {
+  #startTime(): number {
     const now = this.#clock.now();
     const offsetMs = this.#clock.wallNow() - now;
     if (offsetMs > this.#offsetMs || this.#offsetMs - offsetMs > MAX_DRIFT_MS) this.#offsetMs = offsetMs;
     return this.wallTimeAt(now);
   }
 
-  async #during<T>(span: SpanLike | undefined, work: TracedPart<T>["work"]): Promise<T> {
+  async #during<T>(span: SpanLike | undefined, work: SpanOptions<T>["work"]): Promise<T> {
     try {
       return await work(new RunningSpan(span, this));
     } catch (error) {
@@ -205,7 +205,7 @@ class RunningSpan implements ActiveSpan {
     this.#tracer.guarded(() => this.#span?.addEvent?.(name, {}, this.#tracer.wallTimeAt()));
   }
 
-  add(part: PastSpan): void {
+  add(part: FinishedSpan): void {
     this.#tracer.guarded(() => this.#tracer.add(part));
   }
 }

@@ -20,9 +20,9 @@ export interface SafePoints {
  */
 export async function loadSafePoints(link: PdLink, call: PdCall): Promise<SafePoints> {
   const { safePoint } = await link.call(compact.PD_GetGCSafePoint, { header: link.header }, call);
-  const announced = await loadAnnounced(link, call);
+  const published = await loadPublished(link, call);
   return {
-    txnSafePoint: (announced > safePoint ? announced : safePoint) as Timestamp,
+    txnSafePoint: (published > safePoint ? published : safePoint) as Timestamp,
     gcSafePoint: safePoint as Timestamp,
   };
 }
@@ -30,14 +30,14 @@ export async function loadSafePoints(link: PdLink, call: PdCall): Promise<SafePo
 /**
  * Publishes a transaction safe point. PD has no conditional put, so an overwritten later value is restored.
  */
-export async function announceSafePoint(link: PdLink, ts: bigint, call: PdCall): Promise<void> {
+export async function publishSafePoint(link: PdLink, ts: bigint, call: PdCall): Promise<void> {
   const request = { ...keyRequest(link), value: utf8Encode(String(ts)), prevKv: true };
   const { prevKv } = await link.call(compact.MetaStorage_Put, request, { ...call, isWrite: true });
   const previous = parse(prevKv?.value);
-  if (previous > ts) await announceSafePoint(link, previous, call);
+  if (previous > ts) await publishSafePoint(link, previous, call);
 }
 
-async function loadAnnounced(link: PdLink, call: PdCall): Promise<bigint> {
+async function loadPublished(link: PdLink, call: PdCall): Promise<bigint> {
   try {
     const { kvs } = await link.call(compact.MetaStorage_Get, keyRequest(link), call);
     return parse(kvs[0]?.value);

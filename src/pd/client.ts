@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { Deadline } from "../async/time/deadline.ts";
-import { Running } from "../async/operation/in_flight_calls.ts";
+import { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import { EMPTY } from "../bytes/concat.ts";
@@ -44,7 +44,7 @@ import type { PdRegion, PdStore } from "./metadata/region.ts";
 import { budgetsOf, type ResourceBudgets } from "./resource_control/resource_budgets.ts";
 import { groupCallsOf } from "./api/resource_groups.ts";
 import { PdResourceGroups } from "./resource_groups.ts";
-import { askClusterInfo, type PdClusterInfo } from "./services/cluster_info.ts";
+import { loadClusterInfo, type PdClusterInfo } from "./services/cluster_info.ts";
 import type { SnapshotBound } from "./api/safe_points.ts";
 import { splitAndScatter, splitAtKeys, type StoreSplit } from "./metadata/split.ts";
 import { PdStorage } from "./api/storage.ts";
@@ -202,7 +202,13 @@ export class Pd {
     const deadline = Deadline.after(settings.environment.clock, settings.connectTimeoutMs, options.signal);
     const given = options.transport ?? createHttp2Transport;
     const { transport, idleness, close } = await openTransport(settings, parsed.isTls === true, given);
-    const parts = { endpoints: parsed, settings, transport, running: new Running(idleness), onClose: close };
+    const parts = {
+      endpoints: parsed,
+      settings,
+      transport,
+      running: new InFlightCalls(idleness),
+      onClose: close,
+    };
     const core = await openPdCore(parts, deadline);
     const service = new PdService(core, options.keys ?? v1Codec("raw"));
     if (options.keys !== undefined) return new Pd(service);
@@ -302,12 +308,16 @@ export class Pd {
 
   /** Lists the PD members, including the leader. */
   members(options: CallOptions = {}): Promise<readonly PdMember[]> {
-    return this.#run("pd.members", options, async (call) => (await this.#core.link.askMembers(call)).members);
+    return this.#run(
+      "pd.members",
+      options,
+      async (call) => (await this.#core.link.loadMembers(call)).members,
+    );
   }
 
   /** Returns how PD's services are deployed. */
   clusterInfo(options: CallOptions = {}): Promise<PdClusterInfo> {
-    return this.#run("pd.clusterInfo", options, (call) => askClusterInfo(this.#core.link, call));
+    return this.#run("pd.clusterInfo", options, (call) => loadClusterInfo(this.#core.link, call));
   }
 
   /** Looks up the region that contains the key; undefined if PD has no such region yet. */
@@ -461,7 +471,7 @@ export class Pd {
    */
   mergeRegions(source: RegionId, target: RegionId, options: CallOptions = {}): Promise<void> {
     return this.#run("pd.mergeRegions", options, (call) =>
-      this.#http.operate({
+      this.#http.addOperator({
         name: "merge-region",
         source_region_id: checkId("source", source),
         target_region_id: checkId("target", target),
@@ -471,7 +481,7 @@ export class Pd {
   /** Transfers a region's leadership to a store. Resolves once PD has accepted the request. */
   moveLeader(regionId: RegionId, storeId: StoreId, options: CallOptions = {}): Promise<void> {
     return this.#run("pd.moveLeader", options, (call) =>
-      this.#http.operate({
+      this.#http.addOperator({
         name: "transfer-leader",
         region_id: checkId("regionId", regionId),
         to_store_id: checkId("storeId", storeId),

@@ -129,8 +129,8 @@ async function* namedChanges(
 
 function checkPath(path: string): string {
   if (typeof path === "string" && path.startsWith("/")) return path;
-  const seen = typeof path === "string" ? JSON.stringify(path) : nameOf(path);
-  throw new TypeError(`Cannot use ${seen} as a path: expected one that begins with "/"`);
+  const detail = typeof path === "string" ? JSON.stringify(path) : nameOf(path);
+  throw new TypeError(`Cannot use ${detail} as a path: expected one that begins with "/"`);
 }
 
 const CHANGE_NAMES = namesOf<PdConfigChange>({ name: true, value: true });

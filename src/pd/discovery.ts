@@ -24,15 +24,15 @@ export async function discover(
 ): Promise<Membership> {
   for (;;) {
     operation.attempts++;
-    const results = await members.askSeeds(operation.deadline);
+    const results = await members.querySeeds(operation.deadline);
     assertOneCluster(results, expectClusterId);
     const membership = results.find((result) => result.membership !== undefined)?.membership;
     if (membership !== undefined) return membership;
-    const error = summary(results, operation);
-    const isHopeless = results.every((result) =>
+    const error = discoveryError(results, operation);
+    const isFatal = results.every((result) =>
       isPermanent(result.error) || (!waitForPd && isAbsent(result.error))
     );
-    if (isHopeless) throw error;
+    if (isFatal) throw error;
     try {
       await waitBeforeRetry(operation, error);
     } catch (reason) {
@@ -68,7 +68,7 @@ function isAbsent(error: unknown): boolean {
   return error instanceof RpcError && error.isAbsent;
 }
 
-function summary(results: readonly SeedResult[], operation: Operation): TikvError {
+function discoveryError(results: readonly SeedResult[], operation: Operation): TikvError {
   const reasons = results.map(({ address, error }) => {
     const text = error instanceof Error ? error.message : String(error);
     const hint = isUnimplemented(error) ? " (it does not serve PD; is it the address of a store?)" : "";

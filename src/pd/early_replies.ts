@@ -9,7 +9,7 @@ import type { PdChannel } from "./connection/channel.ts";
  * Reads that are sent to every seed in parallel with member discovery, which saves a round trip if one of them is
  * the leader. The next call of the same method uses the response, so it must have the same request.
  */
-export class EarlyReplies {
+export class PrefetchedResponses {
   readonly #channel: PdChannel;
   readonly #scope: CallScope;
   readonly #replies = new Map<DescMethodUnary, ReadonlyMap<string, Promise<unknown>>>();
@@ -25,7 +25,7 @@ export class EarlyReplies {
     request: MessageInitShape<I>,
     { seeds, deadline }: { readonly seeds: readonly string[]; readonly deadline: Deadline },
   ): void {
-    const ask = (address: string): Promise<unknown> =>
+    const sendTo = (address: string): Promise<unknown> =>
       this.#scope.run(
         deadline,
         `call ${method.name} of PD`,
@@ -33,7 +33,7 @@ export class EarlyReplies {
       )
         // Followers reject the request. The regular call repeats it and reports any persistent error.
         .catch(() => undefined);
-    this.#replies.set(method, new Map(seeds.map((address) => [address, ask(address)])));
+    this.#replies.set(method, new Map(seeds.map((address) => [address, sendTo(address)])));
   }
 
   /** Returns the leader's response, once, and discards the others. It resolves to undefined after a failure. */

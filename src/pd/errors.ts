@@ -16,7 +16,7 @@ import type { HttpReply } from "../rpc/transport.ts";
 export type PdAction = "fail" | "wait" | "follow";
 
 /** The error in a PD response header. */
-export interface PdRefusal {
+export interface PdHeaderError {
   /** A `pdpb.ErrorType` value, possibly an unknown one. */
   readonly type: number;
   readonly message: string;
@@ -128,7 +128,7 @@ const ACTION_OF_CODE: Readonly<Record<number, PdAction>> = {
 };
 
 /** PD errors that can be recognized only by their message. */
-export type PdText =
+export type PdMessageKind =
   | "leader-changed"
   | "wrong-server"
   | "rolled-back"
@@ -140,19 +140,19 @@ export type PdText =
   | "keyspace-not-found"
   | "resource-group-not-found";
 
-interface TextRow {
+interface MessageRow {
   /** Alternative patterns; a pattern matches if the message contains all of its substrings. */
   readonly words: readonly (readonly string[])[];
   readonly action: PdAction;
   /** PD may have applied the request. */
-  readonly isDoubtful?: boolean | undefined;
+  readonly mayBeApplied?: boolean | undefined;
 }
 
 /**
  * Message patterns of errors without a specific code, in matching order. PD's Go client has a similar list
  * for leader changes (`client/errs/errno.go` at a186e0cc).
  */
-const TEXTS: Readonly<Record<PdText, TextRow>> = {
+const MESSAGES: Readonly<Record<PdMessageKind, MessageRow>> = {
   // First, because the message includes the group name, which could match another pattern. The resource
   // manager reports a keyspace without groups as nonexistent. The last pattern is from PD before 2025.
   "resource-group-not-found": {
@@ -189,7 +189,7 @@ const TEXTS: Readonly<Record<PdText, TextRow>> = {
   "storage-away": {
     words: [["[PD:etcd:"], ["etcdserver:"], ["context deadline exceeded"], ["context canceled"]],
     action: "follow",
-    isDoubtful: true,
+    mayBeApplied: true,
   },
   // The TSO or scheduling microservice has no primary.
   "service-away": {
@@ -202,31 +202,31 @@ const TEXTS: Readonly<Record<PdText, TextRow>> = {
 };
 
 /** Whether an error without a specific code matches a message pattern. */
-export function isPdText(error: unknown, about: PdText): boolean {
-  const text = vagueText(error);
-  return text !== "" && TEXTS[about].words.some((words) => words.every((word) => text.includes(word)));
+export function hasPdMessage(error: unknown, about: PdMessageKind): boolean {
+  const text = ambiguousMessage(error);
+  return text !== "" && MESSAGES[about].words.some((words) => words.every((word) => text.includes(word)));
 }
 
 /** Whether PD returned only a generic error code. */
 export function isUncoded(error: unknown): boolean {
-  return vagueText(error) !== "" && !(error instanceof RpcError && error.code !== GRPC.UNKNOWN);
+  return ambiguousMessage(error) !== "" && !(error instanceof RpcError && error.code !== GRPC.UNKNOWN);
 }
 
 /** Returns the first pattern row that matches the error, if any. */
-function textRowOf(error: unknown): TextRow | undefined {
-  const name = (Object.keys(TEXTS) as PdText[]).find((about) => isPdText(error, about));
-  return name === undefined ? undefined : TEXTS[name];
+function messageRowOf(error: unknown): MessageRow | undefined {
+  const name = (Object.keys(MESSAGES) as PdMessageKind[]).find((about) => hasPdMessage(error, about));
+  return name === undefined ? undefined : MESSAGES[name];
 }
 
 /** Returns the message of an error with an ambiguous code, or "" if the code is specific. */
-function vagueText(error: unknown): string {
+function ambiguousMessage(error: unknown): string {
   if (error instanceof PdError) return error.code === "UNKNOWN" ? error.message : "";
   if (error instanceof PdHttpError) return error.status === 500 ? error.message : "";
   if (!(error instanceof RpcError) || error.origin !== "peer") return "";
-  return VAGUE_CODES.has(error.code) ? error.message : "";
+  return AMBIGUOUS_CODES.has(error.code) ? error.message : "";
 }
 
-const VAGUE_CODES: ReadonlySet<number> = new Set<number>([
+const AMBIGUOUS_CODES: ReadonlySet<number> = new Set<number>([
   GRPC.UNKNOWN,
   // Also returned for a call forwarded to a former leader (`validatePDForwardedHost` in `server/forward.go`).
   GRPC.INVALID_ARGUMENT,
@@ -239,27 +239,27 @@ const CODE_OF_TYPE: ReadonlyMap<number, PdErrorCode> = new Map(
 );
 
 /** Converts a header error to a `PdError`; undefined if the response succeeded. */
-export function errorOfRefusal(
-  refusal: PdRefusal | undefined,
+export function errorOfHeader(
+  error: PdHeaderError | undefined,
   about: { readonly method: string; readonly address: string },
 ): PdError | undefined {
-  if (refusal === undefined || refusal.type === ErrorType.OK) return undefined;
+  if (error === undefined || error.type === ErrorType.OK) return undefined;
   // Treat an unrecognized type as UNKNOWN.
-  const code = CODE_OF_TYPE.get(refusal.type) ?? "UNKNOWN";
-  const said = refusal.message === "" ? code : `${code}: ${refusal.message}`;
-  return new PdError(code, `RPC error (${about.method} to ${about.address}): PD returned ${said}`);
+  const code = CODE_OF_TYPE.get(error.type) ?? "UNKNOWN";
+  const detail = error.message === "" ? code : `${code}: ${error.message}`;
+  return new PdError(code, `RPC error (${about.method} to ${about.address}): PD returned ${detail}`);
 }
 
 /** Parses the JSON body of an HTTP response. Throws on an error status or invalid JSON. */
-export function answerOfHttp(
+export function parseHttpResponse(
   { status, body }: HttpReply,
   about: { readonly method: string; readonly address: string },
 ): unknown {
   const text = new TextDecoder().decode(body).trim();
   const what = `RPC error (${about.method} to ${about.address})`;
-  let answer: unknown;
+  let response: unknown;
   try {
-    answer = text === "" ? undefined : parseBigJson(text);
+    response = text === "" ? undefined : parseBigJson(text);
   } catch (cause) {
     if (status < 300) {
       // PD acknowledges some updates in plain text.
@@ -268,17 +268,17 @@ export function answerOfHttp(
     }
     // The HTTP router's response to an unknown route, as opposed to a missing resource.
     const isUnknown = status === 404 && text === "404 page not found";
-    const seen = isUnknown ? "PD does not support this request" : `PD returned ${status}: ${text}`;
-    throw new PdHttpError(status, `${what}: ${seen}`, isUnknown ? "unsupported" : undefined);
+    const detail = isUnknown ? "PD does not support this request" : `PD returned ${status}: ${text}`;
+    throw new PdHttpError(status, `${what}: ${detail}`, isUnknown ? "unsupported" : undefined);
   }
-  if (status < 300) return answer;
-  const said = typeof answer === "string" ? answer : text;
-  throw new PdHttpError(status, `${what}: PD returned ${status}${said === "" ? "" : `: ${said}`}`);
+  if (status < 300) return response;
+  const detail = typeof response === "string" ? response : text;
+  throw new PdHttpError(status, `${what}: PD returned ${status}${detail === "" ? "" : `: ${detail}`}`);
 }
 
 /** Classifies the error of one attempt. */
 export function actionOf(error: unknown): PdAction {
-  const text = textRowOf(error);
+  const text = messageRowOf(error);
   if (text !== undefined) return text.action;
   if (error instanceof PdError) return error.action;
   if (error instanceof PdHttpError) return ACTION_OF_STATUS[error.status] ?? "fail";
@@ -310,16 +310,16 @@ export function isUnreachable(error: unknown): boolean {
 }
 
 /** Whether a write that failed with this error may still have been applied. */
-export function mayHaveHappened(error: unknown): boolean {
-  if (textRowOf(error)?.isDoubtful === true) return true;
+export function mayHaveApplied(error: unknown): boolean {
+  if (messageRowOf(error)?.mayBeApplied === true) return true;
   if (error instanceof PdHttpError) return error.status === 502 || error.status === 504;
   if (!(error instanceof RpcError)) return false;
   if (error.origin !== "peer") return error.isMaybeExecuted;
-  return error.code in ACTION_OF_CODE && !REFUSED_UNREAD.has(error.code);
+  return error.code in ACTION_OF_CODE && !NOT_EXECUTED_CODES.has(error.code);
 }
 
 /** PD returns these codes before it processes the request. */
-const REFUSED_UNREAD: ReadonlySet<number> = new Set<number>([
+const NOT_EXECUTED_CODES: ReadonlySet<number> = new Set<number>([
   GRPC.UNAVAILABLE,
   GRPC.RESOURCE_EXHAUSTED,
   GRPC.NOT_FOUND,
@@ -330,7 +330,7 @@ export function withPdKind(error: unknown): unknown {
   if (!(error instanceof RpcError) || error.origin !== "peer" || error.code !== GRPC.FAILED_PRECONDITION) {
     return error;
   }
-  if (isPdText(error, "wrong-server")) return error;
+  if (hasPdMessage(error, "wrong-server")) return error;
   return new TikvError("cluster-mismatch", `${error.message}: the address belongs to another cluster`, {
     cause: error,
     context: error.context,

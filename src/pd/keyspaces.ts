@@ -53,8 +53,8 @@ export class PdKeyspaces {
   /** Changes a keyspace's state; PD rejects invalid transitions. */
   setState(id: number, state: PdKeyspaceState, options: CallOptions = {}): Promise<PdKeyspace> {
     return this.#run("pd.keyspaces.setState", options, (call) => {
-      if (!STATES.includes(state)) {
-        throw new RangeError(`Cannot use "${state}" as a state: expected one of ${STATES.join(", ")}`);
+      if (!STATE_NAMES.includes(state)) {
+        throw new RangeError(`Cannot use "${state}" as a state: expected one of ${STATE_NAMES.join(", ")}`);
       }
       return this.#calls.update(checkKeyspaceId(id), state, call);
     });
@@ -65,7 +65,7 @@ function checkKeyspaceId(id: number): number {
   return checkNumber("id", id, { min: 0, max: MAX_ID, isWhole: true });
 }
 
-const STATES: readonly string[] = [
+const STATE_NAMES: readonly string[] = [
   "enabled",
   "disabled",
   "archived",

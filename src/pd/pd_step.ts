@@ -16,7 +16,7 @@ export async function pdStep<T>(
   try {
     return await work({ operation: step, deadline: step.deadline });
   } catch (error) {
-    if (step.doubt !== undefined) operation.markUndetermined(step.doubt);
+    if (step.uncertainty !== undefined) operation.markUndetermined(step.uncertainty);
     throw error;
   } finally {
     operation.join(step);

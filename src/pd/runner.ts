@@ -43,7 +43,7 @@ export function runnerOf(
       environment,
       observer,
       times,
-      tracing: tracer?.ofParts,
+      tracing: tracer?.nested,
     });
     let failure: unknown;
     running?.enter();
@@ -52,9 +52,9 @@ export function runnerOf(
       const call = () => work({ deadline, operation }, checked);
       const attributes = { "db.system.name": "tikv", "db.operation.name": name };
       return withJsonWithin(
-        await (tracer?.ofParts === undefined
+        await (tracer?.nested === undefined
           ? call()
-          : tracer.run(name, { isWhole: true, isCall: true, attributes, work: call })),
+          : tracer.run(name, { isRoot: true, isClient: true, attributes, work: call })),
       );
     } catch (error) {
       failure = operation.fail(error);

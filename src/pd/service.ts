@@ -3,7 +3,7 @@
 import * as compact from "../../gen/compact.ts";
 import { withCallerFrames } from "../async/operation/caller_frames.ts";
 import type { Deadline } from "../async/time/deadline.ts";
-import type { Running } from "../async/operation/in_flight_calls.ts";
+import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import type { Transport } from "../rpc/transport.ts";
 import { discover } from "./discovery.ts";
 import type { PdSupport } from "./metadata/meta.ts";
@@ -11,19 +11,19 @@ import type { PdSettings } from "./options.ts";
 import type { PdAddresses } from "./connection/address.ts";
 import { StorageCalls } from "./api/storage_calls.ts";
 import { headerOf, PdLink } from "./connection/link.ts";
-import { ServiceMode } from "./microservices/service_mode.ts";
+import { ServiceModeCache } from "./microservices/service_mode.ts";
 import { RESOURCE_MANAGERS, ROUTERS, ServiceNodes } from "./microservices/service_nodes.ts";
 import { TsoSource } from "./tso/source.ts";
 import { SnapshotBounds } from "./api/safe_points.ts";
 import { Tso } from "./tso/tso.ts";
 
 /** The dependencies of a PD client. */
-export interface PdParts {
+export interface PdCoreOptions {
   readonly endpoints: PdAddresses;
   readonly settings: PdSettings;
   readonly transport: Transport;
   /** Counts in-flight public calls, and rejects new ones during shutdown. */
-  readonly running?: Running | undefined;
+  readonly running?: InFlightCalls | undefined;
   /** The caller looks up this keyspace and the service mode as soon as the client is open. */
   readonly prefetchKeyspace?: string | undefined;
   /** Runs last on close, and if opening fails. */
@@ -34,11 +34,11 @@ export interface PdParts {
 export interface PdCore {
   readonly settings: PdSettings;
   readonly link: PdLink;
-  readonly mode: ServiceMode;
+  readonly mode: ServiceModeCache;
   /** Returns the keyspace's TSO client, which its views share. */
   timestampsOf(keyspaceId: number): Tso;
   readonly bounds: SnapshotBounds;
-  readonly running: Running | undefined;
+  readonly running: InFlightCalls | undefined;
   readonly storage: StorageCalls;
   /** The resource manager microservice, if deployed. */
   readonly resourceManagers: ServiceNodes;
@@ -47,7 +47,7 @@ export interface PdCore {
 }
 
 /** Discovers the PD leader. Everything else is initialized on first use. */
-export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<PdCore> {
+export async function openPdCore(parts: PdCoreOptions, deadline: Deadline): Promise<PdCore> {
   const { settings, endpoints, transport } = parts;
   const isTls = endpoints.isTls ?? settings.tls !== undefined;
   if (!isTls && settings.tls !== undefined) {
@@ -63,7 +63,7 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
     controlTransport: settings.controlTransport,
     environment: idleness?.environment ?? settings.environment,
     observe: settings.observe,
-    tracing: settings.tracer?.ofParts,
+    tracing: settings.tracer?.nested,
     maxResponseBytes: settings.maxResponseBytes,
     pdTimeoutMs: settings.pdTimeoutMs,
     tsoFollowerProxy: settings.tsoFollowerProxy,
@@ -76,7 +76,7 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
   const operation = link.operation("connect", deadline);
   try {
     deadline.throwIfExpired("connect to PD");
-    sendEarly(link, parts, deadline);
+    prefetch(link, parts, deadline);
     link.members.start(await discover(link.members, operation, settings));
     // The prefetched responses may predate this leader's election.
     if (operation.attempts > 1) link.early.clear();
@@ -86,7 +86,7 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
     throw withCallerFrames(operation.fail(error));
   }
   idleness?.touch();
-  const mode = new ServiceMode(link);
+  const mode = new ServiceModeCache(link);
   const storage = new StorageCalls(link);
   const resourceManagers = new ServiceNodes(link, { mode, storage, kind: RESOURCE_MANAGERS });
   const timestamps = new Map<number, Tso>();
@@ -125,7 +125,7 @@ export async function openPdCore(parts: PdParts, deadline: Deadline): Promise<Pd
  * discovery only if the user has given it. The HTTP lookup needs none, but it also returns a keyspace whose regions
  * are not split yet, which PD hides from clients on purpose.
  */
-function sendEarly(link: PdLink, parts: PdParts, deadline: Deadline): void {
+function prefetch(link: PdLink, parts: PdCoreOptions, deadline: Deadline): void {
   const { prefetchKeyspace: name, endpoints, settings: { expectClusterId, pdTimeoutMs } } = parts;
   if (name === undefined || expectClusterId === undefined) return;
   const options = { seeds: endpoints.addresses, deadline: deadline.within(pdTimeoutMs) };

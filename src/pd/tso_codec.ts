@@ -4,7 +4,7 @@
 import { Reader } from "../bytes/reader.ts";
 import { Writer } from "../bytes/writer.ts";
 import type { PdHeader } from "./connection/link.ts";
-import type { PdRefusal } from "./errors.ts";
+import type { PdHeaderError } from "./errors.ts";
 
 /** The fields of a request to the TSO microservice. */
 export interface ServiceTsoRequest {
@@ -21,7 +21,7 @@ export interface TsoReply {
   readonly clusterId: bigint;
   /** The keyspace group; 0 from PD. */
   readonly groupId: number;
-  readonly refusal: PdRefusal | undefined;
+  readonly refusal: PdHeaderError | undefined;
   readonly count: number;
   readonly physicalMs: bigint;
   /** The largest logical counter of the batch. */
@@ -65,7 +65,7 @@ export function decodeTsoResponse(bytes: Uint8Array): TsoReply {
   const reply = {
     clusterId: 0n,
     groupId: 0,
-    refusal: undefined as PdRefusal | undefined,
+    refusal: undefined as PdHeaderError | undefined,
     count: 0,
     physicalMs: 0n,
     logical: 0n,
@@ -78,7 +78,7 @@ export function decodeTsoResponse(bytes: Uint8Array): TsoReply {
       while (reader.pos < reader.end) {
         const inner = reader.tag();
         if (inner === (1 << 3 | VARINT)) reply.clusterId = reader.varint64();
-        else if (inner === (2 << 3 | LENGTH)) reply.refusal = readRefusal(reader);
+        else if (inner === (2 << 3 | LENGTH)) reply.refusal = readHeaderError(reader);
         else if (inner === (4 << 3 | VARINT)) reply.groupId = reader.varint32() >>> 0;
         else reader.skip(inner);
       }
@@ -102,7 +102,7 @@ export function decodeTsoResponse(bytes: Uint8Array): TsoReply {
   return reply;
 }
 
-function readRefusal(reader: Reader): PdRefusal {
+function readHeaderError(reader: Reader): PdHeaderError {
   const outer = reader.enter();
   let type = 0;
   let message = "";

@@ -5,7 +5,7 @@ import type { Operation } from "../async/operation/operation.ts";
 import { noObserver, type Observer } from "../observe/events.ts";
 
 /** A batch that has received its response. */
-export interface TimestampAnswer {
+export interface CompletedBatch {
   readonly address: string;
   readonly sentAt: number;
   readonly waiters: readonly { readonly startedAt: number; readonly operation: Operation | undefined }[];
@@ -14,12 +14,12 @@ export interface TimestampAnswer {
 }
 
 /** Emits the `timestamps` and `slow-timestamp` events. */
-export class TimestampTimes {
+export class TsoLatency {
   readonly #observe: Observer;
   readonly #clock: Clock;
   #slow = 0;
   #longestMs = 0;
-  #toldAt = -Infinity;
+  #reportedAt = -Infinity;
 
   constructor(observe: Observer, clock: Clock) {
     this.#observe = observe;
@@ -27,7 +27,7 @@ export class TimestampTimes {
   }
 
   /** Records a batch when its response arrives. */
-  note({ address, sentAt, waiters, isFirst }: TimestampAnswer): void {
+  record({ address, sentAt, waiters, isFirst }: CompletedBatch): void {
     if (this.#observe === noObserver) return;
     const now = this.#clock.now();
     const durationMs = now - sentAt;
@@ -39,9 +39,9 @@ export class TimestampTimes {
     if (durationMs <= SLOW_MS || isFirst) return;
     this.#slow++;
     this.#longestMs = Math.max(this.#longestMs, durationMs);
-    if (now < this.#toldAt + PAUSE_MS) return;
+    if (now < this.#reportedAt + SLOW_EVENT_INTERVAL_MS) return;
     this.#observe({ type: "slow-timestamp", address, durationMs: this.#longestMs, requests: this.#slow });
-    this.#toldAt = now;
+    this.#reportedAt = now;
     this.#slow = 0;
     this.#longestMs = 0;
   }
@@ -50,4 +50,4 @@ export class TimestampTimes {
 /** client-go's threshold for a slow TSO warning. */
 const SLOW_MS = 30;
 /** Rate-limits the event, since a distant PD is always slow. */
-const PAUSE_MS = 60_000;
+const SLOW_EVENT_INTERVAL_MS = 60_000;

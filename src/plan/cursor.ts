@@ -20,7 +20,7 @@ export interface CursorScope {
  * @param key the last key, without the view's prefix
  */
 export function encodeCursor(scope: CursorScope, key: Uint8Array): string {
-  const body = concatBytes(VERSION, markOf(scope), key);
+  const body = concatBytes(VERSION, fingerprintOf(scope), key);
   let binary = "";
   for (const byte of concatBytes(body, checksumOf(body))) binary += String.fromCharCode(byte);
   return btoa(binary).replaceAll("+", "-").replaceAll("/", "_").replace(/=+$/, "");
@@ -37,19 +37,19 @@ export function decodeCursor(scope: CursorScope, cursor: unknown): Uint8Array {
   const bytes = bytesOf(cursor);
   const end = bytes.length - CHECK_BYTES;
   const body = bytes.subarray(0, Math.max(0, end));
-  const isWhole = body.length > MARK_BYTES && isEqual(checksumOf(body), bytes.subarray(end));
-  if (!isWhole || body[0] !== VERSION[0]) {
+  const isIntact = body.length > FINGERPRINT_BYTES && isEqual(checksumOf(body), bytes.subarray(end));
+  if (!isIntact || body[0] !== VERSION[0]) {
     throw new RangeError('Cannot use "cursor": it is damaged, expected the string returned with a page');
   }
-  if (!isEqual(markOf(scope), body.subarray(1, 1 + MARK_BYTES))) {
+  if (!isEqual(fingerprintOf(scope), body.subarray(1, 1 + FINGERPRINT_BYTES))) {
     throw new RangeError(
       'Cannot use "cursor": it belongs to a scan with another range or direction',
     );
   }
-  return body.subarray(1 + MARK_BYTES);
+  return body.subarray(1 + FINGERPRINT_BYTES);
 }
 
-function markOf({ range, isReverse }: CursorScope): Uint8Array {
+function fingerprintOf({ range, isReverse }: CursorScope): Uint8Array {
   // The length prefix makes the concatenation of the bounds unambiguous.
   const length = `${isReverse ? "-" : "+"}${range.start.length}:`;
   return checksumOf(concatBytes(new TextEncoder().encode(length), range.start, range.end));
@@ -79,5 +79,5 @@ function isEqual(a: Uint8Array, b: Uint8Array): boolean {
 }
 
 const VERSION = Uint8Array.of(1);
-const MARK_BYTES = 4;
+const FINGERPRINT_BYTES = 4;
 const CHECK_BYTES = 4;

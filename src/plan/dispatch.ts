@@ -7,16 +7,16 @@ import type { KeyRange } from "../bytes/key_range.ts";
 import type { Region } from "../region/cache/region.ts";
 import { type RegionRequest, type RequestOptions, STALE } from "../region/send.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
-import { runParts } from "./run.ts";
+import { runShards } from "./run.ts";
 import { ItemsSource } from "./part_source.ts";
 import {
-  cutAtBuckets,
-  cutByBytes,
+  batchByBytes,
   halvesOf,
-  type RangePart,
+  type RangeShard,
   type RegionSource,
   shardItems,
   shardRange,
+  splitAtBuckets,
 } from "./shard.ts";
 
 /** Sends requests to a region. Implemented by `RegionSender` and its wrappers. */
@@ -86,16 +86,16 @@ export async function sendItems<T, I, O>(
   operation: Operation,
 ): Promise<void> {
   const { keyOf, most, sizeOf = one, request, take } = work;
-  const cut = (items: readonly T[]) => cutByBytes(items, sizeOf, most);
-  await runParts(new ItemsSource({ ...work, regions, sizeOf }), async ({ region, items }, ofPart) => {
+  const cut = (items: readonly T[]) => batchByBytes(items, sizeOf, most);
+  await runShards(new ItemsSource({ ...work, regions, sizeOf }), async ({ region, items }, child) => {
     let reply: O | typeof STALE;
     try {
-      reply = await sender.send(region, request(items), ofPart);
+      reply = await sender.send(region, request(items), child);
     } catch (error) {
-      if (ofPart.deadline.isAbortReason(error)) throw error;
+      if (child.deadline.isAbortReason(error)) throw error;
       return halvesOf({ region, items }, error);
     }
-    if (reply === STALE) return await shardItems(items, { regions, operation: ofPart, keyOf, cut });
+    if (reply === STALE) return await shardItems(items, { regions, operation: child, keyOf, cut });
     take(reply, items);
     return undefined;
   }, { operation, concurrency });
@@ -121,15 +121,15 @@ export async function sendRange<I, O>(
   { range, isByBucket = false, request, take }: RangeWork<I, O>,
   operation: Operation,
 ): Promise<void> {
-  const all: RangePart = { region: undefined, range };
-  await runParts([all], async (part, ofPart) => {
-    const reply = part.region === undefined
+  const all: RangeShard = { region: undefined, range };
+  await runShards([all], async (shard, child) => {
+    const reply = shard.region === undefined
       ? STALE
-      : await sender.send(part.region, request(part.range), ofPart);
+      : await sender.send(shard.region, request(shard.range), child);
     // Reshard only this subrange; the others are in flight or done.
     if (reply === STALE) {
-      const parts = await shardRange(part.range, regions, ofPart);
-      return isByBucket ? parts.flatMap(cutAtBuckets) : parts;
+      const shards = await shardRange(shard.range, regions, child);
+      return isByBucket ? shards.flatMap(splitAtBuckets) : shards;
     }
     take(reply);
     return undefined;

@@ -9,7 +9,7 @@ export type EntryFormat = "txn" | ApiVersionName;
  * Returns the largest value that fits in a Raft entry together with the key and TiKV's overhead. It assumes
  * the smallest request header and 1PC, so it never rejects a value that a store would accept.
  */
-export function mostValueBytes(
+export function maxValueLength(
   keyBytes: number,
   { format, maxEntryBytes }: { readonly format: EntryFormat; readonly maxEntryBytes: number },
 ): number {

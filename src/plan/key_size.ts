@@ -10,7 +10,7 @@ import type { Settings } from "../config/settings.ts";
  * locks: stores do not limit the keys of reads.
  */
 export function assertKeySize(settings: Settings, key: Uint8Array, mode: KeyMode = "raw"): Uint8Array {
-  const limit = mostKeyBytes(settings, mode);
+  const limit = maxKeyLength(settings, mode);
   if (key.length <= limit) return key;
   const shown = shortKey(key, settings.revealKeys);
   const reason = mode === "txn" ? ` is ${settings.maxKeyBytes}, which applies after key encoding` : "";
@@ -24,7 +24,7 @@ export function assertKeySize(settings: Settings, key: Uint8Array, mode: KeyMode
  * The length of the longest user key that stores accept. They measure a transactional key in its memcomparable
  * encoding: 9 bytes for every 8, with at least one byte of padding (`sched_txn_command` in `src/storage/mod.rs`).
  */
-export function mostKeyBytes(
+export function maxKeyLength(
   { maxKeyBytes, apiVersion }: Pick<Settings, "maxKeyBytes" | "apiVersion">,
   mode: KeyMode,
 ): number {

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Operation } from "../async/operation/operation.ts";
-import { Pace } from "../async/time/time_slice.ts";
+import { TimeSlicer } from "../async/time/time_slice.ts";
 import type { Region } from "../region/cache/region.ts";
-import type { PartSource } from "./run.ts";
-import type { ItemsPart, RegionSource } from "./shard.ts";
+import type { ShardSource } from "./run.ts";
+import type { ItemsShard, RegionSource } from "./shard.ts";
 
 export interface ItemsSourceOptions<T> {
   readonly regions: RegionSource;
@@ -23,52 +23,52 @@ export interface ItemsSourceOptions<T> {
  * Lazily batches items by region and size, so that the first requests are in flight before a long list is
  * fully processed.
  */
-export class ItemsSource<T> implements PartSource<ItemsPart<T>> {
+export class ItemsSource<T> implements ShardSource<ItemsShard<T>> {
   readonly #options: ItemsSourceOptions<T>;
   /** The partly filled batch of each region. */
-  readonly #open = new Map<Region, OpenPart<T>>();
+  readonly #open = new Map<Region, OpenBatch<T>>();
   #seen = 0;
-  isOver = false;
+  isDone = false;
 
   constructor(options: ItemsSourceOptions<T>) {
     this.#options = options;
   }
 
   /** Returns the next batches; at least one unless the items are exhausted. */
-  async next(operation: Operation): Promise<ItemsPart<T>[]> {
+  async next(operation: Operation): Promise<ItemsShard<T>[]> {
     const { items } = this.#options;
-    if (this.#seen === 0 && items.length > WINDOW) await this.#locateSome(operation);
-    const pace = new Pace(operation.deadline.clock);
+    if (this.#seen === 0 && items.length > WINDOW) await this.#warmCache(operation);
+    const slicer = new TimeSlicer(operation.deadline.clock);
     for (;;) {
-      const parts = await this.#sort(this.#take(), operation);
+      const shards = await this.#group(this.#take(), operation);
       if (this.#seen === items.length) {
-        this.isOver = true;
-        for (const [region, { items }] of this.#open) parts.push({ region, items });
-        return parts;
+        this.isDone = true;
+        for (const [region, { items }] of this.#open) shards.push({ region, items });
+        return shards;
       }
-      if (parts.length > 0) return parts;
-      if (pace.isOver(WINDOW)) await pace.next();
+      if (shards.length > 0) return shards;
+      if (slicer.isExpired(WINDOW)) await slicer.next();
       operation.deadline.throwIfExpired("send a batch");
     }
   }
 
   /** Adds items to their regions' batches, and returns the batches that became full. */
-  async #sort(items: readonly T[], operation: Operation): Promise<ItemsPart<T>[]> {
+  async #group(items: readonly T[], operation: Operation): Promise<ItemsShard<T>[]> {
     if (items.length === 0) return [];
     const { regions, keyOf, sizeOf, most } = this.#options;
-    const full: ItemsPart<T>[] = [];
+    const full: ItemsShard<T>[] = [];
     for (const { region, indexes } of await regions.groupKeys(items.map(keyOf), operation)) {
-      let part = this.#open.get(region);
+      let batch = this.#open.get(region);
       for (const index of indexes) {
         const item = items[index] as T;
         const size = sizeOf(item);
-        if (part !== undefined && part.size + size > most) {
-          full.push({ region, items: part.items });
-          part = undefined;
+        if (batch !== undefined && batch.size + size > most) {
+          full.push({ region, items: batch.items });
+          batch = undefined;
         }
-        if (part === undefined) this.#open.set(region, part = { items: [], size: 0 });
-        part.items.push(item);
-        part.size += size;
+        if (batch === undefined) this.#open.set(region, batch = { items: [], size: 0 });
+        batch.items.push(item);
+        batch.size += size;
       }
     }
     return full;
@@ -85,7 +85,7 @@ export class ItemsSource<T> implements PartSource<ItemsPart<T>> {
   }
 
   /** Warms the region cache from a sample of the list, so that each window need not wait for a lookup. */
-  async #locateSome(operation: Operation): Promise<void> {
+  async #warmCache(operation: Operation): Promise<void> {
     const { regions, items, keyOf } = this.#options;
     const step = items.length / SAMPLES;
     const some = Array.from({ length: SAMPLES }, (_, index) => keyOf(items[Math.floor(index * step)] as T));
@@ -93,7 +93,7 @@ export class ItemsSource<T> implements PartSource<ItemsPart<T>> {
   }
 }
 
-interface OpenPart<T> {
+interface OpenBatch<T> {
   readonly items: T[];
   size: number;
 }

@@ -17,10 +17,10 @@ import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { Command } from "../rpc/commands/table.ts";
 import type { CallOptions } from "../types.ts";
 import { collect, type Merge } from "./merge.ts";
-import { runParts } from "./run.ts";
+import { runShards } from "./run.ts";
 import { serverError } from "./server_error.ts";
 import { runOperation, type Session } from "./session.ts";
-import { cutByCount, shardItems, shardRange } from "./shard.ts";
+import { batchByCount, shardItems, shardRange } from "./shard.ts";
 
 /** A plan that has a request but no target yet. */
 export interface PlanStart<I, O> {
@@ -100,17 +100,17 @@ export function createPlan<I, O>(
   }
   const common = copyTree(body);
   // The caller's types guarantee that the two partial bodies form a complete one.
-  const whole = (rest: Partial<I>): I => ({ ...common, ...copyTree(rest) }) as I;
+  const mergeBody = (rest: Partial<I>): I => ({ ...common, ...copyTree(rest) }) as I;
   const plan = (target: Target<O>): Plan<O, O[]> =>
     new PlanBuilder(context, { command, target }, planDefaults(collect<O>()));
   return {
     toRegionsOf: (range, bodyOf) =>
-      plan(regionsTarget(context, { command, range: toRange(range), bodyOf, whole })),
+      plan(regionsTarget(context, { command, range: toRange(range), bodyOf, mergeBody })),
     toKeys: (keys, bodyOf) => {
       const distinct = [...new KeySet([...keys].map(toOwnBytes))];
-      return plan(keysTarget(context, { command, keys: distinct, bodyOf, whole }));
+      return plan(keysTarget(context, { command, keys: distinct, bodyOf, mergeBody }));
     },
-    toStores: () => plan(storesTarget(context, { command, body: whole({}) })),
+    toStores: () => plan(storesTarget(context, { command, body: mergeBody({}) })),
   };
 }
 
@@ -128,13 +128,13 @@ function descriptorOf<I, O>(given: Command<I, O>): Descriptor<I, O> {
 }
 
 /** One request of a plan, and how to reshard it after a region error. */
-interface Part<O> {
+interface PlanShard<O> {
   /** Absent for a range whose regions have not been looked up yet. */
   readonly send?: ((operation: Operation) => Promise<O | typeof STALE>) | undefined;
-  again(operation: Operation): Promise<readonly Part<O>[]>;
+  again(operation: Operation): Promise<readonly PlanShard<O>[]>;
 }
 
-type Target<O> = (operation: Operation) => Promise<readonly Part<O>[]>;
+type Target<O> = (operation: Operation) => Promise<readonly PlanShard<O>[]>;
 
 interface PlanOptions<O, A> {
   readonly isRetried: boolean;
@@ -148,26 +148,26 @@ function planDefaults<O, A>(merge: Merge<A, O>): PlanOptions<O, A> {
 
 class PlanBuilder<O, A> implements Plan<O, A> {
   readonly #context: PlanContext;
-  readonly #what: { readonly command: Descriptor<unknown, O>; readonly target: Target<O> };
+  readonly #request: { readonly command: Descriptor<unknown, O>; readonly target: Target<O> };
   readonly #options: PlanOptions<O, A>;
 
   constructor(
     context: PlanContext,
-    what: { readonly command: Descriptor<unknown, O>; readonly target: Target<O> },
+    request: { readonly command: Descriptor<unknown, O>; readonly target: Target<O> },
     options: PlanOptions<O, A>,
   ) {
     this.#context = context;
-    this.#what = what;
+    this.#request = request;
     this.#options = options;
   }
 
   retryRegionErrors(): Plan<O, A> {
-    return new PlanBuilder(this.#context, this.#what, { ...this.#options, isRetried: true });
+    return new PlanBuilder(this.#context, this.#request, { ...this.#options, isRetried: true });
   }
 
   concurrency(parts: number): Plan<O, A> {
     checkNumber("concurrency", parts, { min: 1, max: Number.MAX_SAFE_INTEGER, isWhole: true });
-    return new PlanBuilder(this.#context, this.#what, { ...this.#options, parts });
+    return new PlanBuilder(this.#context, this.#request, { ...this.#options, parts });
   }
 
   merge<B>(initial: B, step: (result: B, reply: O) => B): Plan<O, B> {
@@ -175,21 +175,21 @@ class PlanBuilder<O, A> implements Plan<O, A> {
       throw new TypeError(`Cannot merge with ${nameOf(step)}: expected a function`);
     }
     const merge: Merge<B, O> = { initial: () => initial, step };
-    return new PlanBuilder(this.#context, this.#what, { ...this.#options, merge });
+    return new PlanBuilder(this.#context, this.#request, { ...this.#options, merge });
   }
 
   async run(options?: CallOptions): Promise<A> {
     checkCallOptions(options);
     const { session, defaults } = this.#context;
-    const { command, target } = this.#what;
+    const { command, target } = this.#request;
     const { isRetried, merge, parts } = this.#options;
     const concurrency = parts ?? session.routing.concurrency;
     let result = merge.initial();
     await runOperation(session, { name: `plan.${command.name}`, options, defaults }, async (operation) => {
-      await runParts(await target(operation), async (part, ofPart) => {
-        if (part.send === undefined) return await part.again(ofPart);
-        const reply = await part.send(ofPart).catch((error: unknown) => {
-          throw ofPart.deadline.isAbortReason(error) ? error : withHint(command, error);
+      await runShards(await target(operation), async (shard, child) => {
+        if (shard.send === undefined) return await shard.again(child);
+        const reply = await shard.send(child).catch((error: unknown) => {
+          throw child.deadline.isAbortReason(error) ? error : withHint(command, error);
         });
         if (reply !== STALE) {
           const text = textErrorOf(reply);
@@ -199,7 +199,7 @@ class PlanBuilder<O, A> implements Plan<O, A> {
           result = merge.step(result, own);
           return undefined;
         }
-        if (isRetried) return await part.again(ofPart);
+        if (isRetried) return await shard.again(child);
         throw new TikvError(
           "region-unavailable",
           `Cannot send ${command.name}: its region has split or moved, ` +
@@ -219,48 +219,48 @@ function withHint({ unsupportedReason: hint }: Descriptor<unknown, unknown>, err
 
 function regionsTarget<I, O>(
   { session }: PlanContext,
-  { command, range, bodyOf, whole }: {
+  { command, range, bodyOf, mergeBody }: {
     readonly command: Descriptor<I, O>;
     readonly range: KeyRange;
     readonly bodyOf: (range: KeyRange) => Partial<I>;
-    readonly whole: (rest: Partial<I>) => I;
+    readonly mergeBody: (rest: Partial<I>) => I;
   },
 ): Target<O> {
   const { regions, sender } = session.routing;
-  const partsOf = async (of: KeyRange, operation: Operation): Promise<Part<O>[]> => {
+  const shardsOf = async (of: KeyRange, operation: Operation): Promise<PlanShard<O>[]> => {
     const parts = await shardRange(of, regions, operation);
-    return parts.map(({ region, range: part }) => ({
+    return parts.map(({ region, range: shard }) => ({
       send: region === undefined
         ? undefined
         : (operation) =>
-          sender.send(region, sender.request(command, whole(bodyOf(copyTree(part)))), operation),
-      again: (operation) => partsOf(part, operation),
+          sender.send(region, sender.request(command, mergeBody(bodyOf(copyTree(shard)))), operation),
+      again: (operation) => shardsOf(shard, operation),
     }));
   };
-  return (operation) => partsOf(range, operation);
+  return (operation) => shardsOf(range, operation);
 }
 
 function keysTarget<I, O>(
   { session }: PlanContext,
-  { command, keys, bodyOf, whole }: {
+  { command, keys, bodyOf, mergeBody }: {
     readonly command: Descriptor<I, O>;
     readonly keys: readonly Uint8Array[];
     readonly bodyOf: (keys: readonly Uint8Array[]) => Partial<I>;
-    readonly whole: (rest: Partial<I>) => I;
+    readonly mergeBody: (rest: Partial<I>) => I;
   },
 ): Target<O> {
   const { regions, sender } = session.routing;
-  const partOf = (region: Region, items: readonly Uint8Array[]): Part<O> => ({
+  const shardOf = (region: Region, items: readonly Uint8Array[]): PlanShard<O> => ({
     send: (operation) =>
-      sender.send(region, sender.request(command, whole(bodyOf(copyTree(items)))), operation),
-    again: (operation) => partsOf(items, operation),
+      sender.send(region, sender.request(command, mergeBody(bodyOf(copyTree(items)))), operation),
+    again: (operation) => shardsOf(items, operation),
   });
-  const partsOf = async (of: readonly Uint8Array[], operation: Operation): Promise<Part<O>[]> => {
-    const cut = (items: readonly Uint8Array[]) => cutByCount(items, KEYS_PER_REQUEST);
+  const shardsOf = async (of: readonly Uint8Array[], operation: Operation): Promise<PlanShard<O>[]> => {
+    const cut = (items: readonly Uint8Array[]) => batchByCount(items, KEYS_PER_REQUEST);
     const parts = await shardItems(of, { regions, operation, keyOf: (key) => key, cut });
-    return parts.map(({ region, items }) => partOf(region, items));
+    return parts.map(({ region, items }) => shardOf(region, items));
   };
-  return (operation) => partsOf(keys, operation);
+  return (operation) => shardsOf(keys, operation);
 }
 
 function storesTarget<I, O>({ stores }: PlanContext, request: StoreRequest<I, O>): Target<O> {

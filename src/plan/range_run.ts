@@ -17,7 +17,7 @@ import { nameOf, utf8Encode } from "../bytes/utf8.ts";
 import * as schema from "../config/schema.ts";
 import type { CallOptions } from "../types.ts";
 import { decodeCursor, encodeCursor } from "./cursor.ts";
-import { runShares } from "./range_task.ts";
+import { runSubranges } from "./range_task.ts";
 import { runOperation, type Session, startOfLongCall } from "./session.ts";
 
 /** The work done by a task, for {@linkcode RangeTask.count}. */
@@ -163,22 +163,22 @@ export async function runOnRange(
           : Math.round(spentMs / regions * left),
       });
     };
-    await runShares(session.routing.regions, {
+    await runSubranges(session.routing.regions, {
       range,
       regionsPerTask,
       isByBucket: byBuckets,
       concurrency,
       lookUpMs: session.settings.timeoutMs,
-      work: async (share, { deadline }) => {
+      work: async (subrange, { deadline }) => {
         const stop = new AbortController();
         const release = deadline.onExpired(WHAT, (reason) => stop.abort(reason));
         let ofTask = { keys: 0, bytes: 0 };
         const task: RangeTask = {
-          ...share,
-          range: copyRange(share.range),
+          ...subrange,
+          range: copyRange(subrange.range),
           signal: stop.signal,
           count: (done) => {
-            const { keys, bytes } = TALLY.read("what is counted", done);
+            const { keys, bytes } = STATS.read("what is counted", done);
             ofTask = { keys: ofTask.keys + keys, bytes: ofTask.bytes + bytes };
           },
         };
@@ -191,8 +191,8 @@ export async function runOnRange(
         keys += ofTask.keys;
         bytes += ofTask.bytes;
       },
-      onDone: (share, upTo) => {
-        regions += share.regions;
+      onDone: (subrange, upTo) => {
+        regions += subrange.regions;
         tasks++;
         onProgress?.(progressAt(upTo === undefined ? undefined : cursorAt(upTo)));
       },
@@ -224,7 +224,7 @@ function restOf(whole: KeyRange, owner: Uint8Array, cursor: string): KeyRange {
 const WHAT = "work on a range";
 const OWNER_BYTES = 8;
 const amount = schema.number(0).default(0).orNull();
-const TALLY = schema.object<Partial<RangeStats>>({ keys: amount, bytes: amount });
+const STATS = schema.object<Partial<RangeStats>>({ keys: amount, bytes: amount });
 const RUN = schema.call<RangeRunOptions, Pick<RangeRunOptions, "concurrency">>({
   concurrency: schema.integer(1, 2 ** 16),
   regionsPerTask: schema.integer(1, 2 ** 20).default(1),

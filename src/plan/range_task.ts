@@ -5,17 +5,17 @@ import type { Operation } from "../async/operation/operation.ts";
 import { compareEnds, isEmptyRange, type KeyRange } from "../bytes/key_range.ts";
 import type { Region } from "../region/cache/region.ts";
 import { STALE, type Stale } from "../region/stale.ts";
-import { type PartSource, runParts } from "./run.ts";
-import { cutAtBuckets, type RangePart, type RegionSource, shardRange } from "./shard.ts";
+import { runShards, type ShardSource } from "./run.ts";
+import { type RangeShard, type RegionSource, shardRange, splitAtBuckets } from "./shard.ts";
 
 /** A subrange aligned to region or bucket boundaries. */
-export interface RangeShare {
+export interface Subrange {
   readonly range: KeyRange;
   /** Number of regions at lookup time. A region split by bucket counts towards its last subrange. */
   readonly regions: number;
 }
 
-export interface SharesWork {
+export interface SubrangeWork {
   readonly range: KeyRange;
   readonly regionsPerTask: number;
   /** Creates one subrange per bucket, if the region has buckets. Requires one region per task. */
@@ -23,28 +23,28 @@ export interface SharesWork {
   readonly concurrency: number;
   /** Timeout of each region lookup. */
   readonly lookUpMs: number;
-  readonly work: (share: RangeShare, operation: Operation) => Promise<void>;
+  readonly work: (subrange: Subrange, operation: Operation) => Promise<void>;
   /**
    * Called after each subrange with the key below which all work is done; undefined when the range is
    * complete.
    */
-  readonly onDone?: ((share: RangeShare, upTo: Uint8Array | undefined) => void) | undefined;
+  readonly onDone?: ((subrange: Subrange, upTo: Uint8Array | undefined) => void) | undefined;
 }
 
 /**
  * Runs the work for each subrange. The subranges cover each key exactly once, even across splits and merges.
  * The first failure cancels the rest.
  */
-export async function runShares(
+export async function runSubranges(
   regions: Pick<RegionSource, "locateRange">,
-  { work, onDone, concurrency, ...of }: SharesWork,
+  { work, onDone, concurrency, ...of }: SubrangeWork,
   operation: Operation,
 ): Promise<void> {
-  const source = new Shares(regions, { ...of, concurrency });
-  await runParts(source, async (share, ofPart) => {
-    await work(share, ofPart);
-    const upTo = source.finish(share);
-    onDone?.(share, upTo);
+  const source = new SubrangeSource(regions, { ...of, concurrency });
+  await runShards(source, async (subrange, child) => {
+    await work(subrange, child);
+    const upTo = source.finish(subrange);
+    onDone?.(subrange, upTo);
     return undefined;
   }, { operation, concurrency });
 }
@@ -61,67 +61,67 @@ export async function runByRegion(
   },
   operation: Operation,
 ): Promise<void> {
-  const whole: RangePart = { region: undefined, range };
-  await runParts([whole], async ({ region, range: part }, ofPart) => {
-    const done = region === undefined ? STALE : await work(region, part, ofPart);
-    return done === STALE ? await shardRange(part, regions, ofPart) : undefined;
+  const whole: RangeShard = { region: undefined, range };
+  await runShards([whole], async ({ region, range: part }, child) => {
+    const done = region === undefined ? STALE : await work(region, part, child);
+    return done === STALE ? await shardRange(part, regions, child) : undefined;
   }, { operation, concurrency: 1 });
 }
 
-class Shares implements PartSource<RangeShare> {
+class SubrangeSource implements ShardSource<Subrange> {
   readonly #regions: Pick<RegionSource, "locateRange">;
-  readonly #options: Omit<SharesWork, "work" | "onDone">;
+  readonly #options: Omit<SubrangeWork, "work" | "onDone">;
   /** Whether each subrange is done, in key order, starting at the first unfinished one. */
-  readonly #open = new Map<RangeShare, boolean>();
+  readonly #open = new Map<Subrange, boolean>();
   #at: Uint8Array;
   #doneUpTo: Uint8Array;
-  #isOver: boolean;
+  #isDone: boolean;
 
-  constructor(regions: Pick<RegionSource, "locateRange">, options: Omit<SharesWork, "work" | "onDone">) {
+  constructor(regions: Pick<RegionSource, "locateRange">, options: Omit<SubrangeWork, "work" | "onDone">) {
     this.#regions = regions;
     this.#options = options;
     this.#at = options.range.start;
     this.#doneUpTo = options.range.start;
-    this.#isOver = isEmptyRange(options.range);
+    this.#isDone = isEmptyRange(options.range);
   }
 
-  get isOver(): boolean {
-    return this.#isOver;
+  get isDone(): boolean {
+    return this.#isDone;
   }
 
-  async next(operation: Operation): Promise<readonly RangeShare[]> {
-    if (this.#isOver) return [];
+  async next(operation: Operation): Promise<readonly Subrange[]> {
+    if (this.#isDone) return [];
     const { range: { end }, regionsPerTask, isByBucket = false, concurrency, lookUpMs } = this.#options;
     const part = operation.fork({ deadline: operation.deadline.within(lookUpMs) });
     const limit = regionsPerTask * Math.min(concurrency, MAX_AHEAD);
     const found = await this.#regions.locateRange({ start: this.#at, end }, part, { limit });
-    const shares: RangeShare[] = [];
+    const subranges: Subrange[] = [];
     for (let index = 0; index < found.length; index += regionsPerTask) {
       const group = found.slice(index, index + regionsPerTask);
       const last = group.at(-1)?.end ?? end;
       const isLast = compareEnds(last, end) >= 0;
       const whole = { region: group[0], range: { start: this.#at, end: isLast ? end : last } };
-      const parts = isByBucket && group.length === 1 ? cutAtBuckets(whole) : [whole];
+      const parts = isByBucket && group.length === 1 ? splitAtBuckets(whole) : [whole];
       for (const [at, { range }] of parts.entries()) {
-        const share = { range, regions: at === parts.length - 1 ? group.length : 0 };
-        shares.push(share);
-        this.#open.set(share, false);
+        const subrange = { range, regions: at === parts.length - 1 ? group.length : 0 };
+        subranges.push(subrange);
+        this.#open.set(subrange, false);
       }
       this.#at = whole.range.end;
-      if (isLast) this.#isOver = true;
+      if (isLast) this.#isDone = true;
     }
-    return shares;
+    return subranges;
   }
 
   /** Marks a subrange as done. Returns the key below which all are done; undefined when none remain. */
-  finish(share: RangeShare): Uint8Array | undefined {
-    this.#open.set(share, true);
+  finish(subrange: Subrange): Uint8Array | undefined {
+    this.#open.set(subrange, true);
     for (const [first, isDone] of this.#open) {
       if (!isDone) break;
       this.#doneUpTo = first.range.end;
       this.#open.delete(first);
     }
-    return this.#isOver && this.#open.size === 0 ? undefined : this.#doneUpTo;
+    return this.#isDone && this.#open.size === 0 ? undefined : this.#doneUpTo;
   }
 }
 

@@ -5,11 +5,11 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import type { ExecDetailsV2 } from "../../gen/kvrpcpb_pb.ts";
 import * as compact from "../../gen/compact.ts";
 import {
-  type AnswerSize,
   type Consumption,
-  costOfAnswer,
   costOfRequest,
+  costOfResponse,
   type RequestSize,
+  type ResponseSize,
   sumOfCosts,
   wireConsumption,
 } from "../pd/resource_control/request_units.ts";
@@ -68,21 +68,21 @@ export function budgetedSender(
       const size = sizeOfRequest(region, request, zone);
       const cost = costOfRequest(weights, size);
       const { clock } = operation.environment;
-      const askedAt = clock.now();
-      const takeTurn = async (turn: Promise<void> | undefined): Promise<void> => {
-        if (turn === undefined) return;
+      const startedAt = clock.now();
+      const waitForTokens = async (wait: Promise<void> | undefined): Promise<void> => {
+        if (wait === undefined) return;
         try {
-          await operation.during("units", () => turn);
+          await operation.during("units", () => wait);
         } catch (error) {
-          const waitMs = clock.now() - askedAt;
+          const waitMs = clock.now() - startedAt;
           const none = { read: 0, write: 0, version2: 0, waitMs };
           observe({ type: "units", group: name, source: requestSource, ...none, isRefused: true });
           throw error;
         }
       };
       if (request.command.cost.endsLocks) budget.charge(cost);
-      else await takeTurn(budget.take(cost, operation));
-      const units = { read: cost.rRU, write: cost.wRU, version2: 0, waitMs: clock.now() - askedAt };
+      else await waitForTokens(budget.take(cost, operation));
+      const units = { read: cost.rRU, write: cost.wRU, version2: 0, waitMs: clock.now() - startedAt };
       request.units = units;
       const { storeId } = region.leader;
       const penalty = budget.penaltyAt(storeId);
@@ -94,18 +94,18 @@ export function budgetedSender(
       const before = records.length;
       const reply = await sender.send(region, request, operation);
       if (reply === STALE) {
-        budget.giveBack(cost);
+        budget.refund(cost);
         request.units = undefined;
         return reply;
       }
       const traffic = trafficOf(records.slice(before));
       const details = execDetailsOf(measuredOf(reply as MeasuredReply, records));
-      const rest: Consumption = costOfAnswer(weights, size, {
-        ...sizeOfAnswer(reply as Answer, { details, weights: version2, isWrite: size.isWrite }),
+      const rest: Consumption = costOfResponse(weights, size, {
+        ...sizeOfResponse(reply as ResponseData, { details, weights: version2, isWrite: size.isWrite }),
         otherZoneBytes: traffic.otherZoneSentBytes + traffic.otherZoneReceivedBytes,
       });
       budget.charge(rest);
-      budget.noteAnswer(storeId, sumOfCosts(cost, rest));
+      budget.onResponse(storeId, sumOfCosts(cost, rest));
       request.units = { ...units, read: units.read + rest.rRU, version2: rest.tikvRUV2 };
       observe({ type: "units", group: name, source: requestSource, ...request.units });
       return reply;
@@ -145,7 +145,7 @@ function sizeOfBody({ key, value, mutations, pairs, keys, primaryLock, secondari
 }
 
 /** The fields that carry data in any response. */
-interface Answer {
+interface ResponseData {
   readonly value?: Uint8Array;
   readonly previousValue?: Uint8Array;
   readonly data?: Uint8Array;
@@ -153,14 +153,14 @@ interface Answer {
   readonly kvs?: readonly Pair[];
 }
 
-function sizeOfAnswer(
-  reply: Answer,
+function sizeOfResponse(
+  reply: ResponseData,
   { details, weights, isWrite }: {
     readonly details: ExecDetailsV2 | undefined;
     readonly weights: Version2Weights;
     readonly isWrite: boolean;
   },
-): Omit<AnswerSize, "otherZoneBytes"> {
+): Omit<ResponseSize, "otherZoneBytes"> {
   const { scanDetailV2, timeDetailV2, timeDetail } = details ?? {};
   const data = sizeOf(reply.value) + sizeOf(reply.previousValue) + sizeOf(reply.data) +
     sizeOfPairs(reply.pairs) + sizeOfPairs(reply.kvs);

@@ -3,7 +3,7 @@
 import { CallTimes } from "../async/operation/call_times.ts";
 import { prefetch } from "../async/prefetch.ts";
 import type { Operation } from "../async/operation/operation.ts";
-import type { Running } from "../async/operation/in_flight_calls.ts";
+import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { compareEnds, intersect, isEmptyRange, keyAfter, type KeyRange } from "../bytes/key_range.ts";
 import { compareBytes } from "../bytes/compare.ts";
@@ -16,7 +16,7 @@ import { STALE } from "../region/send.ts";
 import type { Settings } from "../config/settings.ts";
 import type { Entry } from "../types.ts";
 import {
-  eitherOf,
+  anySignal,
   type InSpan,
   type OperationStart,
   type Session,
@@ -51,7 +51,7 @@ export interface PageCalls {
   readonly signal: AbortSignal | undefined;
   readonly startOperation: (signal: AbortSignal | undefined) => Operation;
   readonly inSpan?: InSpan | undefined;
-  readonly running?: Running | undefined;
+  readonly running?: InFlightCalls | undefined;
   readonly onPage?: ((operation: Operation, error: unknown) => void) | undefined;
   /** @default {"ahead"} */
   readonly timing?: PageTiming | undefined;
@@ -78,7 +78,7 @@ export function pageCallsOf(
     regions: session.routing.regions,
     pageBytes: scanPageBytes,
     timing,
-    signal: eitherOf(defaults.signal, options?.signal),
+    signal: anySignal(defaults.signal, options?.signal),
     inSpan: spanFor(session, name),
     running,
     startOperation: (signal) => {
@@ -114,9 +114,12 @@ export function scanPages<E extends PageEntry>(
 ): Pages<E> {
   const { signal, timing } = calls;
   if (timing === "on-demand") return new PageReader(scan, load, calls);
-  const leave = new AbortController();
-  const both = signal === undefined ? leave.signal : AbortSignal.any([signal, leave.signal]);
-  const pages = prefetch(new PageReader(scan, load, { ...calls, signal: both }), () => leave.abort(LEFT));
+  const stop = new AbortController();
+  const both = signal === undefined ? stop.signal : AbortSignal.any([signal, stop.signal]);
+  const pages = prefetch(
+    new PageReader(scan, load, { ...calls, signal: both }),
+    () => stop.abort(CLOSED_EARLY),
+  );
   return endWith(pages, signal);
 }
 
@@ -189,7 +192,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
         }
       } catch (error) {
         // The consumer exited early, which is not a failure.
-        if (error !== LEFT) onPage?.(operation, error);
+        if (error !== CLOSED_EARLY) onPage?.(operation, error);
         throw operation.fail(error);
       }
       onPage?.(operation, undefined);
@@ -320,9 +323,9 @@ class PageSize {
   }
 
   /** Halves the limit permanently. Returns false if it cannot shrink further. */
-  shrink(refused: number): boolean {
-    if (refused <= 1) return false;
-    this.#keys = Math.floor(refused / 2);
+  shrink(rejectedLimit: number): boolean {
+    if (rejectedLimit <= 1) return false;
+    this.#keys = Math.floor(rejectedLimit / 2);
     this.#ceiling = this.#keys;
     return true;
   }
@@ -331,4 +334,4 @@ class PageSize {
 const FIRST_PAGE_KEYS = 256;
 // client-go's largest page (`MaxRawKVScanLimit`), which stores are known to serve.
 const MAX_PAGE_KEYS = 10_240;
-const LEFT = new DOMException("The scan was closed early", "AbortError");
+const CLOSED_EARLY = new DOMException("The scan was closed early", "AbortError");

@@ -28,7 +28,7 @@ export function remainingRange<K extends KeyCodec<unknown>>(
   const hasCursor = cursor !== undefined && cursor !== null;
   if (after !== undefined) {
     if (hasCursor) throw new TypeError('Cannot use "after" and "cursor" together: expected one of them');
-    return { rest: behind(coding.encodeKey(after as KeyIn<K>), scope), scope };
+    return { rest: rangeAfter(coding.encodeKey(after as KeyIn<K>), scope), scope };
   }
   if (!hasCursor) return { rest: scope.range, scope };
   const key = coding.addPrefix(decodeCursor(scope, cursor));
@@ -36,11 +36,11 @@ export function remainingRange<K extends KeyCodec<unknown>>(
   if (!contains(scope.range, key)) {
     throw new RangeError('Cannot use "cursor": its key is outside of the range');
   }
-  return { rest: behind(key, scope), scope };
+  return { rest: rangeAfter(key, scope), scope };
 }
 
 /** Returns the remaining range after a key, in the scan direction. */
-function behind(key: Uint8Array, { range, isReverse }: CursorScope): KeyRange {
+function rangeAfter(key: Uint8Array, { range, isReverse }: CursorScope): KeyRange {
   // Nothing precedes the empty key, and an empty end would mean unbounded.
   if (isReverse && key.length === 0) return NOTHING;
   const rest = isReverse ? { start: EMPTY, end: key } : { start: keyAfter(key), end: EMPTY };

@@ -108,14 +108,14 @@ export class ScanResult<T> implements AsyncIterable<T> {
    * awaited.
    */
   #run<R>(work: () => Promise<R>): Promise<R> {
-    const told = async (): Promise<R> => {
+    const withFrames = async (): Promise<R> => {
       try {
         return await work();
       } catch (error) {
         throw withCallerFrames(error);
       }
     };
-    return this.#runWhole === undefined ? told() : this.#runWhole(told);
+    return this.#runWhole === undefined ? withFrames() : this.#runWhole(withFrames);
   }
 }
 

@@ -2,7 +2,7 @@
 
 import { type ErrorKind, TikvError } from "../errors.ts";
 
-interface KnownText {
+interface KnownError {
   /** Substrings of the message, in Rust's `Display` and `Debug` forms. */
   readonly texts: readonly string[];
   readonly kind: ErrorKind;
@@ -17,7 +17,7 @@ interface KnownText {
  * TiKV); all others have the kind `server`. Scans and batch gets put the `Debug` form into a pair. Transient
  * errors, and those that leave a write undetermined, are handled earlier, in `region/failure/reply_error.ts`.
  */
-const KNOWN_TEXTS: readonly KnownText[] = [
+const KNOWN_ERRORS: readonly KnownError[] = [
   {
     texts: ["ttl is not enabled", "TtlNotEnabled"],
     kind: "unsupported",
@@ -66,7 +66,7 @@ const KNOWN_TEXTS: readonly KnownText[] = [
 
 /** Converts the error string of a response to a `TikvError`. */
 export function serverError(method: string, text: string): TikvError {
-  const known = KNOWN_TEXTS.find(({ texts }) => texts.some((part) => text.includes(part)));
+  const known = KNOWN_ERRORS.find(({ texts }) => texts.some((part) => text.includes(part)));
   if (known === undefined) {
     return new TikvError("server", `${method} failed: the store returned "${text}"`, {
       context: { method },

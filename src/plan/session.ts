@@ -4,10 +4,10 @@ import { CallTimes } from "../async/operation/call_times.ts";
 import { withCallerFrames } from "../async/operation/caller_frames.ts";
 import { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
-import { ownSignal } from "../async/own_signal.ts";
-import type { Running } from "../async/operation/in_flight_calls.ts";
+import { nativeSignal } from "../async/own_signal.ts";
+import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import type { Tracing } from "../async/operation/tracing.ts";
-import type { Turnstile } from "../async/turnstile.ts";
+import type { BurstLimiter } from "../async/turnstile.ts";
 import { type ErrorKind, kindOf, TikvError } from "../errors.ts";
 import { TRACING_CHANNELS } from "../observe/channels.ts";
 import { noObserver } from "../observe/events.ts";
@@ -22,14 +22,14 @@ export interface Session {
   readonly settings: Settings;
   /** Aborted when the client is closed, with a `closed` error as the reason. */
   readonly closing: AbortSignal;
-  readonly running?: Running | undefined;
+  readonly running?: InFlightCalls | undefined;
   /** Its calls belong to work that was already admitted, so they may run while the client drains. */
   readonly isBegun?: boolean | undefined;
   /** Called for every operation; throws if the client's data mode forbids it. */
   readonly onUse?: (() => void) | undefined;
   /** The timings of the enclosing call. */
   readonly times?: CallTimes | undefined;
-  readonly turnstile?: Turnstile | undefined;
+  readonly turnstile?: BurstLimiter | undefined;
 }
 
 /** The name and options of a public call. */
@@ -52,7 +52,7 @@ export function startOfLongCall(
   const { timeoutMs, signal } = options ?? {};
   return {
     name,
-    options: { timeoutMs, signal: eitherOf(signal, closing) },
+    options: { timeoutMs, signal: anySignal(signal, closing) },
     defaults: { ...defaults, timeoutMs: defaults.timeoutMs ?? Infinity },
   };
 }
@@ -64,7 +64,7 @@ export function startOperation(session: Session, start: OperationStart): Operati
 }
 
 /** Returns the session for admitted work, such as a transaction; see {@linkcode Session.isAdmitted}. */
-export function sessionOfBegun<S extends Session>(session: S): S {
+export function admittedSession<S extends Session>(session: S): S {
   return { ...session, isBegun: true };
 }
 
@@ -85,13 +85,13 @@ export function begin(session: Session, { name, options, defaults }: OperationSt
     if (options.timeoutMs !== undefined) timeoutMs = checkTimeout("timeoutMs", options.timeoutMs);
     if (options.signal !== undefined) {
       checkSignal(options.signal);
-      signal = eitherOf(signal, options.signal);
+      signal = anySignal(signal, options.signal);
     }
   }
   if (signal?.aborted) throw signal.reason;
   const { environment, observe: observer, tracer, lockBackoffMs } = settings;
   const deadline = Deadline.after(environment.clock, timeoutMs, signal);
-  const tracing = tracer?.ofParts;
+  const tracing = tracer?.nested;
   return new Operation(name, {
     deadline,
     environment,
@@ -112,7 +112,7 @@ export function runOperation<T>(
   const { observe, slowCallMs } = session.settings;
   // A copy, because V8 would pretenure the caller's literal.
   if (observe === noObserver) return perform(session, { ...start }, work);
-  return told(
+  return observeCall(
     session,
     start.name,
     () => slowCallMs === Infinity ? perform(session, start, work) : performTimed(session, start, work),
@@ -149,7 +149,7 @@ async function performTimed<T>(
 }
 
 /** Runs the work and emits a `call` event with its duration and outcome. */
-export async function told<T>(
+export async function observeCall<T>(
   { settings }: Pick<Session, "settings">,
   operation: string,
   work: () => Promise<T>,
@@ -202,7 +202,7 @@ async function workOf<T>(operation: Operation, work: (operation: Operation) => P
  * Runs a public call that consists of several operations. It is admitted once, and `close()` waits for all of
  * it.
  */
-export async function runWhole<S extends Session, T>(
+export async function runCompound<S extends Session, T>(
   session: S,
   name: string,
   work: (session: S) => Promise<T>,
@@ -211,7 +211,7 @@ export async function runWhole<S extends Session, T>(
   if (session.isBegun !== true) running?.assertOpen(name);
   running?.enter();
   try {
-    return await work(sessionOfBegun(session));
+    return await work(admittedSession(session));
   } finally {
     running?.leave();
   }
@@ -224,7 +224,7 @@ export type InSpan = <T>(work: () => Promise<T>) => Promise<T>;
 export function spanFor({ settings }: Pick<Session, "settings">, name: string): InSpan | undefined {
   const { tracer, keyspace } = settings;
   const channel = name === "transaction" ? TRACING_CHANNELS.transaction : TRACING_CHANNELS.command;
-  if (!channel.isHeard) return tracer === undefined ? undefined : spanOf(tracer, name, keyspace);
+  if (!channel.isActive) return tracer === undefined ? undefined : spanOf(tracer, name, keyspace);
   const message = { operation: name, keyspace };
   if (tracer === undefined) return (work) => channel.run(message, work);
   const inSpan = spanOf(tracer, name, keyspace);
@@ -236,7 +236,7 @@ function spanOf(tracer: Tracing, name: string, keyspace: string | undefined): In
   const attributes: Record<string, string> = { "db.system.name": "tikv", "db.operation.name": name };
   if (keyspace !== undefined) attributes["db.namespace"] = keyspace;
   const spanName = keyspace === undefined ? name : `${name} ${keyspace}`;
-  return (work) => tracer.run(spanName, { isWhole: true, isCall: true, attributes, work });
+  return (work) => tracer.run(spanName, { isRoot: true, isClient: true, attributes, work });
 }
 
 /** Merges nested defaults: the inner timeout wins, and both signals apply. */
@@ -244,13 +244,13 @@ export function narrowDefaults(outer: CallOptions, { timeoutMs, signal }: CallOp
   checkSignal(signal);
   return {
     timeoutMs: timeoutMs === undefined ? outer.timeoutMs : checkTimeout("timeoutMs", timeoutMs),
-    signal: eitherOf(outer.signal, signal),
+    signal: anySignal(outer.signal, signal),
   };
 }
 
 /** Combines two optional signals. */
-export function eitherOf(a: AbortSignal | undefined, b: AbortSignal | undefined): AbortSignal | undefined {
-  const ownA = ownSignal(a);
-  const ownB = ownSignal(b);
+export function anySignal(a: AbortSignal | undefined, b: AbortSignal | undefined): AbortSignal | undefined {
+  const ownA = nativeSignal(a);
+  const ownB = nativeSignal(b);
   return ownA === undefined || ownB === undefined ? ownA ?? ownB : AbortSignal.any([ownA, ownB]);
 }

@@ -30,13 +30,13 @@ export interface RegionSource {
 }
 
 /** The items of one request to one region. */
-export interface ItemsPart<T> {
+export interface ItemsShard<T> {
   readonly region: Region;
   readonly items: readonly T[];
 }
 
 /** A subrange within one region, or a remainder whose regions have not been looked up. */
-export interface RangePart {
+export interface RangeShard {
   readonly region: Region | undefined;
   readonly range: KeyRange;
 }
@@ -53,12 +53,12 @@ export interface ShardItemsOptions<T> {
 export async function shardItems<T>(
   items: readonly T[],
   { regions, operation, keyOf, cut }: ShardItemsOptions<T>,
-): Promise<ItemsPart<T>[]> {
+): Promise<ItemsShard<T>[]> {
   if (items.length === 0) return [];
   const groups = await regions.groupKeys(items.map(keyOf), operation);
   return groups.flatMap(({ region, indexes }) => {
     const ofRegion = indexes.map((index) => items[index] as T);
-    return cut(ofRegion).map((part) => ({ region, items: part }));
+    return cut(ofRegion).map((batch) => ({ region, items: batch }));
   });
 }
 
@@ -70,77 +70,77 @@ export async function shardRange(
   range: KeyRange,
   regions: RegionSource,
   operation: Operation,
-): Promise<RangePart[]> {
+): Promise<RangeShard[]> {
   if (isEmptyRange(range)) return [];
   const found = await regions.locateRange(range, operation, { limit: WINDOW });
-  const parts: RangePart[] = [];
+  const shards: RangeShard[] = [];
   let { start } = range;
   for (const region of found) {
     const { end } = region;
-    if (compareEnds(end, range.end) >= 0) return [...parts, { region, range: { start, end: range.end } }];
+    if (compareEnds(end, range.end) >= 0) return [...shards, { region, range: { start, end: range.end } }];
     // Not from the region's own start: after a merge, it overlaps a stale region before it.
-    parts.push({ region, range: { start, end } });
+    shards.push({ region, range: { start, end } });
     start = end;
   }
-  return [...parts, { region: undefined, range: { start, end: range.end } }];
+  return [...shards, { region: undefined, range: { start, end: range.end } }];
 }
 
 /**
  * Splits a shard at its region's bucket boundaries, if any. Stores keep buckets for regions of several
  * gigabytes, too much to read in one request.
  */
-export function cutAtBuckets({ region, range }: RangePart): RangePart[] {
+export function splitAtBuckets({ region, range }: RangeShard): RangeShard[] {
   if (region?.buckets === undefined) return [{ region, range }];
-  const parts: RangePart[] = [];
+  const shards: RangeShard[] = [];
   let { start } = range;
   for (;;) {
     const { end } = region.bucketOf(start);
     if (compareEnds(end, range.end) >= 0) break;
-    parts.push({ region, range: { start, end } });
+    shards.push({ region, range: { start, end } });
     start = end;
   }
-  return [...parts, { region, range: { start, end: range.end } }];
+  return [...shards, { region, range: { start, end: range.end } }];
 }
 
 /** Splits a list into batches of at most `limit` items. */
-export function cutByCount<T>(items: readonly T[], limit: number): readonly (readonly T[])[] {
+export function batchByCount<T>(items: readonly T[], limit: number): readonly (readonly T[])[] {
   if (items.length <= limit) return [items];
-  const pieces: T[][] = [];
-  for (let at = 0; at < items.length; at += limit) pieces.push(items.slice(at, at + limit));
-  return pieces;
+  const batches: T[][] = [];
+  for (let at = 0; at < items.length; at += limit) batches.push(items.slice(at, at + limit));
+  return batches;
 }
 
 /**
  * Splits a list into batches of at most `limitBytes`; a larger item gets a batch to itself. Unlike in
  * client-go, the last item never overshoots the limit, since the batch could then exceed the Raft entry size.
  */
-export function cutByBytes<T>(
+export function batchByBytes<T>(
   items: readonly T[],
   sizeOf: (item: T) => number,
   limitBytes: number,
 ): readonly (readonly T[])[] {
-  const pieces: T[][] = [];
-  let piece: T[] = [];
+  const batches: T[][] = [];
+  let batch: T[] = [];
   let bytes = 0;
   for (const item of items) {
     const size = sizeOf(item);
-    if (piece.length > 0 && bytes + size > limitBytes) {
-      pieces.push(piece);
-      piece = [];
+    if (batch.length > 0 && bytes + size > limitBytes) {
+      batches.push(batch);
+      batch = [];
       bytes = 0;
     }
-    piece.push(item);
+    batch.push(item);
     bytes += size;
   }
-  if (piece.length > 0) pieces.push(piece);
-  return pieces;
+  if (batch.length > 0) batches.push(batch);
+  return batches;
 }
 
 /**
  * Splits a batch in half after a `too-large` error. Rethrows other errors, and if the batch has a single
  * item.
  */
-export function halvesOf<T>({ region, items }: ItemsPart<T>, error: unknown): readonly ItemsPart<T>[] {
+export function halvesOf<T>({ region, items }: ItemsShard<T>, error: unknown): readonly ItemsShard<T>[] {
   if (items.length < 2 || !TikvError.is(error) || error.kind !== "too-large") throw error;
   const middle = items.length >> 1;
   return [items.slice(0, middle), items.slice(middle)].map((half) => ({ region, items: half }));

@@ -29,12 +29,12 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
       // Include offline stores, which still hold data and replicate it, as client-go's GC does
       // (`tikv/gc.go`).
       const stores = (await options.stores(operation)).filter((store) => !isTiFlash(store));
-      const silent = stores.find(({ address }) => address === "");
-      if (silent === undefined) return stores;
+      const unaddressed = stores.find(({ address }) => address === "");
+      if (unaddressed === undefined) return stores;
       throw new TikvError(
         "region-unavailable",
-        `Cannot reach every store: PD has no address for store ${silent.id}`,
-        { context: { storeId: silent.id } },
+        `Cannot reach every store: PD has no address for store ${unaddressed.id}`,
+        { context: { storeId: unaddressed.id } },
       );
     },
     async send<I, O>(
@@ -68,13 +68,13 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
           ...attributesOfServer(store.address),
           "tikv.store.id": `${store.id}`,
         };
-        return by.run(command.name, { isCall: true, attributes, work: call });
+        return by.run(command.name, { isClient: true, attributes, work: call });
       };
       try {
         const reply = await (tracing === undefined ? call() : traced(tracing));
         return api.decodeReply(command, reply);
       } catch (error) {
-        const isLost = operation.deadline.isAbortReason(error) || isDoubtful(error);
+        const isLost = operation.deadline.isAbortReason(error) || mayHaveApplied(error);
         if (command.isWrite && isLost) operation.markUndetermined("open");
         throw error;
       }
@@ -83,7 +83,7 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
 }
 
 /** True unless the error proves that the request was not executed. */
-function isDoubtful(error: unknown): boolean {
+function mayHaveApplied(error: unknown): boolean {
   return !(typeof error === "object" && error !== null && "isMaybeExecuted" in error &&
     error.isMaybeExecuted === false);
 }

@@ -8,7 +8,7 @@ import {
   checkBoolean,
   checkFunction,
   checkNames,
-  checkText,
+  checkString,
   namesOf,
 } from "../config/checks.ts";
 import type { MemoryNetwork } from "../rpc/memory/transport.ts";
@@ -288,7 +288,7 @@ export function planOf(options: PlaygroundOptions): PlaygroundPlan {
       ? 0
       : checkInteger(`services.${name}`, services[name] ?? fallback, { min: 0, max: MAX_SERVERS });
   const base = options.environment ?? systemEnvironment;
-  const dataDir = checkText("dataDir", options.dataDir);
+  const dataDir = checkString("dataDir", options.dataDir);
   if (dataDir === "") throw new RangeError("Cannot start a playground: dataDir is empty, expected a path");
   checkFunction("onStorageError", options.onStorageError);
   return {
@@ -320,7 +320,7 @@ export function planOf(options: PlaygroundOptions): PlaygroundPlan {
     maxTsAction: oneOf("maxTsAction", options.maxTsAction ?? "panic", ["panic", "error", "log"]),
     version,
     pdVersion: REPORTED[version].pd,
-    storeVersion: checkText("storeVersion", options.storeVersion) ?? REPORTED[version].store,
+    storeVersion: checkString("storeVersion", options.storeVersion) ?? REPORTED[version].store,
     feedIntervalMs: checkInteger("feedIntervalMs", options.feedIntervalMs ?? 1_000, {
       min: 1,
       max: 86_400_000,

@@ -8,7 +8,7 @@ import { isEmptyRange, type KeyRange } from "../bytes/key_range.ts";
 import { copyTree } from "../bytes/ownership.ts";
 import { type Routing, sendRange } from "../plan/dispatch.ts";
 import { assertKeySize } from "../plan/key_size.ts";
-import { runParts } from "../plan/run.ts";
+import { runShards } from "../plan/run.ts";
 import { shardRange } from "../plan/shard.ts";
 import type { Region } from "../region/cache/region.ts";
 import { STALE } from "../region/send.ts";
@@ -95,7 +95,7 @@ export async function callPlugin(
   const { sender, concurrency } = routing;
   const replies: PluginReply[] = [];
   const all: RangeBatch = { region: undefined, ranges };
-  await runParts([all], async (part, batchOperation) => {
+  await runShards([all], async (part, batchOperation) => {
     if (part.region === undefined) return await groupByRegion(part.ranges, routing, batchOperation);
     const request = sender.request(COMMANDS.RawCoprocessor, {
       coprName: plugin,

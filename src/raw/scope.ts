@@ -4,10 +4,10 @@ import type { Operation } from "../async/operation/operation.ts";
 import { shortKey } from "../bytes/redact.ts";
 import { TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
-import { mostValueBytes } from "../plan/entry_size.ts";
+import { maxValueLength } from "../plan/entry_size.ts";
 import { assertKeySize } from "../plan/key_size.ts";
 import { namedSender } from "../plan/resource_group.ts";
-import { narrowDefaults, runOperation, type Session, sessionOfBegun } from "../plan/session.ts";
+import { admittedSession, narrowDefaults, runOperation, type Session } from "../plan/session.ts";
 import type { CallOptions } from "../types.ts";
 import { checkTtl } from "./options.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
@@ -71,7 +71,7 @@ function inGroup(session: Session, resourceGroup: string): Session {
 /** A scan created before the client closes may still fetch its remaining pages. */
 export function scopeOfScan(scope: RawScope): RawScope {
   const { session } = scope;
-  return session.running?.isShut === true ? scope : { ...scope, session: sessionOfBegun(session) };
+  return session.running?.isClosed === true ? scope : { ...scope, session: admittedSession(session) };
 }
 
 /** Runs a public call as an operation with the view's defaults. */
@@ -92,7 +92,7 @@ export function assertEntrySize(scope: RawScope, key: Uint8Array, value: Uint8Ar
   assertKeySize(settings, key);
   const { apiVersion: format, maxEntryBytes, revealKeys } = settings;
   const size = key.length + value.length;
-  const limit = Math.min(maxEntryBytes, key.length + mostValueBytes(key.length, { format, maxEntryBytes }));
+  const limit = Math.min(maxEntryBytes, key.length + maxValueLength(key.length, { format, maxEntryBytes }));
   if (size <= limit) return;
   const reason = size > maxEntryBytes
     ? `${maxEntryBytes} ("maxEntryBytes")`

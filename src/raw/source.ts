@@ -7,7 +7,7 @@ import type { KeyMap } from "../bytes/key_map.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import { checkCallOptions } from "../config/checks.ts";
 import { assertKeySize } from "../plan/key_size.ts";
-import { runParts } from "../plan/run.ts";
+import { runShards } from "../plan/run.ts";
 import {
   entriesOf,
   type LoadPage,
@@ -87,7 +87,7 @@ export async function scanRanges(
   operation: Operation,
 ): Promise<Entry[][]> {
   const parts = scans.map((scan) => ({ scan, entries: [] as Entry[] }));
-  await runParts(parts, async ({ scan, entries }, rangeOperation) => {
+  await runShards(parts, async ({ scan, entries }, rangeOperation) => {
     const calls = pageCallsWithin(scope.session, rangeOperation);
     for await (const page of scanPages(scan, loaderOf(scope, scan), calls)) entries.push(...page);
     return undefined;

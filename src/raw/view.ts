@@ -12,7 +12,7 @@ import {
 } from "../codec/coding.ts";
 import { TikvError } from "../errors.ts";
 import { checkCallOptions } from "../config/checks.ts";
-import { eitherOf, runWhole } from "../plan/session.ts";
+import { anySignal, runCompound } from "../plan/session.ts";
 import { TypedReader } from "../plan/typed_reader.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import type { PrefixIn, PutEntry, RawView } from "./api.ts";
@@ -86,7 +86,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     const source = sourceOf(entries);
     const name = "raw.load";
     const { onProgress, timeoutMs, signal } = options ?? {};
-    return await runWhole(this.#scope.session, name, async (session) => {
+    return await runCompound(this.#scope.session, name, async (session) => {
       const scope = { ...this.#scope, session };
       return await loadEntries({
         source,
@@ -97,7 +97,7 @@ export class BaseView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
             work: (operation) => putValues(scope, batch, operation),
           }),
         onProgress,
-        signal: eitherOf(eitherOf(scope.defaults.signal, signal), session.closing),
+        signal: anySignal(anySignal(scope.defaults.signal, signal), session.closing),
       });
     });
   }

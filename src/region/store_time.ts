@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { ExecDetailsV2, WriteDetail } from "../../gen/kvrpcpb_pb.ts";
-import type { PastSpan } from "../async/operation/tracing.ts";
+import type { FinishedSpan } from "../async/operation/tracing.ts";
 
 /**
  * Converts `ExecDetailsV2` to a span tree with client-go's span names. TiKV reports only durations, so as in
@@ -10,7 +10,7 @@ import type { PastSpan } from "../async/operation/tracing.ts";
 export function storeTimeOf(
   { timeDetailV2: ns, timeDetail: ms, scanDetailV2: scan, writeDetail: write }: ExecDetailsV2,
   respondedAt: number,
-): PastSpan | undefined {
+): FinishedSpan | undefined {
   const waitMs = ns === undefined ? Number(ms?.waitWallTimeMs ?? 0n) : msOf(ns.waitWallTimeNs);
   const readMs = ns === undefined ? Number(ms?.processWallTimeMs ?? 0n) : msOf(ns.processWallTimeNs);
   const parts: readonly Phase[] = [
@@ -99,8 +99,8 @@ function durationOf(parts: readonly Phase[]): number {
 }
 
 /** Omits phases with zero duration. */
-function spanOf(whole: Phase, startedAt: number): PastSpan {
-  const parts: PastSpan[] = [];
+function spanOf(whole: Phase, startedAt: number): FinishedSpan {
+  const parts: FinishedSpan[] = [];
   let at = startedAt;
   let latest = startedAt;
   for (const part of whole.parts ?? []) {

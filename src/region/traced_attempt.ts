@@ -19,7 +19,7 @@ function traced<I, O>(tracing: Tracing, options: SenderOptions, sent: RegionAtte
   const { request, operation } = sent;
   let unsent: { readonly error: unknown } | undefined;
   const response = tracing.run(request.command.name, {
-    isCall: true,
+    isClient: true,
     attributes: { ...attributesOf(sent), "tikv.attempt": operation.attempts + 1 },
     work: (span) => {
       if (span.isRecorded) request.records ??= [];

@@ -22,7 +22,7 @@ export function startInBackground(
   work: (operation: Operation) => Promise<void>,
 ): Promise<void> {
   const { environment, observe: observer, tracer } = session.settings;
-  const tracing = tracer?.ofParts;
+  const tracing = tracer?.nested;
   const name = OPERATION_NAMES[kind];
   let finish: () => void = () => {};
   const done = new Promise<void>((resolve) => finish = resolve);

@@ -5,14 +5,14 @@ import type { Operation } from "../async/operation/operation.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import { TikvError } from "../errors.ts";
 import { ItemsSource, type ItemsSourceOptions } from "../plan/part_source.ts";
-import { type PartWork, runParts } from "../plan/run.ts";
-import { cutByBytes, type ItemsPart, shardItems } from "../plan/shard.ts";
+import { runShards, type ShardWork } from "../plan/run.ts";
+import { batchByBytes, type ItemsShard, shardItems } from "../plan/shard.ts";
 import { STALE, type Stale } from "../region/stale.ts";
 import { COMMIT_LIMITS } from "./limits.ts";
 import type { TxnIdentity } from "./identity.ts";
 
 /** The keys of one request. */
-export type RegionKeys = ItemsPart<Uint8Array>;
+export type RegionKeys = ItemsShard<Uint8Array>;
 
 /** Sends one batch. Returns `STALE` if the keys must be regrouped by region. */
 export type SendKeys = (batch: RegionKeys, operation: Operation) => Promise<Stale | undefined>;
@@ -36,7 +36,7 @@ function groupKeys(
   operation: Operation,
 ): Promise<RegionKeys[]> {
   const { regions, keyOf, most, sizeOf } = batchingOf(txn);
-  return shardItems(keys, { regions, operation, keyOf, cut: (group) => cutByBytes(group, sizeOf, most) });
+  return shardItems(keys, { regions, operation, keyOf, cut: (group) => batchByBytes(group, sizeOf, most) });
 }
 
 /**
@@ -49,7 +49,7 @@ export async function sendKeys(
   { operation, send }: { readonly operation: Operation; readonly send: SendKeys },
 ): Promise<void> {
   let failure: { readonly error: unknown } | undefined;
-  const work: PartWork<RegionKeys> = async (batch, child) => {
+  const work: ShardWork<RegionKeys> = async (batch, child) => {
     try {
       const reply = await send(batch, child);
       return reply === STALE ? await groupKeys(txn, batch.items, child) : undefined;
@@ -61,7 +61,7 @@ export async function sendKeys(
     }
   };
   const { concurrency } = txn.session.routing;
-  await runParts(new ItemsSource({ items: keys, ...batchingOf(txn) }), work, { operation, concurrency });
+  await runShards(new ItemsSource({ items: keys, ...batchingOf(txn) }), work, { operation, concurrency });
   if (failure !== undefined) throw failure.error;
 }
 

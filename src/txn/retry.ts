@@ -2,7 +2,7 @@
 // The call that runs a transaction again until it is committed or there is no use in it.
 
 import { fittingWaitMs, nextWaitMs } from "../async/operation/backoff.ts";
-import { noteCallers } from "../async/operation/caller_frames.ts";
+import { markThrownByCaller } from "../async/operation/caller_frames.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import { KeySet } from "../bytes/key_map.ts";
 import { YOUNG } from "../bytes/young_array.ts";
@@ -130,7 +130,7 @@ async function runBody<H, T>(
     try {
       return await body(attempt.handle);
     } catch (error) {
-      noteCallers(error);
+      markThrownByCaller(error);
       throw error;
     } finally {
       isRunning = false;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Operation } from "../async/operation/operation.ts";
-import { runOperation, sessionOfBegun } from "../plan/session.ts";
+import { admittedSession, runOperation } from "../plan/session.ts";
 import { Instant } from "../async/instant.ts";
 import { YOUNG } from "../bytes/young_array.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
@@ -50,7 +50,7 @@ export class Transactions {
 
   constructor(parts: TransactionsParts, defaults: CallOptions) {
     this.#parts = parts;
-    this.#begun = sessionOfBegun(parts.session);
+    this.#begun = admittedSession(parts.session);
     this.#defaults = defaults;
     this.#queue = parts.session.keyQueue ?? new KeyQueue(parts.session.settings.environment.clock);
   }

@@ -4,7 +4,7 @@
 import { Deadline } from "../../src/async/time/deadline.ts";
 import { Operation } from "../../src/async/operation/operation.ts";
 import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
-import type { ClientParts } from "../../src/client/layers.ts";
+import type { ClientLayers } from "../../src/client/layers.ts";
 import type { ClientOptions } from "../../src/config/client_options.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
 import { sendToKey } from "../../src/plan/dispatch.ts";
@@ -38,7 +38,7 @@ interface Bodies {
 
 /** A client with what it has sent. */
 export interface Watched {
-  readonly parts: ClientParts;
+  readonly parts: ClientLayers;
   readonly txns: Transactions;
   readonly events: ClientEvent[];
   /** Everything that was sent to stores, in order. */

@@ -5,7 +5,7 @@ import { type KeyError, Op } from "../../gen/kvrpcpb_pb.ts";
 import { Deadline } from "../../src/async/time/deadline.ts";
 import { Operation } from "../../src/async/operation/operation.ts";
 import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
-import { assemble, type ClientParts } from "../../src/client/layers.ts";
+import { assemble, type ClientLayers } from "../../src/client/layers.ts";
 import type { ClientOptions } from "../../src/config/client_options.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
 import { sendToKey } from "../../src/plan/dispatch.ts";
@@ -38,7 +38,7 @@ export interface LeftBehind {
 export class SnapshotWorld implements AsyncDisposable {
   readonly cluster: Playground;
   readonly clock: ManualClock;
-  readonly parts: ClientParts;
+  readonly parts: ClientLayers;
   readonly snapshotParts: SnapshotDependencies;
   /** Attempts of requests, in order. */
   readonly calls: InterceptedCall[];

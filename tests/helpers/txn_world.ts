@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // A playground for transactions, with clients whose parts a test can reach.
 
-import { assemble, type ClientParts } from "../../src/client/layers.ts";
+import { assemble, type ClientLayers } from "../../src/client/layers.ts";
 import { Deadline } from "../../src/async/time/deadline.ts";
 import { Operation } from "../../src/async/operation/operation.ts";
 import { utf8Decode } from "../../src/bytes/utf8.ts";
@@ -16,17 +16,17 @@ import { Transactions } from "../../src/txn/transactions.ts";
 export interface World extends AsyncDisposable {
   readonly cluster: Playground;
   readonly clock: ManualClock;
-  open(options?: ClientOptions): Promise<{ parts: ClientParts; txns: Transactions }>;
+  open(options?: ClientOptions): Promise<{ parts: ClientLayers; txns: Transactions }>;
 }
 
 export async function startWorld(options: PlaygroundOptions = {}): Promise<World> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ stores: 3, dataMode: "txn", clock, seed: 1, ...options });
-  const opened: ClientParts[] = [];
+  const opened: ClientLayers[] = [];
   return {
     cluster,
     clock,
-    async open(own = {}): Promise<{ parts: ClientParts; txns: Transactions }> {
+    async open(own = {}): Promise<{ parts: ClientLayers; txns: Transactions }> {
       const { pd, transport, environment } = cluster.connectOptions();
       const settings = resolveSettings({ environment, ...own });
       const deadline = Deadline.after(clock, 10_000);
@@ -42,7 +42,7 @@ export async function startWorld(options: PlaygroundOptions = {}): Promise<World
 }
 
 /** The keys of a world that are locked, in their order, as a client of it sees them. */
-export async function lockedKeys({ clock }: Pick<World, "clock">, parts: ClientParts): Promise<string[]> {
+export async function lockedKeys({ clock }: Pick<World, "clock">, parts: ClientLayers): Promise<string[]> {
   const { session } = parts.txn();
   const { routing, settings } = session;
   const { environment, observe: observer } = settings;

@@ -97,8 +97,8 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     changes: [{
       file: "src/async/operation/backoff.ts",
       text:
-        "const waitMs = fittingWaitMs(Math.min(curveMs, options.maxMs ?? Infinity), deadline.remainingMs());",
-      by: "const waitMs: number | undefined = Math.min(curveMs, options.maxMs ?? Infinity);",
+        "const waitMs = fittingWaitMs(Math.min(delayMs, options.maxMs ?? Infinity), deadline.remainingMs());",
+      by: "const waitMs: number | undefined = Math.min(delayMs, options.maxMs ?? Infinity);",
     }],
     caughtBy: {
       file: "tests/protocol/region/last_wait_test.ts",
@@ -128,7 +128,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     changes: [{
       file: "src/async/operation/backoff.ts",
       text:
-        "return new Backoffs({ ...this.#options, deadline, budgetMs: this.#budgetMs - this.#totalWaitMs }, this);",
+        "return new Backoffer({ ...this.#options, deadline, budgetMs: this.#budgetMs - this.#totalWaitMs }, this);",
       by: "return deadline === undefined ? this : this;",
     }],
     caughtBy: {
@@ -158,8 +158,8 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     from: "tikv/client-rust#382, tikv/client-go#1704",
     changes: [{
       file: "src/plan/scan.ts",
-      text: "if (refused <= 1) return false;",
-      by: "if (refused > 0) return false;",
+      text: "if (rejectedLimit <= 1) return false;",
+      by: "if (rejectedLimit > 0) return false;",
     }],
     caughtBy: {
       file: "tests/unit/plan/scan_test.ts",

@@ -241,7 +241,7 @@ export const OWN: readonly KnownBug[] = [
     from: "29079c2",
     changes: [{
       file: "src/pd/tso/source.ts",
-      text: "ageMs < 2 * KEYSPACE_LOOK_MS",
+      text: "ageMs < 2 * KEYSPACE_REFRESH_MS",
       by: "ageMs < Infinity",
     }],
     caughtBy: {

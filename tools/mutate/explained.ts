@@ -101,7 +101,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "how often others have their turn in long work, which is measured in time anyway",
     file: "src/async/time/time_slice.ts",
-    code: "isOver(steps = 1): boolean {",
+    code: "isExpired(steps = 1): boolean {",
     change: "1 → 2",
   },
   {
@@ -161,7 +161,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "others have their turn later",
     file: "src/txn/pipelined/mutations.ts",
-    code: "if (pace.isOver(WINDOW)) await pace.next();",
+    code: "if (pace.isExpired(WINDOW)) await pace.next();",
     change: "await pace.next(); → nothing",
   },
   {
@@ -240,8 +240,8 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "a callback stays that does nothing any more",
     file: "src/async/operation/in_flight_calls.ts",
-    code: "this.#onNone = undefined;",
-    change: "this.#onNone = undefined; → nothing",
+    code: "this.#onDrained = undefined;",
+    change: "this.#onDrained = undefined; → nothing",
   },
   {
     why: "the timestamp of the second phase is newer than all that was read",
@@ -258,7 +258,7 @@ export const EXPLAINED: readonly Explained[] = [
   {
     why: "one more turn in which nobody waits",
     file: "src/async/turnstile.ts",
-    code: "if (this.#waiting.length > 0) this.#clock.turn?.(this.#letIn);",
+    code: "if (this.#waiting.length > 0) this.#clock.turn?.(this.#admit);",
     change: "0 → 1",
   },
   {

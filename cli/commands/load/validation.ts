@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { mostValueBytes } from "../../../src/plan/entry_size.ts";
-import { mostKeyBytes } from "../../../src/plan/key_size.ts";
+import { maxValueLength } from "../../../src/plan/entry_size.ts";
+import { maxKeyLength } from "../../../src/plan/key_size.ts";
 import { resolveSettings } from "../../../src/config/settings.ts";
 import { isHazardousKey, valueHazardOf } from "../../client/data_mode.ts";
 import { showInLine } from "../../formats/encoding.ts";
@@ -39,9 +39,9 @@ export async function limitsOf(line: CommandLine): Promise<SizeLimits> {
   // Only `load` keeps a safety margin: an export must stay importable.
   const marginBytes = line.command === "load" ? HEADER_MARGIN_BYTES : 0;
   return {
-    keyBytes: mostKeyBytes(settings, mode),
+    keyBytes: maxKeyLength(settings, mode),
     entryBytes: maxEntryBytes,
-    valueBytes: (keyBytes) => mostValueBytes(keyBytes, { format, maxEntryBytes }) - marginBytes,
+    valueBytes: (keyBytes) => maxValueLength(keyBytes, { format, maxEntryBytes }) - marginBytes,
   };
 }
 

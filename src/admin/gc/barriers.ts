@@ -7,7 +7,7 @@ import type { Environment, Timer } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import { Instant } from "../../async/instant.ts";
 import { Operation } from "../../async/operation/operation.ts";
-import { outside } from "../../async/context.ts";
+import { runDetached } from "../../async/context.ts";
 import { Semaphore } from "../../async/sync/semaphore.ts";
 import { SnapshotTooOldError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
@@ -241,7 +241,7 @@ export class GcBarriers {
     const { clock } = this.#options.environment;
     const renew = (): void => void this.#renewOrWarn(barrier, this.#operation("history.renew", RENEW_MS));
     barrier.renewal?.cancel();
-    barrier.renewal = outside(() => clock.timer(ms, renew, { background: true }));
+    barrier.renewal = runDetached(() => clock.timer(ms, renew, { background: true }));
   }
 
   #deleteInBackground(name: string): void {

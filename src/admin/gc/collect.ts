@@ -5,12 +5,12 @@
 import { withJsonWithin } from "../../bytes/json_form.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { nameOf } from "../../bytes/utf8.ts";
-import { assertOfCluster } from "../../config/checks.ts";
+import { assertValidTs } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import { assertNotBehind, type GcSteps, type PdGcState } from "../../pd/api/gc.ts";
 import type { PdOperationCall } from "../../pd/connection/link.ts";
 import { pdStep } from "../../pd/pd_step.ts";
-import { runShares } from "../../plan/range_task.ts";
+import { runSubranges } from "../../plan/range_task.ts";
 import { runOperation, startOfLongCall } from "../../plan/session.ts";
 import { type CallOptions, physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
 import type { LockClock } from "../../txn/locks/lock_clock.ts";
@@ -139,7 +139,7 @@ export async function collectGarbage(
       const space = spaceOf(state);
       try {
         for (const range of space.ranges) {
-          await runShares(space.routing.regions, {
+          await runSubranges(space.routing.regions, {
             range,
             regionsPerTask: 1,
             concurrency,
@@ -184,7 +184,7 @@ function limitByKeyspaces(
 }
 
 function checkUpTo(upTo: Timestamp | GcKeep): void {
-  if (typeof upTo === "bigint") return assertOfCluster("safePoint", upTo);
+  if (typeof upTo === "bigint") return assertValidTs("safePoint", upTo);
   if (typeof upTo !== "object" || upTo === null) {
     throw new TypeError(`Cannot use ${nameOf(upTo)} as the safe point: expected a timestamp or { keepMs }`);
   }

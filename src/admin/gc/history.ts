@@ -5,7 +5,7 @@ import { SnapshotTooOldError, TikvError } from "../../errors.ts";
 import { checkCallOptions } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import { checkBarrierName, checkGcTs } from "../../pd/api/gc.ts";
-import { runOperation, sessionOfBegun } from "../../plan/session.ts";
+import { admittedSession, runOperation } from "../../plan/session.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
 import type { LockClock } from "../../txn/locks/lock_clock.ts";
 import type { TxnSession } from "../../txn/session.ts";
@@ -156,7 +156,11 @@ class HistoryHandle implements HeldHistory {
     this.#hold.outlivesClient = true;
     try {
       const start = { name: "history.detach", options, defaults };
-      await runOperation(sessionOfBegun(session), start, (operation) => barriers.renew(this.name, operation));
+      await runOperation(
+        admittedSession(session),
+        start,
+        (operation) => barriers.renew(this.name, operation),
+      );
       this.signal.throwIfAborted();
     } finally {
       barriers.drop(this.#hold);
@@ -172,7 +176,7 @@ class HistoryHandle implements HeldHistory {
     this.#hold.ended.abort(new TikvError("closed", `The hold on GC barrier "${this.name}" was released`));
     if (hasOthers && releasesLazily) return;
     const start = { name: "history.release", options, defaults };
-    await runOperation(sessionOfBegun(session), start, async (operation) => {
+    await runOperation(admittedSession(session), start, async (operation) => {
       // If the other holds were released concurrently, the last of them deletes the barrier.
       if (!hasOthers || barriers.isHeld(this.name)) await barriers.sync(this.name, operation);
     });

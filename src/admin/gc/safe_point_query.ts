@@ -2,7 +2,7 @@
 
 import { Deadline } from "../../async/time/deadline.ts";
 import { Operation } from "../../async/operation/operation.ts";
-import { outside } from "../../async/context.ts";
+import { runDetached } from "../../async/context.ts";
 import type { Timestamp } from "../../types.ts";
 import type { GcBarriersOptions } from "./barriers.ts";
 
@@ -32,7 +32,7 @@ export function createSafePointQuery(
 
   return ({ deadline }) => {
     if (next === undefined) {
-      next = outside(send);
+      next = runDetached(send);
       // The callers get the error.
       previous = next.catch(() => {});
     }

@@ -1,23 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Deadline } from "../time/deadline.ts";
-import type { Idleness } from "../time/idle_detector.ts";
+import type { IdleDetector } from "../time/idle_detector.ts";
 
 /** Tracks tasks that outlive the call that started them, so that `close()` can drain or cancel them. */
 export class Background {
   readonly #controller = new AbortController();
   readonly #onError: (name: string, error: unknown) => void;
-  readonly #idleness: Idleness | undefined;
+  readonly #idleness: IdleDetector | undefined;
   #size = 0;
   /** Resolvers of the `close()` calls that wait for the last task. */
-  readonly #onNone: (() => void)[] = [];
+  readonly #onDrained: (() => void)[] = [];
   #isClosed = false;
 
   /**
    * @param onError receives failures, except those caused by `close()`
    * @param idleness is held while work runs
    */
-  constructor(onError: (name: string, error: unknown) => void, idleness?: Idleness) {
+  constructor(onError: (name: string, error: unknown) => void, idleness?: IdleDetector) {
     this.#idleness = idleness;
     this.#onError = onError;
   }
@@ -39,7 +39,7 @@ export class Background {
     this.#idleness?.hold();
     void this.#run(name, work).then(() => {
       this.#idleness?.release();
-      if (--this.#size === 0) { for (const resolve of this.#onNone) resolve(); }
+      if (--this.#size === 0) { for (const resolve of this.#onDrained) resolve(); }
     });
     return true;
   }
@@ -57,7 +57,7 @@ export class Background {
   async close(deadline: Deadline): Promise<void> {
     this.#isClosed = true;
     const stop = deadline.onExpired("finish background work", () => this.#controller.abort());
-    if (this.#size > 0) await new Promise<void>((resolve) => void this.#onNone.push(resolve));
+    if (this.#size > 0) await new Promise<void>((resolve) => void this.#onDrained.push(resolve));
     stop();
     this.#controller.abort();
   }

@@ -71,7 +71,7 @@ export interface WaitOptions {
   readonly maxMs?: number | undefined;
 }
 
-export interface BackoffsOptions {
+export interface BackofferOptions {
   /** The operation named in error messages, such as `"raw.get"`. */
   readonly operation?: string | undefined;
   readonly deadline: Deadline;
@@ -86,7 +86,7 @@ export interface BackoffsOptions {
   readonly tracing?: Tracing | undefined;
 }
 
-interface Tally {
+interface BackoffStats {
   count: number;
   waitedMs: number;
   lastWaitMs: number;
@@ -98,17 +98,17 @@ interface Tally {
  * total must fit the deadline and the budget. Unlike in client-go, where "server busy" may exceed any budget
  * by ten minutes, no reason is exempt.
  */
-export class Backoffs {
-  readonly #options: BackoffsOptions;
+export class Backoffer {
+  readonly #options: BackofferOptions;
   readonly #budgetMs: number;
-  readonly #parent: Backoffs | undefined;
+  readonly #parent: Backoffer | undefined;
   // The parent's total at the time of the fork.
   readonly #parentWaitMs: number;
-  readonly #curves = new Map<BackoffName, number>();
-  readonly #tallies = new Map<BackoffName, Tally>();
+  readonly #attempts = new Map<BackoffName, number>();
+  readonly #stats = new Map<BackoffName, BackoffStats>();
   #totalWaitMs = 0;
 
-  constructor(options: BackoffsOptions, parent?: Backoffs) {
+  constructor(options: BackofferOptions, parent?: Backoffer) {
     this.#options = options;
     this.#parent = parent;
     this.#parentWaitMs = parent?.totalWaitMs ?? 0;
@@ -128,12 +128,14 @@ export class Backoffs {
   async wait(name: BackoffName, cause: unknown, options: WaitOptions = {}): Promise<void> {
     const { deadline, random, onWait, lockBackoffMs } = this.#options;
     if (deadline.isAborted) throw deadline.signal?.reason;
-    const attempts = this.#curves.get(name) ?? 0;
-    const lastMs = this.#tallies.get(name)?.lastWaitMs ?? 0;
-    const usual = BACKOFF_KINDS[name];
-    const curve = name === "txnLockFast" ? { ...usual, baseMs: lockBackoffMs ?? usual.baseMs } : usual;
-    const curveMs = nextWaitMs(curve, { attempts, lastMs, random });
-    const waitMs = fittingWaitMs(Math.min(curveMs, options.maxMs ?? Infinity), deadline.remainingMs());
+    const attempts = this.#attempts.get(name) ?? 0;
+    const lastMs = this.#stats.get(name)?.lastWaitMs ?? 0;
+    const defaults = BACKOFF_KINDS[name];
+    const config = name === "txnLockFast"
+      ? { ...defaults, baseMs: lockBackoffMs ?? defaults.baseMs }
+      : defaults;
+    const delayMs = nextWaitMs(config, { attempts, lastMs, random });
+    const waitMs = fittingWaitMs(Math.min(delayMs, options.maxMs ?? Infinity), deadline.remainingMs());
     if (waitMs === undefined || this.#totalWaitMs + waitMs > this.#budgetMs) {
       throw this.#exhausted(name, cause);
     }
@@ -146,23 +148,23 @@ export class Backoffs {
       ? sleep()
       : tracing.run("back-off", { attributes: { "tikv.reason": name }, work: sleep }));
     // An interrupted backoff does not increase the next delay.
-    this.#curves.set(name, attempts + 1);
+    this.#attempts.set(name, attempts + 1);
     this.#totalWaitMs += waitMs;
     this.#count(name, waitMs, cause);
   }
 
   /** The reason with the largest total, which explains a timeout better than the most recent one. */
   get longest(): { readonly reason: BackoffName; readonly lastCause: unknown } | undefined {
-    let longest: (Tally & { readonly reason: BackoffName }) | undefined;
-    for (const [reason, tally] of this.#tallies) {
-      if (longest === undefined || tally.waitedMs > longest.waitedMs) longest = { reason, ...tally };
+    let longest: (BackoffStats & { readonly reason: BackoffName }) | undefined;
+    for (const [reason, stats] of this.#stats) {
+      if (longest === undefined || stats.waitedMs > longest.waitedMs) longest = { reason, ...stats };
     }
     return longest;
   }
 
   /** Backoff totals by reason, including forks, longest first. */
   causes(): RetryCause[] {
-    return [...this.#tallies]
+    return [...this.#stats]
       .map(([reason, { count, waitedMs }]) => ({ reason, count, waitedMs }))
       .sort((a, b) => b.waitedMs - a.waitedMs);
   }
@@ -171,27 +173,27 @@ export class Backoffs {
    * Creates the backoffer of a child operation, with initial delays and the remaining budget. Its backoffs
    * appear in `causes()` of both.
    */
-  fork(deadline: Deadline = this.#options.deadline): Backoffs {
-    return new Backoffs({ ...this.#options, deadline, budgetMs: this.#budgetMs - this.#totalWaitMs }, this);
+  fork(deadline: Deadline = this.#options.deadline): Backoffer {
+    return new Backoffer({ ...this.#options, deadline, budgetMs: this.#budgetMs - this.#totalWaitMs }, this);
   }
 
   /**
    * Charges a fork's backoff time to this budget. Sequential forks add up; of concurrent ones, the longest
    * counts. Idempotent.
    */
-  merge(fork: Backoffs): void {
+  merge(fork: Backoffer): void {
     this.#totalWaitMs = Math.max(this.#totalWaitMs, fork.#parentWaitMs + fork.#totalWaitMs);
   }
 
   #count(name: BackoffName, waitMs: number, cause: unknown): void {
-    const tally = this.#tallies.get(name);
-    if (tally === undefined) {
-      this.#tallies.set(name, { count: 1, waitedMs: waitMs, lastWaitMs: waitMs, lastCause: cause });
+    const stats = this.#stats.get(name);
+    if (stats === undefined) {
+      this.#stats.set(name, { count: 1, waitedMs: waitMs, lastWaitMs: waitMs, lastCause: cause });
     } else {
-      tally.count++;
-      tally.waitedMs += waitMs;
-      tally.lastWaitMs = waitMs;
-      tally.lastCause = cause;
+      stats.count++;
+      stats.waitedMs += waitMs;
+      stats.lastWaitMs = waitMs;
+      stats.lastCause = cause;
     }
     if (this.#parent !== undefined) this.#parent.#count(name, waitMs, cause);
   }
@@ -206,8 +208,8 @@ export class Backoffs {
     const waits = causes.reduce((sum, { count }) => sum + count, 0);
     const { operation = "The operation" } = this.#options;
     const retries = waits === 1 ? "1 retry" : `${waits} retries`;
-    const why = options.cause instanceof Error ? `: ${options.cause.message}` : "";
-    const message = `${operation} timed out after ${retries}${why} [backoff: ${reason}]`;
+    const detail = options.cause instanceof Error ? `: ${options.cause.message}` : "";
+    const message = `${operation} timed out after ${retries}${detail} [backoff: ${reason}]`;
     const { exhausted } = BACKOFF_KINDS[reason];
     return exhausted === "timeout"
       ? new TimeoutError(message, options)
@@ -219,11 +221,11 @@ export class Backoffs {
  * Caps a backoff at three quarters of the remaining time, which leaves room for further attempts. Returns
  * undefined if there is no time for another attempt.
  */
-export function fittingWaitMs(waitMs: number, restMs: number): number | undefined {
-  const mostMs = Math.floor(Math.min(restMs * 0.75, restMs - LAST_ATTEMPT_MS));
-  if (waitMs <= mostMs) return waitMs;
-  if (mostMs > 0) return mostMs;
-  return waitMs < restMs ? waitMs : undefined;
+export function fittingWaitMs(waitMs: number, remainingMs: number): number | undefined {
+  const maxMs = Math.floor(Math.min(remainingMs * 0.75, remainingMs - LAST_ATTEMPT_MS));
+  if (waitMs <= maxMs) return waitMs;
+  if (maxMs > 0) return maxMs;
+  return waitMs < remainingMs ? waitMs : undefined;
 }
 
 /** Time reserved for the last response. A write sent with less would likely end undetermined. */

@@ -51,44 +51,44 @@ export interface StoreTimes {
 /** Total time that a call spent in each {@linkcode CallStep}. */
 export type StepTimes = { readonly [S in CallStep]?: number };
 
-type Tally = { -readonly [F in keyof StoreTimes]: StoreTimes[F] } & { longestMs: number };
+type RequestTotals = { -readonly [F in keyof StoreTimes]: StoreTimes[F] } & { longestMs: number };
 
 /** Accumulates the timings of a call and its nested calls. */
 export class CallTimes {
-  readonly #whole: CallTimes | undefined;
+  readonly #parent: CallTimes | undefined;
   readonly #steps: { [S in CallStep]?: number } = {};
   readonly #waits = new Map<string, RetryCause>();
-  readonly #requests = new Map<string, Tally>();
+  readonly #requests = new Map<string, RequestTotals>();
 
   /** @param parent the timings of the enclosing call, which also receive everything added here */
-  constructor(whole?: CallTimes) {
-    this.#whole = whole;
+  constructor(parent?: CallTimes) {
+    this.#parent = parent;
   }
 
   addStep(step: CallStep, ms: number): void {
     this.#steps[step] = (this.#steps[step] ?? 0) + ms;
-    this.#whole?.addStep(step, ms);
+    this.#parent?.addStep(step, ms);
   }
 
   addRequest(request: RequestTimes): void {
     const { method, address, storeId, regionId, durationMs, isError = false } = request;
     const name = `${method} ${address}`;
-    let tally = this.#requests.get(name);
-    if (tally === undefined) {
+    let totals = this.#requests.get(name);
+    if (totals === undefined) {
       const none = { count: 0, errors: 0, totalMs: 0, queueMs: 0, connectMs: 0, storeMs: 0, longestMs: -1 };
-      this.#requests.set(name, tally = { method, storeId, address, regionId, ...none });
+      this.#requests.set(name, totals = { method, storeId, address, regionId, ...none });
     }
-    tally.count++;
-    if (isError) tally.errors++;
-    tally.totalMs += durationMs;
-    tally.queueMs += request.queueMs ?? 0;
-    tally.connectMs += request.connectMs ?? 0;
-    tally.storeMs += request.storeMs ?? 0;
-    if (durationMs > tally.longestMs) {
-      tally.longestMs = durationMs;
-      tally.regionId = regionId;
+    totals.count++;
+    if (isError) totals.errors++;
+    totals.totalMs += durationMs;
+    totals.queueMs += request.queueMs ?? 0;
+    totals.connectMs += request.connectMs ?? 0;
+    totals.storeMs += request.storeMs ?? 0;
+    if (durationMs > totals.longestMs) {
+      totals.longestMs = durationMs;
+      totals.regionId = regionId;
     }
-    this.#whole?.addRequest(request);
+    this.#parent?.addRequest(request);
   }
 
   /** Adds an operation's backoffs. */
@@ -101,20 +101,20 @@ export class CallTimes {
         waitedMs: (before?.waitedMs ?? 0) + waitedMs,
       });
     }
-    this.#whole?.addWaits(causes);
+    this.#parent?.addWaits(causes);
   }
 
   /** Backoffs, longest first. */
   get waits(): RetryCause[] {
     return [...this.#waits.values()]
       .sort((a, b) => b.waitedMs - a.waitedMs)
-      .map((wait) => ({ ...wait, waitedMs: shownMs(wait.waitedMs) }));
+      .map((wait) => ({ ...wait, waitedMs: roundMs(wait.waitedMs) }));
   }
 
   /** The steps with a nonzero duration. */
   get steps(): StepTimes {
     return Object.fromEntries(
-      Object.entries(this.#steps).flatMap(([step, ms]) => shownMs(ms) > 0 ? [[step, shownMs(ms)]] : []),
+      Object.entries(this.#steps).flatMap(([step, ms]) => roundMs(ms) > 0 ? [[step, roundMs(ms)]] : []),
     );
   }
 
@@ -122,20 +122,20 @@ export class CallTimes {
   get requests(): StoreTimes[] {
     return [...this.#requests.values()]
       .sort((a, b) => b.totalMs - a.totalMs)
-      .slice(0, MOST_REQUESTS)
-      .map(({ longestMs: _, ...tally }) => ({
-        ...tally,
-        totalMs: shownMs(tally.totalMs),
-        queueMs: shownMs(tally.queueMs),
-        connectMs: shownMs(tally.connectMs),
-        storeMs: shownMs(tally.storeMs),
+      .slice(0, MAX_REQUESTS)
+      .map(({ longestMs: _, ...totals }) => ({
+        ...totals,
+        totalMs: roundMs(totals.totalMs),
+        queueMs: roundMs(totals.queueMs),
+        connectMs: roundMs(totals.connectMs),
+        storeMs: roundMs(totals.storeMs),
       }));
   }
 }
 
 /** Rounds to 0.1 ms for log output. */
-function shownMs(ms: number): number {
+function roundMs(ms: number): number {
   return Math.round(ms * 10) / 10;
 }
 
-const MOST_REQUESTS = 8;
+const MAX_REQUESTS = 8;

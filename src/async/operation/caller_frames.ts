@@ -6,18 +6,18 @@
 import { TikvError } from "../../errors.ts";
 
 /** Errors that failed an operation and have not yet reached its caller. */
-const leaving = new WeakSet<object>();
+const pending = new WeakSet<object>();
 /** Errors whose stack already includes the caller's frames. */
-const told = new WeakSet<object>();
+const withFrames = new WeakSet<object>();
 
 /** Marks an error for a new stack trace. Unmarked errors belong to the caller and stay unchanged. */
-export function noteLeaving(error: object): void {
-  leaving.add(error);
+export function markForCallerFrames(error: object): void {
+  pending.add(error);
 }
 
 /** Marks an error as thrown by the caller's code, so that its stack is kept. */
-export function noteCallers(error: unknown): void {
-  if (typeof error === "object" && error !== null) told.add(error);
+export function markThrownByCaller(error: unknown): void {
+  if (typeof error === "object" && error !== null) withFrames.add(error);
 }
 
 /**
@@ -26,12 +26,12 @@ export function noteCallers(error: unknown): void {
  */
 export function withCallerFrames<E>(error: E): E {
   if (!TikvError.is(error)) return error;
-  const isTold = told.has(error);
+  const hasFrames = withFrames.has(error);
   // Codecs run outside of operations.
-  if (!leaving.delete(error) && (isTold || error.kind !== "codec")) return error;
-  if (isTold) appendFrames(error);
+  if (!pending.delete(error) && (hasFrames || error.kind !== "codec")) return error;
+  if (hasFrames) appendFrames(error);
   else capture(error);
-  told.add(error);
+  withFrames.add(error);
   return error;
 }
 

@@ -2,19 +2,19 @@
 
 import { TikvError } from "../../errors.ts";
 import type { Clock } from "../time/clock.ts";
-import type { Idleness } from "../time/idle_detector.ts";
+import type { IdleDetector } from "../time/idle_detector.ts";
 import { requestScope } from "../request_scope.ts";
 
 /** Counts a client's in-flight public calls, and rejects new ones during shutdown. */
-export class Running {
+export class InFlightCalls {
   /** Each call keeps the client awake. */
-  readonly idleness: Idleness | undefined;
+  readonly idleness: IdleDetector | undefined;
   readonly #isInScope = requestScope();
   #size = 0;
-  #isShut = false;
-  #onNone: (() => void) | undefined;
+  #isClosed = false;
+  #onDrained: (() => void) | undefined;
 
-  constructor(idleness?: Idleness) {
+  constructor(idleness?: IdleDetector) {
     this.idleness = idleness;
   }
 
@@ -23,19 +23,19 @@ export class Running {
   }
 
   /** Whether new calls are rejected. */
-  get isShut(): boolean {
-    return this.#isShut;
+  get isClosed(): boolean {
+    return this.#isClosed;
   }
 
   /** Rejects new calls; in-flight calls continue. */
-  shut(): void {
+  close(): void {
     this.assertInScope();
-    this.#isShut = true;
+    this.#isClosed = true;
   }
 
   /** Throws if the client is closing, or belongs to another Worker request. */
   assertOpen(name: string): void {
-    if (this.#isShut) throw new TikvError("closed", `Cannot run ${name}: the client is closed`);
+    if (this.#isClosed) throw new TikvError("closed", `Cannot run ${name}: the client is closed`);
     this.assertInScope();
   }
 
@@ -48,17 +48,17 @@ export class Running {
 
   leave(): void {
     this.idleness?.release();
-    if (--this.#size === 0) this.#onNone?.();
+    if (--this.#size === 0) this.#onDrained?.();
   }
 
   /**
    * Resolves when no call is in flight, or on abort. The count must stay zero for a whole event loop turn,
    * because a sequential caller has no call in flight between two calls.
    */
-  async none(clock: Clock, signal: AbortSignal): Promise<void> {
+  async drain(clock: Clock, signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      if (this.#size > 0) await this.#noneOrAborted(signal);
-      await turnOf(clock);
+      if (this.#size > 0) await this.#drainedOrAborted(signal);
+      await yieldToEventLoop(clock);
       if (this.#size === 0) return;
     }
   }
@@ -73,21 +73,21 @@ export class Running {
     );
   }
 
-  #noneOrAborted(signal: AbortSignal): Promise<void> {
+  #drainedOrAborted(signal: AbortSignal): Promise<void> {
     return new Promise((resolve) => {
       const done = (): void => {
         signal.removeEventListener("abort", done);
-        this.#onNone = undefined;
+        this.#onDrained = undefined;
         resolve();
       };
       signal.addEventListener("abort", done);
-      this.#onNone = done;
+      this.#onDrained = done;
     });
   }
 }
 
 /** Yields until pending continuations have run. */
-async function turnOf(clock: Clock): Promise<void> {
+async function yieldToEventLoop(clock: Clock): Promise<void> {
   if (clock.turn !== undefined) return await new Promise((resolve) => clock.turn?.(resolve));
   for (let i = 0; i < MICROTASKS; i++) await undefined;
 }

@@ -5,9 +5,9 @@
 import type { ErrorContext, ErrorKind, RetryCause } from "../../errors.ts";
 import { copyOf, TikvError, TimeoutError, UndeterminedError, withContext } from "../../errors.ts";
 import type { BackoffWait } from "./backoff.ts";
-import { Backoffs } from "./backoff.ts";
+import { Backoffer } from "./backoff.ts";
 import { type CallStep, CallTimes, type RequestTimes } from "./call_times.ts";
-import { noteLeaving } from "./caller_frames.ts";
+import { markForCallerFrames } from "./caller_frames.ts";
 import type { Environment } from "../time/clock.ts";
 import type { Deadline } from "../time/deadline.ts";
 import type { Tracing } from "./tracing.ts";
@@ -45,7 +45,7 @@ export interface ForkOptions {
  * - `open`: the response was lost, so the write may still be applied later.
  * - `decided`: the store lost track of the Raft proposal. A retry's response reflects its outcome.
  */
-export type Doubt = "open" | "decided";
+export type Uncertainty = "open" | "decided";
 
 /** The state of one public call: its deadline, attempts, backoffs, and whether a write is undetermined. */
 export class Operation {
@@ -57,11 +57,11 @@ export class Operation {
   readonly times: CallTimes | undefined;
   readonly #options: OperationOptions;
   readonly #parent: Operation | undefined;
-  #keepsDoubt = false;
+  #isolatesUndetermined = false;
   #attempts = 0;
-  #doubt: Doubt | undefined;
-  #pastDoubt: Doubt | undefined;
-  #backoffs: Backoffs | undefined;
+  #uncertainty: Uncertainty | undefined;
+  #pastUncertainty: Uncertainty | undefined;
+  #backoffs: Backoffer | undefined;
   // Timings of failed requests, for the error context. Successful calls allocate none.
   #failures: CallTimes | undefined;
 
@@ -93,40 +93,40 @@ export class Operation {
 
   /** Whether a write was sent and its outcome is unknown. */
   get isUndetermined(): boolean {
-    return this.#doubt !== undefined;
+    return this.#uncertainty !== undefined;
   }
 
   /** Why the outcome is currently unknown, if it is. */
-  get doubt(): Doubt | undefined {
-    return this.#doubt;
+  get uncertainty(): Uncertainty | undefined {
+    return this.#uncertainty;
   }
 
   /**
    * The most severe uncertainty so far, even if since cleared. For writes that a retry's response does not
    * settle, because the lost request may still be in flight.
    */
-  get pastDoubt(): Doubt | undefined {
-    return this.#pastDoubt;
+  get pastUncertainty(): Uncertainty | undefined {
+    return this.#pastUncertainty;
   }
 
   /** Records that a write may have been applied. Propagates to the parent unless the fork is isolated. */
-  markUndetermined(doubt: Doubt): void {
-    if (this.#doubt !== "open") this.#doubt = doubt;
-    if (this.#pastDoubt !== "open") this.#pastDoubt = doubt;
-    if (!this.#keepsDoubt) this.#parent?.markUndetermined(doubt);
+  markUndetermined(uncertainty: Uncertainty): void {
+    if (this.#uncertainty !== "open") this.#uncertainty = uncertainty;
+    if (this.#pastUncertainty !== "open") this.#pastUncertainty = uncertainty;
+    if (!this.#isolatesUndetermined) this.#parent?.markUndetermined(uncertainty);
   }
 
   /**
    * Clears the undetermined state after a response has settled the write. The parent stays undetermined,
    * because its other children may be too.
    */
-  settleDoubt(): void {
-    this.#doubt = undefined;
+  clearUndetermined(): void {
+    this.#uncertainty = undefined;
   }
 
   /** Created on first use. */
-  get backoffs(): Backoffs {
-    return this.#backoffs ??= this.#parent?.backoffs.fork(this.deadline) ?? new Backoffs({
+  get backoffs(): Backoffer {
+    return this.#backoffs ??= this.#parent?.backoffs.fork(this.deadline) ?? new Backoffer({
       operation: this.name,
       deadline: this.deadline,
       random: this.environment.random,
@@ -169,14 +169,14 @@ export class Operation {
    */
   fork(options: ForkOptions = {}): Operation {
     const { deadline = this.deadline, isolatesUndetermined = false } = options;
-    const part = new Operation(this.name, { ...this.#options, deadline }, this);
-    part.#keepsDoubt = isolatesUndetermined;
-    return part;
+    const child = new Operation(this.name, { ...this.#options, deadline }, this);
+    child.#isolatesUndetermined = isolatesUndetermined;
+    return child;
   }
 
   /** Charges a child's backoff time to this operation's budget; see {@linkcode Backoffer.merge}. */
-  join(part: Operation): void {
-    if (part.#backoffs !== undefined) this.backoffs.merge(part.#backoffs);
+  join(child: Operation): void {
+    if (child.#backoffs !== undefined) this.backoffs.merge(child.#backoffs);
   }
 
   /**
@@ -195,13 +195,13 @@ export class Operation {
       return this.#undetermined(error.message, error, error.context);
     }
     // All operations of a closed client share one error instance.
-    const own = error.kind === "closed" ? copyOf(error) : this.#withWait(error);
-    noteLeaving(own);
+    const own = error.kind === "closed" ? copyOf(error) : this.#withBackoffCause(error);
+    markForCallerFrames(own);
     return withContext(own, this.#context());
   }
 
   /** Adds the error that caused the longest backoff to a timeout, since that is the root cause. */
-  #withWait(error: TikvError): TikvError {
+  #withBackoffCause(error: TikvError): TikvError {
     const wait = this.#backoffs?.longest;
     // An error with `causes` already names it.
     if (!(error instanceof TimeoutError) || error.context.waits !== undefined) return error;
@@ -212,13 +212,13 @@ export class Operation {
     });
   }
 
-  #undetermined(seen: string, cause: unknown, context: ErrorContext): UndeterminedError {
-    const doubt = new UndeterminedError(`Outcome of "${this.name}" is undetermined: ${seen}`, {
+  #undetermined(detail: string, cause: unknown, context: ErrorContext): UndeterminedError {
+    const uncertainty = new UndeterminedError(`Outcome of "${this.name}" is undetermined: ${detail}`, {
       cause,
       context: { ...context, ...this.#context() },
     });
-    noteLeaving(doubt);
-    return doubt;
+    markForCallerFrames(uncertainty);
+    return uncertainty;
   }
 
   #context(): ErrorContext {

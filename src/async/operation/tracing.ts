@@ -18,26 +18,26 @@ export interface ActiveSpan {
   /** Adds a span event at the current time. */
   mark(name: string): void;
   /** Adds a finished child span. Valid only until this span's work ends. */
-  add(part: PastSpan): void;
+  add(span: FinishedSpan): void;
 }
 
 /** A finished span that was measured elsewhere, such as in a store. */
-export interface PastSpan {
+export interface FinishedSpan {
   readonly name: string;
   readonly startedAt: number;
   readonly durationMs: number;
-  readonly parts?: readonly PastSpan[] | undefined;
+  readonly parts?: readonly FinishedSpan[] | undefined;
 }
 
 /** The options and work of a new span. */
-export interface TracedPart<T> {
+export interface SpanOptions<T> {
   /**
    * Whether this is a public call. Other spans are recorded only inside one, so background work is not
    * traced.
    */
-  readonly isWhole?: boolean | undefined;
+  readonly isRoot?: boolean | undefined;
   /** Whether the span makes a remote call (span kind `CLIENT`), as opposed to only waiting. */
-  readonly isCall?: boolean | undefined;
+  readonly isClient?: boolean | undefined;
   readonly attributes?: SpanAttributes | undefined;
   /** Called synchronously, exactly once, with the span active in its async context. */
   readonly work: (span: ActiveSpan) => Promise<T>;
@@ -46,5 +46,5 @@ export interface TracedPart<T> {
 /** Creates spans. */
 export interface Tracing {
   /** Runs work in a child of the active span. */
-  run<T>(name: string, part: TracedPart<T>): Promise<T>;
+  run<T>(name: string, span: SpanOptions<T>): Promise<T>;
 }

@@ -4,35 +4,35 @@
 // Node keeps listeners in a linked list, and a removed one still points to its successor. With a listener per
 // call, one dead listener in the old generation would retain all later calls until the next full GC.
 
-import { type InLine, WaitingLine } from "./wait_queue.ts";
+import { type QueueEntry, WaitQueue } from "./wait_queue.ts";
 
 /** Notified once when the signal aborts, unless `isDone` is set first. */
-export interface AbortListener extends InLine {
+export interface AbortListener extends QueueEntry {
   onAbort(): void;
 }
 
 class Listeners {
   readonly #signal: AbortSignal;
-  readonly #line = new WaitingLine<AbortListener>();
+  readonly #queue = new WaitQueue<AbortListener>();
 
   constructor(signal: AbortSignal) {
     this.#signal = signal;
   }
 
   add(listener: AbortListener): void {
-    if (this.#line.size === 0) this.#signal.addEventListener("abort", this);
-    this.#line.add(listener);
+    if (this.#queue.size === 0) this.#signal.addEventListener("abort", this);
+    this.#queue.add(listener);
   }
 
   noteDone(): void {
-    this.#line.noteDone();
-    if (this.#line.size === 0) this.#signal.removeEventListener("abort", this);
+    this.#queue.noteDone();
+    if (this.#queue.size === 0) this.#signal.removeEventListener("abort", this);
   }
 
   /** Implements `EventListener`. */
   handleEvent(): void {
     this.#signal.removeEventListener("abort", this);
-    for (const listener of this.#line.take(Infinity)) {
+    for (const listener of this.#queue.take(Infinity)) {
       if (listener.isDone) continue;
       try {
         listener.onAbort();
@@ -60,7 +60,7 @@ export function listenToAbort(signal: AbortSignal, listener: AbortListener): voi
 }
 
 /** Must be called after a registered listener sets `isDone`. */
-export function noteListenerDone(signal: AbortSignal): void {
+export function onListenerDone(signal: AbortSignal): void {
   if (!signal.aborted) LISTENERS.get(signal)?.noteDone();
 }
 
@@ -77,9 +77,9 @@ export function onAborted(signal: AbortSignal, callback: () => void): () => void
   return () => {
     if (listener.isDone) return;
     listener.isDone = true;
-    callback = forgotten;
-    noteListenerDone(signal);
+    callback = noop;
+    onListenerDone(signal);
   };
 }
 
-function forgotten(): void {}
+function noop(): void {}

@@ -24,7 +24,7 @@ export type CircuitOutcome = "served" | "overloaded" | "left";
 type State =
   | { readonly name: "closed"; readonly until: number; served: number; overloaded: number }
   | { readonly name: "open"; readonly until: number }
-  | { readonly name: "half-open"; underWay: number; served: number };
+  | { readonly name: "half-open"; inFlight: number; served: number };
 
 /** Suspends calls to an overloaded server, so that it can recover. */
 export class CircuitBreaker {
@@ -44,17 +44,17 @@ export class CircuitBreaker {
   enter(): ((outcome: CircuitOutcome) => void) | undefined {
     const now = this.#clock.now();
     if (this.#state.name === "closed" && now >= this.#state.until) {
-      if (this.#isTooMuch(this.#state)) this.#open();
+      if (this.#shouldOpen(this.#state)) this.#open();
       else this.#state = this.#closed();
     }
     if (this.#state.name === "open") {
       if (now < this.#state.until) return undefined;
-      this.#state = { name: "half-open", underWay: 0, served: 0 };
+      this.#state = { name: "half-open", inFlight: 0, served: 0 };
     }
     const state = this.#state;
     if (state.name === "half-open") {
-      if (state.underWay + state.served >= this.#settings.probes) return undefined;
-      state.underWay++;
+      if (state.inFlight + state.served >= this.#settings.probes) return undefined;
+      state.inFlight++;
     }
     return (outcome) => this.#end(state, outcome);
   }
@@ -62,7 +62,7 @@ export class CircuitBreaker {
   #end(state: State, outcome: CircuitOutcome): void {
     // Ignore calls that were admitted in an earlier state.
     if (state !== this.#state || state.name === "open") return;
-    if (state.name === "half-open") state.underWay--;
+    if (state.name === "half-open") state.inFlight--;
     if (outcome === "left") return;
     if (state.name === "closed") {
       state[outcome]++;
@@ -73,7 +73,7 @@ export class CircuitBreaker {
     }
   }
 
-  #isTooMuch({ served, overloaded }: { readonly served: number; readonly overloaded: number }): boolean {
+  #shouldOpen({ served, overloaded }: { readonly served: number; readonly overloaded: number }): boolean {
     const { windowMs, minCallsPerSecond, errorPercent } = this.#settings;
     const all = served + overloaded;
     return overloaded > 0 && all >= windowMs / 1_000 * minCallsPerSecond &&

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Deadline } from "../time/deadline.ts";
-import { WaitingLine } from "./wait_queue.ts";
+import { WaitQueue } from "./wait_queue.ts";
 
 /** A semaphore permit. Releasing it is idempotent. */
 export interface Permit {
@@ -19,7 +19,7 @@ interface Waiter {
 /** A counting semaphore with FIFO waiters. */
 export class Semaphore {
   #free: number;
-  readonly #waiting = new WaitingLine<Waiter>();
+  readonly #waiting = new WaitQueue<Waiter>();
   #closedBy: { readonly reason: unknown } | undefined;
 
   constructor(permits: number) {

@@ -9,11 +9,11 @@ interface Flight<V> {
   waiters: number;
   isSettled: boolean;
   /** A waiter has received the error; the others get copies. */
-  isTold: boolean;
+  hasThrown: boolean;
 }
 
 /** Work that concurrent callers share. */
-export interface Task<V> {
+export interface FlightTask<V> {
   readonly deadline: Deadline;
   /** The action named in timeout errors, such as `"load the region"`. */
   readonly what: string;
@@ -34,7 +34,7 @@ export class SingleFlight<K, V> {
   }
 
   /** Joins the key's task in flight, or starts one. */
-  async run(key: K, task: Task<V>): Promise<V> {
+  async run(key: K, task: FlightTask<V>): Promise<V> {
     task.deadline.throwIfExpired(task.what);
     const flight = this.#flights.get(key) ?? this.#start(key, task);
     flight.waiters++;
@@ -42,8 +42,8 @@ export class SingleFlight<K, V> {
       return await task.deadline.race(flight.result, task.what);
     } catch (error) {
       if (task.deadline.isAbortReason(error)) throw error;
-      if (flight.isTold) throw copyOf(error);
-      flight.isTold = true;
+      if (flight.hasThrown) throw copyOf(error);
+      flight.hasThrown = true;
       throw error;
     } finally {
       flight.waiters--;
@@ -55,10 +55,10 @@ export class SingleFlight<K, V> {
     }
   }
 
-  #start(key: K, task: Task<V>): Flight<V> {
+  #start(key: K, task: FlightTask<V>): Flight<V> {
     const controller = new AbortController();
     const result = begin(task, controller.signal);
-    const flight: Flight<V> = { result, controller, waiters: 0, isSettled: false, isTold: false };
+    const flight: Flight<V> = { result, controller, waiters: 0, isSettled: false, hasThrown: false };
     this.#flights.set(key, flight);
     const done = (): void => {
       flight.isSettled = true;
@@ -73,6 +73,6 @@ export class SingleFlight<K, V> {
   }
 }
 
-async function begin<V>(task: Task<V>, signal: AbortSignal): Promise<V> {
+async function begin<V>(task: FlightTask<V>, signal: AbortSignal): Promise<V> {
   return await task.run(signal);
 }

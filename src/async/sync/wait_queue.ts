@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /** An entry of a {@linkcode WaitQueue}. */
-export interface InLine {
+export interface QueueEntry {
   /** Set when the wait has completed, timed out or been canceled. */
   readonly isDone: boolean;
 }
@@ -12,7 +12,7 @@ export interface InLine {
  * Not a `Set`: when V8 rehashes one, the old table points to the new one. One dead table in the old
  * generation would retain all later tables and their waiters until the next full GC.
  */
-export class WaitingLine<Waiter extends InLine> {
+export class WaitQueue<Waiter extends QueueEntry> {
   #all: Waiter[] = [];
   #done = 0;
 
@@ -27,13 +27,13 @@ export class WaitingLine<Waiter extends InLine> {
 
   /** Must be called after a queued waiter sets `isDone`. */
   noteDone(): void {
-    if (++this.#done * 2 > this.#all.length) this.#tidy();
+    if (++this.#done * 2 > this.#all.length) this.#compact();
   }
 
   /** Removes and returns up to `limit` waiters from the front. */
-  take(most: number): Waiter[] {
-    if (this.#done > 0) this.#tidy();
-    if (this.#all.length > most) return this.#all.splice(0, most);
+  take(limit: number): Waiter[] {
+    if (this.#done > 0) this.#compact();
+    if (this.#all.length > limit) return this.#all.splice(0, limit);
     const all = this.#all;
     this.#all = [];
     return all;
@@ -42,14 +42,14 @@ export class WaitingLine<Waiter extends InLine> {
   /** Returns taken waiters to the front of the queue. */
   putBack(waiters: readonly Waiter[]): void {
     this.#all = [...waiters, ...this.#all];
-    this.#tidy();
+    this.#compact();
   }
 
   *[Symbol.iterator](): IterableIterator<Waiter> {
     for (const waiter of this.#all) if (!waiter.isDone) yield waiter;
   }
 
-  #tidy(): void {
+  #compact(): void {
     this.#all = this.#all.filter(({ isDone }) => !isDone);
     this.#done = 0;
   }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The only module that uses the runtime's clock, timers and random number generator.
 
-import { outside } from "../context.ts";
+import { runDetached } from "../context.ts";
 import { HAS_REQUEST_SCOPES } from "../request_scope.ts";
 import { runtimeModule } from "../runtime.ts";
 
@@ -92,7 +92,7 @@ function systemTimer(ms: number, callback: () => void, options?: { readonly back
   }
   const isBackground = options?.background === true;
   const start = (): unknown => setTimeout(callback, Math.max(0, ms));
-  const handle: unknown = isBackground ? outside(start) : start();
+  const handle: unknown = isBackground ? runDetached(start) : start();
   const keepAlive = isUnrefable(handle)
     ? (isKept: boolean): void => isKept ? handle.ref() : handle.unref()
     : undefined;
@@ -114,7 +114,7 @@ function isUnrefable(handle: unknown): handle is { ref(): void; unref(): void } 
  * Shared by all clients. Disabled in Cloudflare Workers, where finalizers run outside any request and cannot
  * do I/O.
  */
-const forgotten = HAS_REQUEST_SCOPES || typeof FinalizationRegistry === "undefined"
+const finalizers = HAS_REQUEST_SCOPES || typeof FinalizationRegistry === "undefined"
   ? undefined
   : new FinalizationRegistry<() => void>((callback) => callback());
 
@@ -131,8 +131,8 @@ export const systemClock: Clock = {
 };
 
 function onCollected(object: object, callback: () => void): Timer {
-  const timer = { cancel: () => void forgotten?.unregister(timer) };
-  forgotten?.register(object, callback, timer);
+  const timer = { cancel: () => void finalizers?.unregister(timer) };
+  finalizers?.register(object, callback, timer);
   return timer;
 }
 

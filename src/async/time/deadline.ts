@@ -2,7 +2,7 @@
 
 import { onAborted } from "../sync/abort.ts";
 import type { Clock } from "./clock.ts";
-import { ownSignal } from "../own_signal.ts";
+import { nativeSignal } from "../own_signal.ts";
 import { TimeoutError } from "../../errors.ts";
 
 /**
@@ -20,7 +20,7 @@ export class Deadline {
   constructor(clock: Clock, at: number, signal?: AbortSignal, startedAt: number = clock.now()) {
     this.clock = clock;
     this.at = at;
-    this.signal = ownSignal(signal);
+    this.signal = nativeSignal(signal);
     this.startedAt = startedAt;
   }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Clock, Environment, Timer } from "./clock.ts";
-import { outside } from "../context.ts";
+import { runDetached } from "../context.ts";
 
 interface MaintenanceTimer {
   readonly at: number;
@@ -14,7 +14,7 @@ interface MaintenanceTimer {
  * interrupts work: it only postpones maintenance and ends streams without requests, which are reopened on
  * demand.
  */
-export class Idleness {
+export class IdleDetector {
   /**
    * The environment for maintenance, such as cache refreshes. Its background timers are suspended while the
    * client is idle. Overdue ones fire on wake-up, without blocking the call that woke the client.
@@ -45,7 +45,7 @@ export class Idleness {
     this.environment = { clock: pausing, random };
   }
 
-  /** Wakes the client and keeps it awake until the matching {@linkcode Idleness.release}. */
+  /** Wakes the client and keeps it awake until the matching {@linkcode IdleDetector.release}. */
   hold(): void {
     this.#holds++;
     if (this.#isIdle) this.#wake();
@@ -104,7 +104,7 @@ export class Idleness {
       // An earlier callback may have cancelled it.
       if (!this.#maintenance.has(entry)) continue;
       if (entry.at > now) this.#start(entry, entry.at - now);
-      else outside(() => this.#fire(entry));
+      else runDetached(() => this.#fire(entry));
     }
   }
 

@@ -6,7 +6,7 @@ import type { Clock } from "./clock.ts";
  * Splits CPU-bound work into time slices, so that it does not block the event loop. On a fake clock, the work
  * runs in one slice.
  */
-export class Pace {
+export class TimeSlicer {
   readonly #clock: Clock;
   /** End of the slice. Set at the first clock read, since most work finishes before the second. */
   #until: number | undefined;
@@ -20,7 +20,7 @@ export class Pace {
    * Whether the slice has expired. Cheap enough to call after every small step: it reads the clock only every
    * `STEPS` steps.
    */
-  isOver(steps = 1): boolean {
+  isExpired(steps = 1): boolean {
     this.#steps += steps;
     if (this.#steps < STEPS) return false;
     this.#steps = 0;
@@ -53,21 +53,21 @@ export function encodeAll<T, E>(items: Iterable<T>, encode: (item: T) => E, cloc
     return Array.from(items, (item) => encode(item));
   }
   const list: readonly T[] = [...items];
-  const pace = new Pace(clock);
+  const slicer = new TimeSlicer(clock);
   const encoded: E[] = [];
-  const goOn = (): boolean => {
+  const encodeSlice = (): boolean => {
     while (encoded.length < list.length) {
       encoded.push(encode(list[encoded.length] as T));
-      if (pace.isOver()) return encoded.length === list.length;
+      if (slicer.isExpired()) return encoded.length === list.length;
     }
     return true;
   };
-  if (goOn()) return encoded;
+  if (encodeSlice()) return encoded;
   // The caller may reuse its bytes as soon as the call returns.
   const last = list.findLastIndex(holdsBytes);
   while (encoded.length <= last) encoded.push(encode(list[encoded.length] as T));
   const rest = (async () => {
-    do await pace.next(); while (!goOn());
+    do await slicer.next(); while (!encodeSlice());
     return encoded;
   })();
   // The caller may fail before it awaits this promise.

@@ -25,7 +25,7 @@ export function groupMeasures(make: InstrumentMaker): (event: ClientEvent) => vo
     otel: "tikv.client.units.wait.duration",
     unit: "s",
   });
-  const refusals = make({
+  const rejections = make({
     kind: "counter",
     prefix,
     name: "request_fail",
@@ -48,7 +48,7 @@ export function groupMeasures(make: InstrumentMaker): (event: ClientEvent) => vo
     }
     if (event.type !== "units") return;
     const { group, source = "", read, write, waitMs } = event;
-    if (event.isRefused === true) return refusals(1, group, "throttled");
+    if (event.isRefused === true) return rejections(1, group, "throttled");
     if (read > 0) units(read, group, source, "rru", "consume");
     if (write > 0) units(write, group, source, "wru", "consume");
     waits(waitMs / 1_000, group);

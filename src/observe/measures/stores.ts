@@ -14,14 +14,14 @@ export function storeMeasures(make: InstrumentMaker): (event: ClientEvent) => vo
     labels: ["store"],
     otel: "tikv.client.store.state",
   });
-  const seenSlowness = make({
+  const measuredSlowScore = make({
     kind: "gauge",
     name: "store_slow_score",
     help: "Slow score measured by the client, from 1 to 100.",
     labels: ["store"],
     otel: "tikv.client.store.slowness",
   });
-  const ownSlowness = make({
+  const reportedSlowScore = make({
     kind: "gauge",
     name: "feedback_slow_score",
     help: "Slow score reported by the store, from 1 to 100.",
@@ -73,8 +73,8 @@ export function storeMeasures(make: InstrumentMaker): (event: ClientEvent) => vo
         known.delete(event.previousAddress ?? event.address);
         return;
       case "store-slowness":
-        seenSlowness(event.measured, event.address);
-        return ownSlowness(event.reported, event.address);
+        measuredSlowScore(event.measured, event.address);
+        return reportedSlowScore(event.reported, event.address);
       case "probe":
         probeTimes(event.durationMs / 1_000, event.address);
         return probes(1, event.isReachable ? "ok" : "err");

@@ -4,7 +4,7 @@
 import * as compact from "../../../gen/compact.ts";
 import { EventType } from "../../../gen/pdpb_pb.ts";
 import { type Timestamp, timestampOf } from "../../types.ts";
-import { errorOfRefusal, isUnimplemented } from "../errors.ts";
+import { errorOfHeader, isUnimplemented } from "../errors.ts";
 import type { PdCall, PdLink } from "../connection/link.ts";
 import type { Tso } from "../tso/tso.ts";
 
@@ -76,7 +76,7 @@ export class ClusterState {
     const folder = `${path.replace(/\/+$/, "")}/`;
     const items: PdConfigItem[] = [];
     for (const item of reply.items) {
-      const error = errorOfRefusal(item.error, { method: "LoadGlobalConfig", address: "PD" });
+      const error = errorOfHeader(item.error, { method: "LoadGlobalConfig", address: "PD" });
       if (error?.code === "GLOBAL_CONFIG_NOT_FOUND") continue;
       if (error !== undefined) throw error;
       // When loading a whole path, PD returns full keys as names.

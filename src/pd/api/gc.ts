@@ -6,11 +6,11 @@ import * as compact from "../../../gen/compact.ts";
 import type { GCState } from "../../../gen/pdpb_pb.ts";
 import { nameOf } from "../../bytes/utf8.ts";
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
-import { assertOfCluster } from "../../config/checks.ts";
+import { assertValidTs } from "../../config/checks.ts";
 import { GC_STATES } from "../../rpc/capabilities.ts";
 import { GRPC, RpcError } from "../../rpc/grpc_status.ts";
 import type { Timestamp } from "../../types.ts";
-import { announceSafePoint, loadSafePoints } from "../announced_safe_point.ts";
+import { loadSafePoints, publishSafePoint } from "../announced_safe_point.ts";
 import { KeyspaceCalls } from "./keyspaces.ts";
 import { withLeaderVersion } from "./leader_version.ts";
 import { isUnimplemented, PdError } from "../errors.ts";
@@ -106,8 +106,8 @@ export class GcCalls {
 
   /** Returns the state that governs a keyspace: keyspace-level or shared. */
   state({ keyspaceId }: GcScope, call: PdCall): Promise<PdGcState> {
-    return newOrOld(() => this.#loadState({ keyspaceId, excludeGcBarriers: false }, call), async () => ({
-      ...await this.#oldState(call),
+    return withFallback(() => this.#loadState({ keyspaceId, excludeGcBarriers: false }, call), async () => ({
+      ...await this.#legacyState(call),
       ...readBarriers(await listServiceSafePoints(this.#link, call)),
     }));
   }
@@ -131,7 +131,7 @@ export class GcCalls {
 
   /** Without barriers PD responds from its cache, and does not take the lock that barrier writes need. */
   #state(scope: StateScope, call: PdCall): Promise<PdGcState> {
-    return newOrOld(() => this.#loadState(scope, call), () => this.#oldState(call));
+    return withFallback(() => this.#loadState(scope, call), () => this.#legacyState(call));
   }
 
   async #loadState({ keyspaceId, excludeGcBarriers = true }: StateScope, call: PdCall): Promise<PdGcState> {
@@ -142,7 +142,7 @@ export class GcCalls {
     return readState(gcState);
   }
 
-  async #oldState(call: PdCall): Promise<PdGcState> {
+  async #legacyState(call: PdCall): Promise<PdGcState> {
     return { keyspaceId: undefined, ...await loadSafePoints(this.#link, call), barriers: [] };
   }
 
@@ -164,7 +164,7 @@ export class GcCalls {
 
   /** Like {@linkcode GcCalls.states}, but returns an empty result if PD lacks the RPC. */
   statesIfAny(call: PdCall): Promise<PdGcStates> {
-    return newOrOld(() => this.#loadStates(call), () => Promise.resolve({ states: [], barriers: [] }));
+    return withFallback(() => this.#loadStates(call), () => Promise.resolve({ states: [], barriers: [] }));
   }
 
   /**
@@ -188,7 +188,7 @@ export class GcCalls {
         );
         return newBarrierInfo === undefined ? { name, ts, ttlMs } : readBarrier(newBarrierInfo);
       } catch (error) {
-        if (!isRefusal(error)) throw error;
+        if (!isRejection(error)) throw error;
         // A global barrier must not precede the safe point of any keyspace.
         const { states } = await this.states(call);
         const passed = states.find(({ txnSafePoint }) => ts < txnSafePoint);
@@ -197,20 +197,20 @@ export class GcCalls {
           : tooOld(name, { ts, safePoint: passed.txnSafePoint, cause: error });
       }
     }
-    return await newOrOld(async () => {
+    return await withFallback(async () => {
       try {
         const scoped = { ...request, keyspaceScope: scopeOf(keyspaceId) };
         const { newBarrierInfo } = await this.#link.call(compact.PD_SetGCBarrier, scoped, write);
         return newBarrierInfo === undefined ? { name, ts, ttlMs } : readBarrier(newBarrierInfo);
       } catch (error) {
         // PD has no error code for a barrier before the safe point, so check the state.
-        if (!isRefusal(error)) throw error;
+        if (!isRejection(error)) throw error;
         const { txnSafePoint } = await this.#state({ keyspaceId }, call);
         throw ts < txnSafePoint ? tooOld(name, { ts, safePoint: txnSafePoint, cause: error }) : error;
       }
     }, async () => {
       // PD checks only against other service safe points, and not every GC worker registers one.
-      const { txnSafePoint } = await this.#oldState(call);
+      const { txnSafePoint } = await this.#legacyState(call);
       if (txnSafePoint > ts) throw tooOld(name, { ts, safePoint: txnSafePoint });
       const minimum = await setServiceSafePoint(this.#link, request, call);
       if (minimum > ts) throw tooOld(name, { ts, safePoint: minimum });
@@ -233,7 +233,7 @@ export class GcCalls {
       );
       return reply.deletedBarrierInfo === undefined ? undefined : readBarrier(reply.deletedBarrierInfo);
     }
-    return await newOrOld(async () => {
+    return await withFallback(async () => {
       const scoped = { ...request, keyspaceScope: scopeOf(keyspaceId) };
       const { deletedBarrierInfo } = await this.#link.call(compact.PD_DeleteGCBarrier, scoped, write);
       return deletedBarrierInfo === undefined ? undefined : readBarrier(deletedBarrierInfo);
@@ -250,12 +250,12 @@ export class GcCalls {
     call: PdCall,
   ): Promise<PdSafePointAdvance> {
     const { header } = this.#link;
-    const stays = (present: Timestamp): boolean => {
-      if (!staysIfLater) assertNotBehind(target, present);
-      return present > target;
+    const stays = (current: Timestamp): boolean => {
+      if (!staysIfLater) assertNotBehind(target, current);
+      return current > target;
     };
     const write = { ...call, isWrite: true };
-    return await newOrOld(async () => {
+    return await withFallback(async () => {
       const request = { header, keyspaceScope: await this.#ownerOf(keyspaceId, call), target };
       try {
         const reply = await this.#link.call(compact.PD_AdvanceTxnSafePoint, request, write);
@@ -265,7 +265,7 @@ export class GcCalls {
           blocker: reply.newTxnSafePoint === target ? undefined : reply.blockerDescription,
         };
       } catch (error) {
-        if (!isRefusal(error)) throw error;
+        if (!isRejection(error)) throw error;
         // Another GC worker may have just advanced it. PD has no error code for that, so check the state.
         const { txnSafePoint } = await this.#state({ keyspaceId }, call);
         if (stays(txnSafePoint)) return { before: txnSafePoint, now: txnSafePoint, blocker: undefined };
@@ -273,12 +273,12 @@ export class GcCalls {
       }
     }, async () => {
       await this.#assertShared(keyspaceId, call);
-      for (let before = (await this.#oldState(call)).txnSafePoint;;) {
+      for (let before = (await this.#legacyState(call)).txnSafePoint;;) {
         // PD does not validate published safe points, so an existing one needs a grant too.
         const wanted = stays(before) ? before : target;
         const [grant] = await Promise.allSettled([grantSafePoint(this.#link, wanted, call)]);
-        if (grant.status === "rejected" && !isOldRefusal(grant.reason)) throw grant.reason;
-        const { txnSafePoint, gcSafePoint } = await this.#oldState(call);
+        if (grant.status === "rejected" && !isLegacyRejection(grant.reason)) throw grant.reason;
+        const { txnSafePoint, gcSafePoint } = await this.#legacyState(call);
         if (txnSafePoint > wanted) {
           // Another GC worker advanced it concurrently.
           before = txnSafePoint;
@@ -286,7 +286,7 @@ export class GcCalls {
         }
         if (grant.status === "rejected") throw grant.reason;
         const { ts, blocker } = grant.value;
-        if (ts > txnSafePoint) await announceSafePoint(this.#link, ts, call);
+        if (ts > txnSafePoint) await publishSafePoint(this.#link, ts, call);
         return { before, now: ts > gcSafePoint ? ts : gcSafePoint, blocker };
       }
     });
@@ -298,7 +298,7 @@ export class GcCalls {
    */
   async restoreTxnSafePoint(granted: Timestamp, { keyspaceId }: GcScope, call: PdCall): Promise<boolean> {
     if ((await this.#state({ keyspaceId }, call)).txnSafePoint >= granted) return false;
-    await announceSafePoint(this.#link, granted, call);
+    await publishSafePoint(this.#link, granted, call);
     return true;
   }
 
@@ -309,13 +309,13 @@ export class GcCalls {
   async advanceGcSafePoint(target: Timestamp, { keyspaceId }: GcScope, call: PdCall): Promise<Timestamp> {
     const { header } = this.#link;
     const write = { ...call, isWrite: true };
-    return await newOrOld(async () => {
+    return await withFallback(async () => {
       const request = { header, keyspaceScope: await this.#ownerOf(keyspaceId, call), target };
       try {
         const { newGcSafePoint } = await this.#link.call(compact.PD_AdvanceGCSafePoint, request, write);
         return newGcSafePoint as Timestamp;
       } catch (error) {
-        if (!isRefusal(error)) throw error;
+        if (!isRejection(error)) throw error;
         const { txnSafePoint, gcSafePoint } = await this.#state({ keyspaceId }, call);
         if (target <= gcSafePoint) return gcSafePoint;
         assertGranted(target, txnSafePoint);
@@ -324,7 +324,7 @@ export class GcCalls {
     }, async () => {
       await this.#assertShared(keyspaceId, call);
       // Before version 9, PD accepts any value, even one past a barrier.
-      assertGranted(target, (await this.#oldState(call)).txnSafePoint);
+      assertGranted(target, (await this.#legacyState(call)).txnSafePoint);
       const request = { header, safePoint: target };
       const { newSafePoint } = await this.#link.call(compact.PD_UpdateGCSafePoint, request, write);
       return newSafePoint as Timestamp;
@@ -365,16 +365,18 @@ export class GcCalls {
 }
 
 /** Throws if the target would move a safe point backwards. */
-export function assertNotBehind(target: Timestamp, present: Timestamp): void {
-  if (target >= present) return;
-  const seen = `the safe point is ${present} already`;
-  throw new RangeError(`Cannot collect garbage up to ${target}: ${seen}, expected a later one`);
+export function assertNotBehind(target: Timestamp, current: Timestamp): void {
+  if (target >= current) return;
+  const detail = `the safe point is ${current} already`;
+  throw new RangeError(`Cannot collect garbage up to ${target}: ${detail}, expected a later one`);
 }
 
 function assertGranted(target: Timestamp, txnSafePoint: Timestamp): void {
   if (target <= txnSafePoint) return;
-  const seen = `the transaction safe point is ${txnSafePoint}`;
-  throw new RangeError(`Cannot advance the GC safe point to ${target}: ${seen}, which must not be exceeded`);
+  const detail = `the transaction safe point is ${txnSafePoint}`;
+  throw new RangeError(
+    `Cannot advance the GC safe point to ${target}: ${detail}, which must not be exceeded`,
+  );
 }
 
 /** Validates a timestamp for a barrier or a safe point. */
@@ -383,7 +385,7 @@ export function checkGcTs(name: string, ts: Timestamp): Timestamp {
     throw new TypeError(`Cannot use ${nameOf(ts)} as "${name}": expected a timestamp`);
   }
   // A miscalculated timestamp would be permanent, since PD never moves a safe point back.
-  assertOfCluster(name, ts);
+  assertValidTs(name, ts);
   return ts;
 }
 
@@ -397,7 +399,7 @@ export function checkBarrierName(name: string): string {
 }
 
 /** Falls back on UNIMPLEMENTED. The result is not cached: these calls are rare, and PD may be upgraded. */
-async function newOrOld<T>(call: () => Promise<T>, old: () => Promise<T>): Promise<T> {
+async function withFallback<T>(call: () => Promise<T>, old: () => Promise<T>): Promise<T> {
   try {
     return await call();
   } catch (error) {
@@ -406,14 +408,14 @@ async function newOrOld<T>(call: () => Promise<T>, old: () => Promise<T>): Promi
   }
 }
 
-function isRefusal(error: unknown): boolean {
+function isRejection(error: unknown): boolean {
   return error instanceof PdError && error.code === "UNKNOWN";
 }
 
 /**
  * A PD that was upgraded during the call rejects an outdated `gc_worker` update, which an older one ignores.
  */
-function isOldRefusal(error: unknown): boolean {
+function isLegacyRejection(error: unknown): boolean {
   return error instanceof RpcError && error.code === GRPC.UNKNOWN;
 }
 
@@ -425,8 +427,12 @@ function tooOld(
     readonly cause?: unknown;
   },
 ): SnapshotTooOldError {
-  const seen = `the GC safe point is ${safePoint}`;
-  return new SnapshotTooOldError(`Cannot set barrier "${name}" at ${ts}: ${seen}`, { ts, safePoint, cause });
+  const detail = `the GC safe point is ${safePoint}`;
+  return new SnapshotTooOldError(`Cannot set barrier "${name}" at ${ts}: ${detail}`, {
+    ts,
+    safePoint,
+    cause,
+  });
 }
 
 function scopeOf(keyspaceId: number): { keyspace: { case: "keyspaceId"; value: number } } {

@@ -105,20 +105,23 @@ export class HttpCalls {
   }
 
   async hotRegions(kind: "read" | "write", call: PdOperationCall): Promise<PdHotRegion[]> {
-    const answer = await this.send("GET", `/pd/api/v1/hotspot/regions/${kind}`, call) as HotJson;
-    return Object.values(answer.as_leader ?? {})
+    const response = await this.send("GET", `/pd/api/v1/hotspot/regions/${kind}`, call) as HotJson;
+    return Object.values(response.as_leader ?? {})
       .flatMap(({ statistics }) => statistics ?? [])
-      .map((seen) => ({
-        regionId: BigInt(seen.region_id),
-        storeId: BigInt(seen.store_id),
-        bytesPerSecond: seen.flow_bytes,
-        keysPerSecond: seen.flow_keys,
-        queriesPerSecond: seen.flow_query,
+      .map((detail) => ({
+        regionId: BigInt(detail.region_id),
+        storeId: BigInt(detail.store_id),
+        bytesPerSecond: detail.flow_bytes,
+        keysPerSecond: detail.flow_keys,
+        queriesPerSecond: detail.flow_query,
       }))
       .sort((a, b) => b.bytesPerSecond - a.bytesPerSecond);
   }
 
-  async operate(operator: Readonly<Record<string, string | bigint>>, call: PdOperationCall): Promise<void> {
+  async addOperator(
+    operator: Readonly<Record<string, string | bigint>>,
+    call: PdOperationCall,
+  ): Promise<void> {
     await this.send("POST", "/pd/api/v1/operators", call, operator);
   }
 

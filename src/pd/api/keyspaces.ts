@@ -3,7 +3,7 @@
 import * as compact from "../../../gen/compact.ts";
 import { type KeyspaceMeta, KeyspaceState } from "../../../gen/keyspacepb_pb.ts";
 import { TikvError } from "../../errors.ts";
-import { isPdText, isUnimplemented, PdError } from "../errors.ts";
+import { hasPdMessage, isUnimplemented, PdError } from "../errors.ts";
 import type { PdCall, PdLink } from "../connection/link.ts";
 
 /** The state of a keyspace. It advances one state at a time, and can return from `"disabled"` to `"enabled"`. */
@@ -90,10 +90,10 @@ export class KeyspaceCalls {
 export async function enabledKeyspace(link: PdLink, name: string, call: PdCall): Promise<PdKeyspace> {
   const keyspace = await keyspaceByName(link, name, call);
   if (keyspace?.state === "enabled") return keyspace;
-  const seen = keyspace === undefined
+  const detail = keyspace === undefined
     ? "it does not exist"
     : `its state is "${keyspace.state}", expected "enabled"`;
-  throw new TikvError("keyspace-not-found", `Cannot use keyspace "${name}": ${seen}`);
+  throw new TikvError("keyspace-not-found", `Cannot use keyspace "${name}": ${detail}`);
 }
 
 function keyspaceByName(link: PdLink, name: string, call: PdCall): Promise<PdKeyspace | undefined> {
@@ -108,7 +108,7 @@ async function orUndefined(
     return keyspace === undefined ? undefined : readKeyspace(keyspace);
   } catch (error) {
     const isUnknown = error instanceof PdError && error.code === "ENTRY_NOT_FOUND";
-    if (isUnknown || isPdText(error, "keyspace-not-found")) return undefined;
+    if (isUnknown || hasPdMessage(error, "keyspace-not-found")) return undefined;
     throw error;
   }
 }

@@ -15,7 +15,7 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
 import { TikvError } from "../../errors.ts";
 import { GROUP_CONSUMPTION, MODERATED_BURST } from "../../rpc/capabilities.ts";
-import { isPdText } from "../errors.ts";
+import { hasPdMessage } from "../errors.ts";
 import type { PdCall, PdLink, PdOperationCall } from "../connection/link.ts";
 import { acquireTokens } from "../resource_control/acquire_tokens.ts";
 import { CONTROLLER_KEY, unitVersionOf } from "../resource_control/request_units.ts";
@@ -179,7 +179,7 @@ export class ResourceGroupCalls {
       await this.#link.call(compact.ResourceManager_DeleteResourceGroup, request, { ...call, isWrite: true });
       return true;
     } catch (error) {
-      if (!isPdText(error, "resource-group-not-found")) throw error;
+      if (!hasPdMessage(error, "resource-group-not-found")) throw error;
       // If an earlier response was lost, that attempt deleted the group.
       return call.operation.isUndetermined;
     }
@@ -232,7 +232,7 @@ export class ResourceGroupCalls {
       const { group } = await this.#link.call(compact.ResourceManager_GetResourceGroup, request, call);
       return group;
     } catch (error) {
-      if (isPdText(error, "resource-group-not-found")) return undefined;
+      if (hasPdMessage(error, "resource-group-not-found")) return undefined;
       throw error;
     }
   }
@@ -261,17 +261,19 @@ function readGroup(group: ResourceGroup, withConsumption: boolean): PdResourceGr
   };
 }
 
-function readConsumption(seen: Consumption | undefined): PdConsumption {
+function readConsumption(detail: Consumption | undefined): PdConsumption {
   return {
-    readUnits: seen?.rRU ?? 0,
-    writeUnits: seen?.wRU ?? 0,
-    readBytes: seen?.readBytes ?? 0,
-    writeBytes: seen?.writeBytes ?? 0,
-    cpuMs: seen?.totalCpuTimeMs ?? 0,
-    reads: seen?.kvReadRpcCount ?? 0,
-    writes: seen?.kvWriteRpcCount ?? 0,
-    otherZoneBytes: Number((seen?.readCrossAzTrafficBytes ?? 0n) + (seen?.writeCrossAzTrafficBytes ?? 0n)),
-    version2Units: (seen?.tikvRUV2 ?? 0) + (seen?.tidbRUV2 ?? 0) + (seen?.tiflashRUV2 ?? 0),
+    readUnits: detail?.rRU ?? 0,
+    writeUnits: detail?.wRU ?? 0,
+    readBytes: detail?.readBytes ?? 0,
+    writeBytes: detail?.writeBytes ?? 0,
+    cpuMs: detail?.totalCpuTimeMs ?? 0,
+    reads: detail?.kvReadRpcCount ?? 0,
+    writes: detail?.kvWriteRpcCount ?? 0,
+    otherZoneBytes: Number(
+      (detail?.readCrossAzTrafficBytes ?? 0n) + (detail?.writeCrossAzTrafficBytes ?? 0n),
+    ),
+    version2Units: (detail?.tikvRUV2 ?? 0) + (detail?.tidbRUV2 ?? 0) + (detail?.tiflashRUV2 ?? 0),
   };
 }
 

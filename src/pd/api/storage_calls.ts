@@ -7,7 +7,7 @@ import { copyTree, toOwnBytes } from "../../bytes/ownership.ts";
 import { type KeyInput } from "../../bytes/utf8.ts";
 import { TikvError } from "../../errors.ts";
 import type { Entry } from "../../types.ts";
-import { isPdText, PdCompactedError } from "../errors.ts";
+import { hasPdMessage, PdCompactedError } from "../errors.ts";
 import type { PdCall, PdLink, PdOperationCall } from "../connection/link.ts";
 
 /** Entries of PD's storage at one revision. */
@@ -75,7 +75,7 @@ export class StorageCalls {
         revision: reply.header?.revision ?? 0n,
       };
     } catch (error) {
-      if (!isPdText(error, "storage-compacted")) throw error;
+      if (!hasPdMessage(error, "storage-compacted")) throw error;
       const message = `PD has compacted revision ${revision}`;
       throw new PdCompactedError(message, undefined, error);
     }

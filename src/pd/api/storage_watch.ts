@@ -31,16 +31,16 @@ export async function* watchStorage(
   watch: StorageWatch,
 ): AsyncGenerator<PdStorageRevision, void> {
   const { clock } = link.environment;
-  const whole = link.operation(watch.name, new Deadline(clock, Infinity, watch.signal));
+  const parent = link.operation(watch.name, new Deadline(clock, Infinity, watch.signal));
   let held: ReturnType<typeof link.scope.hold> | undefined;
   link.options.idleness?.hold();
   try {
-    held = link.scope.hold(whole.deadline.signal);
+    held = link.scope.hold(parent.deadline.signal);
     const deadline = new Deadline(clock, Infinity, held.signal);
     let after = watch.afterRevision;
     for (;;) {
       // Reset the backoff for each stream.
-      const operation = whole.fork({ deadline });
+      const operation = parent.fork({ deadline });
       // This call also finds a reachable leader.
       const current = await calls.revision({ deadline, operation });
       const stream = new WatchStream(link, calls, { watch, deadline, after: after ?? current });
@@ -58,7 +58,7 @@ export async function* watchStorage(
       after = stream.after;
     }
   } catch (error) {
-    throw withCallerFrames(whole.fail(error));
+    throw withCallerFrames(parent.fail(error));
   } finally {
     held?.release();
     link.options.idleness?.release();
@@ -71,15 +71,15 @@ async function next(stream: WatchStream, operation: Operation): Promise<WatchRes
     return await stream.next();
   } catch (error) {
     operation.deadline.throwIfExpired(WHAT);
-    if (!canGoOn(error)) throw error;
+    if (!canResume(error)) throw error;
     // Back off only if the stream broke before its first response and the leader is unchanged.
-    if (stream.isMoved || stream.hasAnswered) return undefined;
+    if (stream.leaderChanged || stream.hasResponded) return undefined;
     await waitBeforeRetry(operation, error);
     return undefined;
   }
 }
 
-function canGoOn(error: unknown): boolean {
+function canResume(error: unknown): boolean {
   // The receive buffer overflowed because the consumer was slow; PD still has the revisions.
   if (TikvError.is(error) && error.kind === "overloaded") return true;
   return actionOf(error) !== "fail" || isUncoded(error);
@@ -96,8 +96,8 @@ class WatchStream {
   /** The last delivered revision. */
   after: bigint;
   /** Whether the PD leader has changed. */
-  isMoved = false;
-  hasAnswered = false;
+  leaderChanged = false;
+  hasResponded = false;
   readonly #link: PdLink;
   readonly #calls: StorageCalls;
   readonly #address: string;
@@ -116,7 +116,7 @@ class WatchStream {
       deadline.onExpired(WHAT, (reason) => this.#controller.abort(reason)),
       // A former leader may be partitioned, and would then stay silent.
       link.members.onLeader(({ address }) => {
-        this.isMoved = true;
+        this.leaderChanged = true;
         this.#controller.abort(
           new TikvError("connection", `Cannot ${WHAT}: the PD leader is now ${address}`),
         );
@@ -128,16 +128,16 @@ class WatchStream {
   /** Waits for the next response, without a timeout. */
   async next(): Promise<WatchResponse> {
     const reply = this.#deadline.race(this.#replies.next(), WHAT);
-    const stopPulse = this.#pulse();
+    const stopTracking = this.#trackRevision();
     try {
       const { done, value } = await reply;
       if (done === true) throw this.#lost("PD ended the stream");
-      this.hasAnswered = true;
+      this.hasResponded = true;
       return this.#checked(value);
     } catch (error) {
       throw errorOfConnect(error, compact.MetaStorage_Watch, this.#address);
     } finally {
-      stopPulse();
+      stopTracking();
     }
   }
 
@@ -169,21 +169,21 @@ class WatchStream {
    * Advances the resume revision of a quiet watch, so that it is not compacted. PD's revision from a full
    * interval ago is safe to resume from if no change has arrived since.
    */
-  #pulse(): () => void {
+  #trackRevision(): () => void {
     const { clock } = this.#link.environment;
-    let asked: bigint | undefined;
-    const beat = (): ReturnType<typeof clock.timer> =>
+    let polled: bigint | undefined;
+    const schedule = (): ReturnType<typeof clock.timer> =>
       clock.timer(QUIET_MS, () => {
-        if (asked !== undefined && asked > this.after) this.after = asked;
-        asked = undefined;
+        if (polled !== undefined && polled > this.after) this.after = polled;
+        polled = undefined;
         this.#calls.revision({ deadline: this.#deadline.within(QUIET_MS / 2) }).then((revision) => {
-          asked = revision;
+          polled = revision;
         }, () => {
           // Keep the old resume revision and retry in the next interval.
         });
-        timer = beat();
+        timer = schedule();
       }, { background: true });
-    let timer = beat();
+    let timer = schedule();
     return () => timer.cancel();
   }
 
@@ -192,16 +192,16 @@ class WatchStream {
     if (error === undefined || error.type === ErrorType.OK) return reply;
     if (error.type === ErrorType.DATA_COMPACTED) {
       const { compactRevision: oldest } = reply;
-      const seen =
+      const detail =
         `history before revision ${oldest} was compacted, but the watch needs everything after ${this.after}`;
-      throw new PdCompactedError(`Cannot ${WHAT} at ${this.#address}: ${seen}`, oldest);
+      throw new PdCompactedError(`Cannot ${WHAT} at ${this.#address}: ${detail}`, oldest);
     }
     // The member's etcd watch failed; the request itself is valid.
     throw this.#lost(`PD returned ${error.message}`);
   }
 
-  #lost(seen: string): TikvError {
-    return new TikvError("connection", `Cannot ${WHAT} at ${this.#address}: ${seen}`);
+  #lost(detail: string): TikvError {
+    return new TikvError("connection", `Cannot ${WHAT} at ${this.#address}: ${detail}`);
   }
 }
 

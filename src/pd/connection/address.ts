@@ -24,16 +24,16 @@ export function parsePdAddresses(endpoints: string | readonly string[]): PdAddre
   const addresses = new Set<string>();
   let isTls: boolean | undefined;
   for (const endpoint of list) {
-    if (typeof endpoint !== "string") throw refuse(String(endpoint), "it is not a string");
+    if (typeof endpoint !== "string") throw addressError(String(endpoint), "it is not a string");
     const { scheme, hosts } = splitScheme(endpoint.trim());
-    const says = TLS_OF_SCHEME[scheme];
-    if (says !== undefined && isTls !== undefined && says !== isTls) {
-      throw refuse(
+    const schemeIsTls = TLS_OF_SCHEME[scheme];
+    if (schemeIsTls !== undefined && isTls !== undefined && schemeIsTls !== isTls) {
+      throw addressError(
         endpoint,
         "its scheme differs from that of another address, expected all http or all https",
       );
     }
-    isTls = says ?? isTls;
+    isTls = schemeIsTls ?? isTls;
     for (const host of hosts.split(",")) addresses.add(parseHost(host.trim(), endpoint));
   }
   if (addresses.size === 0) throw new TypeError("Cannot use the PD addresses: the list is empty");
@@ -63,8 +63,8 @@ export function memberUrl(
  */
 export function serverAddress(url: string, isTls: boolean): string | undefined {
   try {
-    const { addresses: [address], isTls: says = isTls } = parsePdAddresses(url);
-    return says === isTls ? address : undefined;
+    const { addresses: [address], isTls: schemeIsTls = isTls } = parsePdAddresses(url);
+    return schemeIsTls === isTls ? address : undefined;
   } catch {
     // The URL came from the server, so it is not the caller's `TypeError`.
     return undefined;
@@ -90,7 +90,7 @@ function splitScheme(endpoint: string): { scheme: string; hosts: string } {
   if (at < 0) return { scheme: "", hosts: endpoint };
   const scheme = endpoint.slice(0, at).toLowerCase();
   if (!(scheme in TLS_OF_SCHEME)) {
-    throw refuse(endpoint, `its scheme is "${scheme}", expected http, https or tikv`);
+    throw addressError(endpoint, `its scheme is "${scheme}", expected http, https or tikv`);
   }
   return { scheme, hosts: endpoint.slice(at + 3).replace(/\/$/, "") };
 }
@@ -106,18 +106,21 @@ function parseHost(host: string, endpoint: string): string {
   const match = HOST.exec(host);
   if (match === null) {
     const isPath = /[/?#]/.test(host);
-    throw refuse(endpoint, isPath ? "it has a path or a query, expected host:port" : "expected host:port");
+    throw addressError(
+      endpoint,
+      isPath ? "it has a path or a query, expected host:port" : "expected host:port",
+    );
   }
   const port = match[2] ?? DEFAULT_PORT;
   if (Number(port) < 1 || Number(port) > 65_535) {
-    throw refuse(endpoint, "its port is not between 1 and 65535");
+    throw addressError(endpoint, "its port is not between 1 and 65535");
   }
   return `${match[1]}:${Number(port)}`;
 }
 
-function refuse(endpoint: string, why: string): TypeError {
+function addressError(endpoint: string, reason: string): TypeError {
   const shown = endpoint.replace(/\/\/[^/]*@/, "//…@");
-  return new TypeError(`Cannot use the PD address "${shown}": ${why}`);
+  return new TypeError(`Cannot use the PD address "${shown}": ${reason}`);
 }
 
 const TLS_OF_SCHEME: Readonly<Record<string, boolean | undefined>> = {

@@ -20,7 +20,7 @@ import { createConnectTransport } from "../../rpc/connect_transport.ts";
 import { errorOfStatus } from "../../rpc/grpc_status.ts";
 import type { HttpRequest, Metadata, Transport } from "../../rpc/transport.ts";
 import { withGeneratedMethods } from "../control_transport.ts";
-import { answerOfHttp, errorOfRefusal, type PdRefusal, withPdKind } from "../errors.ts";
+import { errorOfHeader, parseHttpResponse, type PdHeaderError, withPdKind } from "../errors.ts";
 
 /** A Connect transport for PD calls, or a function that returns one per address. */
 export type ControlTransport = ConnectTransport | ((address: string) => ConnectTransport);
@@ -66,7 +66,7 @@ export class PdChannel {
     request: MessageInitShape<I>,
     options: PdUnaryOptions,
   ): Promise<MessageShape<O>> {
-    return this.#ask(address, method, options, async ({ signal, timeoutMs, metadata }) => {
+    return this.#grpc(address, method, options, async ({ signal, timeoutMs, metadata }) => {
       const { message } = await this.connect(address).unary(method, signal, timeoutMs, metadata, request);
       return message;
     });
@@ -79,7 +79,7 @@ export class PdChannel {
     request: MessageInitShape<I>,
     options: PdUnaryOptions,
   ): Promise<MessageShape<O>> {
-    return this.#ask(address, method, options, async ({ signal, timeoutMs, metadata }) => {
+    return this.#grpc(address, method, options, async ({ signal, timeoutMs, metadata }) => {
       const connect = this.connect(address);
       const replies = await connect.stream(method, signal, timeoutMs, metadata, once(request));
       for await (const message of replies.message) return message;
@@ -95,28 +95,28 @@ export class PdChannel {
       throw new TikvError("unsupported", `Cannot call ${method}: the given transport has no plain HTTP`);
     }
     const send = transport.http.bind(transport);
-    return await this.#told(address, method, options, async () => {
+    return await this.#observed(address, method, options, async () => {
       const endpoint = { address, kind: "pd" } as const;
       const reply = await send(endpoint, request, { ...options, maxMessageBytes });
-      return answerOfHttp(reply, { method, address });
+      return parseHttpResponse(reply, { method, address });
     });
   }
 
   /** Makes a gRPC call, and converts Connect errors and header errors to `TikvError`s. */
-  async #ask<T extends object>(
+  async #grpc<T extends object>(
     address: string,
     method: { readonly name: string },
     options: PdUnaryOptions,
-    call: (how: ConnectCall) => Promise<T>,
+    call: (args: ConnectCall) => Promise<T>,
   ): Promise<T> {
     const { deadline, metadata } = options;
-    return await this.#told(address, method.name, options, async () => {
+    return await this.#observed(address, method.name, options, async () => {
       try {
         const remainingMs = deadline.remainingMs();
         const timeoutMs = remainingMs === Infinity ? undefined : remainingMs;
         const message = await call({ signal: deadline.signal, timeoutMs, metadata });
-        const refusal = errorOfRefusal(refusalOf(message), { method: method.name, address });
-        if (refusal !== undefined) throw refusal;
+        const headerError = errorOfHeader(responseErrorOf(message), { method: method.name, address });
+        if (headerError !== undefined) throw headerError;
         return message;
       } catch (error) {
         if (deadline.isAborted) throw deadline.signal?.reason;
@@ -126,7 +126,7 @@ export class PdChannel {
   }
 
   /** Checks the deadline, runs the call in a span and emits an `rpc` event. */
-  async #told<T>(
+  async #observed<T>(
     address: string,
     method: string,
     { deadline }: PdUnaryOptions,
@@ -137,13 +137,13 @@ export class PdChannel {
     let isError = true;
     try {
       deadline.throwIfExpired(`call ${method} at ${address}`);
-      const answer = await (tracing === undefined ? call() : tracing.run(method, {
-        isCall: true,
+      const response = await (tracing === undefined ? call() : tracing.run(method, {
+        isClient: true,
         attributes: { "rpc.method": method, ...attributesOfServer(address) },
         work: call,
       }));
       isError = false;
-      return answer;
+      return response;
     } finally {
       const durationMs = clock.now() - startedAt;
       observe({ type: "rpc", method, address, peer: "pd", durationMs, isError });
@@ -207,18 +207,18 @@ export function errorOfConnect(error: unknown, method: { readonly name: string }
 }
 
 /** Most responses carry their error in the header; global config responses have a top-level field. */
-function refusalOf(message: object): PdRefusal | undefined {
+function responseErrorOf(message: object): PdHeaderError | undefined {
   // The data mode probe goes to a store, whose `error` is a key error for the caller to read.
   if ("$typeName" in message && message.$typeName === "kvrpcpb.ScanResponse") return undefined;
-  const refusal = headerErrorOf(message);
+  const headerError = headerErrorOf(message);
   // The TSO microservice numbers its error types differently, so classify by message.
   const isOfService = "$typeName" in message && String(message.$typeName).startsWith("tsopb.");
-  return isOfService && refusal !== undefined && refusal.type !== ErrorType.OK
-    ? { type: ErrorType.UNKNOWN, message: refusal.message }
-    : refusal;
+  return isOfService && headerError !== undefined && headerError.type !== ErrorType.OK
+    ? { type: ErrorType.UNKNOWN, message: headerError.message }
+    : headerError;
 }
 
-function headerErrorOf(message: object): PdRefusal | undefined {
-  if ("header" in message) return (message.header as { readonly error?: PdRefusal } | undefined)?.error;
-  return "error" in message ? message.error as PdRefusal | undefined : undefined;
+function headerErrorOf(message: object): PdHeaderError | undefined {
+  if ("header" in message) return (message.header as { readonly error?: PdHeaderError } | undefined)?.error;
+  return "error" in message ? message.error as PdHeaderError | undefined : undefined;
 }

@@ -11,7 +11,7 @@ import * as compact from "../../../gen/compact.ts";
 import { CircuitBreaker, type CircuitBreakerSettings } from "../../async/sync/circuit_breaker.ts";
 import type { Environment, Timer } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
-import type { Idleness } from "../../async/time/idle_detector.ts";
+import type { IdleDetector } from "../../async/time/idle_detector.ts";
 import { Operation } from "../../async/operation/operation.ts";
 import type { Schema } from "../../config/schema.ts";
 import { TikvError } from "../../errors.ts";
@@ -19,17 +19,17 @@ import type { CallOptions } from "../../types.ts";
 import type { Observer } from "../../observe/events.ts";
 import type { HttpRequest, Metadata } from "../../rpc/transport.ts";
 import { CallScope } from "./call_scope.ts";
-import { EarlyReplies } from "../early_replies.ts";
+import { PrefetchedResponses } from "../early_replies.ts";
 import { Members, type Membership } from "./members.ts";
 import type { MemberUrl, PdAddresses } from "./address.ts";
 import { nameOfHttp, PdChannel, type PdChannelOptions } from "./channel.ts";
-import { actionOf, isOverload, isPdText, isUnreachable, mayHaveHappened } from "../errors.ts";
+import { actionOf, hasPdMessage, isOverload, isUnreachable, mayHaveApplied } from "../errors.ts";
 import { waitBeforeRetry } from "../pd_wait.ts";
 import { withRequiredVersion } from "./rpc_versions.ts";
 
 export interface PdLinkOptions extends PdChannelOptions {
   readonly endpoints: PdAddresses;
-  readonly idleness?: Idleness | undefined;
+  readonly idleness?: IdleDetector | undefined;
   readonly isTls: boolean;
   /** Timeout of one attempt. */
   readonly pdTimeoutMs: number;
@@ -123,7 +123,7 @@ export class PdLink {
   readonly channel: PdChannel;
   readonly members: Members;
   readonly scope: CallScope = new CallScope();
-  readonly early: EarlyReplies;
+  readonly early: PrefetchedResponses;
   readonly environment: Environment;
   readonly observe: Observer;
   /** Replaced by `Pd.updateOptions()`, so read it for each request. */
@@ -132,7 +132,7 @@ export class PdLink {
   readonly regionBreaker: CircuitBreaker | undefined;
   /** The time until which each failed follower is skipped, by address. */
   readonly #avoided = new Map<string, number>();
-  #turn = 0;
+  #nextFollower = 0;
   /** The timer of the next probe of an unreachable leader. Calls are forwarded while it is set. */
   #probe: Timer | undefined;
 
@@ -141,7 +141,7 @@ export class PdLink {
     this.environment = options.environment;
     this.observe = options.observe;
     this.channel = new PdChannel(options);
-    this.early = new EarlyReplies(this.channel, this.scope);
+    this.early = new PrefetchedResponses(this.channel, this.scope);
     this.members = new Members({
       channel: this.channel,
       environment: options.environment,
@@ -184,10 +184,10 @@ export class PdLink {
     addresses: readonly string[],
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
-    { deadline: whole, operation }: PdCall,
+    { deadline: parent, operation }: PdCall,
   ): Promise<MessageShape<O>> {
     const what = `call ${method.name} of PD`;
-    return this.scope.run(whole, what, async (deadline) => {
+    return this.scope.run(parent, what, async (deadline) => {
       let last: unknown;
       for (const address of addresses) {
         if (operation !== undefined) operation.attempts++;
@@ -250,9 +250,9 @@ export class PdLink {
   }
 
   /** Refreshes the membership, with retries. */
-  askMembers({ deadline, operation: whole }: PdCall): Promise<Membership> {
+  loadMembers({ deadline, operation: parent }: PdCall): Promise<Membership> {
     return this.scope.run(deadline, "load the PD members", async (deadline) => {
-      const operation = whole?.fork({ deadline }) ?? this.operation("pd.members", deadline);
+      const operation = parent?.fork({ deadline }) ?? this.operation("pd.members", deadline);
       for (;;) {
         operation.attempts++;
         try {
@@ -299,7 +299,7 @@ export class PdLink {
   noteFailure(route: PdRoute, error: unknown): void {
     if (route.isFollower) {
       // The follower is healthy; the client's view of the leader is stale.
-      if (isPdText(error, "leader-changed")) return;
+      if (hasPdMessage(error, "leader-changed")) return;
       this.#avoided.set(route.address, this.environment.clock.now() + AVOID_FOLLOWER_MS);
     } else if (this.options.allowForwarding && isUnreachable(error)) {
       this.#probeLeader(route.address);
@@ -314,42 +314,42 @@ export class PdLink {
   }
 
   async #run<T>(request: PdRequest<T>, call: PdCall & Attempts): Promise<T> {
-    const { deadline, operation: whole } = call;
-    const operation = whole?.fork({ deadline }) ?? this.operation(request.operation, deadline);
+    const { deadline, operation: parent } = call;
+    const operation = parent?.fork({ deadline }) ?? this.operation(request.operation, deadline);
     try {
       return await this.#attempts(request, { ...call, operation });
     } finally {
-      whole?.join(operation);
+      parent?.join(operation);
     }
   }
 
   async #attempts<T>(request: PdRequest<T>, call: PdOperationCall & Attempts): Promise<T> {
     const { deadline, operation } = call;
     const what = `call ${request.name} of PD`;
-    let mayAskFollower = call.allowFollower === true && call.leaderOnly !== true &&
+    let mayUseFollower = call.allowFollower === true && call.leaderOnly !== true &&
       this.options.allowFollowers;
     let quickRetries = 0;
     for (;;) {
-      const tellBreaker = call.breaker?.enter();
-      if (call.breaker !== undefined && tellBreaker === undefined) {
+      const reportToBreaker = call.breaker?.enter();
+      if (call.breaker !== undefined && reportToBreaker === undefined) {
         const error = new TikvError("server-busy", `Cannot ${what}: the circuit breaker is open`);
         if (call.isOnce === true) throw error;
         await waitBeforeRetry(operation, error);
         continue;
       }
-      const route = (mayAskFollower ? this.#followerRoute() : undefined) ?? this.leaderRoute();
+      const route = (mayUseFollower ? this.#followerRoute() : undefined) ?? this.leaderRoute();
       operation.attempts++;
       call.attempt.isOpen = true;
       let error: unknown;
       const sentAt = deadline.clock.now();
       try {
         const attempt = deadline.within(call.attemptTimeoutMs ?? this.options.pdTimeoutMs);
-        const answer = await request.send(route, attempt);
-        tellBreaker?.("served");
-        return answer;
+        const response = await request.send(route, attempt);
+        reportToBreaker?.("served");
+        return response;
       } catch (failure) {
         error = failure;
-        tellBreaker?.(deadline.isAborted ? "left" : isOverload(error) ? "overloaded" : "served");
+        reportToBreaker?.(deadline.isAborted ? "left" : isOverload(error) ? "overloaded" : "served");
       } finally {
         operation.times?.addRequest({
           method: request.name,
@@ -360,18 +360,18 @@ export class PdLink {
       }
       if (deadline.isAborted) throw deadline.signal?.reason;
       call.attempt.isOpen = false;
-      if (call.isWrite === true && mayHaveHappened(error)) operation.markUndetermined("open");
+      if (call.isWrite === true && mayHaveApplied(error)) operation.markUndetermined("open");
       this.noteFailure(route, error);
       if (deadline.isExpired()) throw deadline.timeoutError(what, error);
       if (call.isOnce === true) throw error;
-      if (route.isFollower && mayAskFollower) {
+      if (route.isFollower && mayUseFollower) {
         // After any follower error, retry on the leader without backoff.
-        mayAskFollower = false;
+        mayUseFollower = false;
         continue;
       }
       const action = actionOf(error);
       if (action === "fail") throw withRequiredVersion(error, request.name, this.members.current);
-      if (action === "follow" && await this.#hasAnswer(deadline, route.leader)) {
+      if (action === "follow" && await this.#refreshMembers(deadline, route.leader)) {
         const isNewLeader = this.members.current.leader.address !== route.leader;
         // Retry without backoff once, or three times after a leader change: a new leader may not be ready
         // yet.
@@ -382,7 +382,7 @@ export class PdLink {
   }
 
   /** Refreshes the membership, and returns whether that succeeded. */
-  async #hasAnswer(deadline: Deadline, suspect: string): Promise<boolean> {
+  async #refreshMembers(deadline: Deadline, suspect: string): Promise<boolean> {
     try {
       await this.members.refresh(deadline, suspect);
       return true;
@@ -434,7 +434,7 @@ export class PdLink {
   /** Picks a follower round-robin, skipping those that failed recently. */
   #follower(): string | undefined {
     const usable = this.#usableFollowers();
-    return usable.length === 0 ? undefined : usable[this.#turn++ % usable.length]?.address;
+    return usable.length === 0 ? undefined : usable[this.#nextFollower++ % usable.length]?.address;
   }
 
   #usableFollowers(): readonly MemberUrl[] {

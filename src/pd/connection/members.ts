@@ -79,19 +79,19 @@ export class Members {
   /**
    * Queries all seeds in parallel. After the first complete response, the others get a short grace period.
    */
-  async askSeeds(deadline: Deadline): Promise<SeedResult[]> {
+  async querySeeds(deadline: Deadline): Promise<SeedResult[]> {
     const { seeds, attemptTimeoutMs, environment: { clock } } = this.#options;
     const results = new Map<string, SeedResult>();
-    const leaveAlone = new AbortController();
+    const cancel = new AbortController();
     let grace: Timer | undefined;
     // Attempts time out with a specific error, but a custom transport may ignore the deadline.
-    const last = new Deadline(clock, deadline.at + LAST_WORD_MS, deadline.signal, deadline.startedAt);
+    const last = new Deadline(clock, deadline.at + ERROR_GRACE_MS, deadline.signal, deadline.startedAt);
     try {
       await last.race(
         new Promise<void>((resolve) => {
-          const attempt = deadline.within(attemptTimeoutMs).withSignal(leaveAlone.signal);
+          const attempt = deadline.within(attemptTimeoutMs).withSignal(cancel.signal);
           for (const address of seeds) {
-            this.#askSeed(address, attempt).then((result) => {
+            this.#querySeed(address, attempt).then((result) => {
               results.set(address, result);
               if (results.size === seeds.length) resolve();
               else if (result.membership !== undefined) grace ??= clock.timer(SEED_GRACE_MS, resolve);
@@ -105,7 +105,7 @@ export class Members {
       if (deadline.isAborted) throw error;
     } finally {
       grace?.cancel();
-      if (results.size < seeds.length) leaveAlone.abort();
+      if (results.size < seeds.length) cancel.abort();
     }
     return seeds.map((address) =>
       results.get(address) ?? { address, error: new TikvError("timeout", "the request timed out") }
@@ -126,7 +126,7 @@ export class Members {
     return await this.#flights.run("members", {
       deadline,
       what: "load the PD members",
-      run: (signal) => this.#ask(signal, suspect),
+      run: (signal) => this.#queryAll(signal, suspect),
     });
   }
 
@@ -142,7 +142,7 @@ export class Members {
     this.#listeners.clear();
   }
 
-  async #askSeed(address: string, deadline: Deadline): Promise<SeedResult> {
+  async #querySeed(address: string, deadline: Deadline): Promise<SeedResult> {
     let clusterId: bigint | undefined;
     try {
       const reply = await this.#getMembers(address, deadline);
@@ -153,15 +153,15 @@ export class Members {
     }
   }
 
-  async #ask(signal: AbortSignal, suspect: string | undefined): Promise<Membership> {
+  async #queryAll(signal: AbortSignal, suspect: string | undefined): Promise<Membership> {
     const { seeds, environment: { clock } } = this.#options;
     const { leader, followers } = this.current;
     const addresses = new Set([leader, ...followers].map(({ address }) => address).concat(seeds));
     const rest = new AbortController();
     const deadline = Deadline.after(clock, REFRESH_TIMEOUT_MS, signal).withSignal(rest.signal);
     try {
-      const answers = Array.from(addresses, (address) => this.#askMember(address, deadline));
-      const membership = await firstGood(answers, ({ leader }) => leader.address !== suspect);
+      const responses = Array.from(addresses, (address) => this.#queryMember(address, deadline));
+      const membership = await firstGood(responses, ({ leader }) => leader.address !== suspect);
       if (!this.#closing.signal.aborted) this.#apply(membership);
       return membership;
     } finally {
@@ -169,13 +169,13 @@ export class Members {
     }
   }
 
-  async #askMember(address: string, deadline: Deadline): Promise<Membership> {
-    const answer = this.#membershipOf(await this.#getMembers(address, deadline), address);
+  async #queryMember(address: string, deadline: Deadline): Promise<Membership> {
+    const response = this.#membershipOf(await this.#getMembers(address, deadline), address);
     const { clusterId } = this.current;
-    if (answer.clusterId === clusterId) return answer;
+    if (response.clusterId === clusterId) return response;
     throw new TikvError(
       "cluster-mismatch",
-      `Cannot use PD at ${address}: it belongs to cluster ${answer.clusterId}, expected ${clusterId}`,
+      `Cannot use PD at ${address}: it belongs to cluster ${response.clusterId}, expected ${clusterId}`,
     );
   }
 
@@ -193,8 +193,8 @@ export class Members {
     }
     if (clusterId === 0n || leader === undefined || url === undefined) {
       // Happens while PD elects its first leader.
-      const seen = clusterId === 0n ? "it has no cluster id yet" : "it has no leader yet";
-      throw new TikvError("connection", `Cannot use PD at ${address}: ${seen}`);
+      const detail = clusterId === 0n ? "it has no cluster id yet" : "it has no leader yet";
+      throw new TikvError("connection", `Cannot use PD at ${address}: ${detail}`);
     }
     const followers = reply.members
       .filter(({ memberId }) => memberId !== leader.memberId)
@@ -240,6 +240,6 @@ export class Members {
 const REFRESH_INTERVAL_MS = 60_000;
 const REFRESH_TIMEOUT_MS = 1_000;
 /** Time after the deadline for attempts to report their errors. */
-const LAST_WORD_MS = 50;
+const ERROR_GRACE_MS = 50;
 /** How long after the first response to wait for the other seeds, to compare cluster IDs. */
 const SEED_GRACE_MS = 500;

@@ -5,7 +5,7 @@ import * as compact from "../../../gen/compact.ts";
 import type { GetRegionResponse } from "../../../gen/pdpb_pb.ts";
 import { isEmptyRange, type KeyRange } from "../../bytes/key_range.ts";
 import type { ApiKeyCodec } from "../../codec/keyspace.ts";
-import { isPdText, isUnimplemented, PdError } from "../errors.ts";
+import { hasPdMessage, isUnimplemented, PdError } from "../errors.ts";
 import type { CallOptions } from "../../types.ts";
 import type { PdCall, PdLink } from "../connection/link.ts";
 import type { ServiceNodes } from "../microservices/service_nodes.ts";
@@ -98,7 +98,7 @@ export class PdMeta {
   /** Returns the region that contains the key; undefined if PD has none yet. */
   async regionByKey(key: Uint8Array, call: PdMetaCall): Promise<PdRegion | undefined> {
     return this.#regionOf(
-      await this.#askRegion(compact.PD_GetRegion, {
+      await this.#queryRegions(compact.PD_GetRegion, {
         header: this.#link.header,
         regionKey: this.#keys.encodeRegionKey(key),
         needBuckets: call.needBuckets === true,
@@ -118,7 +118,7 @@ export class PdMeta {
       keys: keys.map((key) => this.#keys.encodeRegionKey(key)),
       needBuckets: call.needBuckets === true,
     };
-    const routed = await this.#support.routers.ask(compact.Router_QueryRegion, request, call);
+    const routed = await this.#support.routers.call(compact.Router_QueryRegion, request, call);
     if (routed !== undefined) return this.#regionsOf(Object.values(routed.regionsById));
     // Followers do not forward this RPC.
     if (clock.now() < this.#support.queryRegionAt || this.#link.isForwarding) return [];
@@ -136,7 +136,7 @@ export class PdMeta {
   /** Returns the region before the one that contains the key, if any. */
   async previousRegion(key: Uint8Array, call: PdMetaCall): Promise<PdRegion | undefined> {
     return this.#regionOf(
-      await this.#askRegion(compact.PD_GetPrevRegion, {
+      await this.#queryRegions(compact.PD_GetPrevRegion, {
         header: this.#link.header,
         regionKey: this.#keys.encodeRegionKey(key),
         needBuckets: call.needBuckets === true,
@@ -147,7 +147,7 @@ export class PdMeta {
   /** Returns undefined if the region does not exist or is outside the keyspace. */
   async regionById(id: bigint, call: PdMetaCall): Promise<PdRegion | undefined> {
     return this.#regionOf(
-      await this.#askRegion(compact.PD_GetRegionByID, {
+      await this.#queryRegions(compact.PD_GetRegionByID, {
         header: this.#link.header,
         regionId: id,
         needBuckets: call.needBuckets === true,
@@ -159,7 +159,7 @@ export class PdMeta {
   async scanRegions(range: KeyRange, limit: number, call: PdMetaCall): Promise<PdRegion[]> {
     if (isEmptyRange(range)) return [];
     const { start, end } = this.#keys.encodeRegionRange(range);
-    const reply = await this.#askRegion(compact.PD_ScanRegions, {
+    const reply = await this.#queryRegions(compact.PD_ScanRegions, {
       header: this.#link.header,
       startKey: start,
       endKey: end,
@@ -181,7 +181,7 @@ export class PdMeta {
     if (wanted.length === 0) return [];
     if (this.#support.hasBatchScan) {
       try {
-        const reply = await this.#askRegion(compact.PD_BatchScanRegions, {
+        const reply = await this.#queryRegions(compact.PD_BatchScanRegions, {
           header: this.#link.header,
           ranges: wanted.map((range) => {
             const { start, end } = this.#keys.encodeRegionRange(range);
@@ -296,7 +296,7 @@ export class PdMeta {
     }
   }
 
-  async #askRegion<I extends DescMessage, O extends DescMessage>(
+  async #queryRegions<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
     call: PdMetaCall,
@@ -305,8 +305,8 @@ export class PdMeta {
     // Only callers that tolerate stale regions set `leaderOnly: false`.
     const routed = call.leaderOnly === false ? ROUTED.get(method) : undefined;
     if (routed !== undefined) {
-      const answer = await this.#support.routers.ask(routed as DescMethodUnary<I, O>, request, call);
-      if (answer !== undefined && hasRegion(answer)) return answer;
+      const response = await this.#support.routers.call(routed as DescMethodUnary<I, O>, request, call);
+      if (response !== undefined && hasRegion(response)) return response;
     }
     return await this.#link.call(method, request, {
       ...call,
@@ -346,14 +346,15 @@ const ROUTED: ReadonlyMap<DescMethodUnary, DescMethodUnary> = new Map<DescMethod
   [compact.PD_BatchScanRegions, compact.Router_BatchScanRegions],
 ]);
 
-function hasRegion(answer: object): boolean {
-  if ("region" in answer) return answer.region !== undefined;
-  return "regions" in answer && (answer.regions as readonly unknown[]).length > 0;
+function hasRegion(response: object): boolean {
+  if ("region" in response) return response.region !== undefined;
+  return "regions" in response && (response.regions as readonly unknown[]).length > 0;
 }
 
 /** PD reports an unknown store only by message, and a removed one possibly as `STORE_TOMBSTONE`. */
 function isStoreGone(error: unknown): boolean {
-  return isPdText(error, "store-not-found") || (error instanceof PdError && error.code === "STORE_TOMBSTONE");
+  return hasPdMessage(error, "store-not-found") ||
+    (error instanceof PdError && error.code === "STORE_TOMBSTONE");
 }
 
 /** How long to use single-key lookups after `QueryRegion` fails, since each failure adds latency. */

@@ -108,7 +108,7 @@ export interface WireRegion {
 export function readRegion(wire: WireRegion, keys: ApiKeyCodec): PdRegion | undefined {
   const { region, leader, buckets } = wire;
   if (region === undefined) return undefined;
-  const range = decodeBorders(region, keys);
+  const range = decodeBoundaries(region, keys);
   if (range === undefined) return undefined;
   return {
     id: region.id,
@@ -175,7 +175,7 @@ function stateOf(store: Store): PdStore["state"] {
   return store.state === StoreState.Offline || store.nodeState === NodeState.Removing ? "offline" : "up";
 }
 
-function decodeBorders(
+function decodeBoundaries(
   region: Region,
   keys: ApiKeyCodec,
 ): { start: Uint8Array; end: Uint8Array } | undefined {

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { Deadline } from "../../async/time/deadline.ts";
-import { outside } from "../../async/context.ts";
+import { runDetached } from "../../async/context.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { serverAddress } from "../connection/address.ts";
 import type { PdLink } from "../connection/link.ts";
-import { askClusterInfo } from "../services/cluster_info.ts";
+import { loadClusterInfo } from "../services/cluster_info.ts";
 
 /** PD's deployment mode. */
 export interface ServiceState {
@@ -19,12 +19,12 @@ export interface ServiceState {
  * Caches whether PD runs in microservice mode, which can change at runtime. Refreshed on use only, so an idle
  * client sends no requests.
  */
-export class ServiceMode {
+export class ServiceModeCache {
   readonly #link: PdLink;
   readonly #flights = new SingleFlight<"mode", ServiceState>();
   #current: ServiceState | undefined;
-  #askedAt = -Infinity;
-  #heardAt = -Infinity;
+  #requestedAt = -Infinity;
+  #loadedAt = -Infinity;
 
   constructor(link: PdLink) {
     this.#link = link;
@@ -37,31 +37,31 @@ export class ServiceMode {
 
   /** Time since the last response. */
   get ageMs(): number {
-    return this.#link.environment.clock.now() - this.#heardAt;
+    return this.#link.environment.clock.now() - this.#loadedAt;
   }
 
   /** Refreshes in the background if the last request is older than `maxAgeMs`. */
   keepFresh(maxAgeMs: number): void {
     const { scope, environment: { clock }, options } = this.#link;
-    if (clock.now() - this.#askedAt < maxAgeMs || scope.isClosed) return;
-    outside(() => this.refresh(Deadline.after(clock, options.pdTimeoutMs))).catch(() => {
+    if (clock.now() - this.#requestedAt < maxAgeMs || scope.isClosed) return;
+    runDetached(() => this.refresh(Deadline.after(clock, options.pdTimeoutMs))).catch(() => {
       // Keep the cached mode until the next refresh.
     });
   }
 
   refresh(deadline: Deadline): Promise<ServiceState> {
     const { environment: { clock }, options } = this.#link;
-    this.#askedAt = clock.now();
+    this.#requestedAt = clock.now();
     return this.#flights.run("mode", {
       deadline,
       what: "discover the PD services",
-      run: (signal) => this.#ask(Deadline.after(clock, options.pdTimeoutMs, signal)),
+      run: (signal) => this.#load(Deadline.after(clock, options.pdTimeoutMs, signal)),
     });
   }
 
-  async #ask(deadline: Deadline): Promise<ServiceState> {
-    const { serviceModes: [mode], tsoUrls } = await askClusterInfo(this.#link, { deadline });
-    this.#heardAt = this.#link.environment.clock.now();
+  async #load(deadline: Deadline): Promise<ServiceState> {
+    const { serviceModes: [mode], tsoUrls } = await loadClusterInfo(this.#link, { deadline });
+    this.#loadedAt = this.#link.environment.clock.now();
     const tsoAddresses = tsoUrls.flatMap((url) => serverAddress(url, this.#link.options.isTls) ?? []);
     return this.#current = { isSeparate: mode === "api", tsoAddresses };
   }

@@ -10,20 +10,20 @@ import {
 } from "@bufbuild/protobuf";
 import * as compact from "../../../gen/compact.ts";
 import { Deadline } from "../../async/time/deadline.ts";
-import { outside } from "../../async/context.ts";
+import { runDetached } from "../../async/context.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { utf8Decode } from "../../bytes/utf8.ts";
 import { serverAddress } from "../connection/address.ts";
 import type { PdCall, PdLink } from "../connection/link.ts";
 import { type StorageCalls, storageKey, storageRange } from "../api/storage_calls.ts";
-import type { ServiceMode } from "./service_mode.ts";
+import type { ServiceModeCache } from "./service_mode.ts";
 
 /** A PD microservice whose servers register in MetaStorage. */
 export interface ServiceKind {
   /** The registry path, relative to `/ms/{clusterId}/`. */
   readonly path: string;
   /** Whether the path is a single key or a prefix. */
-  readonly isOne: boolean;
+  readonly isKey: boolean;
   /** Extracts the server's URL from a registry entry. */
   readonly urlOf: (value: Uint8Array) => string | undefined;
 }
@@ -31,14 +31,14 @@ export interface ServiceKind {
 /** The router service. Any of its servers can serve region lookups. */
 export const ROUTERS: ServiceKind = {
   path: "router/registry/",
-  isOne: false,
+  isKey: false,
   urlOf: (value) => (JSON.parse(utf8Decode(value)) as { readonly "service-addr"?: string })["service-addr"],
 };
 
 /** The resource manager service. Only its primary grants tokens. */
 export const RESOURCE_MANAGERS: ServiceKind = {
   path: "resource_manager/primary",
-  isOne: true,
+  isKey: true,
   urlOf: (value) => fromBinary(compact.resource_manager_Participant, value).listenUrls[0],
 };
 
@@ -48,17 +48,17 @@ export const RESOURCE_MANAGERS: ServiceKind = {
  */
 export class ServiceNodes {
   readonly #link: PdLink;
-  readonly #mode: ServiceMode;
+  readonly #mode: ServiceModeCache;
   readonly #storage: StorageCalls;
   readonly #kind: ServiceKind;
   #addresses: readonly string[] = [];
-  #lookedAt = -Infinity;
+  #refreshedAt = -Infinity;
   /** The time until which each failed server is skipped. Cleared when the server responds. */
   readonly #avoided = new Map<string, number>();
-  #turn = 0;
+  #nextIndex = 0;
 
   constructor(link: PdLink, { mode, storage, kind }: {
-    readonly mode: ServiceMode;
+    readonly mode: ServiceModeCache;
     readonly storage: StorageCalls;
     readonly kind: ServiceKind;
   }) {
@@ -72,7 +72,7 @@ export class ServiceNodes {
    * Sends one attempt to one server. Returns undefined if there is none or the attempt fails, so that the
    * caller falls back to PD. Rejects only on timeout, abort or close.
    */
-  async ask<I extends DescMessage, O extends DescMessage>(
+  async call<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O> | DescMethodBiDiStreaming<I, O>,
     request: MessageInitShape<I>,
     { deadline, operation }: PdCall,
@@ -85,20 +85,20 @@ export class ServiceNodes {
     // This request probes the failed server; concurrent ones keep skipping it.
     if (this.#avoided.has(address)) this.#avoid(address);
     try {
-      const answer = await scope.run(deadline, what, (whole) => {
+      const response = await scope.run(deadline, what, (inner) => {
         // Leave half of the remaining time for the fallback to PD.
-        const options = { deadline: whole.within(Math.min(pdTimeoutMs, whole.remainingMs() / 2)) };
+        const options = { deadline: inner.within(Math.min(pdTimeoutMs, inner.remainingMs() / 2)) };
         return method.methodKind === "unary"
           ? channel.unary(address, method, request, options)
           : channel.exchange(address, method, request, options);
       });
       this.#avoided.delete(address);
-      return answer;
+      return response;
     } catch (error) {
       if (deadline.isAborted || scope.isClosed) throw error;
       this.#avoid(address);
       // The server may have been replaced, so reload the registry.
-      this.#lookedAt = -Infinity;
+      this.#refreshedAt = -Infinity;
       if (deadline.isExpired()) throw error;
       return undefined;
     }
@@ -111,19 +111,19 @@ export class ServiceNodes {
   /** Picks a server round-robin, skipping those that failed recently. */
   #next(): string | undefined {
     const now = this.#link.environment.clock.now();
-    this.#mode.keepFresh(LOOK_MS);
+    this.#mode.keepFresh(REFRESH_MS);
     if (this.#mode.current?.isSeparate !== true) return undefined;
-    if (now - this.#lookedAt >= LOOK_MS) this.#look();
+    if (now - this.#refreshedAt >= REFRESH_MS) this.#refresh();
     const usable = this.#addresses.filter((address) => (this.#avoided.get(address) ?? -Infinity) <= now);
-    return usable[this.#turn++ % usable.length];
+    return usable[this.#nextIndex++ % usable.length];
   }
 
   /** Reloads the registry in the background. */
-  #look(): void {
+  #refresh(): void {
     const { scope, environment: { clock }, options: { pdTimeoutMs } } = this.#link;
     if (scope.isClosed) return;
-    this.#lookedAt = clock.now();
-    outside(() => this.#load(Deadline.after(clock, pdTimeoutMs))).then((addresses) => {
+    this.#refreshedAt = clock.now();
+    runDetached(() => this.#load(Deadline.after(clock, pdTimeoutMs))).then((addresses) => {
       this.#addresses = addresses;
     }, () => {
       // Keep the cached addresses until the next refresh.
@@ -132,9 +132,9 @@ export class ServiceNodes {
 
   async #load(deadline: Deadline): Promise<string[]> {
     const { header: { clusterId }, options: { isTls } } = this.#link;
-    const { path, isOne, urlOf } = this.#kind;
-    const place = `/ms/${clusterId}/${path}`;
-    const range = isOne ? { key: storageKey(place), rangeEnd: EMPTY } : storageRange({ prefix: place });
+    const { path, isKey, urlOf } = this.#kind;
+    const fullPath = `/ms/${clusterId}/${path}`;
+    const range = isKey ? { key: storageKey(fullPath), rangeEnd: EMPTY } : storageRange({ prefix: fullPath });
     const { entries } = await this.#storage.load(range, { limit: 0, revision: 0n }, { deadline });
     return entries.flatMap(({ value }) => {
       try {
@@ -148,6 +148,6 @@ export class ServiceNodes {
 }
 
 /** As in PD's Go client (`MemberUpdateInterval` in `servicediscovery/service_discovery.go`). */
-const LOOK_MS = 60_000;
+const REFRESH_MS = 60_000;
 /** The same as for PD followers. */
 const AVOID_MS = 10_000;

@@ -18,10 +18,10 @@ export async function acquireTokens(
 ): Promise<readonly TokenBucketResponse[]> {
   const request = create(compact.resource_manager_TokenBucketsRequest, init);
   const method = compact.ResourceManager_AcquireTokenBuckets;
-  const answer = await managers.ask(method, request, { deadline });
-  const known = new Set(answer?.responses.map(({ resourceGroupName }) => resourceGroupName));
+  const response = await managers.call(method, request, { deadline });
+  const known = new Set(response?.responses.map(({ resourceGroupName }) => resourceGroupName));
   const rest = request.requests.filter(({ resourceGroupName }) => !known.has(resourceGroupName));
-  if (rest.length === 0) return answer?.responses ?? [];
+  if (rest.length === 0) return response?.responses ?? [];
   const { responses } = await link.exchange(method, { ...request, requests: rest }, { deadline });
-  return [...answer?.responses ?? [], ...responses];
+  return [...response?.responses ?? [], ...responses];
 }

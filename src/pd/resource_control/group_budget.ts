@@ -27,7 +27,7 @@ export interface BudgetReport {
 interface Waiter {
   readonly units: number;
   readonly admit: () => void;
-  readonly refuse: (error: unknown) => void;
+  readonly cancel: (error: unknown) => void;
 }
 
 export interface BudgetOptions {
@@ -47,7 +47,7 @@ export class GroupBudget {
   #unitsPerMs = 0;
   #filledAt: number;
   /** The balance below which more tokens are requested. */
-  #few: number;
+  #lowThreshold: number;
   /** The end of the current trickle; 0 if there is none. */
   #trickleUntil = 0;
   readonly #waiters: Waiter[] = [];
@@ -58,12 +58,12 @@ export class GroupBudget {
   /** When consumption was last reported. */
   #usedAt: number;
   /** The moving average of RUs per millisecond, and the total and time of its last sample. */
-  #speed = 0;
-  #countedUnits = 0;
-  #countedAt: number;
+  #rate = 0;
+  #sampledUnits = 0;
+  #sampledAt: number;
   /** The cost of all completed requests, and its value at the last request to each store. */
-  readonly #answered = noConsumption();
-  readonly #knownTo = new Map<bigint, Consumption>();
+  readonly #completed = noConsumption();
+  readonly #reportedTo = new Map<bigint, Consumption>();
 
   constructor(group: PdResourceGroup, options: BudgetOptions) {
     this.#options = options;
@@ -71,11 +71,11 @@ export class GroupBudget {
     const now = options.clock.now();
     this.#filledAt = now;
     this.#usedAt = now;
-    this.#countedAt = now;
+    this.#sampledAt = now;
     this.#isUnlimited = typeof group.burst === "string";
     // Start with one second of the group's fill rate, until PD's first grant.
     this.#units = group.unitsPerSecond;
-    this.#few = group.unitsPerSecond * FIRST_FEW;
+    this.#lowThreshold = group.unitsPerSecond * INITIAL_LOW_RATIO;
   }
 
   get group(): PdResourceGroup {
@@ -90,12 +90,12 @@ export class GroupBudget {
   get isLow(): boolean {
     if (this.#isUnlimited) return false;
     if (this.#options.clock.now() < this.#trickleUntil - TRICKLE_RESERVE_MS) return false;
-    return this.#waiters.length > 0 || this.#fill() < this.#few;
+    return this.#waiters.length > 0 || this.#fill() < this.#lowThreshold;
   }
 
   /** Whether the bucket has been unused long enough to be dropped. */
   isIdle(now: number): boolean {
-    return this.#waiters.length === 0 && this.#openUnits() < LEAST_UNITS && now - this.#usedAt > IDLE_MS;
+    return this.#waiters.length === 0 && this.#unreportedUnits() < MIN_UNITS && now - this.#usedAt > IDLE_MS;
   }
 
   /** Acquires tokens for a request. Returns a promise only if the request must wait. */
@@ -122,33 +122,34 @@ export class GroupBudget {
    * client).
    */
   penaltyAt(storeId: bigint): Consumption | undefined {
-    const known = this.#knownTo.get(storeId);
-    this.#knownTo.set(storeId, { ...this.#answered });
+    const known = this.#reportedTo.get(storeId);
+    this.#reportedTo.set(storeId, { ...this.#completed });
     if (known === undefined) return undefined;
-    const penalty = { ...this.#answered };
+    const penalty = { ...this.#completed };
     addTo(penalty, known, -1);
     return unitsOf(penalty) > 0 ? penalty : undefined;
   }
 
   /** Records the total cost of a request that a store has served. */
-  noteAnswer(storeId: bigint, cost: Consumption): void {
-    addTo(this.#answered, cost);
-    const known = this.#knownTo.get(storeId);
+  onResponse(storeId: bigint, cost: Consumption): void {
+    addTo(this.#completed, cost);
+    const known = this.#reportedTo.get(storeId);
     if (known !== undefined) addTo(known, cost);
   }
 
   /** Refunds the tokens of a request that was not executed. */
-  giveBack(cost: Consumption): void {
+  refund(cost: Consumption): void {
     addTo(this.#used, cost, -1);
     if (!this.#isUnlimited) this.#units += unitsOf(cost);
   }
 
   /** Returns the next token request; undefined if none is due. */
   report(now: number): BudgetReport | undefined {
-    this.#count(now);
-    const open = this.#openUnits();
+    this.#sampleRate(now);
+    const open = this.#unreportedUnits();
     const sinceMs = now - this.#reportedAt;
-    const isDue = sinceMs >= PERIOD_MS * MOST_PERIODS || (sinceMs >= PERIOD_MS && open >= MANY_UNITS);
+    const isDue = sinceMs >= PERIOD_MS * MAX_PERIODS ||
+      (sinceMs >= PERIOD_MS && open >= REPORT_THRESHOLD_UNITS);
     if (!this.isLow && !isDue) return undefined;
     const used = noConsumption();
     // PD's counters cannot decrease, so a refund after a report is offset against later consumption.
@@ -157,7 +158,7 @@ export class GroupBudget {
     }
     const waiting = this.#waiters.reduce((sum, { units }) => sum + units, 0);
     // Request slightly more than the recent rate, since the grant limits how fast usage can grow.
-    const wanted = Math.max(this.#speed * PERIOD_MS * GROWTH, waiting) - this.#fill();
+    const wanted = Math.max(this.#rate * PERIOD_MS * GROWTH, waiting) - this.#fill();
     return { units: this.#isUnlimited ? 0 : Math.max(0, wanted), used };
   }
 
@@ -165,7 +166,7 @@ export class GroupBudget {
   grant({ units, trickleMs, isUnlimited }: UnitGrant, { used }: BudgetReport): void {
     const now = this.#options.clock.now();
     this.#reportedAt = now;
-    if (unitsOf(used) >= LEAST_UNITS) this.#usedAt = now;
+    if (unitsOf(used) >= MIN_UNITS) this.#usedAt = now;
     const reported = { ...this.#reported };
     addTo(reported, used);
     this.#reported = reported;
@@ -176,18 +177,18 @@ export class GroupBudget {
     if (trickleMs > 0) {
       this.#unitsPerMs = (units + rest) / trickleMs;
       this.#trickleUntil = now + trickleMs;
-      this.#few = 1;
+      this.#lowThreshold = 1;
     } else {
       this.#units += units + rest;
       this.#unitsPerMs = 0;
       this.#trickleUntil = 0;
-      this.#few = Math.min(this.#units, this.#speed * PERIOD_MS) * FEW;
+      this.#lowThreshold = Math.min(this.#units, this.#rate * PERIOD_MS) * LOW_RATIO;
     }
     this.#admit();
   }
 
   /** Falls back to the group's configured fill rate while PD is unavailable. */
-  goAlone(): void {
+  fallBack(): void {
     if (this.#isUnlimited) return;
     this.#fill();
     this.#unitsPerMs = Math.max(this.#unitsPerMs, this.#group.unitsPerSecond / 1_000);
@@ -203,7 +204,7 @@ export class GroupBudget {
   /** Rejects all waiters with the error. */
   close(error: unknown): void {
     this.#timer?.cancel();
-    for (const waiter of [...this.#waiters]) waiter.refuse(error);
+    for (const waiter of [...this.#waiters]) waiter.cancel(error);
   }
 
   #wait(cost: Consumption, units: number, operation: Operation): Promise<void> {
@@ -221,22 +222,22 @@ export class GroupBudget {
       );
     }
     return new Promise((resolve, reject) => {
-      const refuse = (reason: unknown): void => {
+      const cancel = (reason: unknown): void => {
         const index = this.#waiters.indexOf(waiter);
         if (index >= 0) this.#waiters.splice(index, 1);
         addTo(this.#used, cost, -1);
         reject(reason);
       };
-      const stop = deadline.onExpired(what, refuse);
+      const stop = deadline.onExpired(what, cancel);
       const waiter: Waiter = {
         units,
         admit: () => {
           stop();
           resolve();
         },
-        refuse: (error) => {
+        cancel: (error) => {
           stop();
-          refuse(error);
+          cancel(error);
         },
       };
       this.#waiters.push(waiter);
@@ -263,7 +264,7 @@ export class GroupBudget {
       waiter.admit();
     }
     if (this.#waiters.length === 0 || this.#unitsPerMs <= 0) return;
-    const ms = Math.max(1, Math.ceil((LEAST_UNITS - this.#units) / this.#unitsPerMs));
+    const ms = Math.max(1, Math.ceil((MIN_UNITS - this.#units) / this.#unitsPerMs));
     this.#timer = this.#options.clock.timer(ms, () => this.#admit());
   }
 
@@ -280,18 +281,18 @@ export class GroupBudget {
     return this.#units;
   }
 
-  #openUnits(): number {
+  #unreportedUnits(): number {
     return unitsOf(this.#used) - unitsOf(this.#reported);
   }
 
-  #count(now: number): void {
-    const sinceMs = Math.max(LEAST_COUNT_MS, now - this.#countedAt);
-    const speed = (unitsOf(this.#used) - this.#countedUnits) / sinceMs;
+  #sampleRate(now: number): void {
+    const sinceMs = Math.max(MIN_SAMPLE_MS, now - this.#sampledAt);
+    const rate = (unitsOf(this.#used) - this.#sampledUnits) / sinceMs;
     // Do not average the first sample with zero, which would halve it.
-    this.#speed = this.#speed === 0 ? speed : (this.#speed + speed) / 2;
-    if (now - this.#countedAt < LEAST_COUNT_MS) return;
-    this.#countedUnits = unitsOf(this.#used);
-    this.#countedAt = now;
+    this.#rate = this.#rate === 0 ? rate : (this.#rate + rate) / 2;
+    if (now - this.#sampledAt < MIN_SAMPLE_MS) return;
+    this.#sampledUnits = unitsOf(this.#used);
+    this.#sampledAt = now;
   }
 }
 
@@ -305,13 +306,13 @@ function addTo(sum: Consumption, more: Consumption, sign: 1 | -1 = 1): void {
 
 /** The target period of a grant, as in PD's Go client (`group_controller.go` at a186e0cc). */
 export const PERIOD_MS = 5_000;
-const MOST_PERIODS = 4;
-const MANY_UNITS = 100;
+const MAX_PERIODS = 4;
+const REPORT_THRESHOLD_UNITS = 100;
 const GROWTH = 1.1;
-const FEW = 0.1;
-const FIRST_FEW = 0.8;
+const LOW_RATIO = 0.1;
+const INITIAL_LOW_RATIO = 0.8;
 /** How long before the end of a trickle the next one is requested. */
 const TRICKLE_RESERVE_MS = 1_250;
-const LEAST_COUNT_MS = 900;
-const LEAST_UNITS = 0.001;
+const MIN_SAMPLE_MS = 900;
+const MIN_UNITS = 0.001;
 const IDLE_MS = 300_000;

@@ -36,7 +36,7 @@ export interface RequestSize {
 }
 
 /** The cost inputs from a response. */
-export interface AnswerSize {
+export interface ResponseSize {
   readonly readBytes: number;
   /** The store's processing time. */
   readonly processMs: number;
@@ -105,10 +105,10 @@ export function costOfRequest(
 }
 
 /** Returns the additional cost charged from the response. */
-export function costOfAnswer(
+export function costOfResponse(
   weights: UnitWeights,
   { isWrite }: Pick<RequestSize, "isWrite">,
-  { readBytes, processMs, otherZoneBytes, version2 }: AnswerSize,
+  { readBytes, processMs, otherZoneBytes, version2 }: ResponseSize,
 ): Consumption {
   const cost = noConsumption();
   cost.readBytes = readBytes;

@@ -40,10 +40,10 @@ export class ResourceBudgets {
   #backgroundJobs: readonly string[] = [];
   #isClosed = false;
   #timer: { readonly timer: Timer; readonly at: number } | undefined;
-  #isAsking = false;
+  #isTicking = false;
   /** The last token request failed. */
-  #isAlone = false;
-  #askedAt = -Infinity;
+  #isDegraded = false;
+  #requestedAt = -Infinity;
   #checkedAt = -Infinity;
   /** Group lookups are suspended until this time after a failure. */
   #pausedUntil = -Infinity;
@@ -124,7 +124,7 @@ export class ResourceBudgets {
     if (this.#isClosed) return undefined;
     const budget = new GroupBudget(group, {
       clock,
-      onLow: () => this.#schedule(this.#isAsking ? TICK_MS : 0),
+      onLow: () => this.#schedule(this.#isTicking ? TICK_MS : 0),
     });
     this.#budgets.set(name, budget);
     this.#schedule(0);
@@ -169,43 +169,43 @@ export class ResourceBudgets {
   #schedule(ms: number): void {
     const { environment: { clock }, scope } = this.#options.link;
     if (this.#isClosed || scope.isClosed || this.#budgets.size === 0) return;
-    const at = Math.max(clock.now() + ms, this.#askedAt + LEAST_ASK_MS);
+    const at = Math.max(clock.now() + ms, this.#requestedAt + MIN_REQUEST_INTERVAL_MS);
     if (this.#timer !== undefined) {
       if (this.#timer.at <= at) return;
       this.#timer.timer.cancel();
     }
     const timer = clock.timer(at - clock.now(), () => {
       this.#timer = undefined;
-      void this.#look();
+      void this.#tick();
     }, { background: true });
     this.#timer = { timer, at };
   }
 
-  async #look(): Promise<void> {
-    if (this.#isAsking) return this.#schedule(TICK_MS);
-    this.#isAsking = true;
+  async #tick(): Promise<void> {
+    if (this.#isTicking) return this.#schedule(TICK_MS);
+    this.#isTicking = true;
     try {
-      await this.#ask();
-      await this.#check();
+      await this.#requestTokens();
+      await this.#reloadSettings();
     } finally {
-      this.#isAsking = false;
+      this.#isTicking = false;
       this.#schedule(TICK_MS);
     }
   }
 
-  async #ask(): Promise<void> {
+  async #requestTokens(): Promise<void> {
     const { link, keyspaceId } = this.#options;
     const now = link.environment.clock.now();
-    const asked = new Map<string, { readonly budget: GroupBudget; readonly report: BudgetReport }>();
+    const pending = new Map<string, { readonly budget: GroupBudget; readonly report: BudgetReport }>();
     for (const [name, budget] of this.#budgets) {
       const report = budget.report(now);
       if (budget.isIdle(now)) this.#budgets.delete(name);
-      else if (report !== undefined) asked.set(name, { budget, report });
+      else if (report !== undefined) pending.set(name, { budget, report });
     }
-    if (asked.size === 0) return;
-    this.#askedAt = now;
+    if (pending.size === 0) return;
+    this.#requestedAt = now;
     const keyspace = { case: "value", value: keyspaceId } as const;
-    const requests = Array.from(asked, ([resourceGroupName, { report: { units: value, used } }]) => ({
+    const requests = Array.from(pending, ([resourceGroupName, { report: { units: value, used } }]) => ({
       resourceGroupName,
       keyspaceId: { keyspace },
       request: { case: "ruItems" as const, value: { requestRU: [{ value }] } },
@@ -217,10 +217,10 @@ export class ResourceBudgets {
         targetRequestPeriodMs: BigInt(PERIOD_MS),
         clientUniqueId: this.#clientId,
       }, this.#deadline());
-      this.#isAlone = false;
+      this.#isDegraded = false;
       for (const { resourceGroupName, grantedRUTokens: [granted] } of responses) {
-        const one = asked.get(resourceGroupName);
-        asked.delete(resourceGroupName);
+        const one = pending.get(resourceGroupName);
+        pending.delete(resourceGroupName);
         one?.budget.grant({
           units: granted?.grantedTokens?.tokens ?? 0,
           trickleMs: Number(granted?.trickleTimeMs ?? 0n),
@@ -228,12 +228,12 @@ export class ResourceBudgets {
         }, one.report);
       }
       // PD omits groups that no longer exist, so reload the settings.
-      if (asked.size > 0) this.#checkedAt = 0;
+      if (pending.size > 0) this.#checkedAt = 0;
     } catch (cause) {
       if (link.scope.isClosed) return;
-      for (const { budget } of asked.values()) budget.goAlone();
-      if (this.#isAlone) return;
-      this.#isAlone = true;
+      for (const { budget } of pending.values()) budget.fallBack();
+      if (this.#isDegraded) return;
+      this.#isDegraded = true;
       link.observe({
         type: "warning",
         message: "Failed to get request units from PD; resource groups fall back to their configured rate",
@@ -243,9 +243,9 @@ export class ResourceBudgets {
   }
 
   /** Reloads the group settings periodically. */
-  async #check(): Promise<void> {
+  async #reloadSettings(): Promise<void> {
     const { link } = this.#options;
-    if (link.environment.clock.now() - this.#checkedAt < CHECK_MS || link.scope.isClosed) return;
+    if (link.environment.clock.now() - this.#checkedAt < RELOAD_MS || link.scope.isClosed) return;
     try {
       await this.#loadCommon();
       for (const [name, budget] of [...this.#budgets]) {
@@ -267,5 +267,5 @@ export class ResourceBudgets {
 const EXEMPT_SOURCE = "internal_others";
 const TICK_MS = 1_000;
 /** The minimum interval between token requests. */
-const LEAST_ASK_MS = 100;
-const CHECK_MS = 30_000;
+const MIN_REQUEST_INTERVAL_MS = 100;
+const RELOAD_MS = 30_000;

@@ -14,7 +14,7 @@ export interface PdClusterInfo {
 }
 
 /** Calls `GetClusterInfo`. A PD that lacks the RPC has no microservices. */
-export async function askClusterInfo(link: PdLink, call: PdCall): Promise<PdClusterInfo> {
+export async function loadClusterInfo(link: PdLink, call: PdCall): Promise<PdClusterInfo> {
   try {
     const reply = await link.call(compact.PD_GetClusterInfo, {}, call);
     return {

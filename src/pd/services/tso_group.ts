@@ -40,19 +40,19 @@ export class TsoGroupFinder {
     { deadline, suspect }: { readonly deadline: Deadline; readonly suspect: string | undefined },
   ): Promise<ServedGroup> {
     const isGood = ({ primary }: TsoGroup): boolean => primary !== undefined && primary !== suspect;
-    const ask = (some: readonly string[]): Promise<TsoGroup> =>
-      firstGood(some.map((address) => this.#ask(address, deadline)), isGood);
+    const queryAll = (some: readonly string[]): Promise<TsoGroup> =>
+      firstGood(some.map((address) => this.#query(address, deadline)), isGood);
     if (addresses.length === 0) throw noPrimary(this.#keyspaceId, "PD lists no TSO server");
-    let group = await ask(addresses);
+    let group = await queryAll(addresses);
     const others = group.members.filter((member) => !addresses.includes(member));
-    if (group.primary === undefined && others.length > 0) group = await ask(others);
+    if (group.primary === undefined && others.length > 0) group = await queryAll(others);
     const { primary } = group;
     if (primary === undefined) throw noPrimary(this.#keyspaceId, `group ${group.id} has no primary`);
     this.#revision = group.revision;
     return { ...group, primary };
   }
 
-  async #ask(address: string, deadline: Deadline): Promise<TsoGroup> {
+  async #query(address: string, deadline: Deadline): Promise<TsoGroup> {
     const { channel, header: { clusterId }, options: { isTls } } = this.#link;
     const keyspace = { case: "keyspaceId", value: this.#keyspaceId } as const;
     const modRevision = this.#revision;
@@ -72,6 +72,6 @@ export class TsoGroupFinder {
   }
 }
 
-function noPrimary(keyspaceId: number, seen: string): TikvError {
-  return new TikvError("connection", `No TSO primary found for keyspace ${keyspaceId}: ${seen}`);
+function noPrimary(keyspaceId: number, detail: string): TikvError {
+  return new TikvError("connection", `No TSO primary found for keyspace ${keyspaceId}: ${detail}`);
 }

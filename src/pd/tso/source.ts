@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { Deadline } from "../../async/time/deadline.ts";
-import { outside } from "../../async/context.ts";
+import { runDetached } from "../../async/context.ts";
 import { DEFAULT_KEYSPACE_ID, NULL_KEYSPACE_ID } from "../../codec/keyspace.ts";
 import { TikvError } from "../../errors.ts";
-import { isPdText } from "../errors.ts";
+import { hasPdMessage } from "../errors.ts";
 import type { PdLink, PdRoute } from "../connection/link.ts";
-import type { ServiceMode } from "../microservices/service_mode.ts";
+import type { ServiceModeCache } from "../microservices/service_mode.ts";
 import { type ServedGroup, TsoGroupFinder } from "../services/tso_group.ts";
 
 /** The target of a TSO stream. */
@@ -21,11 +21,11 @@ export interface TsoRoute extends PdRoute {
  */
 export class TsoSource {
   readonly #link: PdLink;
-  readonly #mode: ServiceMode;
+  readonly #mode: ServiceModeCache;
   readonly #keyspaceId: number;
   readonly #finder: TsoGroupFinder;
   #group: ServedGroup | undefined;
-  #isLooking = false;
+  #isDiscovering = false;
   /** The primary whose last request failed. */
   #suspect: string | undefined;
   /**
@@ -33,7 +33,7 @@ export class TsoSource {
    */
   #throughPdUntil = -Infinity;
 
-  constructor(link: PdLink, mode: ServiceMode, keyspaceId: number) {
+  constructor(link: PdLink, mode: ServiceModeCache, keyspaceId: number) {
     this.#link = link;
     this.#mode = mode;
     this.#keyspaceId = keyspaceId;
@@ -45,16 +45,18 @@ export class TsoSource {
    * service mode must be recent before PD is used.
    */
   get isKnown(): boolean {
-    if (this.#isCommon) return true;
+    if (this.#isDefaultGroup) return true;
     const { current, ageMs } = this.#mode;
-    return current?.isSeparate === true ? this.#group !== undefined : ageMs < 2 * KEYSPACE_LOOK_MS;
+    return current?.isSeparate === true ? this.#group !== undefined : ageMs < 2 * KEYSPACE_REFRESH_MS;
   }
 
   /** Refreshes the service mode and the group in the background, if they are stale. */
   keepFresh(): void {
-    this.#mode.keepFresh(this.#isCommon ? LOOK_MS : KEYSPACE_LOOK_MS);
+    this.#mode.keepFresh(this.#isDefaultGroup ? REFRESH_MS : KEYSPACE_REFRESH_MS);
     const isThroughPd = this.#link.environment.clock.now() < this.#throughPdUntil;
-    if (this.#mode.current?.isSeparate === true && this.#group === undefined && !isThroughPd) this.#look();
+    if (this.#mode.current?.isSeparate === true && this.#group === undefined && !isThroughPd) {
+      this.#discover();
+    }
   }
 
   route(): TsoRoute {
@@ -74,15 +76,15 @@ export class TsoSource {
   }
 
   /** Records a response from the microservice, which names the keyspace's current group. */
-  noteAnswer(groupId: number): void {
+  onResponse(groupId: number): void {
     this.#suspect = undefined;
-    if (this.#group !== undefined && groupId !== this.#group.id) this.#look();
+    if (this.#group !== undefined && groupId !== this.#group.id) this.#discover();
   }
 
   noteFailure(route: TsoRoute, error: unknown): void {
     if (route.service === undefined) this.#link.noteFailure(route, error);
     // Reconnect, so that the address is resolved again.
-    else if (isPdText(error, "wrong-server")) this.#link.options.transport.closeAddress(route.address);
+    else if (hasPdMessage(error, "wrong-server")) this.#link.options.transport.closeAddress(route.address);
     // A second timeout would take too long, so count this one as the first failure.
     else if (TikvError.is(error) && error.kind === "timeout") this.#suspect = route.address;
   }
@@ -92,7 +94,7 @@ export class TsoSource {
     if (failed?.service !== undefined) return await this.#findAnother(deadline, failed.address);
     if (failed !== undefined) await this.#link.members.refresh(deadline, failed.leader);
     // For the default group, PD finds the new primary when it proxies the request.
-    if (!this.#isCommon) {
+    if (!this.#isDefaultGroup) {
       const { isSeparate } = await this.#mode.refresh(deadline);
       if (isSeparate) await this.#find(deadline);
     }
@@ -108,21 +110,21 @@ export class TsoSource {
     // PD may have left microservice mode. Its response also lists any new TSO servers.
     const mode = this.#mode.refresh(deadline);
     const find = this.#find(deadline, suspect).then(({ primary }) =>
-      primary !== suspect || this.#isOutOfReach(primary)
+      primary !== suspect || this.#isUnreachable(primary)
     );
     // Irrelevant if PD has left microservice mode.
     find.catch(() => {});
     try {
       return await Promise.race([find, mode.then(({ isSeparate }) => isSeparate ? find : true, () => find)]);
     } catch (error) {
-      if (this.#goThroughPd()) return true;
+      if (this.#proxyThroughPd()) return true;
       throw error;
     }
   }
 
   /** A server that fails twice in a row but remains primary may be unreachable only from this client. */
-  #isOutOfReach(primary: string): boolean {
-    if (this.#suspect === primary) return this.#goThroughPd();
+  #isUnreachable(primary: string): boolean {
+    if (this.#suspect === primary) return this.#proxyThroughPd();
     this.#suspect = primary;
     return false;
   }
@@ -130,8 +132,8 @@ export class TsoSource {
   /**
    * Routes through PD for `THROUGH_PD_MS`, if PD can proxy this keyspace. The group is then discovered again.
    */
-  #goThroughPd(): boolean {
-    if (!this.#isCommon) return false;
+  #proxyThroughPd(): boolean {
+    if (!this.#isDefaultGroup) return false;
     this.#throughPdUntil = this.#link.environment.clock.now() + THROUGH_PD_MS;
     this.#group = undefined;
     return true;
@@ -141,33 +143,33 @@ export class TsoSource {
     const servers = [...this.#group?.members ?? [], ...this.#mode.current?.tsoAddresses ?? []];
     const group = await this.#finder.find([...new Set(servers)], { deadline, suspect });
     // Other servers report the primary even if this client cannot reach it, so query it directly.
-    const isInDoubt = suspect === undefined && group.primary === this.#suspect;
-    if (isInDoubt) await this.#finder.find([group.primary], { deadline, suspect });
+    const isSuspect = suspect === undefined && group.primary === this.#suspect;
+    if (isSuspect) await this.#finder.find([group.primary], { deadline, suspect });
     return this.#group = group;
   }
 
   /** Discovers the group in the background. */
-  #look(): void {
+  #discover(): void {
     const { scope, environment: { clock }, options } = this.#link;
-    if (this.#isLooking || scope.isClosed) return;
-    this.#isLooking = true;
+    if (this.#isDiscovering || scope.isClosed) return;
+    this.#isDiscovering = true;
     const deadline = Deadline.after(clock, options.pdTimeoutMs);
-    outside(() => scope.run(deadline, "find the TSO primary", (inner) => this.#find(inner)))
-      .catch(() => this.#goThroughPd())
-      .finally(() => this.#isLooking = false);
+    runDetached(() => scope.run(deadline, "find the TSO primary", (inner) => this.#find(inner)))
+      .catch(() => this.#proxyThroughPd())
+      .finally(() => this.#isDiscovering = false);
   }
 
   /**
    * Whether the keyspace is in the default group, the only one that PD proxies (`forwardTSORequest` in
    * `server/forward.go` at a186e0cc).
    */
-  get #isCommon(): boolean {
+  get #isDefaultGroup(): boolean {
     return this.#keyspaceId === NULL_KEYSPACE_ID || this.#keyspaceId === DEFAULT_KEYSPACE_ID;
   }
 }
 
 /** The member refresh interval of PD's Go client. */
-const LOOK_MS = 60_000;
+const REFRESH_MS = 60_000;
 /** As in PD's Go client (`serviceModeUpdateInterval` in `servicediscovery/service_discovery.go`). */
-const KEYSPACE_LOOK_MS = 3_000;
+const KEYSPACE_REFRESH_MS = 3_000;
 const THROUGH_PD_MS = 10_000;

@@ -15,7 +15,7 @@ import { Queue } from "../../async/sync/queue.ts";
 import { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC } from "../../rpc/grpc_status.ts";
 import { errorOfConnect } from "../connection/channel.ts";
-import { errorOfRefusal, withPdKind } from "../errors.ts";
+import { errorOfHeader, withPdKind } from "../errors.ts";
 import type { PdLink } from "../connection/link.ts";
 import type { TsoRoute } from "./source.ts";
 import { decodeTsoResponse, encodeServiceTsoRequest, encodeTsoRequest, type TsoReply } from "../tso_codec.ts";
@@ -37,21 +37,21 @@ export interface TsoStream {
 
 /** Opens a TSO stream. It has no deadline; each waiter has one. */
 export function openTsoStream(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoStream {
-  let isOver = false;
+  let isClosed = false;
   let isEnded = false;
   const close = (error: unknown): void => {
-    if (isOver) return;
-    isOver = true;
+    if (isClosed) return;
+    isClosed = true;
     handlers.onClose(withPdKind(error));
   };
   const once: TsoHandlers = {
     onClose: close,
     onReply: (reply) => {
-      if (isOver) return;
-      const refusal = errorOfRefusal(reply.refusal, { method: "Tso", address: route.address });
-      if (refusal === undefined) return handlers.onReply(reply);
-      stream.cancel(refusal);
-      close(refusal);
+      if (isClosed) return;
+      const error = errorOfHeader(reply.refusal, { method: "Tso", address: route.address });
+      if (error === undefined) return handlers.onReply(reply);
+      stream.cancel(error);
+      close(error);
     },
   };
   const open = link.options.controlTransport === undefined ? openFramed : openConnect;
@@ -59,11 +59,11 @@ export function openTsoStream(link: PdLink, route: TsoRoute, handlers: TsoHandle
   return {
     request: (count) => stream.request(count),
     end: () => {
-      isOver = isEnded = true;
+      isClosed = isEnded = true;
       stream.end();
     },
     cancel: (cause) => {
-      isOver = true;
+      isClosed = true;
       if (!isEnded) stream.cancel(cause);
     },
   };
@@ -128,7 +128,7 @@ function openConnect(link: PdLink, route: TsoRoute, handlers: TsoHandlers): TsoS
 }
 
 /** The method and message conversions for PD or the TSO microservice. */
-interface Speech<I extends DescMessage, O extends DescMessage> extends TsoHandlers {
+interface TsoProtocol<I extends DescMessage, O extends DescMessage> extends TsoHandlers {
   readonly method: DescMethodBiDiStreaming<I, O>;
   readonly request: (count: number) => MessageInitShape<I>;
   readonly replyOf: (reply: MessageShape<O>) => TsoReply;
@@ -137,24 +137,24 @@ interface Speech<I extends DescMessage, O extends DescMessage> extends TsoHandle
 function openConnected<I extends DescMessage, O extends DescMessage>(
   link: PdLink,
   { address, metadata }: TsoRoute,
-  speech: Speech<I, O>,
+  protocol: TsoProtocol<I, O>,
 ): TsoStream {
-  const { method } = speech;
+  const { method } = protocol;
   const counts = new Queue<number>();
   const controller = new AbortController();
   // A generator, because transports call `throw()` on their input.
   async function* requests(): AsyncGenerator<MessageInitShape<I>> {
-    for await (const count of counts) yield speech.request(count);
+    for await (const count of counts) yield protocol.request(count);
   }
   const read = async (): Promise<void> => {
     const connect = link.channel.connect(address);
     const { message } = await connect.stream(method, controller.signal, undefined, metadata, requests());
-    for await (const reply of message) speech.onReply(speech.replyOf(reply));
+    for await (const reply of message) protocol.onReply(protocol.replyOf(reply));
     throw endedError(address);
   };
   read().catch((error) => {
     counts.close();
-    speech.onClose(errorOfConnect(error, method, address));
+    protocol.onClose(errorOfConnect(error, method, address));
   });
   return {
     request: (count) => void counts.push(count),

@@ -5,7 +5,7 @@ import { type BackoffKind, nextWaitMs } from "../../async/operation/backoff.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { SharedDeadlines } from "../../async/shared_deadlines.ts";
-import { type InLine, WaitingLine } from "../../async/sync/wait_queue.ts";
+import { type QueueEntry, WaitQueue } from "../../async/sync/wait_queue.ts";
 import { TikvError } from "../../errors.ts";
 import { attributesOfServer } from "../../observe/tracer.ts";
 import { type Timestamp, timestampOf } from "../../types.ts";
@@ -13,10 +13,10 @@ import { actionOf, isUncoded } from "../errors.ts";
 import type { PdLink } from "../connection/link.ts";
 import type { TsoRoute, TsoSource } from "./source.ts";
 import type { TsoReply } from "../tso_codec.ts";
-import { TimestampTimes } from "../tso_times.ts";
+import { TsoLatency } from "../tso_times.ts";
 import { openTsoStream, type TsoStream } from "./stream.ts";
 
-interface Waiter extends InLine {
+interface Waiter extends QueueEntry {
   readonly resolve: (timestamp: Timestamp) => void;
   readonly reject: (error: unknown) => void;
   readonly operation: Operation | undefined;
@@ -24,7 +24,7 @@ interface Waiter extends InLine {
   stop: () => void;
   isDone: boolean;
   /** Whether its batch is in flight. */
-  isAsked: boolean;
+  isSent: boolean;
   /** The latest failure, reported as the cause of a timeout. */
   lastError: unknown;
 }
@@ -38,7 +38,7 @@ interface Batch {
 interface OpenStream {
   readonly wire: TsoStream;
   readonly route: TsoRoute;
-  hasAnswered: boolean;
+  hasResponded: boolean;
 }
 
 /** Allocates strictly increasing timestamps, batching concurrent callers into one request. */
@@ -46,9 +46,9 @@ export class Tso {
   readonly #link: PdLink;
   readonly #source: TsoSource;
   readonly #stopListening: () => void;
-  readonly #times: TimestampTimes;
+  readonly #times: TsoLatency;
   readonly #deadlines: SharedDeadlines;
-  readonly #waiting = new WaitingLine<Waiter>();
+  readonly #waiting = new WaitQueue<Waiter>();
   /** In-flight batches, in response order. */
   #batches: Batch[] = [];
   #stream: OpenStream | undefined;
@@ -68,9 +68,9 @@ export class Tso {
   constructor(link: PdLink, source: TsoSource) {
     this.#link = link;
     this.#source = source;
-    this.#times = new TimestampTimes(link.observe, link.environment.clock);
+    this.#times = new TsoLatency(link.observe, link.environment.clock);
     this.#deadlines = new SharedDeadlines(link.environment.clock, WHAT);
-    this.#stopListening = link.members.onLeader((leader) => this.#follow(leader.address));
+    this.#stopListening = link.members.onLeader((leader) => this.#onLeaderChange(leader.address));
     link.options.idleness?.onIdle(() => this.#suspend());
   }
 
@@ -85,7 +85,7 @@ export class Tso {
     if (tracing === undefined) return this.#wait(deadline, operation);
     const attributes = { "rpc.method": "Tso" };
     return tracing.run("Tso", {
-      isCall: true,
+      isClient: true,
       attributes,
       work: async (span) => {
         const timestamp = await this.#wait(deadline, operation);
@@ -107,12 +107,12 @@ export class Tso {
         startedAt: this.#link.environment.clock.now(),
         stop: () => {},
         isDone: false,
-        isAsked: false,
+        isSent: false,
         lastError: undefined,
       };
-      waiter.stop = this.#deadlines.onOver(deadline, (reason) => {
+      waiter.stop = this.#deadlines.onExpired(deadline, (reason) => {
         settle(waiter);
-        if (!waiter.isAsked) this.#waiting.noteDone();
+        if (!waiter.isSent) this.#waiting.noteDone();
         reject(deadline.isAborted ? reason : deadline.timeoutError(WHAT, waiter.lastError));
       });
       this.#waiting.add(waiter);
@@ -127,7 +127,7 @@ export class Tso {
     this.#stopListening();
     if (typeof this.#flush === "object") this.#flush.cancel();
     if (this.#batches.length === 0) this.#endStream();
-    this.#takeBack();
+    this.#requeue();
     this.#dropStream(closedError());
     this.#rejectAll(() => closedError());
     this.#deadlines.close();
@@ -149,11 +149,11 @@ export class Tso {
 
   #schedule(): void {
     // Drain an outdated stream before switching routes.
-    const isLeaving = this.#stream !== undefined && this.#source.isOutdated(this.#stream.route);
+    const isDraining = this.#stream !== undefined && this.#source.isOutdated(this.#stream.route);
     const { tsoBatchWaitMs, tsoFollowerProxy, tsoConcurrency } = this.#link.options;
     // Batch waiting and follower proxying both aim at fewer requests (`checkTSORPCConcurrency` of PD's Go
     // client).
-    const isSerial = isLeaving || tsoBatchWaitMs > 0 || tsoFollowerProxy;
+    const isSerial = isDraining || tsoBatchWaitMs > 0 || tsoFollowerProxy;
     if (this.#batches.length >= (isSerial ? 1 : tsoConcurrency) || this.#flush !== undefined) {
       return;
     }
@@ -174,15 +174,15 @@ export class Tso {
     if (!this.#source.isKnown) return this.#recover(undefined);
     const waiters = this.#waiting.take(MAX_BATCH);
     for (const waiter of waiters) {
-      waiter.isAsked = true;
+      waiter.isSent = true;
       if (waiter.operation !== undefined) waiter.operation.attempts++;
     }
-    const stream = this.#straightStream() ?? this.#open();
+    const stream = this.#currentStream() ?? this.#open();
     const timer = this.#link.environment.clock.timer(this.#link.options.pdTimeoutMs, () => {
-      const seen = `no response after ${this.#link.options.pdTimeoutMs} ms`;
-      const error = new TikvError("timeout", `Cannot get timestamps from ${stream.route.address}: ${seen}`);
+      const detail = `no response after ${this.#link.options.pdTimeoutMs} ms`;
+      const error = new TikvError("timeout", `Cannot get timestamps from ${stream.route.address}: ${detail}`);
       this.#source.noteFailure(stream.route, error);
-      this.#broken(error);
+      this.#onStreamError(error);
     });
     this.#batches.push({ waiters, timer, sentAt: this.#link.environment.clock.now() });
     stream.wire.request(waiters.length);
@@ -190,7 +190,7 @@ export class Tso {
   }
 
   /** Returns the open stream, after dropping it if its route is outdated. */
-  #straightStream(): OpenStream | undefined {
+  #currentStream(): OpenStream | undefined {
     // Keep it while responses are pending.
     if (
       this.#stream !== undefined && this.#batches.length === 0 && this.#source.isOutdated(this.#stream.route)
@@ -205,13 +205,13 @@ export class Tso {
     const route = this.#source.route();
     const stream: OpenStream = {
       route,
-      hasAnswered: false,
+      hasResponded: false,
       wire: openTsoStream(this.#link, route, {
         onReply: (reply) => this.#receive(reply, stream),
         onClose: (error) => {
           this.#stream = undefined;
           this.#source.noteFailure(route, error);
-          this.#broken(error, route);
+          this.#onStreamError(error, route);
         },
       }),
     };
@@ -222,36 +222,37 @@ export class Tso {
   #receive(reply: TsoReply, stream: OpenStream): void {
     const [batch] = this.#batches;
     if (batch === undefined) {
-      return this.#broken(protocolError(stream, "it sent an unsolicited response"));
+      return this.#onStreamError(protocolError(stream, "it sent an unsolicited response"));
     }
     const { clusterId } = this.#link.header;
     if (reply.clusterId !== 0n && reply.clusterId !== clusterId) {
-      const seen = `it belongs to cluster ${reply.clusterId}, expected ${clusterId}`;
-      const error = new TikvError("cluster-mismatch", `Cannot use PD at ${stream.route.address}: ${seen}`);
-      return this.#broken(error);
+      const detail = `it belongs to cluster ${reply.clusterId}, expected ${clusterId}`;
+      const error = new TikvError("cluster-mismatch", `Cannot use PD at ${stream.route.address}: ${detail}`);
+      return this.#onStreamError(error);
     }
     const count = batch.waiters.length;
     const step = 1n << BigInt(reply.suffixBits);
     const first = reply.logical - BigInt(count - 1) * step;
     if (reply.count !== count || first < 0n || reply.logical > MAX_LOGICAL || reply.physicalMs <= 0n) {
       // Responses are matched by order, so after an invalid one the stream cannot be trusted.
-      const seen = `it returned ${reply.count} of ${count} timestamps with logical counter ${reply.logical}`;
-      return this.#refuseBatch(batch, protocolError(stream, seen));
+      const detail =
+        `it returned ${reply.count} of ${count} timestamps with logical counter ${reply.logical}`;
+      return this.#rejectBatch(batch, protocolError(stream, detail));
     }
     const earliest = timestampOf(reply.physicalMs, first);
     if (earliest <= this.#last) {
-      const seen = `it returned ${earliest} after ${this.#last}: time went backwards`;
-      return this.#goneBackwards(batch, stream, protocolError(stream, seen));
+      const detail = `it returned ${earliest} after ${this.#last}: time went backwards`;
+      return this.#onBackwards(batch, stream, protocolError(stream, detail));
     }
-    this.#lastSource = nameOf(stream);
-    if (stream.route.service !== undefined) this.#source.noteAnswer(reply.groupId);
+    this.#lastSource = allocatorOf(stream);
+    if (stream.route.service !== undefined) this.#source.onResponse(reply.groupId);
     batch.timer.cancel();
     this.#batches.shift();
     this.#failures = 0;
     this.#backwards = 0;
     this.#last = timestampOf(reply.physicalMs, reply.logical);
-    this.#times.note({ ...batch, address: stream.route.address, isFirst: !stream.hasAnswered });
-    stream.hasAnswered = true;
+    this.#times.record({ ...batch, address: stream.route.address, isFirst: !stream.hasResponded });
+    stream.hasResponded = true;
     batch.waiters.forEach((waiter, index) => {
       const timestamp = timestampOf(reply.physicalMs, first + BigInt(index) * step);
       if (settle(waiter)) waiter.resolve(timestamp);
@@ -264,20 +265,20 @@ export class Tso {
    * have lost its leadership, so the batch is retried; client-go panics instead. After a switch of allocator
    * the retries are unlimited, since the new one catches up.
    */
-  #goneBackwards(batch: Batch, stream: OpenStream, error: TikvError): void {
+  #onBackwards(batch: Batch, stream: OpenStream, error: TikvError): void {
     this.#link.observe({ type: "warning", message: error.message, cause: error });
-    if (nameOf(stream) !== this.#lastSource || ++this.#backwards <= MAX_BACKWARDS) {
-      return this.#broken(error, undefined, true);
+    if (allocatorOf(stream) !== this.#lastSource || ++this.#backwards <= MAX_BACKWARDS) {
+      return this.#onStreamError(error, undefined, true);
     }
     this.#backwards = 0;
-    this.#refuseBatch(batch, error);
+    this.#rejectBatch(batch, error);
   }
 
-  #refuseBatch(batch: Batch, error: TikvError): void {
+  #rejectBatch(batch: Batch, error: TikvError): void {
     batch.timer.cancel();
     this.#batches.shift();
     // Requeue the later batches, whose responses can no longer be matched.
-    this.#takeBack();
+    this.#requeue();
     this.#dropStream(error);
     for (const waiter of batch.waiters) {
       if (settle(waiter)) waiter.reject(new TikvError(error.kind, error.message, { cause: error }));
@@ -286,8 +287,12 @@ export class Tso {
   }
 
   /** Drops a failed stream. Its waiters are requeued, or rejected if the error is permanent. */
-  #broken(error: unknown, route: TsoRoute | undefined = this.#stream?.route, isRepeatable = false): void {
-    this.#takeBack();
+  #onStreamError(
+    error: unknown,
+    route: TsoRoute | undefined = this.#stream?.route,
+    isRepeatable = false,
+  ): void {
+    this.#requeue();
     this.#dropStream(error);
     // PD reports allocation failures, above all a lost leadership, without a specific code, so retry those.
     if (!isRepeatable && actionOf(error) === "fail" && !isUncoded(error)) {
@@ -307,16 +312,16 @@ export class Tso {
     const { environment, scope, observe } = this.#link;
     const attempt = ++this.#failures;
     const refresh = async (deadline: Deadline): Promise<void> => {
-      let isNews = false;
+      let skipsBackoff = false;
       try {
-        const isOther = await this.#source.refresh(deadline.within(REFRESH_MS), failed);
-        isNews = isOther || attempt === 1;
+        const hasChanged = await this.#source.refresh(deadline.within(REFRESH_MS), failed);
+        skipsBackoff = hasChanged || attempt === 1;
       } catch (error) {
         deadline.throwIfExpired(WHAT);
         for (const waiter of this.#waiting) waiter.lastError ??= error;
       }
       const state = { attempts: attempt - 1, lastMs: 0, random: environment.random };
-      const waitMs = isNews && attempt <= MAX_QUICK_RETRIES ? 0 : nextWaitMs(RETRY, state);
+      const waitMs = skipsBackoff && attempt <= MAX_QUICK_RETRIES ? 0 : nextWaitMs(RETRY, state);
       // The initial discovery is not a retry.
       if (failed !== undefined || waitMs > 0) {
         observe({ type: "retry", operation: "pd.timestamp", reason: "tso", attempt, waitMs });
@@ -331,22 +336,22 @@ export class Tso {
     });
   }
 
-  #follow(leader: string): void {
+  #onLeaderChange(leader: string): void {
     const stream = this.#stream;
     if (stream === undefined || stream.route.service !== undefined || stream.route.leader === leader) return;
     // Resend the in-flight batches to the new leader.
-    this.#takeBack();
+    this.#requeue();
     this.#dropStream(new TikvError("connection", `the PD leader is now ${leader}`));
     this.#schedule();
   }
 
   /** Moves the waiters of all in-flight batches to the front of the queue. */
-  #takeBack(): void {
+  #requeue(): void {
     if (this.#batches.length === 0) return;
     const waiters = this.#batches.flatMap((batch) => batch.waiters);
     for (const { timer } of this.#batches) timer.cancel();
     this.#batches = [];
-    for (const waiter of waiters) waiter.isAsked = false;
+    for (const waiter of waiters) waiter.isSent = false;
     this.#waiting.putBack(waiters);
   }
 
@@ -370,12 +375,12 @@ function settle(waiter: Waiter): boolean {
 }
 
 /** Identifies the allocator behind a stream. */
-function nameOf({ route: { service } }: OpenStream): string {
+function allocatorOf({ route: { service } }: OpenStream): string {
   return service === undefined ? "pd" : `group ${service.groupId}`;
 }
 
-function protocolError(stream: OpenStream, seen: string): TikvError {
-  return new TikvError("protocol", `Cannot use the timestamps of ${stream.route.address}: ${seen}`);
+function protocolError(stream: OpenStream, detail: string): TikvError {
+  return new TikvError("protocol", `Cannot use the timestamps of ${stream.route.address}: ${detail}`);
 }
 
 function closedError(): TikvError {

@@ -3,7 +3,7 @@
 import { Background } from "../../async/operation/background.ts";
 import type { Environment } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
-import { outside } from "../../async/context.ts";
+import { runDetached } from "../../async/context.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { noObserver, type Observer } from "../../observe/events.ts";
@@ -113,7 +113,7 @@ export class StoreCache {
       await this.#read(store.id, this.#deadline(signal));
     };
     // Detached from the operation that triggered it.
-    outside(() => this.#background.start(`look up store ${store.id} again`, read));
+    runDetached(() => this.#background.start(`look up store ${store.id} again`, read));
   }
 
   /**
@@ -347,7 +347,7 @@ export class StoreCache {
       }
     };
     // The loop outlives the operation that resolved the first store.
-    this.#isRefreshing = outside(() => this.#background.start("refresh the stores", refresh));
+    this.#isRefreshing = runDetached(() => this.#background.start("refresh the stores", refresh));
   }
 
   /** Loads all stores except tombstones, and returns their IDs. */

@@ -47,7 +47,7 @@ export function settleByResponse<O>(command: Descriptor<unknown, O>, reply: O, o
       { context: { method: command.name } },
     );
   }
-  operation.settleDoubt();
+  operation.clearUndetermined();
 }
 
 // A tenth of TiKV's default election timeout (`raft-base-tick-interval` × `raft-election-timeout-ticks`), as

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type AbortListener, listenToAbort, noteListenerDone } from "../../async/sync/abort.ts";
+import { type AbortListener, listenToAbort, onListenerDone } from "../../async/sync/abort.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { Encoding } from "../../bytes/chunks.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
@@ -182,7 +182,7 @@ export class BatchEntry implements BatchItem, AbortListener {
     // alive until the next full GC.
     this.#resolve = noop;
     this.#reject = noop;
-    if (this.#signal !== undefined) noteListenerDone(this.#signal);
+    if (this.#signal !== undefined) onListenerDone(this.#signal);
     // On success, the stream already removed the entry before decoding.
     if (isError) this.holder?.abandon(this);
     this.#owner.onSettled(this, isError, outcome);

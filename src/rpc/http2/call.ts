@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { microtask } from "../../async/time/clock.ts";
-import { type CallFrom, here, outside } from "../../async/context.ts";
+import { captureContext, type ContextRunner, runDetached } from "../../async/context.ts";
 import { Chunks, chunksOf, type Encoding, flatten, MIN_CHUNK_BYTES } from "../../bytes/chunks.ts";
 import { TikvError } from "../../errors.ts";
 import { encodeFrame, FRAME_HEADER_BYTES, FrameDecoder, frameHeader } from "../grpc_frame.ts";
@@ -57,7 +57,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   #hasEnded = false;
   #isFinished = false;
   /** The async context in which to open the stream; by default the current one. */
-  #callFrom: CallFrom | undefined;
+  #callFrom: ContextRunner | undefined;
 
   constructor(lane: Lane, plan: CallPlan, handlers: StreamHandlers, options: WireOptions) {
     this.#lane = lane;
@@ -65,7 +65,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     this.#handlers = handlers;
     this.#options = options;
     // A stream without a deadline outlives the operation that opened it.
-    if (options.deadline.at === Infinity) this.#callFrom = outside;
+    if (options.deadline.at === Infinity) this.#callFrom = runDetached;
     const onMessage = (message: Uint8Array): void => {
       if (!this.#isFinished) handlers.onMessage(message);
     };
@@ -125,7 +125,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   }
 
   waits(): void {
-    this.#callFrom ??= here();
+    this.#callFrom ??= captureContext();
   }
 
   start(session: Http2ClientSession): boolean {

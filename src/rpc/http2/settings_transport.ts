@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { Idleness } from "../../async/time/idle_detector.ts";
+import { IdleDetector } from "../../async/time/idle_detector.ts";
 import { keepProcessAlive } from "../../async/process_hold.ts";
 import { TikvError } from "../../errors.ts";
 import { TRACING_CHANNELS } from "../../observe/channels.ts";
@@ -31,7 +31,7 @@ export type TransportSettings = Pick<
 /** A client's transport and its cleanup. */
 export interface ClientTransport {
   readonly transport: Transport;
-  readonly idleness: Idleness;
+  readonly idleness: IdleDetector;
   /** Closes the transport if the client created it. */
   close(): Promise<void> | undefined;
 }
@@ -53,7 +53,7 @@ export async function openTransport(
   const isOwn = typeof given === "function";
   const transport = isOwn ? await given(optionsOfSettings(settings, isTls)) : given;
   if (isOwn) checkMethods("transport", transport ?? null, METHODS);
-  const idleness = new Idleness(settings.environment, settings.idleCloseMs);
+  const idleness = new IdleDetector(settings.environment, settings.idleCloseMs);
   let letProcessExit: (() => void) | undefined;
   idleness.onIdle(() => {
     if (transport.keepsProcessAlive?.()) letProcessExit ??= keepProcessAlive();
@@ -91,12 +91,14 @@ function watchDial(
   address: string,
 ): (failure: Error | undefined) => void {
   const { connect: channel } = TRACING_CHANNELS;
-  const tracing = tracer?.ofParts;
-  if (tracing === undefined && !channel.isHeard) return () => {};
+  const tracing = tracer?.nested;
+  if (tracing === undefined && !channel.isActive) return () => {};
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   const attributes = attributesOfServer(address);
   const work = () =>
-    tracing === undefined ? promise : tracing.run("dial", { isCall: true, attributes, work: () => promise });
+    tracing === undefined
+      ? promise
+      : tracing.run("dial", { isClient: true, attributes, work: () => promise });
   const serverAddress = `${attributes["server.address"]}`;
   const serverPort = Number(attributes["server.port"]);
   // Waiting calls receive the failure separately.

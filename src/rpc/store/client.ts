@@ -2,7 +2,7 @@
 
 import type { Environment, Timer } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
-import type { Idleness } from "../../async/time/idle_detector.ts";
+import type { IdleDetector } from "../../async/time/idle_detector.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
 import type { Encoding } from "../../bytes/chunks.ts";
 import { TikvError } from "../../errors.ts";
@@ -44,7 +44,7 @@ export interface StoreClientOptions {
   readonly transport: Transport;
   readonly environment: Environment;
   readonly settings: StoreClientSettings;
-  readonly idleness?: Idleness | undefined;
+  readonly idleness?: IdleDetector | undefined;
   readonly observer?: Observer | undefined;
   readonly dials?: DialTimes | undefined;
   readonly interceptors?: readonly Interceptor[] | undefined;
@@ -92,7 +92,7 @@ export class StoreClient {
   readonly #probes = new SingleFlight<string, Liveness>();
   readonly #resolves = new SingleFlight<string, unknown>();
   readonly #ttlChecks: TtlChecks;
-  readonly #idleness: Idleness | undefined;
+  readonly #idleness: IdleDetector | undefined;
   #sweeper: Timer | undefined;
   #hungWatch: Timer | undefined;
   /** Callbacks that cancel the calls currently inside interceptors. */

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { TikvError } from "../../errors.ts";
-import { mostValueBytes } from "../../plan/entry_size.ts";
+import { maxValueLength } from "../../plan/entry_size.ts";
 
 /** Size limits of a write buffer. All are unlimited by default, as in client-go. */
 export interface BufferLimits {
@@ -47,7 +47,7 @@ export function assertFits(
   if (keyBytes > MAX_KEY_BYTES) throw tooLarge("the key", keyBytes, `${MAX_KEY_BYTES} bytes`);
   const entryBytes = keyBytes + valueBytes;
   if (entryBytes > maxEntryBytes) throw tooLarge("the entry", entryBytes, `${maxEntryBytes} bytes`);
-  const storeBytes = keyBytes + mostValueBytes(keyBytes, { format: "txn", maxEntryBytes });
+  const storeBytes = keyBytes + maxValueLength(keyBytes, { format: "txn", maxEntryBytes });
   if (entryBytes > storeBytes) {
     throw tooLarge("the entry", entryBytes, `${storeBytes} bytes ("maxEntryBytes" less TiKV's overhead)`);
   }

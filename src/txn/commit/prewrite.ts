@@ -6,8 +6,8 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { TikvError, TxnAbortedError } from "../../errors.ts";
 import { ItemsSource } from "../../plan/part_source.ts";
-import { type PartSource, runParts } from "../../plan/run.ts";
-import { cutByBytes, shardItems } from "../../plan/shard.ts";
+import { runShards, type ShardSource } from "../../plan/run.ts";
+import { batchByBytes, shardItems } from "../../plan/shard.ts";
 import { STALE, type Stale } from "../../region/stale.ts";
 import type { PrewriteReply } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
@@ -36,7 +36,7 @@ export async function prewriteAll(run: CommitRun, operation: Operation): Promise
     const batches = isLarge
       ? new LazyBatches(run)
       : await buildBatches(run, { mutations, origin: undefined }, whole);
-    await runParts(batches, (batch, child) => prewriteBatch(run, batch, child), {
+    await runShards(batches, (batch, child) => prewriteBatch(run, batch, child), {
       operation: whole,
       concurrency: session.routing.concurrency,
     });
@@ -48,7 +48,7 @@ export async function prewriteAll(run: CommitRun, operation: Operation): Promise
     // Nor can it have committed if some key was never sent.
     if (whole.isUndetermined && run.isDecidedByPrewrite && run.unsentKeys === 0) {
       // The 1PC request is no longer in flight, so CheckTxnStatus gives the final outcome.
-      if (run.triesOnePc && whole.doubt === "decided" && !operation.deadline.isExpired()) {
+      if (run.triesOnePc && whole.uncertainty === "decided" && !operation.deadline.isExpired()) {
         run.onePcCommitTs = await queryOnePcCommitTs(run, operation);
         if (run.onePcCommitTs !== 0n) return;
         throw error;
@@ -83,7 +83,7 @@ async function buildBatches(
   const groups = await shardItems(mutations, { regions, operation, keyOf: ({ key }) => key, cut: whole });
   if (origin === undefined) run.regions = groups.length;
   const batches = groups.flatMap(({ region, items }) => {
-    const chunks = cutByBytes(items, sizerOf(run), run.limits.batchBytes);
+    const chunks = batchByBytes(items, sizerOf(run), run.limits.batchBytes);
     const isSame = origin !== undefined && groups.length === 1 && chunks.length === 1;
     // After regrouping, the region's key count is unknown: disable resolve-lock-lite.
     const txnSize = isSame ? origin.txnSize : origin === undefined ? BigInt(items.length) : MAX_TXN_SIZE;
@@ -93,7 +93,7 @@ async function buildBatches(
       txnSize,
       isSent: origin?.isSent ?? false,
       isRetry: origin?.isRetry ?? false,
-      doubt: operation.doubt,
+      doubt: operation.uncertainty,
     }));
   });
   if (batches.length > 1 && run.triesOnePc) {
@@ -116,7 +116,7 @@ function sizerOf({ options, limits }: CommitRun): (mutation: CommitMutation) => 
  * Builds the batches of a large commit lazily, so that sending overlaps with grouping. The primary's batch
  * comes first.
  */
-class LazyBatches implements PartSource<PrewriteBatch> {
+class LazyBatches implements ShardSource<PrewriteBatch> {
   readonly #run: CommitRun;
   #rest: ItemsSource<CommitMutation> | undefined;
 
@@ -125,8 +125,8 @@ class LazyBatches implements PartSource<PrewriteBatch> {
     run.triesOnePc = false;
   }
 
-  get isOver(): boolean {
-    return this.#rest?.isOver === true;
+  get isDone(): boolean {
+    return this.#rest?.isDone === true;
   }
 
   async next(operation: Operation): Promise<PrewriteBatch[]> {
@@ -174,7 +174,7 @@ async function prewriteBatch(
       if (reply === STALE) {
         const batches = await buildBatches(run, { mutations: batch.mutations, origin: batch }, operation);
         // Each new batch inherits the undetermined state, and its response clears it.
-        if (batches.length > 1) operation.settleDoubt();
+        if (batches.length > 1) operation.clearUndetermined();
         return batches;
       }
       if (reply.errors.length === 0) {
@@ -182,10 +182,10 @@ async function prewriteBatch(
         return undefined;
       }
       const { failure, assertion, locks: found, isFinal, isUnapplied } = classifyKeyErrors(run, reply.errors);
-      const { pastDoubt } = operation;
+      const { pastUncertainty } = operation;
       // An earlier attempt that is still in flight may not hit this error, unless the error is permanent.
-      const isOver = pastDoubt === "open" ? isFinal : isUnapplied;
-      if (pastDoubt !== undefined && !isOver) operation.markUndetermined(pastDoubt);
+      const isOver = pastUncertainty === "open" ? isFinal : isUnapplied;
+      if (pastUncertainty !== undefined && !isOver) operation.markUndetermined(pastUncertainty);
       if (failure !== undefined) throw failure;
       if (assertion !== undefined) run.assertionError ??= assertion;
       const [blocker] = found;
@@ -236,7 +236,7 @@ async function sendPrewrite(
   } catch (error) {
     if (!isUndeterminedError(error, operation) || run.isDecidedByPrewrite) throw error;
     // In 2PC a prewrite is idempotent and is not the commit point, so it is safe to retry.
-    operation.settleDoubt();
+    operation.clearUndetermined();
     await operation.backoffs.wait("regionMiss", error, { regionId: batch.region.id });
     return STALE;
   } finally {
@@ -245,7 +245,7 @@ async function sendPrewrite(
       run.unsentKeys -= batch.mutations.length;
     }
     // An earlier attempt may have been applied: set is_retry_request.
-    if (operation.attempts > attempts + 1 || operation.pastDoubt === "open") batch.isRetry = true;
+    if (operation.attempts > attempts + 1 || operation.pastUncertainty === "open") batch.isRetry = true;
   }
 }
 

@@ -11,7 +11,7 @@ import type {
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 import type { CommitRun } from "./run.ts";
 import type { CommitMutation } from "./mutation.ts";
-import type { Doubt } from "../../async/operation/operation.ts";
+import type { Uncertainty } from "../../async/operation/operation.ts";
 import type { Region } from "../../region/cache/region.ts";
 
 /** The `txn_size` for an unknown number of keys. */
@@ -37,7 +37,7 @@ export interface PrewriteBatch {
   /** An earlier attempt may have been applied. */
   isRetry: boolean;
   /** Inherited from an earlier attempt that may have committed the transaction. */
-  readonly doubt: Doubt | undefined;
+  readonly doubt: Uncertainty | undefined;
 }
 
 /** Builds a PrewriteRequest. In async commit, the primary's batch lists all secondaries. */

@@ -293,7 +293,7 @@ export function idempotentSender(sender: RequestSender): RequestSender {
         return await sender.send(region, request, operation);
       } catch (error) {
         if (!TikvError.is(error) || error.kind !== "undetermined") throw error;
-        operation.settleDoubt();
+        operation.clearUndetermined();
         await operation.backoffs.wait("regionMiss", error, { regionId: region.id });
         return STALE;
       }

@@ -5,7 +5,7 @@
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
-import { runParts } from "../../plan/run.ts";
+import { runShards } from "../../plan/run.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import { isPessimisticLock, isPrimaryLock, type LockGroup } from "./lock.ts";
 import { type CleanRegions, type LockCalls, type ResolvedTxn, statusQueryOf } from "./lock_calls.ts";
@@ -87,11 +87,11 @@ export class LockResolution {
   }
 
   async run(groups: readonly LockGroup[], operation: Operation): Promise<ResolveResult> {
-    await runParts(groups, async (group, child) => {
+    await runShards(groups, async (group, child) => {
       await this.#resolveGroup(group, child);
       return undefined;
     }, { operation, concurrency: this.#parts.concurrency });
-    await runParts([...this.#lite.values()], async ({ outcome, keys }, child) => {
+    await runShards([...this.#lite.values()], async ({ outcome, keys }, child) => {
       await this.#cleanUpKeys(outcome, keys, child);
       return undefined;
     }, { operation, concurrency: this.#parts.concurrency });

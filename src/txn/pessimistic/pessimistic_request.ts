@@ -15,8 +15,8 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { TikvError, withContext, WriteConflictError } from "../../errors.ts";
-import { runParts } from "../../plan/run.ts";
-import { cutByBytes, halvesOf, shardItems } from "../../plan/shard.ts";
+import { runShards } from "../../plan/run.ts";
+import { batchByBytes, halvesOf, shardItems } from "../../plan/shard.ts";
 import type { Region } from "../../region/cache/region.ts";
 import type { LateResponses } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
@@ -161,7 +161,7 @@ export async function sendLocks(
   });
   const watched = onBlocked === undefined ? call : { ...call, onBlocked };
   for (const phase of first === undefined ? [batches] : [[first], batches]) {
-    await runParts(phase, (batch, child) => lockBatch(watched, batch, child), { operation, concurrency });
+    await runShards(phase, (batch, child) => lockBatch(watched, batch, child), { operation, concurrency });
     if (isBlocked) return;
   }
 }
@@ -179,7 +179,7 @@ async function buildBatches(
     regions,
     operation,
     keyOf: ({ key }) => key,
-    cut: (items) => cutByBytes(items, sizeOf, batchBytes),
+    cut: (items) => batchByBytes(items, sizeOf, batchBytes),
   });
   return batches.map(({ region, items }) => ({ region, targets: items, isRetry }));
 }
@@ -247,7 +247,7 @@ async function lockUntilDone(
     } catch (error) {
       const halves = halvesOf({ region: batch.region, items: batch.targets }, error);
       // The response was too large. The locks are acquired, and smaller requests return their values.
-      operation.settleDoubt();
+      operation.clearUndetermined();
       return halves.map(({ region, items }) => ({ region, targets: items, isRetry: true }));
     }
     if (reply === STALE) return await buildBatches(call, batch.targets, { operation, isRetry: true });

@@ -2,7 +2,7 @@
 
 import { Deadline } from "../../async/time/deadline.ts";
 import { Operation } from "../../async/operation/operation.ts";
-import { runParts } from "../../plan/run.ts";
+import { runShards } from "../../plan/run.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { TxnIdentity } from "../identity.ts";
 
@@ -34,7 +34,7 @@ export async function broadcast(
     isolatesUndetermined: true,
   });
   try {
-    await runParts(await targets.list(child), async (store, storeOperation) => {
+    await runShards(await targets.list(child), async (store, storeOperation) => {
       // An old or unreachable store must not stop the broadcast.
       await targets.send(store, { command: COMMANDS.BroadcastTxnStatus, body }, storeOperation).catch(
         () => {},

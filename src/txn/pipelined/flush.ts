@@ -8,8 +8,8 @@ import { EMPTY } from "../../bytes/concat.ts";
 import type { KeyMap } from "../../bytes/key_map.ts";
 import { KeyExistsError, TxnAbortedError } from "../../errors.ts";
 import { type RequestSender, sendToKey } from "../../plan/dispatch.ts";
-import { runParts } from "../../plan/run.ts";
-import { cutByBytes, shardItems } from "../../plan/shard.ts";
+import { runShards } from "../../plan/run.ts";
+import { batchByBytes, shardItems } from "../../plan/shard.ts";
 import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { BodyOf } from "../../rpc/commands/table.ts";
@@ -52,9 +52,9 @@ export async function flushWrites(flush: Flush, operation: Operation): Promise<v
   // Flush is idempotent: TiKV ignores a repeated generation (`GenerationOutOfOrder`).
   const retryingSender = idempotentSender(sender);
   const sizeOf = lockSizer(flush.primary, { batchBytes, settings: session.settings });
-  const cut = (items: readonly CommitMutation[]) => cutByBytes(items, sizeOf, batchBytes);
+  const cut = (items: readonly CommitMutation[]) => batchByBytes(items, sizeOf, batchBytes);
   const batches = new FlushBatches(flush.mutations, { regions, cut });
-  await runParts<FlushBatch>(batches, async (batch, child) => {
+  await runShards<FlushBatch>(batches, async (batch, child) => {
     const rest = await flushBatch(flush, batch, { sender: retryingSender, operation: child });
     if (rest === undefined) return undefined;
     return await shardItems(rest, { regions, operation: child, keyOf: ({ key }) => key, cut });

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Operation } from "../../async/operation/operation.ts";
-import { Pace } from "../../async/time/time_slice.ts";
-import type { PartSource } from "../../plan/run.ts";
-import type { ItemsPart, RegionSource, ShardItemsOptions } from "../../plan/shard.ts";
+import { TimeSlicer } from "../../async/time/time_slice.ts";
+import type { ShardSource } from "../../plan/run.ts";
+import type { ItemsShard, RegionSource, ShardItemsOptions } from "../../plan/shard.ts";
 import type { WriteBuffer } from "../buffer/buffer.ts";
 import { assertionOf, type CommitMutation, opOf } from "../commit/mutation.ts";
 
 /** The mutations of one Flush request. */
-export type FlushBatch = ItemsPart<CommitMutation>;
+export type FlushBatch = ItemsShard<CommitMutation>;
 
 /** Yields the buffer's mutations in key order. */
 export function* mutationsOf(
@@ -32,13 +32,13 @@ export function* mutationsOf(
  * Groups mutations by region and size lazily. Materializing a whole flush as objects would take several times
  * its size in memory.
  */
-export class FlushBatches implements PartSource<FlushBatch> {
+export class FlushBatches implements ShardSource<FlushBatch> {
   readonly #regions: RegionSource;
   readonly #mutations: Iterator<CommitMutation, void>;
   readonly #cut: ShardItemsOptions<CommitMutation>["cut"];
   /** The last batch, which is not full yet. */
   #open: FlushBatch | undefined;
-  isOver = false;
+  isDone = false;
 
   constructor(
     mutations: Iterable<CommitMutation, void>,
@@ -51,8 +51,8 @@ export class FlushBatches implements PartSource<FlushBatch> {
 
   async next(operation: Operation): Promise<FlushBatch[]> {
     const batches: FlushBatch[] = [];
-    const pace = new Pace(operation.deadline.clock);
-    while (batches.length === 0 && !this.isOver) {
+    const pace = new TimeSlicer(operation.deadline.clock);
+    while (batches.length === 0 && !this.isDone) {
       operation.deadline.throwIfExpired("flush the writes");
       const window = this.#take();
       const groups = await this.#regions.groupKeys(window.map(({ key }) => key), operation);
@@ -66,8 +66,8 @@ export class FlushBatches implements PartSource<FlushBatch> {
         this.#open = chunks.pop();
         batches.push(...chunks);
       }
-      if (this.isOver && this.#open !== undefined) batches.push(this.#open);
-      if (pace.isOver(WINDOW)) await pace.next();
+      if (this.isDone && this.#open !== undefined) batches.push(this.#open);
+      if (pace.isExpired(WINDOW)) await pace.next();
     }
     return batches;
   }
@@ -77,7 +77,7 @@ export class FlushBatches implements PartSource<FlushBatch> {
     while (window.length < WINDOW) {
       const { done, value } = this.#mutations.next();
       if (done === true) {
-        this.isOver = true;
+        this.isDone = true;
         break;
       }
       window.push(value);

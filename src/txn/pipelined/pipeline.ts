@@ -6,7 +6,7 @@ import { AssertionLevel } from "../../../gen/kvrpcpb_pb.ts";
 import { microtask } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import { Operation } from "../../async/operation/operation.ts";
-import { Pace } from "../../async/time/time_slice.ts";
+import { TimeSlicer } from "../../async/time/time_slice.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import type { Timestamp } from "../../types.ts";
@@ -48,7 +48,7 @@ interface RunningFlush {
 export class Pipeline {
   readonly txn: TxnIdentity;
   /** Makes the caller's write loop yield to the event loop. */
-  readonly pace: Pace;
+  readonly pace: TimeSlicer;
   readonly #parts: PipelineParts;
   readonly #heartbeat: Heartbeat;
   /** Aborted when the transaction ends. */
@@ -66,7 +66,7 @@ export class Pipeline {
 
   constructor(parts: PipelineParts) {
     this.txn = parts.txn;
-    this.pace = new Pace(parts.txn.session.settings.environment.clock);
+    this.pace = new TimeSlicer(parts.txn.session.settings.environment.clock);
     this.#parts = parts;
     this.#heartbeat = new Heartbeat(parts.txn, {
       maxAgeMs: MAX_AGE_MS,

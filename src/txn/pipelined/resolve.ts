@@ -4,8 +4,8 @@
 
 import type { Operation } from "../../async/operation/operation.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
-import { runParts } from "../../plan/run.ts";
-import { type RangePart, shardRange } from "../../plan/shard.ts";
+import { runShards } from "../../plan/run.ts";
+import { type RangeShard, shardRange } from "../../plan/shard.ts";
 import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { TxnIdentity } from "../identity.ts";
@@ -33,19 +33,19 @@ export async function resolveFlushed(
   const body = { startVersion: txn.startTs, commitVersion: commitTs, keys: [] };
   const request = sender.request(COMMANDS.KvResolveLock, body, { context: txn.writeContext });
   let failure: { readonly error: unknown } | undefined;
-  const resolve = async (part: RangePart, child: Operation): Promise<RangePart[] | undefined> => {
+  const resolve = async (part: RangeShard, child: Operation): Promise<RangeShard[] | undefined> => {
     const reply = part.region === undefined ? STALE : await sender.send(part.region, request, child);
     if (reply === STALE) return await shardRange(part.range, regions, child);
     if (reply.error !== undefined) throw writeErrorOf(reply.error, { txn, method: "KvResolveLock" });
     return undefined;
   };
-  const all = ranges.map((range): RangePart => ({ region: undefined, range }));
-  await runParts(all, async (part, child) => {
+  const all = ranges.map((range): RangeShard => ({ region: undefined, range }));
+  await runShards(all, async (part, child) => {
     // One timeout covers a region and any that it splits into, so that it cannot hold a slot indefinitely.
     const regionOperation = child.fork({ deadline: child.deadline.within(REGION_TIMEOUT_MS) });
     try {
       if (part.region === undefined) return await resolve(part, regionOperation);
-      await runParts([part], resolve, { operation: regionOperation, concurrency });
+      await runShards([part], resolve, { operation: regionOperation, concurrency });
     } catch (error) {
       if (operation.deadline.isExpired()) throw error;
       failure ??= { error };

@@ -17,7 +17,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { compareBytes, countBefore, equalBytes } from "../../bytes/compare.ts";
 import { contains, type KeyRange } from "../../bytes/key_range.ts";
 import { kindOf } from "../../errors.ts";
-import { runParts } from "../../plan/run.ts";
+import { runShards } from "../../plan/run.ts";
 import { SCAN_OPTIONS } from "../../plan/scan_options.ts";
 import { shardRange } from "../../plan/shard.ts";
 import type { Entry, Timestamp } from "../../types.ts";
@@ -99,7 +99,7 @@ class Validator {
     for (const read of counts) tasks.push((child) => this.#checkCount(read, child));
     for (const range of yieldsTo) tasks.unshift((child) => yieldToQueue(txn, { range, ts: this.#ts }, child));
     const { concurrency } = txn.session.routing;
-    await runParts(tasks, (task, child) => task(child), { operation, concurrency });
+    await runShards(tasks, (task, child) => task(child), { operation, concurrency });
   }
 
   async #checkKeys(reads: readonly KeyRead[], operation: Operation): Promise<undefined> {

@@ -5,7 +5,7 @@ import type { Environment } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import { Instant } from "../../async/instant.ts";
 import { Operation } from "../../async/operation/operation.ts";
-import { outside } from "../../async/context.ts";
+import { runDetached } from "../../async/context.ts";
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
 import type { SnapshotBound } from "../../pd/api/safe_points.ts";
@@ -109,7 +109,7 @@ export class SafePoint {
     if (cached === undefined || age >= Math.min(this.#intervals.validMs, check.maxAgeMs)) {
       return this.#loadAndCheck(check, operation);
     }
-    if (age >= this.#intervals.refreshMs) outside(() => this.#refresh());
+    if (age >= this.#intervals.refreshMs) runDetached(() => this.#refresh());
     assertUncollected(check, cached.ts);
   }
 

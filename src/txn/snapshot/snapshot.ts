@@ -20,7 +20,7 @@ import {
 import type { Operation } from "../../async/operation/operation.ts";
 import { CALL_NAMES, checkCallOptions, checkNames } from "../../config/checks.ts";
 import type { ScanResult } from "../../plan/scan_result.ts";
-import { narrowDefaults, runOperation, sessionOfBegun } from "../../plan/session.ts";
+import { admittedSession, narrowDefaults, runOperation } from "../../plan/session.ts";
 import {
   type ByteSource,
   type ReadNames,
@@ -148,7 +148,7 @@ export async function openSnapshot(
       else if (maxStaleMs !== undefined) {
         ts = await parts.staleTime.newest(maxStaleMs, routes?.labels ?? new Map(), operation);
       }
-      const begun = { ...parts, session: sessionOfBegun(parts.session) };
+      const begun = { ...parts, session: admittedSession(parts.session) };
       const reads = new SnapshotReads(begun, ts ?? await timestamp(operation), settings);
       const preparing = reads.prepare(operation);
       if (preparing !== undefined) await preparing;

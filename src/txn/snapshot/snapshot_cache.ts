@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Pace } from "../../async/time/time_slice.ts";
+import type { TimeSlicer } from "../../async/time/time_slice.ts";
 import { copyBytes, copyInto, HAS_CHEAP_ARRAYS } from "../../bytes/concat.ts";
 import { KeyMap, type ReadonlyKeyMap, setNew } from "../../bytes/key_map.ts";
 import { pooledArray } from "../../bytes/pool.ts";
@@ -57,7 +57,7 @@ export class SnapshotCache {
   async setAll(
     keys: readonly Uint8Array[],
     reads: ReadonlyKeyMap<Versioned | undefined>,
-    pace: Pace,
+    pace: TimeSlicer,
   ): Promise<void> {
     let sizeBytes = 0;
     const found: (Versioned | undefined)[] = [];
@@ -66,7 +66,7 @@ export class SnapshotCache {
       const read = reads.get(key);
       found.push(read);
       sizeBytes += sizeOfRead(key, read?.value);
-      if (pace.isOver()) await pace.next();
+      if (pace.isExpired()) await pace.next();
     }
     if (this.#sizeBytes === 0 && sizeBytes <= Math.min(MAX_PACKED_BYTES, this.#limitBytes / 4)) {
       const packed = this.#packed = new PackedReads(sizeBytes - keys.length * OVERHEAD_BYTES);
@@ -80,7 +80,7 @@ export class SnapshotCache {
       if (sizeBytes <= this.#limitBytes) this.#set(key, read, sizeBytes - left * OVERHEAD_BYTES);
       sizeBytes -= sizeOfRead(key, read?.value);
       left--;
-      if (pace.isOver()) await pace.next();
+      if (pace.isExpired()) await pace.next();
     }
   }
 

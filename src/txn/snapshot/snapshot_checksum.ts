@@ -7,7 +7,7 @@ import type { KeyRange } from "../../bytes/key_range.ts";
 import { Reader } from "../../bytes/reader.ts";
 import { Writer } from "../../bytes/writer.ts";
 import { TikvError } from "../../errors.ts";
-import { runByRegion, runShares } from "../../plan/range_task.ts";
+import { runByRegion, runSubranges } from "../../plan/range_task.ts";
 import { requestBounds } from "../../plan/scan.ts";
 import type { Session } from "../../plan/session.ts";
 import type { Region } from "../../region/cache/region.ts";
@@ -54,7 +54,7 @@ export async function computeChecksum(
     bytes += found.bytes;
     return undefined;
   };
-  await runShares(regions, {
+  await runSubranges(regions, {
     range,
     regionsPerTask: 1,
     isByBucket: true,

@@ -7,8 +7,8 @@ import { KeySet } from "../../bytes/key_map.ts";
 import { TikvError } from "../../errors.ts";
 import { sendToCached, sendToKey } from "../../plan/dispatch.ts";
 import { ItemsSource } from "../../plan/part_source.ts";
-import { runParts } from "../../plan/run.ts";
-import { halvesOf, type ItemsPart, shardItems } from "../../plan/shard.ts";
+import { runShards } from "../../plan/run.ts";
+import { halvesOf, type ItemsShard, shardItems } from "../../plan/shard.ts";
 import type { RegionRequest } from "../../region/request.ts";
 import { STALE } from "../../region/stale.ts";
 import type { BatchGetReply } from "../../rpc/commands/bodies.ts";
@@ -76,7 +76,7 @@ async function send(
 }
 
 /** The keys of one BatchGet request. */
-interface KeyBatch extends ItemsPart<Uint8Array> {
+interface KeyBatch extends ItemsShard<Uint8Array> {
   /** Set when the batch is resent after a region error or an oversized response. */
   readonly isRetry?: boolean | undefined;
 }
@@ -101,7 +101,7 @@ export function batchGetFromStores(
   const parts = isOneRequest
     ? [{ region, items: keys }]
     : new ItemsSource({ regions, items: keys, keyOf, most: KEYS_PER_REQUEST, sizeOf });
-  return runParts<KeyBatch>(
+  return runShards<KeyBatch>(
     parts,
     (part, batchOperation) =>
       readBatch(snapshot, isRetry ? { ...part, isRetry } : part, { read, operation: batchOperation }),

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { nameOf } from "../../bytes/utf8.ts";
-import { assertOfCluster } from "../../config/checks.ts";
+import { assertValidTs } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import { MAX_PAGE_LIMIT, SCAN_OPTIONS, type ScanDefaults } from "../../plan/scan_options.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
@@ -174,7 +174,7 @@ export function checkReadTs(ts: Timestamp | "latest" | undefined): Timestamp | u
     throw new TypeError(`Cannot use ${nameOf(ts)} as "ts": expected a timestamp or "latest"`);
   }
   // Reject reserved timestamps other than `MAX_TS`; they have special meanings in TiKV.
-  if (ts !== MAX_TS) assertOfCluster("ts", ts);
+  if (ts !== MAX_TS) assertValidTs("ts", ts);
   return ts;
 }
 

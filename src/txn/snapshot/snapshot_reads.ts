@@ -2,7 +2,7 @@
 
 import { isPromise } from "../../async/is_promise.ts";
 import type { Operation } from "../../async/operation/operation.ts";
-import { Pace } from "../../async/time/time_slice.ts";
+import { TimeSlicer } from "../../async/time/time_slice.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
@@ -92,10 +92,10 @@ export class SnapshotReads extends SnapshotContext {
     // Insert every key up front to keep request order, since responses arrive in any order.
     const found = new KeyMap<Versioned | undefined>().reserve(keys.length);
     const rest: Uint8Array[] = [];
-    const pace = new Pace(operation.deadline.clock);
+    const pace = new TimeSlicer(operation.deadline.clock);
     for (let index = 0; index < keys.length; index++) {
       const key = keys[index] as Uint8Array;
-      if (pace.isOver()) await pace.next();
+      if (pace.isExpired()) await pace.next();
       if (!found.add(key, undefined)) continue;
       const known = cache?.get(key, needsCommitTs);
       if (known === undefined) rest.push(key);
@@ -113,7 +113,7 @@ export class SnapshotReads extends SnapshotContext {
     } finally {
       details?.addWaits(operation);
     }
-    await this.cache?.setAll(rest, found, new Pace(operation.deadline.clock));
+    await this.cache?.setAll(rest, found, new TimeSlicer(operation.deadline.clock));
     return found;
   }
 }

@@ -4,10 +4,10 @@
 import { onAborted } from "../../async/sync/abort.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import type { Timer } from "../../async/time/clock.ts";
-import type { Idleness } from "../../async/time/idle_detector.ts";
+import type { IdleDetector } from "../../async/time/idle_detector.ts";
 import { YOUNG } from "../../bytes/young_array.ts";
 import { TikvError } from "../../errors.ts";
-import { eitherOf, runOperation, spanFor, told } from "../../plan/session.ts";
+import { anySignal, observeCall, runOperation, spanFor } from "../../plan/session.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
 import type { TxnSettings } from "./options.ts";
 import { WriteBuffer } from "../buffer/buffer.ts";
@@ -67,7 +67,7 @@ export class TransactionCore implements TransactionData {
   /** Unsubscribes from the client's `closing` signal. */
   #stopWatching: (() => void) | undefined;
   /** Keeps the client from becoming idle until the transaction ends. */
-  #idleness: Idleness | undefined;
+  #idleness: IdleDetector | undefined;
   #finalizer: Timer | undefined;
   #commitWait: CommitWait | undefined;
   #commitResult: Promise<CommitResult> | undefined;
@@ -155,8 +155,8 @@ export class TransactionCore implements TransactionData {
   get defaults(): CallOptions {
     const { signal, timeoutMs } = this.#defaults;
     const { signal: end } = this.#ended ??= new AbortController();
-    const ended = eitherOf(end, this.reads.statement?.ended);
-    return { timeoutMs, signal: eitherOf(signal, ended) };
+    const ended = anySignal(end, this.reads.statement?.ended);
+    return { timeoutMs, signal: anySignal(signal, ended) };
   }
 
   /** Tracks an async call. Commit is rejected while it is in flight. */
@@ -247,7 +247,11 @@ export class TransactionCore implements TransactionData {
       this.#startCommit((work) => {
         const commit = () => work(operation);
         const inSpan = spanFor(this.txn.session, "txn.commit");
-        return told(this.txn.session, "txn.commit", inSpan === undefined ? commit : () => inSpan(commit));
+        return observeCall(
+          this.txn.session,
+          "txn.commit",
+          inSpan === undefined ? commit : () => inSpan(commit),
+        );
       }));
   }
 

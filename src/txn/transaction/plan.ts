@@ -3,7 +3,7 @@
 
 import { AssertionLevel } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
-import { Pace } from "../../async/time/time_slice.ts";
+import { TimeSlicer } from "../../async/time/time_slice.ts";
 import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import { keyExistsMessage, shortKey } from "../../bytes/redact.ts";
@@ -72,9 +72,9 @@ export async function planOf(
   const late = data.commitsLocked ? await lockMissing(data, { filtered, operation, isContended }) : undefined;
   const mutations: CommitMutation[] = [];
   let stashedError: TikvError | undefined;
-  const pace = new Pace(operation.deadline.clock);
+  const pace = new TimeSlicer(operation.deadline.clock);
   for (const entry of data.buffer.entries(ALL_KEYS, { lockOnly: true })) {
-    if (pace.isOver()) await pace.next();
+    if (pace.isExpired()) await pace.next();
     const mutation = mutationOf(data, entry, { filtered, late });
     if (mutation === undefined) continue;
     assertAllowed(data, mutation);
@@ -176,10 +176,10 @@ async function lockMissing(
 ): Promise<KeySet> {
   const { buffer, locks, reads, settings, txn } = data;
   const targets: LockTarget[] = [];
-  const pace = new Pace(operation.deadline.clock);
+  const pace = new TimeSlicer(operation.deadline.clock);
   // An optimistic transaction's lock-only keys have not been locked in TiKV yet.
   for (const entry of buffer.entries(ALL_KEYS, { lockOnly: !settings.isPessimistic })) {
-    if (pace.isOver()) await pace.next();
+    if (pace.isExpired()) await pace.next();
     const { key, flags } = entry;
     const facts = factsOf(data, entry, filtered);
     const shouldNotExist = isInsert(flags);

@@ -3,7 +3,7 @@
 
 import type { Operation } from "../../async/operation/operation.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
-import { runParts } from "../../plan/run.ts";
+import { runShards } from "../../plan/run.ts";
 import type { Timestamp } from "../../types.ts";
 import type { BufferView } from "../buffer/entry_store.ts";
 import type { TxnIdentity } from "../identity.ts";
@@ -135,7 +135,7 @@ export class TransactionReads {
     if (locked.length > 0) parts.push({ source: this.atLocks(), keys: locked });
     if (rest.length > 0) parts.push({ source: await this.source(operation), keys: rest });
     const found: KeyMap<Uint8Array>[] = [buffered];
-    await runParts(parts, async (part, ofPart) => {
+    await runShards(parts, async (part, ofPart) => {
       const values = await part.source.batchGet(part.keys, ofPart);
       found.push(values);
       if (log === undefined) return undefined;

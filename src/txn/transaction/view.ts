@@ -28,7 +28,7 @@ import { TypedReader } from "../../plan/typed_reader.ts";
 import { scanTransaction } from "./scan.ts";
 import { lockFreeKeys, lockKeys, type LockRequest } from "./locks.ts";
 import { assertKey, deleteKey, insertKey, putKey, updateKey } from "./writes.ts";
-import { assertKeySize, mostKeyBytes } from "../../plan/key_size.ts";
+import { assertKeySize, maxKeyLength } from "../../plan/key_size.ts";
 import { TikvError } from "../../errors.ts";
 import type { CallOptions, Entry, Timestamp, TransactionIsolation } from "../../types.ts";
 import { checkCommitWait } from "./options.ts";
@@ -339,7 +339,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     const { pipeline } = core;
     if (pipeline === undefined) return;
     // Yield to the event loop: a loop that only awaits resolved promises would starve the flushes.
-    if (pipeline.pace.isOver()) await pipeline.pace.next();
+    if (pipeline.pace.isExpired()) await pipeline.pace.next();
     if (!pipeline.isDue) return;
     const name = "txn.ready";
     await core.call({ name }, () => core.run(name, options, (operation) => pipeline.makeRoom(operation)));
@@ -421,7 +421,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   [MAX_KEY_BYTES](): number {
-    return mostKeyBytes(this.#core.txn.session.settings, "txn") - this.#coding.prefix.length;
+    return maxKeyLength(this.#core.txn.session.settings, "txn") - this.#coding.prefix.length;
   }
 
   [CORE](): ViewInternals {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import { test } from "node:test";
 import { onAborted } from "../../../src/async/sync/abort.ts";
-import { WaitingLine } from "../../../src/async/sync/wait_queue.ts";
+import { WaitQueue } from "../../../src/async/sync/wait_queue.ts";
 
 test("everybody who listens hears of an abort once, in their order, and others do not", () => {
   const controller = new AbortController();
@@ -32,7 +32,7 @@ test("a signal has one listener for all, and none when nobody listens", () => {
 });
 
 test("those who are done leave a line, and those who come back are the first", () => {
-  const line = new WaitingLine<{ readonly name: number; isDone: boolean }>();
+  const line = new WaitQueue<{ readonly name: number; isDone: boolean }>();
   const all = Array.from({ length: 10 }, (_, name) => ({ name, isDone: false }));
   for (const one of all) line.add(one);
   const [first, , third] = all;

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { BackoffKind, BackoffName, BackoffWait } from "../../../src/async/operation/backoff.ts";
-import { BACKOFF_KINDS, Backoffs, nextWaitMs } from "../../../src/async/operation/backoff.ts";
+import { BACKOFF_KINDS, Backoffer, nextWaitMs } from "../../../src/async/operation/backoff.ts";
 import { Deadline } from "../../../src/async/time/deadline.ts";
 import { TikvError, TimeoutError } from "../../../src/errors.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
@@ -15,7 +15,7 @@ interface Setup {
   readonly clock: ManualClock;
   readonly waits: BackoffWait[];
   readonly deadline: Deadline;
-  readonly backoffs: Backoffs;
+  readonly backoffs: Backoffer;
 }
 
 function setup({ timeoutMs = Infinity, budgetMs, signal }: {
@@ -32,7 +32,7 @@ function setup({ timeoutMs = Infinity, budgetMs, signal }: {
     budgetMs,
     onWait: (wait: BackoffWait) => waits.push(wait),
   };
-  return { clock, waits, deadline, backoffs: new Backoffs(options) };
+  return { clock, waits, deadline, backoffs: new Backoffer(options) };
 }
 
 async function failure(clock: ManualClock, promise: Promise<unknown>): Promise<TikvError> {

@@ -101,11 +101,11 @@ test("attempts and doubts of parts count for the whole; an answer to one part cl
   second.attempts += 2;
   second.fork().attempts++;
   assert.equal(operation.attempts, 4);
-  first.settleDoubt();
+  first.clearUndetermined();
   assert.equal(operation.isUndetermined, false);
   first.markUndetermined("open");
   assert.deepEqual([operation.isUndetermined, second.isUndetermined], [true, false]);
-  first.settleDoubt();
+  first.clearUndetermined();
   assert.deepEqual([first.isUndetermined, operation.isUndetermined], [false, true]);
 });
 

@@ -12,7 +12,7 @@ test("waits that share a timer end each at its own time, unless they were stoppe
   const deadlines = new SharedDeadlines(clock, "wait");
   const ends: unknown[] = [];
   const wait = (ms: number): () => void =>
-    deadlines.onOver(Deadline.after(clock, ms), (reason) => ends.push([ms, clock.now(), kindOf(reason)]));
+    deadlines.onExpired(Deadline.after(clock, ms), (reason) => ends.push([ms, clock.now(), kindOf(reason)]));
   for (const ms of [30, 10, Infinity, 20, 10]) wait(ms);
   wait(5)();
   assert.equal(clock.pendingTimers, 1);
@@ -27,7 +27,7 @@ test("a wait that shares a timer ends once with its signal, and the last one tak
   const [first, second] = [new AbortController(), new AbortController()];
   const reasons: unknown[] = [];
   const wait = ({ signal }: AbortController): () => void =>
-    deadlines.onOver(Deadline.after(clock, 10, signal), (reason) => reasons.push(reason));
+    deadlines.onExpired(Deadline.after(clock, 10, signal), (reason) => reasons.push(reason));
   const [stopFirst, stopSecond] = [wait(first), wait(second)];
   first.abort("first");
   stopFirst();

@@ -92,7 +92,7 @@ test("what a tracer throws fails nothing, and the first of it is a warning", asy
   const span = { setAttribute: fail, recordException: fail, setStatus: fail, end: fail };
   for (const startSpan of [fail, () => span]) {
     const tracer = new GuardedTracer({ startSpan }, { observe: (event) => events.push(event) });
-    const run = (work: () => Promise<number>): Promise<number> => tracer.run("get", { isWhole: true, work });
+    const run = (work: () => Promise<number>): Promise<number> => tracer.run("get", { isRoot: true, work });
     assert.equal(await run(() => Promise.resolve(1)), 1);
     await assert.rejects(run(() => Promise.reject(new RangeError("own"))), RangeError);
   }

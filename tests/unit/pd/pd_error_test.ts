@@ -6,10 +6,10 @@ import { ErrorType } from "../../../gen/pdpb_pb.ts";
 import { TikvError } from "../../../src/errors.ts";
 import {
   actionOf,
-  errorOfRefusal,
-  isPdText,
+  errorOfHeader,
+  hasPdMessage,
   isUnimplemented,
-  mayHaveHappened,
+  mayHaveApplied,
   withPdKind,
 } from "../../../src/pd/errors.ts";
 import { errorOfStatus, GRPC, type RpcError } from "../../../src/rpc/grpc_status.ts";
@@ -30,8 +30,8 @@ function status(
 }
 
 test("[PD-013] each of PD's error types has its row", () => {
-  assert.equal(errorOfRefusal(undefined, ABOUT), undefined);
-  assert.equal(errorOfRefusal({ type: ErrorType.OK, message: "" }, ABOUT), undefined);
+  assert.equal(errorOfHeader(undefined, ABOUT), undefined);
+  assert.equal(errorOfHeader({ type: ErrorType.OK, message: "" }, ABOUT), undefined);
   const rows = {
     UNKNOWN: ["server", "fail"],
     NOT_BOOTSTRAPPED: ["region-unavailable", "follow"],
@@ -48,13 +48,13 @@ test("[PD-013] each of PD's error types has its row", () => {
   } as const;
   assert.deepEqual(Object.keys(rows), Object.keys(ErrorType).filter((name) => name !== "OK"));
   for (const [name, [kind, action]] of Object.entries(rows)) {
-    const error = errorOfRefusal({ type: ErrorType[name as keyof typeof rows], message: "why" }, ABOUT);
+    const error = errorOfHeader({ type: ErrorType[name as keyof typeof rows], message: "why" }, ABOUT);
     assert.equal(error?.kind, kind, name);
     assert.equal(error?.code, name);
     assert.equal(actionOf(error), action, name);
     assert.equal(error?.message, `RPC error (GetStore to pd:2379): PD returned ${name}: why`);
   }
-  const unknown = errorOfRefusal({ type: 99, message: "new" }, ABOUT);
+  const unknown = errorOfHeader({ type: 99, message: "new" }, ABOUT);
   assert.deepEqual([unknown?.kind, unknown?.code], ["server", "UNKNOWN"]);
 });
 
@@ -90,20 +90,20 @@ test("[PD-035] [TRAP-48] the texts without a code are looked for only in errors 
       "server not started",
     ]
   ) {
-    assert.equal(isPdText(status(GRPC.UNKNOWN, text), "leader-changed"), true, text);
+    assert.equal(hasPdMessage(status(GRPC.UNKNOWN, text), "leader-changed"), true, text);
     assert.equal(actionOf(status(GRPC.UNKNOWN, text)), "follow");
-    assert.equal(actionOf(errorOfRefusal({ type: ErrorType.UNKNOWN, message: text }, ABOUT)), "follow");
-    assert.equal(isPdText(status(GRPC.PERMISSION_DENIED, text), "leader-changed"), false, text);
-    assert.equal(isPdText(status(GRPC.UNKNOWN, text, "transport"), "leader-changed"), false, text);
+    assert.equal(actionOf(errorOfHeader({ type: ErrorType.UNKNOWN, message: text }, ABOUT)), "follow");
+    assert.equal(hasPdMessage(status(GRPC.PERMISSION_DENIED, text), "leader-changed"), false, text);
+    assert.equal(hasPdMessage(status(GRPC.UNKNOWN, text, "transport"), "leader-changed"), false, text);
     assert.equal(
-      isPdText(errorOfRefusal({ type: ErrorType.INVALID_VALUE, message: text }, ABOUT), "leader-changed"),
+      hasPdMessage(errorOfHeader({ type: ErrorType.INVALID_VALUE, message: text }, ABOUT), "leader-changed"),
       false,
     );
-    assert.equal(isPdText(new Error(text), "leader-changed"), false);
+    assert.equal(hasPdMessage(new Error(text), "leader-changed"), false);
   }
   const gone = "invalid store ID 5, not found";
-  assert.equal(isPdText(status(GRPC.UNKNOWN, gone), "store-not-found"), true);
-  assert.equal(isPdText(status(GRPC.UNKNOWN, "not found"), "store-not-found"), false);
+  assert.equal(hasPdMessage(status(GRPC.UNKNOWN, gone), "store-not-found"), true);
+  assert.equal(hasPdMessage(status(GRPC.UNKNOWN, "not found"), "store-not-found"), false);
   assert.equal(actionOf(status(GRPC.UNKNOWN, gone)), "fail");
 });
 
@@ -121,35 +121,35 @@ test("what etcd or a service of PD cannot do at the moment passes; only etcd lea
     for (
       const error of [
         status(GRPC.UNKNOWN, text),
-        errorOfRefusal({ type: ErrorType.UNKNOWN, message: text }, ABOUT),
+        errorOfHeader({ type: ErrorType.UNKNOWN, message: text }, ABOUT),
       ]
     ) {
       assert.equal(actionOf(error), action, text);
-      assert.equal(mayHaveHappened(error), isDoubtful, text);
+      assert.equal(mayHaveApplied(error), isDoubtful, text);
     }
-    const coded = errorOfRefusal({ type: ErrorType.INVALID_VALUE, message: text }, ABOUT);
-    assert.deepEqual([actionOf(coded), mayHaveHappened(coded)], ["fail", false], text);
+    const coded = errorOfHeader({ type: ErrorType.INVALID_VALUE, message: text }, ABOUT);
+    assert.deepEqual([actionOf(coded), mayHaveApplied(coded)], ["fail", false], text);
   }
 });
 
 test("a write counts as perhaps done unless PD or the transport says that it was not looked at", () => {
-  assert.equal(mayHaveHappened(status(GRPC.UNAVAILABLE, "", "transport", true)), true);
-  assert.equal(mayHaveHappened(status(GRPC.UNAVAILABLE, "", "transport", false)), false);
-  assert.equal(mayHaveHappened(status(GRPC.DEADLINE_EXCEEDED, "", "caller", true)), true);
-  assert.equal(mayHaveHappened(status(GRPC.DEADLINE_EXCEEDED)), true);
-  assert.equal(mayHaveHappened(status(GRPC.INTERNAL)), true);
-  assert.equal(mayHaveHappened(status(GRPC.UNAVAILABLE, "not leader")), false);
-  assert.equal(mayHaveHappened(status(GRPC.RESOURCE_EXHAUSTED)), false);
-  assert.equal(mayHaveHappened(status(GRPC.UNKNOWN)), false);
-  assert.equal(mayHaveHappened(status(GRPC.PERMISSION_DENIED)), false);
-  assert.equal(mayHaveHappened(errorOfRefusal({ type: ErrorType.INVALID_VALUE, message: "" }, ABOUT)), false);
+  assert.equal(mayHaveApplied(status(GRPC.UNAVAILABLE, "", "transport", true)), true);
+  assert.equal(mayHaveApplied(status(GRPC.UNAVAILABLE, "", "transport", false)), false);
+  assert.equal(mayHaveApplied(status(GRPC.DEADLINE_EXCEEDED, "", "caller", true)), true);
+  assert.equal(mayHaveApplied(status(GRPC.DEADLINE_EXCEEDED)), true);
+  assert.equal(mayHaveApplied(status(GRPC.INTERNAL)), true);
+  assert.equal(mayHaveApplied(status(GRPC.UNAVAILABLE, "not leader")), false);
+  assert.equal(mayHaveApplied(status(GRPC.RESOURCE_EXHAUSTED)), false);
+  assert.equal(mayHaveApplied(status(GRPC.UNKNOWN)), false);
+  assert.equal(mayHaveApplied(status(GRPC.PERMISSION_DENIED)), false);
+  assert.equal(mayHaveApplied(errorOfHeader({ type: ErrorType.INVALID_VALUE, message: "" }, ABOUT)), false);
 });
 
 test("[PD-015] a server that is not the one that was meant is no mismatch of clusters", () => {
   const text = "mismatch callee id, need http://tso-1:3379 but got tso-2:3379";
   for (const code of [GRPC.FAILED_PRECONDITION, GRPC.UNKNOWN]) {
     const error = withPdKind(status(code, text));
-    assert.equal(isPdText(error, "wrong-server"), true);
+    assert.equal(hasPdMessage(error, "wrong-server"), true);
     assert.equal(actionOf(error), "follow");
   }
 });

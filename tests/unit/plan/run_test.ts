@@ -4,14 +4,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Operation } from "../../../src/async/operation/operation.ts";
 import { TikvError } from "../../../src/errors.ts";
-import { runParts } from "../../../src/plan/run.ts";
+import { runShards } from "../../../src/plan/run.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 import { operationOn, untilAborted } from "../../helpers/fake_regions.ts";
 
 test("[RAW-021] runParts() works on all parts, never on more than the concurrency at a time", async () => {
   let running = 0, most = 0;
   const done: number[] = [];
-  await runParts([1, 2, 3, 4, 5, 6, 7], async (part) => {
+  await runShards([1, 2, 3, 4, 5, 6, 7], async (part) => {
     most = Math.max(most, ++running);
     await Promise.resolve();
     await Promise.resolve();
@@ -25,9 +25,9 @@ test("[RAW-021] runParts() works on all parts, never on more than the concurrenc
 
 test("runParts() with nothing to do, or one part, needs no account of its own", async () => {
   const operation = operationOn();
-  await runParts([], () => assert.fail("there is no part"), { operation, concurrency: 1 });
+  await runShards([], () => assert.fail("there is no part"), { operation, concurrency: 1 });
   const seen: unknown[] = [];
-  await runParts(["a"], (part, ofPart) => {
+  await runShards(["a"], (part, ofPart) => {
     seen.push(part, ofPart === operation);
     return Promise.resolve(part === "a" ? ["b"] : undefined);
   }, { operation, concurrency: 1 });
@@ -36,7 +36,7 @@ test("runParts() with nothing to do, or one part, needs no account of its own", 
 
 test("[RAW-021] runParts() puts parts in the place of one that fell apart, and does them too", async () => {
   const done: string[] = [];
-  await runParts(["a", "b"], (part) => {
+  await runShards(["a", "b"], (part) => {
     if (part === "a") return Promise.resolve(["a1", "a2"]);
     if (part === "a1") return Promise.resolve(["a1x"]);
     done.push(part);
@@ -62,7 +62,7 @@ test("[RAW-021] runParts() ends the rest at the first failure, and waits for wha
     return undefined;
   };
   const parts = ["slow1", "slow2", "bad", "never"];
-  await assert.rejects(runParts(parts, work, { operation: operationOn(), concurrency: 3 }), failure);
+  await assert.rejects(runShards(parts, work, { operation: operationOn(), concurrency: 3 }), failure);
   assert.deepEqual(started, ["slow1", "slow2", "bad"]);
   assert.equal(ended, 2);
 });
@@ -77,7 +77,7 @@ test("runParts() does not blame a failure of one part for what it cut short", as
     });
     return undefined;
   };
-  const error = await runParts(["slow", "bad"], work, { operation, concurrency: 2 }).catch((e) =>
+  const error = await runShards(["slow", "bad"], work, { operation, concurrency: 2 }).catch((e) =>
     operation.fail(e)
   );
   assert.ok(TikvError.is(error));
@@ -94,7 +94,7 @@ test("runParts() is in doubt when any part is in doubt as time runs out", async 
     });
     return undefined;
   };
-  const run = runParts(["read", "written"], work, { operation, concurrency: 2 }).catch((e) =>
+  const run = runShards(["read", "written"], work, { operation, concurrency: 2 }).catch((e) =>
     operation.fail(e)
   );
   const error = await clock.run(run);
@@ -108,7 +108,7 @@ test("runParts() rethrows the caller's own reason and ends every part", async ()
   const operation = operationOn(new ManualClock(), { signal: stop.signal });
   const reason = new Error("the caller went away");
   let ended = 0;
-  const run = runParts([1, 2, 3], async (_, ofPart) => {
+  const run = runShards([1, 2, 3], async (_, ofPart) => {
     await untilAborted(ofPart).finally(() => ended++);
     return undefined;
   }, { operation, concurrency: 2 });
@@ -120,7 +120,7 @@ test("runParts() rethrows the caller's own reason and ends every part", async ()
 test("[BO-006] runParts() gives parts their own waits, and charges the longest to the whole", async () => {
   const clock = new ManualClock();
   const operation = operationOn(clock);
-  await clock.run(runParts([1, 2, 3], async (part, ofPart) => {
+  await clock.run(runShards([1, 2, 3], async (part, ofPart) => {
     for (let i = 0; i < part; i++) await ofPart.backoffs.wait("regionMiss", undefined);
     return undefined;
   }, { operation, concurrency: 3 }));

@@ -14,7 +14,7 @@ import type { Pages } from "../../../src/plan/typed_reader.ts";
 import { STALE } from "../../../src/region/send.ts";
 import { Deadline } from "../../../src/async/time/deadline.ts";
 import { Operation } from "../../../src/async/operation/operation.ts";
-import { Running } from "../../../src/async/operation/in_flight_calls.ts";
+import { InFlightCalls } from "../../../src/async/operation/in_flight_calls.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import type { Entry } from "../../../src/types.ts";
@@ -213,7 +213,7 @@ test("return() waits for the read in flight, and no other one follows", async ()
 
 test("a page that is refused in another Worker request is reported, with its operation", async () => {
   const refusal = new TikvError("misuse", "Cannot use a client of another request");
-  const running = new Running();
+  const running = new InFlightCalls();
   running.assertInScope = () => {
     throw refusal;
   };

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import type { KeyRange } from "../../../src/bytes/key_range.ts";
 import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
 import { sendItems, sendRange, sendToKey } from "../../../src/plan/dispatch.ts";
-import { cutByBytes, cutByCount, shardRange } from "../../../src/plan/shard.ts";
+import { batchByBytes, batchByCount, shardRange } from "../../../src/plan/shard.ts";
 import { STALE } from "../../../src/region/send.ts";
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";
 import { FakeRegions, operationOn } from "../../helpers/fake_regions.ts";
@@ -21,18 +21,18 @@ function shown({ start, end }: { readonly start: Uint8Array; readonly end: Uint8
 }
 
 test("[RAW-020] cutByCount() makes pieces of at most the limit, trap 42: not one more", () => {
-  assert.deepEqual(cutByCount([1, 2, 3, 4, 5], 2), [[1, 2], [3, 4], [5]]);
-  assert.deepEqual(cutByCount([1, 2], 2), [[1, 2]]);
-  const sizes = cutByCount(Array.from({ length: 1025 }, (_, i) => i), 512).map((piece) => piece.length);
+  assert.deepEqual(batchByCount([1, 2, 3, 4, 5], 2), [[1, 2], [3, 4], [5]]);
+  assert.deepEqual(batchByCount([1, 2], 2), [[1, 2]]);
+  const sizes = batchByCount(Array.from({ length: 1025 }, (_, i) => i), 512).map((piece) => piece.length);
   assert.deepEqual(sizes, [512, 512, 1]);
 });
 
 test("[RAW-020] cutByBytes() cuts before the item that would go over, which is alone if it is too large", () => {
   const size = (item: number): number => item;
-  assert.deepEqual(cutByBytes([5, 5, 5, 5], size, 10), [[5, 5], [5, 5]]);
-  assert.deepEqual(cutByBytes([9, 9, 1, 9], size, 10), [[9], [9, 1], [9]]);
-  assert.deepEqual(cutByBytes([1, 100, 1, 1], size, 10), [[1], [100], [1, 1]]);
-  assert.deepEqual(cutByBytes([], size, 10), []);
+  assert.deepEqual(batchByBytes([5, 5, 5, 5], size, 10), [[5, 5], [5, 5]]);
+  assert.deepEqual(batchByBytes([9, 9, 1, 9], size, 10), [[9], [9, 1], [9]]);
+  assert.deepEqual(batchByBytes([1, 100, 1, 1], size, 10), [[1], [100], [1, 1]]);
+  assert.deepEqual(batchByBytes([], size, 10), []);
 });
 
 test("shardRange() cuts at the borders and leaves what it did not look up in a part of its own", async () => {

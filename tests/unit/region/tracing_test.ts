@@ -17,7 +17,7 @@ async function traced(world: World, tracer: TracerLike = new SpanRecorder()): Pr
   // PD is not asked any more.
   await world.locate("k");
   const whole = new GuardedTracer(tracer, { observe: noObserver, clock: world.clock });
-  world.tracing = { run: (name, part) => whole.run(name, { ...part, isWhole: true }) };
+  world.tracing = { run: (name, part) => whole.run(name, { ...part, isRoot: true }) };
 }
 
 /** An answer after some time, with what the store says that it spent. */

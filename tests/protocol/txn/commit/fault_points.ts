@@ -9,7 +9,7 @@ import type { BeginOptions } from "../../../../src/txn/transaction/options.ts";
 import type { Transactions } from "../../../../src/txn/transactions.ts";
 import type { Transaction } from "../../../../src/txn/transaction/api.ts";
 import { utf8Decode } from "../../../../src/bytes/utf8.ts";
-import type { ClientParts } from "../../../../src/client/layers.ts";
+import type { ClientLayers } from "../../../../src/client/layers.ts";
 import { lockedKeys, startWorld, type World } from "../../../helpers/txn_world.ts";
 
 const ALL_KEYS = ["a", "b", "m", "y", "z"];
@@ -134,7 +134,7 @@ export type Fate = "open" | "committed" | "failed" | "undetermined";
 /** A client that can vanish: a moment after that it is as if its machine was gone. */
 class Mortal {
   readonly txns: Transactions;
-  readonly parts: ClientParts;
+  readonly parts: ClientLayers;
   /** Requests of it that were sent, or would have been. */
   requests = 0;
   diesAfter = Infinity;
@@ -144,7 +144,7 @@ class Mortal {
   #die: () => void = () => {};
   readonly #never = new Promise<never>(() => {});
 
-  private constructor(client: { readonly parts: ClientParts; readonly txns: Transactions }) {
+  private constructor(client: { readonly parts: ClientLayers; readonly txns: Transactions }) {
     this.parts = client.parts;
     this.txns = client.txns;
     this.died = new Promise((resolve) => this.#die = resolve);

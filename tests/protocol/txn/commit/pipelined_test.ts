@@ -8,7 +8,7 @@ import { Operation } from "../../../../src/async/operation/operation.ts";
 import { type ClientEvent, codec, connect } from "../../../../mod.ts";
 import { defineCollection, UniqueIndexError } from "../../../../src/collection/mod.ts";
 import { fault, Playground } from "../../../../src/playground/mod.ts";
-import type { ClientParts } from "../../../../src/client/layers.ts";
+import type { ClientLayers } from "../../../../src/client/layers.ts";
 import type { ClientOptions } from "../../../../src/config/client_options.ts";
 import { type ErrorKind, KeyExistsError, UndeterminedError } from "../../../../src/errors.ts";
 import type { BeginOptions, CommitInfo } from "../../../../src/txn/transaction/options.ts";
@@ -26,7 +26,7 @@ import { lockedKeys, startWorld, type World } from "../../../helpers/txn_world.t
 const EACH = { pipelined: { flushBytes: 1 } } as const satisfies BeginOptions;
 
 interface Scene extends World {
-  readonly parts: ClientParts;
+  readonly parts: ClientLayers;
   readonly txns: Transactions;
   /** Reads everything, as somebody who comes now. */
   all(): Promise<Record<string, string>>;

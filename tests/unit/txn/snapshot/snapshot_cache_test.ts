@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Pace } from "../../../../src/async/time/time_slice.ts";
+import { TimeSlicer } from "../../../../src/async/time/time_slice.ts";
 import { KeyMap } from "../../../../src/bytes/key_map.ts";
 import { ManualClock, SeededRandom } from "../../../../src/testing/mod.ts";
 import { SnapshotCache, type Versioned } from "../../../../src/txn/snapshot/snapshot_cache.ts";
@@ -107,7 +107,7 @@ test("[TXN-144] [T-47] scans, the latest moment and a cache of 0 bytes keep noth
 });
 
 test("[TXN-144] a batch is kept as its reads would be one by one, whatever comes after it", async () => {
-  const pace = new Pace(new ManualClock());
+  const pace = new TimeSlicer(new ManualClock());
   const names = ["", "a", "b", "cc", "ddd"];
   for (let seed = 1; seed <= 200; seed++) {
     const random = new SeededRandom(seed);
