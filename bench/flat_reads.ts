@@ -16,7 +16,7 @@ import { type RegionRequest, RegionSender } from "../src/region/send.ts";
 import * as COMMANDS from "../src/rpc/commands/descriptors.ts";
 import { SCAN_RAW_ENTRIES } from "../src/rpc/commands/entry_scans.ts";
 import { checkSnapshotOptions } from "../src/txn/snapshot/snapshot_options.ts";
-import type { SnapshotDependencies } from "../src/txn/snapshot/moment.ts";
+import type { SnapshotDependencies } from "../src/txn/snapshot/snapshot_context.ts";
 import { SnapshotReads } from "../src/txn/snapshot/snapshot_reads.ts";
 import type { Versioned } from "../src/txn/snapshot/snapshot_cache.ts";
 import type { Timestamp } from "../src/types.ts";

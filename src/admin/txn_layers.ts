@@ -18,7 +18,7 @@ import { Latches } from "../txn/latches.ts";
 import { LockClock } from "../txn/locks/lock_clock.ts";
 import { LockResolver } from "../txn/locks/lock_resolver.ts";
 import { SafePoint } from "../txn/snapshot/safe_point.ts";
-import { SafeTs, type SafeTsOptions, StaleTime } from "../txn/snapshot/stale_time.ts";
+import { SafeTs, type SafeTsOptions, StaleTime } from "../txn/snapshot/stale_read.ts";
 import type { TransactionsParts } from "../txn/transactions.ts";
 import { createRegionSplitter } from "./region_splitter.ts";
 

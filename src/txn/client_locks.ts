@@ -17,7 +17,7 @@ import { scanWholeKeys } from "./locks/lock_scan.ts";
 import { toWriteOutcome } from "./locks/txn_status.ts";
 import type { ResolvingLock } from "./locks/lock_registry.ts";
 import { checkReadTs } from "./snapshot/snapshot_options.ts";
-import type { SnapshotDependencies } from "./snapshot/moment.ts";
+import type { SnapshotDependencies } from "./snapshot/snapshot_context.ts";
 
 /** Options of {@linkcode Locks.resolve}. */
 export interface ResolveLocksOptions extends CallOptions {

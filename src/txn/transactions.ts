@@ -23,7 +23,7 @@ import type { Pipelining } from "./pipelined/pipelining.ts";
 import { runTransaction } from "./retry.ts";
 import { transactionReads } from "./snapshot/snapshot_options.ts";
 import { toWriteOutcome } from "./locks/txn_status.ts";
-import type { SnapshotDependencies } from "./snapshot/moment.ts";
+import type { SnapshotDependencies } from "./snapshot/snapshot_context.ts";
 import { SnapshotReads } from "./snapshot/snapshot_reads.ts";
 import { createTransactionView } from "./transaction/view.ts";
 import type { Transaction } from "./transaction/api.ts";

@@ -18,7 +18,7 @@ import { ManualClock } from "../../src/testing/mod.ts";
 import type { LockResolver } from "../../src/txn/locks/lock_resolver.ts";
 import { openSnapshot, type Snapshot } from "../../src/txn/snapshot/snapshot.ts";
 import type { SnapshotOptions } from "../../src/txn/snapshot/snapshot_options.ts";
-import type { SnapshotDependencies } from "../../src/txn/snapshot/moment.ts";
+import type { SnapshotDependencies } from "../../src/txn/snapshot/snapshot_context.ts";
 import type { TxnSession } from "../../src/txn/session.ts";
 import type { Timestamp } from "../../src/types.ts";
 

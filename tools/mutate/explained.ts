@@ -57,7 +57,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "a byte of the block stays unused",
-    file: "src/txn/buffer/byte_arena.ts",
+    file: "src/txn/buffer/arena.ts",
     code: "this.#at = 0;",
     change: "0 → 1",
   },
@@ -88,7 +88,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "room for one more",
-    file: "src/txn/buffer/entry_store.ts",
+    file: "src/txn/buffer/buffer_store.ts",
     code: "const ids = new Int32Array(old.count + 1);",
     change: "1 → 2",
   },
@@ -172,7 +172,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "an estimate of memory, by one byte",
-    file: "src/txn/buffer/entry_store.ts",
+    file: "src/txn/buffer/buffer_store.ts",
     code: "#garbageBytes = 0;",
     change: "0 → 1",
   },
@@ -196,7 +196,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "blocks grow faster",
-    file: "src/txn/buffer/byte_arena.ts",
+    file: "src/txn/buffer/arena.ts",
     code: "let size = Math.min(BLOCK_SPAN, Math.max(SMALL_BLOCK_BYTES, this.#end * 2));",
     change: "2 → 3",
   },
@@ -233,7 +233,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "a delay of a millisecond in place of none",
-    file: "src/txn/snapshot/stale_time.ts",
+    file: "src/txn/snapshot/stale_read.ts",
     code: "const lagMs = Math.max(0, clock.wallNow() - physicalMsOf(ts as Timestamp));",
     change: "0 → 1",
   },
@@ -293,7 +293,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "when is tidied up",
-    file: "src/txn/buffer/entry_store.ts",
+    file: "src/txn/buffer/buffer_store.ts",
     code: "return this.#garbageBytes > MIN_GARBAGE_BYTES && this.#garbageBytes * 2 > this.capacityBytes;",
     change:
       "this.#garbageBytes > MIN_GARBAGE_BYTES && this.# …  * 2 > this.capacityBytes → this.#garbageBytes > MIN_GARBAGE_BYTES || this.# …  * 2 > this.capacityBytes",

@@ -4,7 +4,7 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { ALL_KEYS, type KeyRange } from "../../bytes/key_range.ts";
 import { TikvError } from "../../errors.ts";
 import { assertFits, type BufferLimits, toBufferLimits } from "./buffer_limits.ts";
-import { type EntryStates, NO_VALUE } from "./byte_arena.ts";
+import { type EntryStates, NO_VALUE } from "./arena.ts";
 import {
   type BufferEntry,
   BufferStore,
@@ -13,7 +13,7 @@ import {
   copyWrite,
   type PendingWrite,
   pendingWriteOf,
-} from "./entry_store.ts";
+} from "./buffer_store.ts";
 import {
   applyFlagChanges,
   type FlagChange,
@@ -24,7 +24,7 @@ import {
 } from "./key_flags.ts";
 import { type BufferCheckpoint, STAMP_BYTES, type StampedWrite, UndoLog } from "./undo_log.ts";
 
-export type { BufferEntry, BufferView, BufferWalkOptions, PendingWrite } from "./entry_store.ts";
+export type { BufferEntry, BufferView, BufferWalkOptions, PendingWrite } from "./buffer_store.ts";
 
 export interface WriteBufferOptions extends BufferLimits {
   /** A hint appended to the error when the buffer is full. */

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { IntList, KeyList } from "./byte_arena.ts";
+import { IntList, KeyList } from "./arena.ts";
 import { contentOf } from "../../bytes/key_text.ts";
 import { sortKeys } from "./key_sort.ts";
 

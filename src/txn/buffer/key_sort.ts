@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { KeyList } from "./byte_arena.ts";
+import type { KeyList } from "./arena.ts";
 
 /**
  * Sorts the IDs of distinct keys by key, with an MSD radix sort.

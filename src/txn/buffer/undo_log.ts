@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { TikvError } from "../../errors.ts";
-import { EntryStates } from "./byte_arena.ts";
+import { EntryStates } from "./arena.ts";
 
 /** A position that a write buffer can roll back to. Valid for that buffer until it rolls back past it. */
 export interface BufferCheckpoint {

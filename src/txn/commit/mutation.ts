@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { hasFlag, KEY_FLAG, type KeyFlags } from "../buffer/key_flags.ts";
-import type { PendingWrite } from "../buffer/entry_store.ts";
+import type { PendingWrite } from "../buffer/buffer_store.ts";
 
 /** The mutation of one key in a prewrite. */
 export interface CommitMutation {

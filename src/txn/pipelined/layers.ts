@@ -6,7 +6,7 @@ import { copyBytes, EMPTY } from "../../bytes/concat.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import type { Entry } from "../../types.ts";
-import type { BufferEntry, BufferView } from "../buffer/entry_store.ts";
+import type { BufferEntry, BufferView } from "../buffer/buffer_store.ts";
 
 /** An entry without a value is a tombstone. */
 export interface LayerEntry {

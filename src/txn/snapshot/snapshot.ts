@@ -40,7 +40,7 @@ import {
   type SnapshotOptions,
   type SnapshotScanOptions,
 } from "./snapshot_options.ts";
-import type { ReadHints, SnapshotDependencies } from "./moment.ts";
+import type { ReadHints, SnapshotDependencies } from "./snapshot_context.ts";
 import { SnapshotReads } from "./snapshot_reads.ts";
 import type { Clock } from "../../async/time/clock.ts";
 import { encodeAll } from "../../async/time/time_slice.ts";

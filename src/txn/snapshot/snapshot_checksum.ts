@@ -14,7 +14,7 @@ import type { Region } from "../../region/cache/region.ts";
 import { STALE, type Stale } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { Timestamp } from "../../types.ts";
-import type { SnapshotContext } from "./moment.ts";
+import type { SnapshotContext } from "./snapshot_context.ts";
 import { LockedRead } from "./snapshot_locks.ts";
 
 export interface RangeTotals {

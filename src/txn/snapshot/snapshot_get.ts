@@ -15,7 +15,7 @@ import type { BatchGetReply } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { BodyOf, ReplyOf } from "../../rpc/commands/table.ts";
 import { locksInError } from "../locks/key_error.ts";
-import type { ReadHints, SnapshotContext } from "./moment.ts";
+import type { ReadHints, SnapshotContext } from "./snapshot_context.ts";
 import type { Versioned } from "./snapshot_cache.ts";
 import { LockedRead } from "./snapshot_locks.ts";
 

@@ -4,7 +4,7 @@ import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { TikvError } from "../../errors.ts";
-import type { ResolvedLocks, SnapshotContext } from "./moment.ts";
+import type { ResolvedLocks, SnapshotContext } from "./snapshot_context.ts";
 import { formatOwner } from "../locks/lock.ts";
 import type { LockWatch } from "../locks/lock_registry.ts";
 

@@ -9,7 +9,7 @@ import type { KeyRange } from "../../bytes/key_range.ts";
 import type { PageCalls } from "../../plan/scan.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import type { Timestamp } from "../../types.ts";
-import { type ReadHints, SnapshotContext, type SnapshotDependencies } from "./moment.ts";
+import { type ReadHints, SnapshotContext, type SnapshotDependencies } from "./snapshot_context.ts";
 import { SnapshotCache, type Versioned } from "./snapshot_cache.ts";
 import { computeChecksum } from "./snapshot_checksum.ts";
 import { batchGetFromStores, getFromStore } from "./snapshot_get.ts";

@@ -18,7 +18,7 @@ import { STALE } from "../../region/stale.ts";
 import { type EntriesReply, SCAN_ENTRIES, type ScannedEntry } from "../../rpc/commands/entry_scans.ts";
 import type { Entry } from "../../types.ts";
 import { locksInError } from "../locks/key_error.ts";
-import type { SnapshotContext } from "./moment.ts";
+import type { SnapshotContext } from "./snapshot_context.ts";
 import { batchGetFromStores } from "./snapshot_get.ts";
 import type { Versioned } from "./snapshot_cache.ts";
 import { LockedRead } from "./snapshot_locks.ts";

@@ -12,7 +12,7 @@ import { ALL_KEYS } from "../../bytes/key_range.ts";
 import { YOUNG } from "../../bytes/young_array.ts";
 import { AssertionFailedError, KeyExistsError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
 import { type Timestamp, timestampOf } from "../../types.ts";
-import type { BufferEntry } from "../buffer/entry_store.ts";
+import type { BufferEntry } from "../buffer/buffer_store.ts";
 import { COMMIT_LIMITS } from "../limits.ts";
 import { conflictWithLock } from "../locks/write_error.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";

@@ -5,7 +5,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { runShards } from "../../plan/run.ts";
 import type { Timestamp } from "../../types.ts";
-import type { BufferView } from "../buffer/entry_store.ts";
+import type { BufferView } from "../buffer/buffer_store.ts";
 import type { TxnIdentity } from "../identity.ts";
 import type { PessimisticLocks } from "../pessimistic/pessimistic.ts";
 import type { KeyRead, ReadLog, ReadSet } from "../serializable/read_set.ts";

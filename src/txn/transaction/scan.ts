@@ -11,7 +11,7 @@ import type { ScanRequest } from "../../plan/scan_request.ts";
 import { runOperation } from "../../plan/session.ts";
 import type { Pages, ScanPass } from "../../plan/typed_reader.ts";
 import type { Entry } from "../../types.ts";
-import type { BufferEntry, BufferView } from "../buffer/entry_store.ts";
+import type { BufferEntry, BufferView } from "../buffer/buffer_store.ts";
 import type { ScannedPage } from "../serializable/read_set.ts";
 import type { TransactionCore } from "./core.ts";
 import type { TransactionReadView } from "./reads.ts";

@@ -4,7 +4,7 @@
 import { TikvError } from "../../errors.ts";
 import * as schema from "../../config/schema.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
-import type { BufferView } from "../buffer/entry_store.ts";
+import type { BufferView } from "../buffer/buffer_store.ts";
 import type { ReadLog } from "../serializable/read_set.ts";
 import { StatementRun } from "./reads.ts";
 import type { StatementOptions } from "./api.ts";

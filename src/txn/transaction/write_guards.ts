@@ -2,7 +2,7 @@
 
 import type { Operation } from "../../async/operation/operation.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
-import type { BufferView } from "../buffer/entry_store.ts";
+import type { BufferView } from "../buffer/buffer_store.ts";
 import type { SnapshotSource } from "./source.ts";
 
 /** Throws if the stored value of a key must not be replaced or deleted. */

@@ -7,7 +7,7 @@ import { type FlagChange, hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import type { TransactionData } from "./data.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { copyBytes } from "../../bytes/concat.ts";
-import type { BufferView } from "../buffer/entry_store.ts";
+import type { BufferView } from "../buffer/buffer_store.ts";
 
 /** A put after an insert keeps the insert's existence check. */
 export function putKey(data: TransactionData, key: Uint8Array, value: Uint8Array): void {

@@ -8,7 +8,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { Action, ExecDetailsV2Schema } from "../../../gen/kvrpcpb_pb.ts";
 import { TikvError } from "../../../src/errors.ts";
 import { STALE } from "../../../src/region/send.ts";
-import { ResolvedLocks } from "../../../src/txn/snapshot/moment.ts";
+import { ResolvedLocks } from "../../../src/txn/snapshot/snapshot_context.ts";
 import { ReadDetails } from "../../../src/txn/snapshot/read_details.ts";
 import { type Timestamp, timestampOf } from "../../../src/types.ts";
 import { bytes, text } from "../../helpers/fake_store.ts";

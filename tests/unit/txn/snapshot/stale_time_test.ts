@@ -10,7 +10,7 @@ import type { ClientEvent } from "../../../../src/observe/events.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../../src/testing/seeded_random.ts";
 import { LockClock } from "../../../../src/txn/locks/lock_clock.ts";
-import { SafeTs, type SafeTsStore, StaleTime } from "../../../../src/txn/snapshot/stale_time.ts";
+import { SafeTs, type SafeTsStore, StaleTime } from "../../../../src/txn/snapshot/stale_read.ts";
 import { logicalOf, physicalMsOf, type Timestamp, timestampOf } from "../../../../src/types.ts";
 
 const NONE: ReadonlyMap<string, string> = new Map();

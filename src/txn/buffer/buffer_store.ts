@@ -2,7 +2,7 @@
 
 import { compareBytes } from "../../bytes/compare.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
-import { ByteArena, DELETED, EMPTY_VALUE, EntryStates, IntList, NO_VALUE } from "./byte_arena.ts";
+import { ByteArena, DELETED, EMPTY_VALUE, EntryStates, IntList, NO_VALUE } from "./arena.ts";
 import { type IndexPosition, KeyIndex } from "./key_index.ts";
 import type { UndoLog } from "./undo_log.ts";
 import { copyBytes } from "../../bytes/concat.ts";

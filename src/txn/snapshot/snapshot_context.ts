@@ -16,7 +16,7 @@ import type { ReadDetails } from "./read_details.ts";
 import type { RoutedRequest } from "./read_route.ts";
 import type { SafePoint } from "./safe_point.ts";
 import type { SnapshotSettings } from "./snapshot_options.ts";
-import type { StaleTime } from "./stale_time.ts";
+import type { StaleTime } from "./stale_read.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 
 /** The client-wide dependencies of snapshots. */
