@@ -15,7 +15,7 @@ import { crashesOnFeeds, type FeedFailure, historyLostError, messageOf } from ".
 import { type FeedHub, hubOf } from "./feed_hub.ts";
 import { feedOperation, type FeedParts } from "./feed_parts.ts";
 import { OutOfOrderError } from "./out_of_order_error.ts";
-import { Frontier, type KeySpan } from "./pieces.ts";
+import { Frontier, type KeySpan } from "./frontier.ts";
 import type { RowChange } from "./row_matcher.ts";
 import { reportStall } from "./stall_report.ts";
 

@@ -4,7 +4,7 @@ import { intersect } from "../bytes/key_range.ts";
 import { RAW_KEYS } from "./feed_error.ts";
 import { hubOf } from "./feed_hub.ts";
 import type { FeedParts } from "./feed_parts.ts";
-import type { KeySpan } from "./pieces.ts";
+import type { KeySpan } from "./frontier.ts";
 
 /** Warns about a stalled feed, choosing the slowest span with the most specific cause. */
 export function reportStall(parts: FeedParts, slowest: readonly KeySpan[]): void {

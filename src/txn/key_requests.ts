@@ -8,7 +8,7 @@ import { ItemsSource, type ItemsSourceOptions } from "../plan/part_source.ts";
 import { runShards, type ShardWork } from "../plan/run.ts";
 import { batchByBytes, type ItemsShard, shardItems } from "../plan/shard.ts";
 import { STALE, type Stale } from "../region/stale.ts";
-import { COMMIT_LIMITS } from "./limits.ts";
+import { COMMIT_LIMITS } from "./commit/limits.ts";
 import type { TxnIdentity } from "./identity.ts";
 
 /** The keys of one request. */

@@ -47,12 +47,12 @@ export type { PipelinedOptions } from "./pipelined/options.ts";
 export type { BackgroundTask } from "./identity.ts";
 export type { ContextOptions } from "./context_options.ts";
 export type { CommitLag, CommitPath } from "./commit/run.ts";
-export type { Locks, ResolvedLocks, ResolveLocksOptions, ScanLocksOptions } from "./client_locks.ts";
+export type { Locks, ResolvedLocks, ResolveLocksOptions, ScanLocksOptions } from "./locks/client_locks.ts";
 export type { Change, ChangeEvent, Changes } from "../changes/changes.ts";
 export type { ChangesOptions } from "../changes/changes_options.ts";
 export type { WatchedState, WatchOptions } from "../changes/watch.ts";
 export type { GcKeep, GcOptions, GcProgress, GcResult } from "../admin/gc/collect.ts";
-export type { KeyHistory, KeyLock, KeyVersion } from "./key_history.ts";
+export type { KeyHistory, KeyLock, KeyVersion } from "../admin/key_history.ts";
 export type { HeldHistory, HoldHistoryOptions } from "../admin/gc/history.ts";
 export type {
   DeletedRange,

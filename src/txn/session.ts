@@ -7,7 +7,7 @@ import type { Session } from "../plan/session.ts";
 import type { Timestamp } from "../types.ts";
 import type { KeyQueue } from "./contention/key_queue.ts";
 import type { Latches } from "./latches.ts";
-import type { CommitLimits } from "./limits.ts";
+import type { CommitLimits } from "./commit/limits.ts";
 
 /** A timestamp oracle (TSO). */
 export interface Oracle {

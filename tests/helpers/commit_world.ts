@@ -26,7 +26,7 @@ import type { FaultEffect, FaultMatch, FaultRule, PlaygroundOptions } from "../.
 import type { Transport } from "../../src/rpc/transport.ts";
 import { Transactions } from "../../src/txn/transactions.ts";
 import type { BeginOptions } from "../../src/txn/transaction/options.ts";
-import type { CommitLimits } from "../../src/txn/limits.ts";
+import type { CommitLimits } from "../../src/txn/commit/limits.ts";
 import type { Transaction } from "../../src/txn/transaction/api.ts";
 import type { Oracle } from "../../src/txn/session.ts";
 import type { CallOptions, Timestamp } from "../../src/types.ts";

@@ -24,7 +24,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     effect: "The locks of a client that died block their keys for ever",
     from: "pingcap/tidb#24384, tikv/client-c#73",
     changes: [{
-      file: "src/txn/locks/lock_settlement.ts",
+      file: "src/txn/locks/lock_resolution.ts",
       text: "currentTs: isUnconditional ? MAX_TS : now,",
       by: "currentTs: 0n,",
     }],

@@ -13,7 +13,7 @@ import type { PrewriteReply } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { conflictWithLock, lockWaitError } from "../locks/write_error.ts";
 import { windowAround } from "../key_requests.ts";
-import { lockSizer } from "../limits.ts";
+import { lockSizer } from "./limits.ts";
 import type { CommitRun } from "./run.ts";
 import type { CommitMutation } from "./mutation.ts";
 import type { LockWatch } from "../locks/lock_registry.ts";

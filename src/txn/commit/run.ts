@@ -7,7 +7,7 @@ import { type TikvError, UndeterminedError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import type { KeepAliveOptions } from "../heartbeat.ts";
 import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
-import { COMMIT_LIMITS, type CommitLimits } from "../limits.ts";
+import { COMMIT_LIMITS, type CommitLimits } from "./limits.ts";
 import { type CommitMutation, sizeOfMutation } from "./mutation.ts";
 
 /** The commit protocol that a transaction used; `none` if it had no writes. */

@@ -10,7 +10,7 @@ import { isPessimisticLock } from "./lock.ts";
 import { type ResolvedTxn, statusQueryOf } from "./lock_calls.ts";
 import { MAX_TS } from "../timestamps.ts";
 import { recoverAsyncCommit } from "./lock_recovery.ts";
-import type { ResolverParts } from "./lock_settlement.ts";
+import type { ResolverParts } from "./lock_resolution.ts";
 
 /** A page of ScanLock results from one region, with shared locks expanded. */
 export interface LockPage {

@@ -12,7 +12,7 @@ import { physicalMsOf, type Timestamp } from "../../types.ts";
 import { batchResolveLocks } from "./lock_batch.ts";
 import { LockCalls } from "./lock_calls.ts";
 import { MAX_TS } from "../timestamps.ts";
-import { LockCleaner } from "./lock_clean_up.ts";
+import { LockCleaner } from "./lock_cleaner.ts";
 import type { LockClock } from "./lock_clock.ts";
 import { remainingMs } from "./lock_decision.ts";
 import { expandSharedLock, groupLocks } from "./lock.ts";
@@ -23,10 +23,10 @@ import {
   type ResolveOptions,
   type ResolveResult,
   type ResolverParts,
-} from "./lock_settlement.ts";
+} from "./lock_resolution.ts";
 import { isFinal, type TxnOutcome, TxnStatusCache } from "./txn_status.ts";
 
-export type { ResolveOptions, ResolveResult } from "./lock_settlement.ts";
+export type { ResolveOptions, ResolveResult } from "./lock_resolution.ts";
 
 /** The resolver's view of the GC safe point. */
 export interface GcSafePoint {

@@ -23,7 +23,7 @@ import { STALE } from "../../region/stale.ts";
 import type { PessimisticLockBody, PessimisticLockReply } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
-import { lockSizer } from "../limits.ts";
+import { lockSizer } from "../commit/limits.ts";
 import { lockWaitError, writeErrorOf } from "../locks/write_error.ts";
 import { expandSharedLock, formatOwner } from "../locks/lock.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";

@@ -17,7 +17,7 @@ import type { CommitMutation } from "../commit/mutation.ts";
 import { mutationBody } from "../commit/requests.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
-import { COMMIT_LIMITS, lockSizer } from "../limits.ts";
+import { COMMIT_LIMITS, lockSizer } from "../commit/limits.ts";
 import { expandSharedLock } from "../locks/lock.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
 import type { LockWatch } from "../locks/lock_registry.ts";

@@ -11,7 +11,7 @@ import { keyErrorOf } from "../locks/key_error.ts";
 import { MAX_TS } from "../timestamps.ts";
 import type { LockClock } from "../locks/lock_clock.ts";
 import type { LockResolver } from "../locks/lock_resolver.ts";
-import type { LockWaitLimit } from "../locks/lock_settlement.ts";
+import type { LockWaitLimit } from "../locks/lock_resolution.ts";
 import type { ReadDetails } from "./read_details.ts";
 import type { RoutedRequest } from "./read_route.ts";
 import type { SafePoint } from "./safe_point.ts";

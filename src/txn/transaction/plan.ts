@@ -13,7 +13,7 @@ import { YOUNG } from "../../bytes/young_array.ts";
 import { AssertionFailedError, KeyExistsError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
 import { type Timestamp, timestampOf } from "../../types.ts";
 import type { BufferEntry } from "../buffer/buffer_store.ts";
-import { COMMIT_LIMITS } from "../limits.ts";
+import { COMMIT_LIMITS } from "../commit/limits.ts";
 import { conflictWithLock } from "../locks/write_error.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import {

@@ -9,7 +9,7 @@ import type { KeyRange } from "../../../src/bytes/key_range.ts";
 import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
 import { CursorFormat } from "../../../src/changes/cursor.ts";
 import { PendingChanges } from "../../../src/changes/held_changes.ts";
-import { Frontier } from "../../../src/changes/pieces.ts";
+import { Frontier } from "../../../src/changes/frontier.ts";
 import { type RowChange, RowMatcher } from "../../../src/changes/row_matcher.ts";
 import { MAX_TS } from "../../../src/txn/timestamps.ts";
 

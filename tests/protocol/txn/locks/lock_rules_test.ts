@@ -16,7 +16,7 @@ import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../../src/testing/seeded_random.ts";
 import { Transactions } from "../../../../src/txn/transactions.ts";
 import { MAX_TS } from "../../../../src/txn/timestamps.ts";
-import { LockCleaner } from "../../../../src/txn/locks/lock_clean_up.ts";
+import { LockCleaner } from "../../../../src/txn/locks/lock_cleaner.ts";
 import type { ResolveOptions } from "../../../../src/txn/locks/lock_resolver.ts";
 import { timestampOf } from "../../../../src/types.ts";
 import { operationOn, type SentRequest } from "../../../helpers/fake_regions.ts";

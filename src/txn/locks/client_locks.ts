@@ -1,23 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import * as compact from "../../gen/compact.ts";
-import type { LockInfo } from "../../gen/kvrpcpb_pb.ts";
+import * as compact from "../../../gen/compact.ts";
+import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { isMessage } from "@bufbuild/protobuf";
-import { copyTree, toOwnBytes } from "../bytes/ownership.ts";
-import type { WriteOutcome } from "../errors.ts";
-import { withJsonWithin } from "../bytes/json_form.ts";
-import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
-import { type KeyInput, nameOf } from "../bytes/utf8.ts";
-import { checkCallOptions } from "../config/checks.ts";
-import * as schema from "../config/schema.ts";
-import { runOperation } from "../plan/session.ts";
-import type { CallOptions, Timestamp } from "../types.ts";
-import { MAX_TS } from "./timestamps.ts";
-import { scanWholeKeys } from "./locks/lock_scan.ts";
-import { toWriteOutcome } from "./locks/txn_status.ts";
-import type { ResolvingLock } from "./locks/lock_registry.ts";
-import { checkReadTs } from "./snapshot/snapshot_options.ts";
-import type { SnapshotDependencies } from "./snapshot/snapshot_context.ts";
+import { copyTree, toOwnBytes } from "../../bytes/ownership.ts";
+import type { WriteOutcome } from "../../errors.ts";
+import { withJsonWithin } from "../../bytes/json_form.ts";
+import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../../bytes/key_range.ts";
+import { type KeyInput, nameOf } from "../../bytes/utf8.ts";
+import { checkCallOptions } from "../../config/checks.ts";
+import * as schema from "../../config/schema.ts";
+import { runOperation } from "../../plan/session.ts";
+import type { CallOptions, Timestamp } from "../../types.ts";
+import { MAX_TS } from "../timestamps.ts";
+import { scanWholeKeys } from "./lock_scan.ts";
+import { toWriteOutcome } from "./txn_status.ts";
+import type { ResolvingLock } from "./lock_registry.ts";
+import { checkReadTs } from "../snapshot/snapshot_options.ts";
+import type { SnapshotDependencies } from "../snapshot/snapshot_context.ts";
 
 /** Options of {@linkcode Locks.resolve}. */
 export interface ResolveLocksOptions extends CallOptions {

@@ -13,7 +13,7 @@ import { serverError } from "../plan/server_error.ts";
 import { runOperation } from "../plan/session.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
-import type { TxnSession } from "./session.ts";
+import type { TxnSession } from "../txn/session.ts";
 
 /** An MVCC version of a key. */
 export interface KeyVersion {
