@@ -24,7 +24,21 @@
  * @module
  */
 
-export type { BoundOf, Codec, KeyCodec, PrefixKeyCodec, PrefixOf, RangeInputOf, ValueOf } from "./codec.ts";
+export type {
+  /** The type of the bounds of a range over keys of a codec. */
+  BoundOf,
+  /** Turns values into bytes and back. */
+  Codec,
+  /** A codec that can be used for keys. */
+  KeyCodec,
+  /** A key codec with prefixes of type `P`. */
+  PrefixKeyCodec,
+  /** The type of the prefixes of a key codec. */
+  PrefixOf,
+  RangeInputOf,
+  /** The type of the values of a codec. */
+  ValueOf,
+} from "./codec.ts";
 export { toKeyRange } from "./codec.ts";
 export { DecodeError } from "./decode_error.ts";
 export type { DecodeErrorOptions } from "./decode_error.ts";
@@ -36,5 +50,15 @@ export { boolean, bytes, float64, int64, uint64, utf8 } from "./scalars.ts";
 export { structured } from "./structured.ts";
 export type { TupleItem, TuplePrefix } from "./tuple.ts";
 export { tuple } from "./tuple.ts";
-export type { BoundsInput, KeyRange, PrefixInput } from "../bytes/key_range.ts";
-export type { KeyInput } from "../bytes/utf8.ts";
+export type {
+  /** A range given as a start and an end. */
+  BoundsInput,
+  /** The keys from `start` (inclusive) to `end` (exclusive). */
+  KeyRange,
+  /** All keys with a prefix. */
+  PrefixInput,
+} from "../bytes/key_range.ts";
+export type {
+  /** A key or raw value. */
+  KeyInput,
+} from "../bytes/utf8.ts";

@@ -27,7 +27,10 @@ export type {
   PdStoresOptions,
 } from "./client.ts";
 export type { PdConnectionOptions, PdDynamicOptions, PdOptions } from "./options.ts";
-export type { PdCircuitBreakerOptions } from "../config/client_options.ts";
+export type {
+  /** Options of `ClientOptions.pdCircuitBreaker`. */
+  PdCircuitBreakerOptions,
+} from "../config/client_options.ts";
 export type { ControlTransport } from "./connection/channel.ts";
 export type { PdConfigChange, PdConfigItem } from "./api/cluster_state.ts";
 export { PdConfig } from "./config.ts";
@@ -74,9 +77,30 @@ export type {
 export { PdResourceGroups } from "./resource_groups.ts";
 export type { PdResourceGroupOptions } from "./resource_groups.ts";
 export type { PdClusterInfo } from "./services/cluster_info.ts";
-export type { CallOptions, RegionId, StoreId, Timestamp } from "../types.ts";
-export type { BoundsInput, KeyRange, PrefixInput, RangeInput } from "../bytes/key_range.ts";
-export type { KeyInput } from "../bytes/utf8.ts";
+export type {
+  /** Options that every call takes. */
+  CallOptions,
+  /** Identifier of a region. */
+  RegionId,
+  /** Identifier of a store. */
+  StoreId,
+  /** A TSO timestamp. */
+  Timestamp,
+} from "../types.ts";
+export type {
+  /** A range given as a start and an end. */
+  BoundsInput,
+  /** The keys from `start` (inclusive) to `end` (exclusive). */
+  KeyRange,
+  /** All keys with a prefix. */
+  PrefixInput,
+  /** A range given as a prefix or as bounds. */
+  RangeInput,
+} from "../bytes/key_range.ts";
+export type {
+  /** A key or raw value. */
+  KeyInput,
+} from "../bytes/utf8.ts";
 export { v1Codec, v1TtlCodec, v2Codec } from "../codec/keyspace.ts";
 export type { ApiKeyCodec, ApiVersionName, KeyMode } from "../codec/keyspace.ts";
 

@@ -31,12 +31,38 @@ import type { RpcCommands, RpcName } from "./kv.ts";
 import { Rpc } from "./kv.ts";
 import type { RangeStats } from "./range_run.ts";
 
-export type { Command, CommandName, Commands } from "../rpc/commands/table.ts";
+export type {
+  /** A store RPC. */
+  Command,
+  /** The name of a store RPC. */
+  CommandName,
+  Commands,
+} from "../rpc/commands/table.ts";
 export type { RpcCommands, RpcName } from "./kv.ts";
-export { Rpc } from "./kv.ts";
-export type { Plan, PlanStart } from "./plan.ts";
-export type { RangeProgress, RangeRunOptions, RangeStats, RangeTask } from "./range_run.ts";
-export { ScanResult } from "./scan_result.ts";
+export {
+  /** The store RPCs available to plans. */
+  Rpc,
+} from "./kv.ts";
+export type {
+  /** An immutable plan with a target. */
+  Plan,
+  /** A plan that has a request but no target yet. */
+  PlanStart,
+} from "./plan.ts";
+export type {
+  /** The progress of a range job. */
+  RangeProgress,
+  /** Options of `Ranges.run`. */
+  RangeRunOptions,
+  /** The work done by a task, for `RangeTask.count`. */
+  RangeStats,
+  /** The subrange handled by one invocation of the callback. */
+  RangeTask,
+} from "./range_run.ts";
+export {
+  /** A lazy scan. */
+  ScanResult,
+} from "./scan_result.ts";
 
 /** @deprecated Use {@linkcode RpcCommands}. */
 export type KvCommands = RpcCommands;

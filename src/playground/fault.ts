@@ -28,10 +28,7 @@ export const fault = {
   /** Executes the request but drops the response. */
   dropReply: (): FaultEffect => ({ type: "drop-reply" }),
 
-  /**
-   * An unhandled error inside the store: a batched command gets no response, and a unary call is cancelled
-   * without a message.
-   */
+  /** An internal store error: a batched command gets no response, and a unary call is cancelled. */
   failInside: (options: FaultExecution = {}): FaultEffect => ({
     type: "fail-inside",
     isExecuted: isExecuted(options) ?? false,

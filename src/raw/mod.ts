@@ -28,32 +28,79 @@
  */
 
 export type {
+  /** A raw view whose writes are atomic with respect to compare-and-swap. */
   AtomicRaw,
+  /** A key range as passed to a plugin, including the view's prefix. */
   CoprocessorRange,
+  /** A plugin's response for one region. */
   CoprocessorReply,
+  /** A request to a coprocessor plugin. */
   CoprocessorRequest,
+  /** The input type of a view's prefixes. */
   PrefixIn,
+  /** One write of a batch. */
   PutEntry,
+  /** The raw key-value API. */
   Raw,
+  /** The operations of a raw view. */
   RawView,
+  /** The arguments of a compare-and-swap. */
   Swap,
+  /** The result of a compare-and-swap. */
   SwapResult,
 } from "./api.ts";
 export type {
+  /** The default key codec. */
   ByteKeys,
+  /** The default value codec. */
   ByteValues,
+  /** The input type of a view's keys. */
   KeyIn,
+  /** The output type of a view's keys. */
   KeyOut,
   RawRange,
+  /** The input type of a view's values. */
   ValueIn,
+  /** The output type of a view's values. */
   ValueOut,
+  /** The codecs of a view. */
   ViewCodecs,
+  /** A range of a view. */
   ViewRange,
 } from "../codec/coding.ts";
-export type { Changed, CountOf } from "../codec/counter.ts";
-export type { LoadOptions, LoadProgress } from "./load.ts";
-export type { BatchScanOptions, PutOptions } from "./options.ts";
-export type { RawChecksum } from "./range.ts";
-export type { ViewOptions } from "./scope.ts";
-export type { ScanOptions } from "../plan/scan_options.ts";
-export type { ScanPage, ScanResult } from "../plan/scan_result.ts";
+export type {
+  /** What an `update()` callback returns. */
+  Changed,
+  /** The counter type of a view. */
+  CountOf,
+} from "../codec/counter.ts";
+export type {
+  /** Options of `RawView.load`. */
+  LoadOptions,
+  /** The progress of `RawView.load`. */
+  LoadProgress,
+} from "./load.ts";
+export type {
+  /** Options of a scan of several ranges. */
+  BatchScanOptions,
+  /** Options of a call that writes values. */
+  PutOptions,
+} from "./options.ts";
+export type {
+  /** A checksum of the entries in a range. */
+  RawChecksum,
+} from "./range.ts";
+export type {
+  /** Defaults for every call of a view. */
+  ViewOptions,
+} from "./scope.ts";
+export type {
+  /** Options of a scan. */
+  ScanOptions,
+} from "../plan/scan_options.ts";
+export type {
+  /** One page of scan results, with the cursor of the next. */
+  ScanPage,
+  /** A lazy scan. */
+  ScanResult,
+} from "../plan/scan_result.ts";
