@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Every command of the CLI. After a change, `deno run -A tools/reference/commands_page.ts` updates the reference page.
+// Every command of the CLI. After a change, `deno task reference` updates the reference page.
 
 import { backup, pruneBackup, rebuildBackup } from "./backup/backup.ts";
 import { backupStatus, listBackup, verifyBackup } from "./backup/inspect.ts";

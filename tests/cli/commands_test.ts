@@ -63,6 +63,6 @@ test("the command reference is up to date", async () => {
   assert.equal(
     await readFile(CLI_REFERENCE, "utf8"),
     cliReference(),
-    "run `deno run -A tools/reference/commands_page.ts`",
+    "run `deno task reference`",
   );
 });

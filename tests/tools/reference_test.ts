@@ -6,10 +6,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { resolveSettings } from "../../src/config/settings.ts";
+import { eventsPage } from "../../tools/reference/events_page.ts";
 import { referencePages } from "../../tools/reference/generate.ts";
 import { optionsPage } from "../../tools/reference/options_page.ts";
 
-test("the options and metrics pages match the source", { timeout: 600_000 }, async () => {
+test("the generated reference pages match the source", { timeout: 600_000 }, async () => {
   for (const [path, text] of referencePages()) {
     assert.ok(await readFile(path, "utf8") === text, `${path} is out of date: run "deno task reference"`);
   }
@@ -42,6 +43,35 @@ test("optionsPage() lists reachable options and omits internal ones", async () =
   } finally {
     await rm(folder, { recursive: true });
   }
+});
+
+test("eventsPage() lists events alphabetically with their fields, and omits internal and deprecated ones", () => {
+  const source = `export type ClientEvent =
+    | {
+      /** A retry. */
+      readonly type: "retry";
+      /** The {@linkcode Store}. */
+      readonly storeId?: bigint | undefined;
+      /** @deprecated */
+      readonly old: number;
+    }
+    | {
+      /** A probe. @internal */
+      readonly type: "probe";
+    }
+    | {
+      /** A call. */
+      readonly type: "call";
+      readonly waits: readonly number[];
+    };`;
+  assert.deepEqual(eventsPage(source).split("\n\n").slice(2), [
+    "## call",
+    "A call.",
+    "- **`waits`**: `number[]`",
+    "## retry",
+    "A retry.",
+    "- **`storeId`** (optional): `bigint`. The `Store`.",
+  ]);
 });
 
 const SOURCE = `

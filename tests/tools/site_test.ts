@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { hideDeprecated } from "../../tools/site/api_reference.ts";
 import { contentsProblems } from "../../tools/site/contents.ts";
 import { deadLinks } from "../../tools/site/build.ts";
 import { withHomeLinks } from "../../tools/site/manual.ts";
@@ -32,5 +33,19 @@ test("withHomeLinks() rewrites links to the top-level README only", () => {
   assert.equal(
     withHomeLinks("docs/a.md", "[a](../README.md#deno) [b](../bench/README.md) [c](README.md)"),
     "[a](/index.md#deno) [b](../bench/README.md) [c](README.md)",
+  );
+});
+
+test("hideDeprecated() removes deprecated re-exports and hides other deprecated declarations", () => {
+  const source =
+    `/** A. */ export { A, /** @deprecated Use A. */ A as B, /** @deprecated */ type A as C } from "./a.ts";
+/**
+ * @deprecated Use A.
+ */
+export type { A as D } from "./a.ts";
+/** @deprecated Use A. */ export type E = A;`;
+  assert.equal(
+    hideDeprecated(source),
+    '/** A. */ export { A,  } from "./a.ts";\n\n/** @hidden Use A. */ export type E = A;',
   );
 });

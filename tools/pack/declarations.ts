@@ -20,7 +20,7 @@ const CONSTANT = /^TS9010\b/;
  */
 export async function declarationsOf(
   entries: readonly string[],
-  { stripInternal = false } = {},
+  { stripInternal = false, transform = (source: string): string => source } = {},
 ): Promise<Map<string, string>> {
   const declarations = new Map<string, string>();
   /** The locations of unannotated constants, by name. They are declared as `unknown`. */
@@ -28,7 +28,7 @@ export async function declarationsOf(
   const seen = entries.map((path) => join(path));
   const paths = new Set(seen);
   for (const path of paths) {
-    const source = await readFile(path, "utf8");
+    const source = transform(await readFile(path, "utf8"));
     const { code, errors } = isolatedDeclarationSync(path, source, { stripInternal });
     for (const { labels, codeframe, message } of errors) {
       const where = codeframe ?? `${path}: ${message}`;

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// `deno task reference`: regenerates the options, metrics and server requirements from the source.
+// `deno task reference`: regenerates the reference pages of the manual from the source.
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { CLI_REFERENCE, cliReference } from "./commands_page.ts";
+import { eventsPage } from "./events_page.ts";
 import { metricsPage } from "./metrics_page.ts";
 import { optionsPage } from "./options_page.ts";
 import { requirementsPage } from "./requirements_page.ts";
@@ -16,8 +18,10 @@ export function referencePages(): Map<string, string> {
   const entryPoints = Object.values(exports).filter((path) => !path.startsWith("./gen/")).map((path) =>
     join(ROOT, path)
   );
+  const events = readFileSync(join(ROOT, "src/observe/events.ts"), "utf8");
   return new Map([
     [join(ROOT, "docs/options.md"), `${HEADER}\n\n${optionsPage(entryPoints)}\n`],
+    [join(ROOT, "docs/events.md"), `${HEADER}\n\n${eventsPage(events)}\n`],
     [join(ROOT, "docs/metrics.md"), `${HEADER}\n\n${metricsPage()}\n`],
     [join(ROOT, "docs/server-requirements.md"), `${HEADER}\n\n${requirementsPage()}\n`],
   ]);
@@ -25,4 +29,5 @@ export function referencePages(): Map<string, string> {
 
 if (import.meta.main) {
   for (const [path, text] of referencePages()) writeFileSync(path, text);
+  writeFileSync(CLI_REFERENCE, cliReference());
 }

@@ -53,13 +53,13 @@ export function basesOf(type: OptionType): readonly ts.ExpressionWithTypeArgumen
   return ts.isInterfaceDeclaration(type) ? type.heritageClauses?.[0]?.types ?? [] : [];
 }
 
-/** Returns whether a declaration is private or tagged as internal. */
+/** Returns whether a declaration is private, internal or deprecated. */
 export function isHidden(node: ts.Node): boolean {
   if (ts.isClassElement(node)) {
     if (node.name !== undefined && ts.isPrivateIdentifier(node.name)) return true;
     if ((ts.getCombinedModifierFlags(node) & ts.ModifierFlags.Private) !== 0) return true;
   }
-  return ts.getJSDocTags(node).some(({ tagName }) => tagName.text === "internal");
+  return ts.getJSDocTags(node).some(({ tagName }) => ["internal", "deprecated"].includes(tagName.text));
 }
 
 function isType(node: ts.Node): node is OptionType {

@@ -56,7 +56,8 @@ function folderOf(type: OptionType): string {
   return basename(dirname(type.getSourceFile().fileName));
 }
 
-function descriptionOf(node: ts.Node): string {
+/** Returns a node's JSDoc as Markdown, without tags. */
+export function descriptionOf(node: ts.Node): string {
   return markdownOf(ts.getJSDocCommentsAndTags(node).findLast(ts.isJSDoc)?.comment);
 }
 

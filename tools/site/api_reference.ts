@@ -23,6 +23,7 @@ export async function stageApiReference(
   for (
     const [path, text] of await declarationsOf(entries.map(([, file]) => join(root, file)), {
       stripInternal: true,
+      transform: hideDeprecated,
     })
   ) {
     files.set(relative(root, path), text.replaceAll("@generated from", "Generated from"));
@@ -72,6 +73,18 @@ export async function stageApiReference(
     await writeFile(join(project, path), text);
   }
 }
+
+/**
+ * Removes the deprecated re-exports of a source, and tags its other deprecated declarations `@hidden`. Hiding a
+ * re-export instead could hide its target too, because TypeDoc documents a symbol under its first name.
+ */
+export function hideDeprecated(source: string): string {
+  return source.replace(DEPRECATED_EXPORT, "").replaceAll("@deprecated", "@hidden");
+}
+
+/** A JSDoc with `@deprecated`, followed by an `export { … }` statement or by one specifier of it. */
+const DEPRECATED_EXPORT =
+  /\/\*\*(?:(?!\*\/)[^])*@deprecated(?:(?!\*\/)[^])*\*\/\s*(?:export (?:type )?\{[^;]*;|(?:type )?\w+ as \w+\s*(?:,|(?=\})))/g;
 
 /** Returns an entry point's declarations, with its module comment naming the import path. */
 function entryModule(

@@ -85,6 +85,7 @@ export const CONTENTS: readonly Chapter[] = [
     files: docs(
       "options",
       "metrics",
+      "events",
       "command-reference",
       "transactions-reference",
       "compatibility",
