@@ -16,7 +16,7 @@ jobs:
         api-version: [v1, v1ttl, v2]
         mode: [raw, txn]
         exclude:
-          # There are no transactions beside a TTL in API version 1.
+          # API V1 with TTL does not support transactions.
           - api-version: v1ttl
             mode: txn
     steps:
@@ -54,7 +54,7 @@ jobs:
         env:
           TIKV_MATRIX: full
   simulate:
-    # Seeds 301 to 2001, then new ones each night. The first one that fails becomes an issue, with the command that plays it again.
+    # Seeds 301 to 2001, then new ones each night. The first failure is filed as an issue.
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     permissions:
@@ -72,7 +72,7 @@ jobs:
           set -o pipefail
           npx --yes deno@2.9.6 task simulate --seed 301 --seeds 1701 2>&1 | tee simulation.log
           npx --yes deno@2.9.6 task simulate --seed "$((GITHUB_RUN_NUMBER * 100000))" --hours 2 2>&1 | tee simulation.log
-      - name: Tell what was found
+      - name: File an issue for the failing seed
         if: failure()
         env:
           GH_TOKEN: ${{ github.token }}

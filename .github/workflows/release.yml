@@ -9,8 +9,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     permissions:
-      contents: write # the package is a file of the release
-      id-token: write # provenance: the registries check who built what
+      contents: write # to attach the tarball to the release
+      id-token: write # for trusted publishing and provenance
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
@@ -22,19 +22,20 @@ jobs:
         with:
           go-version: "1.26"
           cache-dependency-path: "**/go.sum"
-      - name: The tag is the version
-        run: test "v$(node -p 'JSON.parse(require("fs").readFileSync("deno.json", "utf8")).version')" = "$GITHUB_REF_NAME"
+      - name: Check that the manifests and the README are those of this release
+        run: npx --yes deno@2.9.6 task release --check "${GITHUB_REF_NAME#v}"
       - run: bash .ci/run
-      - name: The package for npm clients
+      - name: Build the npm tarball
         run: npx --yes deno@2.9.6 task pack --out package --repository "git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
-      - run: npx --yes deno@2.9.6 publish
-      - name: The release, with the package as a file
+      - name: Publish to JSR
+        run: npx --yes deno@2.9.6 publish
+      - name: Create the GitHub release
         run: |
           gh release view "$GITHUB_REF_NAME" ||
             gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md"
           gh release upload "$GITHUB_REF_NAME" package/*.tgz --clobber
         env:
           GH_TOKEN: ${{ github.token }}
-      # Last, as it takes a version only once: when a step fails, the job can run again.
-      - name: npm, which knows this workflow as a trusted publisher
+      # Last, because npm rejects a repeated version. After an earlier failure, the job can be rerun.
+      - name: Publish to npm
         run: npx --yes npm@12.2.3 publish ./package/*.tgz --provenance --access public

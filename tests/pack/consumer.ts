@@ -48,13 +48,18 @@ async function toolFolder(): Promise<string> {
 }
 
 /** Runs a command and returns its stdout and stderr. Rejects with that output if the command fails. */
-export async function run(program: string, args: readonly string[], cwd: string): Promise<string> {
+export async function run(
+  program: string,
+  args: readonly string[],
+  cwd: string,
+  env: Readonly<Record<string, string>> = {},
+): Promise<string> {
   // Child processes of a package manager must use the pinned Node too.
   const path = [dirname(await runtimeBinary("node")), Deno.env.get("PATH") ?? ""].join(delimiter);
   const command = new Deno.Command(program, {
     args: [...args],
     cwd,
-    env: { PATH: path, NO_COLOR: "1" },
+    env: { PATH: path, NO_COLOR: "1", ...env },
     stdin: "null",
   });
   const { success, stdout, stderr } = await command.output();

@@ -6,7 +6,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { markdownExamples, needsCluster, promisedOutput, runExample } from "../../tools/docs/examples.ts";
+import { expectedOutput, markdownExamples, needsCluster, runExample } from "../../tools/docs/examples.ts";
 import { openRecipe } from "./recipe.ts";
 
 const ROOT = join(import.meta.dirname ?? ".", "..", "..");
@@ -21,7 +21,7 @@ for (const page of "Deno" in globalThis ? [] : ["README.md", ...PAGES.sort()]) {
     await using folder = await openRecipe(page);
     for (const program of programs) {
       const file = await folder.write(program);
-      const run = { needsCluster: needsCluster(program), promised: promisedOutput(program) };
+      const run = { needsCluster: needsCluster(program), expected: expectedOutput(program) };
       await runExample(() => import(pathToFileURL(file).href), run);
     }
   });

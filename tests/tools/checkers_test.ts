@@ -7,12 +7,12 @@ import { type Manifest, manifestProblems, type NpmFields } from "../../tools/pac
 import { parseParity } from "../../tools/parity/main.ts";
 import { idsOf, taggedTests } from "../../tools/parity/tagged_tests.ts";
 import {
-  brokenPromise,
+  expectedOutput,
   fileOf,
   jsdocExamples,
   markdownExamples,
+  missingOutput,
   needsCluster,
-  promisedOutput,
 } from "../../tools/docs/examples.ts";
 import { anchorsOf, brokenLinks, missingFiles } from "../../tools/docs/links.ts";
 import { parseJunit } from "../../tools/gate/junit.ts";
@@ -119,12 +119,12 @@ test("fileOf() gives an example nothing that it does not have but the port of it
   assert.equal(needsCluster(other), true);
   assert.equal(fileOf(other), 'await connect([`http://${process.env["TIKV_EXAMPLE_PD"]}`]);\n');
 });
-test("brokenPromise() finds what an example says that it prints and does not", () => {
+test("missingOutput() finds what an example says that it prints and does not", () => {
   const code = 'console.log(1 + 1); // 2\nconsole.log("quiet");\nconsole.log(user.get("a")); // { a: 1 }\n';
-  const promised = promisedOutput({ source: "a", name: undefined, code });
-  assert.deepEqual(promised, ["2", "{ a: 1 }"]);
-  assert.equal(brokenPromise(promised, ["2", "quiet", "{ a: 1 }"]), undefined);
-  assert.equal(brokenPromise(promised, ["{ a: 1 }", "2"]), "{ a: 1 }");
+  const expected = expectedOutput({ source: "a", name: undefined, code });
+  assert.deepEqual(expected, ["2", "{ a: 1 }"]);
+  assert.equal(missingOutput(expected, ["2", "quiet", "{ a: 1 }"]), undefined);
+  assert.equal(missingOutput(expected, ["{ a: 1 }", "2"]), "{ a: 1 }");
 });
 test("brokenLinks() finds files and headings that are not there", async () => {
   const files: Record<string, string> = {

@@ -227,8 +227,7 @@ function isListening(address: string): Promise<boolean> {
   });
 }
 
-// Temporary clusters. Their servers are detached processes, so Ctrl-C has to stop them explicitly.
-
+// The servers of temporary clusters are detached processes, so Ctrl-C has to stop them explicitly.
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
 const folders = new Set<string>();
 

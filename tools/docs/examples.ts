@@ -64,14 +64,14 @@ export function fileOf({ code }: Example): string {
 }
 
 /** Returns an example's expected output: the trailing comments of its `console.log()` calls, in order. */
-export function promisedOutput({ code }: Example): string[] {
+export function expectedOutput({ code }: Example): string[] {
   return Array.from(code.matchAll(/console\.log\(.*\);? \/\/ (.+)$/gm), ([, text = ""]) => text.trim());
 }
 
 /** Returns the first expected line that was not printed in order, if any. */
-export function brokenPromise(promised: readonly string[], printed: readonly string[]): string | undefined {
+export function missingOutput(expected: readonly string[], printed: readonly string[]): string | undefined {
   let at = 0;
-  for (const text of promised) {
+  for (const text of expected) {
     const found = printed.indexOf(text, at);
     if (found < 0) return text;
     at = found + 1;
@@ -84,13 +84,13 @@ export interface ExampleRun {
   /** Whether to start a playground for the documented PD address. */
   readonly needsCluster: boolean;
   /** The expected output lines. */
-  readonly promised: readonly string[];
+  readonly expected: readonly string[];
 }
 
 /** Runs an example in this process, in any runtime, and checks its output. */
 export async function runExample(
   load: () => Promise<unknown>,
-  { needsCluster, promised }: ExampleRun,
+  { needsCluster, expected }: ExampleRun,
 ): Promise<void> {
   await using cluster = needsCluster ? await Playground.start({ stores: 3, ports: {} }) : undefined;
   if (cluster !== undefined) process.env[ADDRESS_VARIABLE] = cluster.pdAddresses[0];
@@ -104,10 +104,10 @@ export async function runExample(
   } finally {
     console.log = log;
   }
-  const broken = brokenPromise(promised, printed);
-  if (broken !== undefined) {
+  const missing = missingOutput(expected, printed);
+  if (missing !== undefined) {
     throw new Error(
-      `Expected the example to print\n  ${broken}\nbut it printed\n  ${printed.join("\n  ")}`,
+      `Expected the example to print\n  ${missing}\nbut it printed\n  ${printed.join("\n  ")}`,
     );
   }
 }

@@ -7,11 +7,11 @@ import { mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { dirname, join, relative } from "node:path";
 import {
   type Example,
+  expectedOutput,
   fileOf,
   jsdocExamples,
   markdownExamples,
   needsCluster,
-  promisedOutput,
 } from "./examples.ts";
 import { brokenLinks, missingFiles } from "./links.ts";
 import { CACHE_DIR, ROOT } from "../runtimes.ts";
@@ -67,7 +67,7 @@ async function runExamples(examples: readonly Example[]): Promise<boolean> {
       cases.push(`export const file_${cases.length} = ${load}; // for its types`);
       continue;
     }
-    const run = { needsCluster: needsCluster(example), promised: promisedOutput(example) };
+    const run = { needsCluster: needsCluster(example), expected: expectedOutput(example) };
     cases.push(
       `Deno.test(${JSON.stringify(example.source)}, () => runExample(${load}, ${JSON.stringify(run)}));`,
     );

@@ -166,6 +166,7 @@ const LOCK_SWEEP = testFiles("protocol/txn/locks/lock_faults_test.ts");
 const OWNERSHIP = testFiles("protocol/ownership/buffer_ownership_test.ts");
 const MEMORY = testFiles("protocol/client/memory_cost_test.ts");
 const SIMULATOR = testFiles("simulation/simulator_test.ts");
+const JSR_ROUTE = testFiles("pack/jsr_test.ts");
 const CLUSTER_TOOL = testFiles("tools/cluster_test.ts");
 const BACKUP = testFiles(...["accidents", "files", "gaps"].map((what) => `cli/backup/${what}_test.ts`));
 const CLI_COMMANDS = testFiles("cli/commands");
@@ -245,7 +246,7 @@ export const ALL_STEPS: readonly Step[] = [
   suite("browser", "deno", { files: testFiles("browser"), prerequisites: [CHROMIUM], load: MIXED }),
   command("known bugs", ["task", "known-bugs", "--jobs", "1"]),
   suite("package", "deno", {
-    files: testFiles("pack"),
+    files: except(testFiles("pack"), JSR_ROUTE),
     needs: [INSTALLED, INSTALLED_OLD],
     prerequisites: [GIT],
   }),
@@ -275,7 +276,7 @@ export const ALL_STEPS: readonly Step[] = [
   ...everywhere("buffer ownership", { files: OWNERSHIP }),
   // In a process of its own: garbage of other tests would distort the heap sizes.
   ...everywhere("memory", { files: MEMORY }),
-  command("publish dry run", ["publish", "--dry-run", "--allow-dirty", "--quiet"]),
+  suite("JSR", "deno", { files: JSR_ROUTE }),
   command("generated code", ["task", "gen", "--check"], { prerequisites: [GO] }),
   ...once("Porcupine and Elle", { files: testFiles("checkers"), ...WITH_GO, prerequisites: [GO, CC] }),
   suite("benchmark", "deno", { files: testFiles("bench"), ...WITH_GO }),

@@ -161,8 +161,6 @@ const plugin: Deno.lint.Plugin = {
 
 export default plugin;
 
-// Finds import cycles.
-
 /** Returns the specifiers that a source imports or re-exports, including type-only ones. */
 function specifiersIn(source: string): string[] {
   return Array.from(source.matchAll(IMPORT), ([, named, dynamic]) => named ?? dynamic ?? "");
