@@ -190,10 +190,8 @@ async function prewriteBatch(
       if (assertion !== undefined) run.assertionError ??= assertion;
       const [blocker] = found;
       if (blocker === undefined) return undefined;
-      // If this is the only batch, the transaction has no prewrite lock that blocks others.
-      const hasOtherBatches = batch.mutations.length < run.options.mutations.length;
       if (lockInserts !== undefined) {
-        await lockInserts({ keys: found.map(({ key }) => key), hasOtherBatches }, operation);
+        await lockInserts(found.map(({ key }) => key), operation);
         continue;
       }
       if (watch === undefined) {
@@ -203,6 +201,8 @@ async function prewriteBatch(
       watch.update(found);
       const waitMs = await locks.breakLocks(found, { startTs, context, releasesRegion: true }, operation);
       if (waitMs > 0) {
+        // If this is the only batch, the transaction has no prewrite lock that blocks others.
+        const hasOtherBatches = batch.mutations.length < run.options.mutations.length;
         // A new holder means that pessimistic waiters are queued, and a prewrite cannot join the queue.
         const isQueued = run.options.isContended === true ||
           (holderTs ??= blocker.lockVersion) !== blocker.lockVersion;

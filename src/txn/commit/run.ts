@@ -64,10 +64,7 @@ export interface CommitterOptions {
   readonly commitWait?: CommitWait | undefined;
   /** Acquires pessimistic locks on keys that block the prewrite. Pessimistic transactions only. */
   readonly lockInserts?:
-    | ((
-      blocked: { readonly keys: readonly Uint8Array[]; readonly hasOtherBatches: boolean },
-      operation: Operation,
-    ) => Promise<void>)
+    | ((keys: readonly Uint8Array[], operation: Operation) => Promise<void>)
     | undefined;
   /** Fail with a write conflict on any lock, without resolving it. */
   readonly failsOnLock: boolean;

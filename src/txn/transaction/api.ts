@@ -84,8 +84,7 @@ export interface InsertOptions {
   /**
    * Defers the existence check to commit in a pessimistic transaction. This saves a lock request, but a key
    * written since the transaction began is a `write-conflict`. The key is locked only if another transaction
-   * holds it, after waiting. A serializable commit, or an async commit with several prewrite requests, waits for
-   * at most a second and then fails with `write-conflict`. No effect in optimistic transactions.
+   * holds it, after waiting. Rules out async commit, but not 1PC. No effect in optimistic transactions.
    *
    * @default {false}
    */

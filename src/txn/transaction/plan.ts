@@ -96,26 +96,26 @@ export async function planOf(
     validate === undefined;
   // A failed CheckNotExists writes nothing, so async commit recovery would find all locks and commit.
   const isRecoverable = mutations.every(({ op }) => op !== "check-not-exists");
-  const canUseAsyncCommit = canCommitInPrewrite && isRecoverable && fitsAsyncCommit(data, mutations) &&
-    (commit === "auto" || commit === "async");
-  // Readers cannot push the prewrite locks of a validated or async commit, so they block on them, invisibly to
-  // the deadlock detector. The holder of a lazy insert's key may be such a reader.
-  const waitMsOf = (hasOtherBatches: boolean): number =>
-    validate !== undefined || (canUseAsyncCommit && hasOtherBatches) ? MAX_LOCK_WAIT_MS : Infinity;
+  // Bound the wait: readers block on a validated commit's prewrite locks, invisibly to the deadlock detector,
+  // and the lock holder may be such a reader.
+  const waitMs = isContended === true ? 0 : validate === undefined ? Infinity : MAX_LOCK_WAIT_MS;
+  // Readers block on async commit locks too, so an unbounded wait needs 2PC, whose min_commit_ts they can push.
+  const mayWait = waitMs > 0 && mutations.length > 1 &&
+    mutations.some(({ key, check }) => check === "constraint" && !data.locks.held.has(key));
   const primary = primaryOf(data, mutations);
   if (data.commitsLocked) data.locks.usePrimary(primary);
   return {
     ...YOUNG,
     mutations,
     primary,
-    canUseAsyncCommit,
+    canUseAsyncCommit: canCommitInPrewrite && isRecoverable && !mayWait && fitsAsyncCommit(data, mutations) &&
+      (commit === "auto" || commit === "async"),
     canUseOnePc: canCommitInPrewrite && (commit === "auto" || commit === "1pc"),
     stashedError,
     validate,
     stamp: stamped?.stamp,
     lockInserts: data.commitsLocked
-      ? ({ keys, hasOtherBatches }, batchOperation) =>
-        lockLazyInserts(data, { keys, waitMs: waitMsOf(hasOtherBatches) }, batchOperation)
+      ? (keys, batchOperation) => lockLazyInserts(data, { keys, waitMs }, batchOperation)
       : undefined,
   };
 }

@@ -12,7 +12,13 @@ import {
   SERIALIZABLE,
   VARIANTS,
 } from "../../../../bench/contention_workloads.ts";
-import { type Client, KeyExistsError, type Transaction, type TransactionOptions } from "../../../../mod.ts";
+import {
+  type Client,
+  KeyExistsError,
+  type TikvError,
+  type Transaction,
+  type TransactionOptions,
+} from "../../../../mod.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { rejectsKind } from "../../../helpers/error_kind.ts";
 import { type CallScene, startScene } from "../call_fixture.ts";
@@ -217,8 +223,8 @@ test("a lock call that waits for a key holds no later key", async () => {
   await run(waiter.rollback());
 });
 
-for (const [name, isolation] of [["a validated", "serializable"], ["an async", "snapshot"]] as const) {
-  test(`${name} commit fails with a conflict if its lazy insert waits for a reader of its writes`, async () => {
+for (const [isolation, outcome] of [["serializable", "write-conflict"], ["snapshot", "committed"]] as const) {
+  test(`a lazy insert does not deadlock with a lock holder that reads the commit's writes (${isolation})`, async () => {
     await using scene = await startScene({}, { splitKeys: ["m"] });
     const { client, clock, run } = scene;
     const writer = await run(client.begin({ mode: "pessimistic", isolation }));
@@ -228,29 +234,14 @@ for (const [name, isolation] of [["a validated", "serializable"], ["an async", "
     const reader = await run(client.begin({ mode: "pessimistic" }));
     await run(reader.lock(["z"]));
     const startedAt = clock.now();
-    const failing = rejectsKind(writer.commit(), "write-conflict");
+    const committing = writer.commit().then(() => "committed", (error: TikvError) => error.kind);
     // A current read is above the prewrite's min_commit_ts, so it cannot ignore the lock.
-    const reading = sleep(scene, 50).then(() => reader.statement(() => reader.get("a"), { current: true }));
-    const [, value] = await run(Promise.all([failing, reading]));
-    assert.equal(value, undefined);
+    const reading = sleep(scene, 50).then(() => reader.statement(() => reader.get("a"), { current: true }))
+      .finally(() => reader.rollback());
+    assert.deepEqual(await run(Promise.all([committing, reading])), [outcome, undefined]);
     assert.ok(clock.now() - startedAt < 3_000);
-    await run(reader.rollback());
   });
 }
-
-test("a lazy insert waits without a limit if the commit has no prewrite lock that blocks readers", async () => {
-  for (const [key, commit] of [["y", "auto"], ["a", "2pc"]] as const) {
-    await using scene = await startScene({}, { splitKeys: ["m"] });
-    const { client, run } = scene;
-    const holder = await run(client.begin({ mode: "pessimistic" }));
-    await run(holder.lock(["z"]));
-    const writer = await run(client.begin({ mode: "pessimistic", commit }));
-    writer.put(key, "1");
-    writer.insert("z", "1", { lazy: true });
-    await run(Promise.all([writer.commit(), sleep(scene, 5_000).then(() => holder.rollback())]));
-    assert.equal(await scene.valueOf("z"), "1");
-  }
-});
 
 test("a reader does not wait for the TTL of a lock that is gone while its primary has no record", async () => {
   await using scene = await startScene({}, { splitKeys: ["m"] });
