@@ -74,7 +74,7 @@ export function defineCollection<
     }
     checkMethods(name, codec, ["encode", "decode"]);
   }
-  // Copies: the caller may write into the arrays later.
+  // Copied, because the caller may modify the arrays later.
   const prefix = copyBytes(toBytes(options.prefix));
   const indexPrefix = options.indexPrefix === undefined
     ? concatBytes(toBytes("index/"), prefix)
@@ -105,7 +105,7 @@ class DefinedCollection<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     this.#layout = layout;
   }
 
-  // The overloads of the interface say what comes of what.
+  // The overloads of `Collection.in` declare the return type for each target.
   in(target: ViewsOf<Transaction | Raw | ReaderLike>): never {
     if (typeof target?.sub !== "function") {
       throw new TypeError(
@@ -152,7 +152,7 @@ function specsOf(indexes: Readonly<Record<string, unknown>>, isUnique: boolean):
         `Index "${name}" is ${nameOf(extract)}: expected a function of the value`,
       );
     }
-    // Indexes named "count" predate the method, and hide it.
+    // "count" stays a valid index name for compatibility; such an index shadows the method.
     if ((name in BoundWriter.prototype && name !== "count") || name === "then") {
       throw new TypeError(`Index name "${name}" is reserved`);
     }

@@ -1,6 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// The index changes of one write. A record has at most one entry per index, so a confirmed candidate settles
-// that index. Without one, the index is searched for the record.
+// Index maintenance for one record write. The stored record may have been indexed with another codec, so:
+//
+// - Its old entries are only candidates until a read of the index confirms them. If an index has no confirmed
+//   candidate, a bounded scan searches it for the record.
+// - The search can miss a stale entry. Uniqueness does not depend on it: a conflicting unique entry is
+//   verified against the record that it points to, as is every index hit in `reader.ts`.
 
 import { equalBytes } from "../bytes/compare.ts";
 import { kindOf, TikvError } from "../errors.ts";
@@ -16,13 +20,14 @@ export interface RecordWrite {
   readonly options: UpdateOptions | undefined;
 }
 
-/** The index entries to delete and to write. */
 export interface IndexChanges {
   readonly removed: readonly IndexEntry[];
   readonly added: readonly IndexEntry[];
 }
 
-/** Computes the changes in rounds: `plan()` returns undefined until `load()` has read enough. */
+/**
+ * Computes index changes in rounds: `plan()` returns undefined until `load()` has fetched every key it needs.
+ */
 export class IndexUpdate {
   readonly #txn: Transaction;
   readonly #layout: AnyLayout;
@@ -40,7 +45,7 @@ export class IndexUpdate {
     this.#reads = new ReadCache(txn, options);
   }
 
-  /** Reads the new entries in the same request as the record. */
+  /** Reads the new entries in the same BatchGet as the record. */
   async prefetch(): Promise<void> {
     const entries = this.#desired.entries.filter(({ spec }) => spec.isUnique || !this.#layout.isPlain);
     if (entries.length === 0) return;
@@ -57,12 +62,13 @@ export class IndexUpdate {
   plan(current: Uint8Array | undefined): IndexChanges | undefined {
     const [reads, { entries: desired, failures }] = [this.#reads, this.#desired];
     const old = new StoredRecord(this.#layout, this.#id, current);
-    // A record that an index could not hold before may stay out of it; any other must fit.
+    // An index function may fail on the new value only if it also failed on the stored one.
     for (const { spec, error } of failures) {
       if (spec === undefined || !old.isDecodable || !old.fails(spec)) throw error;
     }
     const derived = old.derived.entries;
-    // A plain codec returns what is stored, so its non-unique entries are taken as present unless a read shows otherwise.
+    // A plain codec returns the stored value unchanged, so non-unique entries are assumed present without a
+    // read.
     const isAssumedPresent = this.#layout.isPlain && old.isDecodable &&
       derived.every((entry) => !(entry.spec.isUnique || reads.isLoaded(entry.key)) || reads.has(entry));
     const present = isAssumedPresent
@@ -73,7 +79,8 @@ export class IndexUpdate {
     const conflicts = added.filter((entry) => entry.spec.isUnique && !this.#isFree(entry));
     if (!reads.isComplete) return undefined;
     if (!isAssumedPresent) {
-      // The codec that indexed the record otherwise may also have put it in an index where it now has no value.
+      // A missing derived entry suggests that another codec indexed the record, possibly also in indexes for
+      // which the current codec yields no value.
       const isOutdated = derived.some((entry) => !hasEntry(present, entry));
       this.#searches = this.#layout.specs
         .filter((spec) => !isPresent(spec) && !this.#found.has(spec))
@@ -87,7 +94,7 @@ export class IndexUpdate {
         throw this.#layout.uniqueViolation(entry.spec, entry.key);
       }
     }
-    // Deleting an absent entry conflicts with a reindex() that is adding it.
+    // Absent entries are deleted too, to force a write conflict with a concurrent reindex() that adds them.
     const absent = isAssumedPresent ? [] : derived.filter(({ key }) => reads.get(key) === undefined);
     const isKept = ({ spec }: IndexEntry): boolean =>
       spec.isUnique && failures.some((failure) => failure.spec === spec);
@@ -97,7 +104,7 @@ export class IndexUpdate {
     };
   }
 
-  /** Buffers the result of `plan()`, which must be of the same synchronous run. */
+  /** Buffers the changes. There must be no `await` between `plan()` and this call. */
   apply({ removed, added }: IndexChanges): void {
     for (const { key } of removed) this.#txn.delete(key);
     for (const { spec, key, value } of added) {
@@ -110,7 +117,10 @@ export class IndexUpdate {
     }
   }
 
-  /** Whether a unique value is unused, is the record's own, or is provably left over from another record. */
+  /**
+   * Whether a unique key is absent, points to this record, or points to a record that no longer has the
+   * value.
+   */
   #isFree({ spec, key }: IndexEntry): boolean {
     const value = this.#reads.get(key);
     if (value === undefined) return true;
@@ -127,7 +137,7 @@ export class IndexUpdate {
     const layout = this.#layout;
     const isOpaque = old.isOpaque(spec);
     const isStrict = isOpaque && old.hasCandidate(spec);
-    // reindex() and migrate() cannot help a value that does not decode, so its search has no limit.
+    // reindex() and migrate() cannot repair an undecodable value, so its search is unbounded.
     const limit = isOpaque && !old.isDecodable
       ? Infinity
       : isStrict
@@ -137,7 +147,7 @@ export class IndexUpdate {
     let entries = 0;
     for await (const { key, value } of this.#reads.scan(layout.prefixOf(spec), limit + 1)) {
       entries++;
-      // An index of this name may have been of the other kind.
+      // Skips entries left by a former unique index of the same name.
       const hit = value.length > 1 && !spec.isUnique ? undefined : layout.parseEntry(key, value);
       if (hit !== undefined && equalBytes(hit.id, this.#id)) found.push({ spec, key, value });
     }
@@ -150,7 +160,7 @@ export class IndexUpdate {
   }
 }
 
-/** How far an index is searched before a write is rejected. */
+/** Entries to scan before rejecting a write, if the codec has evidently changed. */
 const STRICT_SEARCH_LIMIT = 10_000;
-// If no form of the value has an entry, the index is most likely new, and writes must go on during its backfill.
+// Entries to scan otherwise. The index is probably new, and writes must continue during its backfill.
 const BEST_EFFORT_SEARCH_LIMIT = 1_000;

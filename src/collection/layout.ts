@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Where a collection keeps what, in bytes. `mod.ts` has the format, which stays for ever.
+// The key layout of a collection. `mod.ts` documents the format, which must not change. A record's `id` is
+// its encoded key without the collection's prefix.
 
 import { equalBytes } from "../bytes/compare.ts";
 import { concatBytes } from "../bytes/concat.ts";
@@ -15,50 +16,49 @@ import { prefixOfView } from "../plan/typed_reader.ts";
 import { maxKeyBytesOf } from "../txn/transaction/composed_call.ts";
 import { UniqueIndexError } from "./unique_index_error.ts";
 
-/** The codec of what follows the prefix of the indexes. */
+/** The codec of index keys after their prefix. */
 export type IndexKeyCodec = PrefixKeyCodec<readonly TupleItem[], TuplePrefix<readonly TupleItem[]>>;
 
-/** One index of a collection. */
+/** A secondary index, as defined by the user. */
 export interface IndexSpec {
   readonly name: string;
   readonly isUnique: boolean;
-  /** The caller's function: what it gives need not be what its type says. */
+  /** The user's index function. Its result is validated at runtime. */
   readonly extract: (value: unknown) => unknown;
 }
 
-/** An entry of an index. */
 export interface IndexEntry {
   readonly spec: IndexSpec;
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }
 
-/** The index entries of a record, and why others could not be computed. */
+/** The index entries of a record, and the errors of indexes for which none could be computed. */
 export interface DerivedEntries {
   readonly entries: readonly IndexEntry[];
-  /** A failure without a rule means that the value cannot be decoded. */
+  /** A failure without `spec` means that the value cannot be decoded. */
   readonly failures: readonly { readonly spec?: IndexSpec; readonly error: unknown }[];
 }
 
 type LayoutOption = "name" | "prefix" | "indexPrefix" | "coding" | "specs";
 
-/** The keys and the codecs of a collection. Keys are those of the view that the collection is used on. */
+/** The prefixes, codecs and indexes of a collection. Keys are relative to the view that it is bound to. */
 export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
-  /** For errors. */
+  /** The collection's name in error messages. */
   readonly name: string;
   readonly prefix: Uint8Array;
   readonly indexPrefix: Uint8Array;
   readonly coding: Coding<K, V>;
   readonly specs: readonly IndexSpec[];
-  /** Whether the value codec is a built-in one without a schema, which returns exactly what is stored. */
+  /** Whether the value codec is built in and has no schema, so that decoding never transforms a value. */
   readonly isPlain: boolean;
-  /** Whether it is a scalar codec, whose values cannot be version 1 of a schema. */
+  /** Whether the value codec is a scalar codec. Its values cannot be version 1 of a schema. */
   readonly isScalar: boolean;
   /** Undefined unless the value codec has a schema. */
   readonly versioning: Versioning | undefined;
   readonly #maxKeyBytes: number;
 
-  /** With a `view`, errors report whole keys and index keys are checked against its size limit. */
+  /** With a `view`, errors report full keys, and index keys are checked against the view's size limit. */
   constructor(
     { name, prefix, indexPrefix, coding, specs }: Pick<Layout<K, V>, LayoutOption>,
     view: object = {},
@@ -75,17 +75,17 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     this.versioning = versioningOf(coding.values);
   }
 
-  /** The key of an entry of which the own key is given. */
+  /** Returns the key of a record. */
   keyOf(id: Uint8Array): Uint8Array {
     return concatBytes(this.prefix, id);
   }
 
-  /** What all keys of an index begin with. */
+  /** Returns the key prefix of an index. */
   prefixOf({ name }: IndexSpec): Uint8Array {
     return concatBytes(this.indexPrefix, TUPLE.encode([name]));
   }
 
-  /** What an index has of an entry; undefined when that is nothing. */
+  /** Returns a record's entry in an index, or undefined if the index function returns undefined. */
   indexEntry(spec: IndexSpec, id: Uint8Array, value: unknown): IndexEntry | undefined {
     const parts = partsOf(spec, spec.extract(value));
     if (parts === undefined) return undefined;
@@ -96,8 +96,8 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   /**
-   * Indexes an encoded value, so index functions see what readers will see. Failures are returned instead of thrown,
-   * because a stored record may predate an index or the codec.
+   * Derives entries from the decoded bytes, so index functions receive the same value as readers. Failures
+   * are returned instead of thrown, because a stored record may predate an index or the codec.
    */
   deriveEntries(id: Uint8Array, encoded: Uint8Array | undefined): DerivedEntries {
     if (this.specs.length === 0 || encoded === undefined) return { entries: [], failures: [] };
@@ -110,7 +110,7 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return this.deriveFromValue(id, value);
   }
 
-  /** The same for a decoded value. */
+  /** Like `deriveEntries()`, for a decoded value. */
   deriveFromValue(id: Uint8Array, value: unknown): DerivedEntries {
     const entries: IndexEntry[] = [];
     const failures: DerivedEntries["failures"][number][] = [];
@@ -130,7 +130,7 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return { entries, failures };
   }
 
-  /** The own key of the entry that an entry of an index leads to. */
+  /** Returns the ID of the record that an index entry points to. */
   recordIdOf({ isUnique }: IndexSpec, parts: readonly TupleItem[], value: Uint8Array): Uint8Array {
     const id = value[0] !== FORMAT_VERSION[0] ? undefined : isUnique ? value.subarray(1) : parts.at(-1);
     if (id instanceof Uint8Array) return id;
@@ -138,8 +138,8 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   /**
-   * Where an entry of any index leads to; undefined for those of an index that is not in the definition, or was
-   * another kind of index.
+   * Returns the index and the record ID of an entry. Returns undefined if the index is no longer defined, or
+   * if the key is not valid for a non-unique index.
    */
   parseEntry(
     key: Uint8Array,
@@ -151,14 +151,15 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return { spec, id: this.recordIdOf(spec, parts, value) };
   }
 
-  /** The error for what another entry has. */
   uniqueViolation({ name }: IndexSpec, key: Uint8Array): UniqueIndexError {
     const message = `Unique index "${name}" of "${this.name}" is violated: another record has the same value`;
     return new UniqueIndexError(message, { key, index: name });
   }
 }
 
-/** The parts of the value of an index; undefined for an entry that is not in it. */
+/**
+ * Converts the result of an index function to tuple items. Undefined means that the record is not indexed.
+ */
 export function partsOf({ name }: IndexSpec, value: unknown): readonly TupleItem[] | undefined {
   if (value === undefined) return undefined;
   if (!Array.isArray(value)) return [value as TupleItem];
@@ -166,7 +167,7 @@ export function partsOf({ name }: IndexSpec, value: unknown): readonly TupleItem
   throw new TypeError(`Empty array as a value of index "${name}": expected at least one item`);
 }
 
-/** Whether an entry is among others. */
+/** Whether `entries` contains an entry with this key. */
 export function hasEntry(entries: readonly IndexEntry[], { key }: Pick<IndexEntry, "key">): boolean {
   return entries.some((entry) => equalBytes(entry.key, key));
 }

@@ -2,17 +2,17 @@
 
 /**
  * Collections: typed records under a prefix, with secondary indexes that are updated transactionally.
- * {@linkcode defineCollection} makes one.
+ * {@linkcode defineCollection} creates one.
  *
  * The storage format is stable:
  *
- * - An entry has the key `prefix` + the bytes of the key codec, and the bytes of the value codec as its value: the
- *   same as a view `sub(prefix, codecs)`, so what such a view has written can become a collection.
+ * - A record has the key `prefix` + the bytes of the key codec, and the bytes of the value codec as its
+ *   value: the same as a view `sub(prefix, codecs)`, so existing data of such a view can become a collection.
  * - Keys of indexes begin with `indexPrefix`, which is `index/` + `prefix` unless it is given. A tuple follows, in
  *   the bytes of `codec.tuple()`: the name of the index, and the result of its function, item by item.
- * - In an index of `indexes` the last item of the tuple is the entry's encoded key, without `prefix`. The
+ * - In an index of `indexes` the last item of the tuple is the record's encoded key, without `prefix`. The
  *   value is one byte, 1.
- * - In an index of `unique` the value is a byte 1, and then the bytes of the entry's own key.
+ * - In an index of `unique` the value is the byte 1 followed by the record's encoded key, without `prefix`.
  * - A schema codec starts a value of version 2 or later with `v`, the version in decimal and `:`.
  *
  * @example Query a composite and a unique index

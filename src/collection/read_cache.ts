@@ -11,8 +11,9 @@ import { type ViewInternals, viewInternalsOf } from "../txn/transaction/composed
 import type { Entry } from "../types.ts";
 
 /**
- * Batches the reads of a synchronous computation: run it, `load()` what it missed, and run it again. Buffered
- * writes take precedence, so its last run sees what concurrent calls of the transaction have written.
+ * Batches the reads of a synchronous computation: run it, `load()` the cache misses, and run it again.
+ * Buffered writes take precedence, so the last run observes the writes of concurrent calls in the same
+ * transaction.
  */
 export class ReadCache {
   readonly #txn: Transaction;
@@ -28,7 +29,7 @@ export class ReadCache {
     this.#options = options;
   }
 
-  /** Whether every `get()` since the last `load()` had its value. */
+  /** Whether there was no cache miss since the last `load()`. */
   get isComplete(): boolean {
     return this.#missed.size === 0;
   }
@@ -37,7 +38,7 @@ export class ReadCache {
     return this.#values.has(key);
   }
 
-  /** Returns undefined also for a key that is not loaded yet. */
+  /** Returns undefined for an absent key, and also for a cache miss, which it records. */
   get(key: Uint8Array): Uint8Array | undefined {
     const write = this.#view.core.buffer.get(concatBytes(this.#view.prefix, key));
     if (write?.kind === "value") return copyBytes(write.value);
@@ -80,7 +81,7 @@ export class ReadCache {
     }
   }
 
-  /** A flush of a pipelined transaction takes writes out of the buffer, so it invalidates what was read before. */
+  /** A pipelined flush removes writes from the buffer, so it invalidates the cached values. */
   get #values(): KeyMap<Uint8Array | null> {
     const generation = this.#view.core.pipeline?.generation;
     if (generation !== this.#generation) [this.#generation, this.#cache] = [generation, new KeyMap()];

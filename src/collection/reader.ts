@@ -16,11 +16,14 @@ import type { CallOptions, Entry } from "../types.ts";
 import { type IndexKeyCodec, type IndexSpec, type Layout, partsOf, TUPLE } from "./layout.ts";
 import type { EntryReader, IndexRange, UniqueIndexReader } from "./types.ts";
 
-/** The entries of a collection where they are read; each index is a field of its name. */
+/**
+ * A collection bound to a snapshot or transaction for reading. Each index is a property with the index's
+ * name.
+ */
 export class BoundReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> implements EntryReader<K, V> {
   readonly #entries: ReaderLike<K, V>;
 
-  /** `root` has the keys of the layout. */
+  /** `root` is the byte view to which the layout's keys are relative. */
   constructor(root: ReaderLike, layout: Layout<K, V>) {
     const { prefix, coding: { keys: key, values: value }, specs } = layout;
     this.#entries = root.sub<K, V>(prefix, { key, value });
@@ -57,10 +60,10 @@ export class BoundReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
   }
 }
 
-/** As the types of the definition say it, for an index of any type. */
+/** The type of an arbitrary index function. */
 type AnyIndex = (value: never) => TupleItem | undefined;
 
-/** An entry of an index, and the own key of what it leads to. */
+/** An index key and the ID of the record that it points to. */
 interface IndexHit {
   readonly id: Uint8Array;
   readonly indexKey: Uint8Array;
@@ -102,7 +105,7 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
       return this.#scan(range, options, length);
     } catch (error) {
       if (!(error instanceof RangeError)) throw error;
-      // A cursor is tied to its range, and earlier releases scanned the whole prefix.
+      // A cursor is valid only for its range, and cursors of earlier releases cover the whole prefix.
       return this.#scan({ prefix: parts }, options, length);
     }
   }
@@ -145,8 +148,8 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   }
 
   /**
-   * The entries that an index leads to. A transaction reads keys that it has locked later than the index, so
-   * what the index does not say of an entry any more is left out.
+   * Reads the records of index hits, and drops hits that their record no longer matches. The entry may be
+   * stale, or the transaction may have locked the record and read it at a later timestamp than the index.
    */
   async #loadRecords(
     hits: readonly IndexHit[],

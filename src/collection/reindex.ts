@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// reindex() and migrate(): one pass over the records, then one over the index entries. In this order a live
-// record never lacks a unique entry that it had, even if the job is interrupted.
+// reindex() and migrate(): one pass over the records, then one over the index entries. This order adds
+// entries before it deletes stale ones, so an interrupted job never frees the unique value of a live record.
 
 import { concatBytes } from "../bytes/concat.ts";
 import { toRange } from "../bytes/key_range.ts";
@@ -26,7 +26,7 @@ import type {
 } from "./types.ts";
 import { UniqueIndexError } from "./unique_index_error.ts";
 
-/** Makes the indexes of a collection what its definition says. */
+/** Adds missing index entries and deletes stale ones. */
 export async function reindex<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   layout: Layout<K, V>,
   client: TransactionRunner,
@@ -55,7 +55,7 @@ export async function reindex<K extends KeyCodec<unknown>, V extends Codec<unkno
   return { ...progress, skipped };
 }
 
-/** Like {@linkcode reindex}, and stores each record in the current version. */
+/** Like {@linkcode reindex}, and also rewrites each record in the current version. */
 export async function migrate<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   layout: Layout<K, V>,
   client: TransactionRunner,
@@ -80,7 +80,7 @@ export async function migrate<K extends KeyCodec<unknown>, V extends Codec<unkno
 
 type Totals = Omit<MigrateResult, "skipped">;
 
-/** Yields after each transaction. */
+/** Runs both passes, and yields after each transaction. */
 async function* repair(
   layout: AnyLayout,
   client: TransactionRunner,
@@ -93,7 +93,7 @@ async function* repair(
       `The dry run of "${layout.name}" has too many new unique values to find all duplicates among them`,
     );
   const reserved = dryRun ? new Reservations(onFull) : undefined;
-  // The cursor of a dry run must not make a real run skip records.
+  // `isReverse` only tags the cursor, so that a real run rejects the cursor of a dry run.
   const range = toRange({ prefix: concatBytes(toBytes(within), layout.prefix) });
   const scope = { range, isReverse: dryRun };
   const start = job.cursor === undefined ? undefined : decodeCursor(scope, job.cursor);
@@ -112,7 +112,7 @@ async function* repair(
       ...call,
       isolation: "snapshot",
       maxAttempts: keys.length === 1 ? Infinity : 1,
-      // A record that is written all the time would win every optimistic race.
+      // A single key is locked pessimistically, because a hot record could starve optimistic retries.
       mode: keys.length === 1 && !dryRun ? "pessimistic" : "optimistic",
     });
 

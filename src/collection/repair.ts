@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The transactions of reindex() and migrate(). Each locks the records whose entries it changes, because a writer
-// with another codec writes other index keys and would not conflict on them.
+// The transactions of reindex() and migrate(). Each locks the records whose entries it changes, because a
+// writer with another codec writes different index keys and would not conflict on them.
 
 import { equalBytes } from "../bytes/compare.ts";
 import { copyBytes } from "../bytes/concat.ts";
@@ -11,17 +11,16 @@ import { type DerivedEntries, hasEntry, type IndexEntry } from "./layout.ts";
 import { ReadCache } from "./read_cache.ts";
 import { type AnyLayout, StoredRecord } from "./stored_record.ts";
 
-/** How a page is repaired. */
 export interface RepairContext {
   readonly layout: AnyLayout;
   readonly txn: Transaction;
-  /** Also stores each record as the codec encodes it now. */
+  /** Whether to re-encode each record with the current codec. */
   readonly rewrites: boolean;
-  /** Only in a dry run. */
+  /** Set only in a dry run. */
   readonly reserved: Reservations | undefined;
 }
 
-/** Why a record is left out of an index, or is left as it is. */
+/** A record that could not be indexed or rewritten. */
 export interface Problem {
   readonly id: Uint8Array;
   readonly index: string | undefined;
@@ -29,7 +28,7 @@ export interface Problem {
   readonly duplicate?: IndexEntry;
 }
 
-/** What the repair of a page did. */
+/** The counters and failures of one transaction. */
 export class PageResult {
   entries = 0;
   rewritten = 0;
@@ -40,7 +39,10 @@ export class PageResult {
   readonly changed: Uint8Array[] = [];
 }
 
-/** Gives records their entries, deleting in the same transaction those of their earlier forms. */
+/**
+ * Adds the missing entries of records, and deletes the entries of their earlier forms in the same
+ * transaction.
+ */
 export async function repairRecords(
   { layout, txn, rewrites, reserved }: RepairContext,
   keys: readonly Uint8Array[],
@@ -75,7 +77,8 @@ export async function repairRecords(
       page.problems.push({ id, index: duplicate.spec.name, reason: DUPLICATE_REASON, duplicate });
     const duplicates = desired?.entries.filter((entry) => !isFree(entry)) ?? [];
     duplicates.forEach(reportDuplicate);
-    // It keeps its stored form and therefore all its entries: the previous release derives them from that form.
+    // A duplicate keeps its stored value and entries, so that the previous release can still derive and
+    // delete them.
     if (duplicates.length > 0) continue;
     if (next !== undefined) {
       txn.put(key, next);
@@ -104,12 +107,12 @@ export async function repairRecords(
     }
     if (page.added.length + page.removed > changes) page.changed.push(key);
   }
-  // A dry run leaves these entries to `removeStale()`, which counts them.
+  // A dry run rolls these deletes back, so `removeStale()` would count them a second time.
   if (reserved !== undefined) page.removed = 0;
   return page;
 }
 
-/** Deletes the index entries that no record has. */
+/** Deletes index entries whose record is missing or no longer has the value. */
 export async function removeStale(
   { layout, txn, reserved }: RepairContext,
   keys: readonly Uint8Array[],
@@ -131,7 +134,8 @@ export async function removeStale(
     }
     const { spec, id } = hit;
     const { entries, failures } = layout.deriveEntries(id, encoded);
-    // A live record keeps an entry until it has the successor, and also if that is unknown.
+    // Keeps the entry if the record's current value is unknown. Otherwise it is deleted once its successor
+    // exists.
     const isUnknown = failures.some((failure) =>
       failure.spec === undefined || (failure.spec === spec && spec.isUnique)
     );
@@ -152,7 +156,9 @@ export async function removeStale(
   return page;
 }
 
-/** Returns the bytes that replace a stored value, if they differ, or why it cannot be rewritten. */
+/**
+ * Returns the re-encoded value if it differs from the stored one, or the reason why it cannot be rewritten.
+ */
 function reencode(
   { coding, isPlain }: AnyLayout,
   encoded: Uint8Array,
@@ -161,7 +167,7 @@ function reencode(
   try {
     const value = decode(encoded);
     const next = coding.encodeValue(value);
-    // Re-encoding with a plain codec changes no value, and could round numbers that another language wrote.
+    // Re-encoding with a plain codec gains nothing, and could round numbers written by another language.
     if (isPlain || equalBytes(next, encoded)) return {};
     const restored = decode(next);
     // A randomized encoding, such as encryption, never reproduces its bytes, so the values are compared.
@@ -173,7 +179,7 @@ function reencode(
   }
 }
 
-/** Fails the indexes in which two decodings of a value disagree, as with a random default. */
+/** Drops, and reports as failures, entries that differ between two decodings, as with a random default. */
 function deterministicEntries(first: DerivedEntries, second: DerivedEntries): DerivedEntries {
   const unstable = first.entries.filter((entry) => !hasEntry(second.entries, entry));
   const error = "The indexed value differs on each read; migrate() stores one";

@@ -3,7 +3,10 @@
 import { crc64 } from "../bytes/crc64.ts";
 import type { IndexEntry } from "./layout.ts";
 
-/** The unique entries that earlier pages of a dry run would have written, in a fixed-size table of checksums. */
+/**
+ * The unique entries that earlier pages of a dry run would have written: an open-addressing hash table of
+ * CRC-64 checksums, with a fixed size.
+ */
 export class Reservations {
   readonly #keys: BigUint64Array;
   /** Zero marks a free slot. */
@@ -26,7 +29,7 @@ export class Reservations {
     [this.#keys[slot], this.#owners[slot]] = [hash, ownerHashOf(value)];
   }
 
-  /** Whether the entry's record has claimed it; undefined if no record has. */
+  /** Whether the key is reserved for the entry's record; undefined if it is not reserved. */
   isOwner({ key, value }: IndexEntry): boolean | undefined {
     const owner = this.#owners[this.#slotOf(crc64(key))];
     return owner === 0 ? undefined : owner === ownerHashOf(value);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Where the index entries of a stored record may be. The codec that indexed it need not be the current one, and
-// nothing records which it was. So these are only candidates, to be confirmed by reading the index.
+// Derives the possible index entries of a stored record. The codec that indexed it is not recorded and may
+// differ from the current one, so these are candidates that a read of the index must confirm.
 
 import { equalBytes } from "../bytes/compare.ts";
 import { copyBytes } from "../bytes/concat.ts";
@@ -8,19 +8,20 @@ import type { Codec, KeyCodec } from "../codec/codec.ts";
 import { json } from "../codec/json.ts";
 import { type DerivedEntries, hasEntry, type IndexEntry, type IndexSpec, type Layout } from "./layout.ts";
 
-/** A layout with any codecs. */
 export type AnyLayout = Layout<KeyCodec<unknown>, Codec<unknown>>;
 
-/** A record's stored value, or its absence. */
+/** A record as stored, possibly absent. */
 export class StoredRecord {
-  /** The entries according to the current codec. */
+  /** The entries derived with the current codec. */
   readonly derived: DerivedEntries;
   readonly isDecodable: boolean;
-  /** Those entries, and the entries of the value as stored and after each upgrade. */
+  /** `derived`, plus the entries of the value as stored and after each upgrade. */
   readonly candidates: readonly IndexEntry[];
   readonly #layout: AnyLayout;
   readonly #encoded: Uint8Array | undefined;
-  /** The entries of the undecoded forms; undefined if the bytes have no such form. */
+  /**
+   * The entries of the value before validation; undefined if the bytes cannot be parsed without the codec.
+   */
   #earlier: IndexEntry[] | undefined;
 
   constructor(layout: AnyLayout, id: Uint8Array, encoded: Uint8Array | undefined) {
@@ -41,7 +42,7 @@ export class StoredRecord {
     this.candidates = [...entries, ...(this.#earlier ?? []).filter((entry) => !hasEntry(entries, entry))];
   }
 
-  /** The entry in an index according to the current codec. */
+  /** Returns the record's entry in an index, derived with the current codec. */
   entryOf(spec: IndexSpec): IndexEntry | undefined {
     return this.derived.entries.find((entry) => entry.spec === spec);
   }
@@ -50,12 +51,15 @@ export class StoredRecord {
     return this.candidates.some((entry) => entry.spec === spec);
   }
 
-  /** Whether the value does not decode, or the index rejects it. */
+  /** Whether the value is undecodable, or no valid entry of this index can be computed from it. */
   fails(spec: IndexSpec): boolean {
     return !this.isDecodable || this.derived.failures.some((failure) => failure.spec === spec);
   }
 
-  /** Whether a custom codec conceals an earlier form of the value that may have had another entry. */
+  /**
+   * Whether an earlier codec may have derived an entry that is not among the candidates: the value is
+   * undecodable, or a custom codec re-encodes it to different bytes.
+   */
   isOpaque(spec: IndexSpec): boolean {
     const { versioning, isPlain, coding } = this.#layout;
     if (this.#encoded === undefined || (versioning !== undefined && this.#earlier !== undefined)) {

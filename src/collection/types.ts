@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What users see of a collection. The implementation is in `definition.ts`, `reader.ts` and `writer.ts`.
+// The public types of collections, implemented in `definition.ts`, `reader.ts` and `writer.ts`.
 
 import type { KeyInput } from "../bytes/utf8.ts";
 import type { Codec, KeyCodec, PrefixKeyCodec, ValueOf } from "../codec/codec.ts";
@@ -13,16 +13,22 @@ import type { Reader, ReaderLike } from "../txn/snapshot/reader.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
 import type { CallOptions, Entry } from "../types.ts";
 
-/** What an index sorts by: one value, several in an array, or `undefined` for an entry that is not in it. */
+/**
+ * The result of an index function: one value, an array for a composite index, or `undefined` to omit the
+ * record.
+ */
 export type IndexValue = TupleItem | readonly [TupleItem, ...TupleItem[]] | undefined;
 
 /** Index functions by name. */
 export type Indexes<T> = Readonly<Record<string, (value: T) => IndexValue>>;
 
-/** No indexes. */
+/** An empty set of indexes. */
 export type NoIndexes = Readonly<Record<never, never>>;
 
-/** The indexes of a definition; `I` has any name where it has none. */
+/**
+ * The declared indexes. If the option is omitted, `I` is inferred with a string index signature, which maps
+ * to none.
+ */
 export type Given<I> = string extends keyof I ? NoIndexes : I;
 
 /** Options of {@linkcode defineCollection}. */
@@ -51,7 +57,7 @@ export interface CollectionOptions<K, V, I, U> {
 /** The return type of an index function, without `undefined`. */
 export type IndexedBy<F> = F extends (value: never) => infer R ? Exclude<R, undefined> : never;
 
-/** The same as a list of parts. */
+/** The return type of an index function as a tuple. */
 export type PartsOf<F> = IndexedBy<F> extends readonly TupleItem[] ? IndexedBy<F> : [IndexedBy<F>];
 
 /** A range over an index, such as `{ prefix: ["Paris"] }` or `{ start: [18n], end: [65n] }`. */
@@ -59,37 +65,42 @@ export type IndexRange<F> = PartsOf<F> extends infer P extends readonly TupleIte
   ? ViewRange<PrefixKeyCodec<P, TuplePrefix<P>>>
   : never;
 
-/** Entries in the order of an index. */
+/** Reads records in index order. */
 export interface IndexReader<K extends KeyCodec<unknown>, V extends Codec<unknown>, F> {
   /** Finds the records with exactly this index value, in key order. */
   find(value: IndexedBy<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
   /** Scans a range of the index lazily. Each page costs two requests: index and records. */
   scan(range: IndexRange<F>, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>>;
-  /** Scans only the record keys, which needs no second request. */
+  /**
+   * Scans only the record keys. It does not read the records, so it includes stale entries until `reindex()`.
+   */
   scanKeys(range: IndexRange<F>, options?: ScanOptions): ScanResult<KeyOut<K>>;
-  /** Counts the records in a range of the index, as {@linkcode Reader.count}. */
+  /**
+   * Counts the entries in a range of the index, like {@linkcode Reader.count}. Includes stale entries until
+   * `reindex()`.
+   */
   count(range: IndexRange<F>, options?: CallOptions): Promise<number>;
 }
 
 /** A unique index. */
 export interface UniqueIndexReader<K extends KeyCodec<unknown>, V extends Codec<unknown>, F>
   extends IndexReader<K, V, F> {
-  /** Reads the entry with this value; `undefined` if there is none. Costs two requests. */
+  /** Reads the record with this value; `undefined` if there is none. Costs two requests. */
   get(value: IndexedBy<F>, options?: CallOptions): Promise<Entry<KeyOut<K>, ValueOut<V>> | undefined>;
 }
 
-/** The indexes of a collection, by their names. */
+/** The index readers of a collection, by name. */
 export type IndexReaders<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> =
   & { readonly [N in keyof I]: IndexReader<K, V, I[N]> }
   & { readonly [N in keyof U]: UniqueIndexReader<K, V, U[N]> };
 
-/** The entries of a collection at one timestamp, as {@linkcode Reader} reads them. */
+/** The read methods of a collection; see {@linkcode Reader}. */
 export type EntryReader<K extends KeyCodec<unknown>, V extends Codec<unknown>> = Pick<
   Reader<K, V>,
   "get" | "has" | "batchGet" | "scan" | "scanKeys" | "count"
 >;
 
-/** A collection that is read. */
+/** A collection bound to a snapshot. */
 export type CollectionReader<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> =
   & EntryReader<K, V>
   & IndexReaders<K, V, I, U>;
@@ -105,7 +116,7 @@ export interface EntryWriter<K extends KeyCodec<unknown>, V extends Codec<unknow
    * transaction stays usable.
    */
   put(key: KeyIn<K>, value: ValueIn<V>, options?: UpdateOptions): Promise<void>;
-  /** Like `put()`, but fails with `key-exists` if the key is taken. */
+  /** Like `put()`, but fails with `key-exists` if the key exists. */
   insert(key: KeyIn<K>, value: ValueIn<V>, options?: UpdateOptions): Promise<void>;
   /** Replaces the value with the callback's result; see {@linkcode Transaction.update}. */
   update(
@@ -117,29 +128,29 @@ export interface EntryWriter<K extends KeyCodec<unknown>, V extends Codec<unknow
   delete(key: KeyIn<K>, options?: UpdateOptions): Promise<void>;
 }
 
-/** A collection in a transaction. */
+/** A collection bound to a transaction. */
 export type CollectionWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>, I, U> =
   & EntryWriter<K, V>
   & IndexReaders<K, V, I, U>;
 
-/** Something with views of type `T`: what a collection is used on. */
+/** A target of `in()`: any object whose `sub()` returns a view of type `T`. */
 export interface ViewsOf<T> {
-  /** As in {@linkcode Transaction.sub}. */
+  /** Creates a view; see {@linkcode Transaction.sub}. */
   sub(prefix: KeyInput, codecs: ViewCodecs<PrefixKeyCodec<Uint8Array>, Codec<Uint8Array>>): T;
 }
 
 /** A snapshot or a view of one. */
 export interface ReaderViews extends ViewsOf<ReaderLike> {
-  /** Only raw data has it. */
+  /** Excludes raw views, which have a `checksum` method. */
   readonly checksum?: undefined;
 }
 
-/** `T`, unless there are indexes. */
+/** `T` if the collection has no indexes, otherwise `never`. */
 export type WithoutIndexes<I, U, T> = [keyof I | keyof U] extends [never] ? T : never;
 
-/** The part of a client that {@linkcode Collection.reindex} uses. */
+/** The client methods that {@linkcode Collection.reindex} and {@linkcode Collection.migrate} use. */
 export interface TransactionRunner {
-  /** As in `Client`. */
+  /** Runs a transaction, like `Client.transaction()`. */
   transaction<T>(
     body: (txn: Transaction) => Promise<T> | T,
     options?: CallOptions & {
@@ -148,7 +159,7 @@ export interface TransactionRunner {
       readonly mode?: "optimistic" | "pessimistic";
     },
   ): Promise<T>;
-  /** As in `Client`. */
+  /** Takes a snapshot, like `Client.snapshot()`. */
   snapshot(options?: CallOptions): Promise<ReaderLike>;
 }
 
@@ -168,7 +179,7 @@ export interface SkippedRecord<K = unknown> {
   readonly key: K;
   /** The name of the index; `undefined` if the value cannot be decoded, which affects all indexes. */
   readonly index: string | undefined;
-  /** Why it cannot be indexed. */
+  /** The reason for skipping the record. */
   readonly reason: string;
 }
 
@@ -178,7 +189,10 @@ export interface ReindexResult<K = unknown> extends ReindexProgress {
   readonly skipped?: readonly SkippedRecord<K>[];
 }
 
-/** Options of {@linkcode Collection.reindex}. `timeoutMs` is for each transaction, `signal` for all. */
+/**
+ * Options of {@linkcode Collection.reindex}. `timeoutMs` applies to each transaction, `signal` to the whole
+ * job.
+ */
 export interface ReindexOptions extends CallOptions {
   /** The prefix of the view, if the collection is used on one. @default "" */
   readonly within?: KeyInput | undefined;
@@ -188,7 +202,7 @@ export interface ReindexOptions extends CallOptions {
 
 /** The result of {@linkcode Collection.migrate}. The counters cover this call; in a dry run they are predictions. */
 export interface MigrateResult<K = unknown> extends ReindexProgress {
-  /** Records stored in a new form. */
+  /** Records rewritten. */
   readonly rewritten: number;
   /** Failures: one per record that cannot be decoded or rewritten, and one per index that rejects a record. */
   readonly failed: number;
@@ -204,7 +218,10 @@ export interface MigrateProgress<K = unknown> extends MigrateResult<K> {
   readonly cursor: string;
 }
 
-/** Options of {@linkcode Collection.migrate}. `timeoutMs` is for each transaction, `signal` for all. */
+/**
+ * Options of {@linkcode Collection.migrate}. `timeoutMs` applies to each transaction, `signal` to the whole
+ * job.
+ */
 export interface MigrateOptions<K = unknown> extends CallOptions {
   /** The prefix of the view, if the collection is used on one. @default "" */
   readonly within?: KeyInput | undefined;
@@ -223,13 +240,13 @@ export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown
   /** The codecs, for a view or a change feed of the records: `sub(users.prefix, users.codecs)`. */
   readonly codecs: { readonly key: K; readonly value: V };
 
-  /** The collection in a transaction, or a view of one. */
+  /** Binds the collection to a transaction or a view of one. */
   in(txn: ViewsOf<Transaction>): CollectionWriter<K, V, I, U>;
-  /** A view of raw data with compare-and-swap; see there. */
+  /** Returns an atomic raw view of the records. Throws if the collection has indexes. */
   in(raw: WithoutIndexes<I, U, ViewsOf<AtomicRaw>>): AtomicRaw<K, V>;
-  /** A view of raw data. Throws if the collection has indexes, which need transactions. */
+  /** Returns a raw view of the records. Throws if the collection has indexes, which need transactions. */
   in(raw: WithoutIndexes<I, U, ViewsOf<Raw>>): Raw<K, V>;
-  /** The collection in a snapshot, where it is read. */
+  /** Binds the collection to a snapshot, for reading. */
   in(reader: ReaderViews): CollectionReader<K, V, I, U>;
 
   /**
@@ -252,5 +269,5 @@ export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown
   migrate(client: TransactionRunner, options?: MigrateOptions<KeyOut<K>>): Promise<MigrateResult<KeyOut<K>>>;
 }
 
-/** The type of the values of a collection. */
+/** The value type of a collection. */
 export type EntryOf<C> = C extends Collection<infer _K, infer V, infer _I, infer _U> ? ValueOf<V> : never;

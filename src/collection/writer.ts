@@ -15,13 +15,13 @@ import { BoundReader } from "./reader.ts";
 import type { EntryWriter } from "./types.ts";
 
 interface CheckedWrite extends RecordWrite {
-  /** Whether to go on, when it is known what is there. */
+  /** Called with the stored value. Returning false skips the write. */
   readonly precondition?: ((current: Uint8Array | undefined) => boolean) | undefined;
-  /** The transaction has already read the record, so there is no request to share with the unique checks. */
+  /** Whether the record has already been read, so that index reads cannot be batched with it. */
   readonly isRead?: boolean;
 }
 
-/** The entries of a collection in a transaction. */
+/** A collection bound to a transaction. */
 export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends BoundReader<K, V>
   implements EntryWriter<K, V> {
   readonly #txn: Transaction;
@@ -67,7 +67,10 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     });
   }
 
-  /** The transaction knows of the whole of it: parts that are over do not mean that it is. */
+  /**
+   * Registers the method as one pending call, so that commit detects a missing `await` between its nested
+   * calls.
+   */
   #call<T>(method: string, work: () => Promise<T>): Promise<T> {
     return runComposed(this.#txn, { name: `collection.${method}`, parts: NESTED_CALLS }, work);
   }
@@ -80,7 +83,8 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     const { coding } = this.#layout;
     const id = coding.encodeKey(key);
     for (let attempts = 0; attempts < MAX_UPDATE_ATTEMPTS; attempts++) {
-      // The lock, or the conflict at the commit, keeps others away from here on.
+      // Reads without writing. A pessimistic lock, or else a write conflict at commit, excludes other
+      // writers.
       const current = await this.#txn.update(this.#layout.keyOf(id), () => undefined, options);
       // Decodes a copy, because the callback may modify the bytes and `current` is compared later.
       const decode = (): ValueOut<V> | undefined => current && coding.decodeValue(copyBytes(current), id);
@@ -119,7 +123,7 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     if (!isRead) await indexes.prefetch();
     for (;;) {
       let isDone = true;
-      // All of it in one go: nobody else of this transaction comes in between.
+      // The callback is synchronous, so concurrent calls of this transaction cannot interleave with it.
       await txn.update(key, (current) => {
         if (precondition?.(current) === false) return undefined;
         if (current !== undefined) coding.assertNotNewer(current, id);
@@ -149,5 +153,5 @@ const UPDATE_NAMES: ReadonlySet<string> = namesOf<UpdateOptions>({
   waitMs: true,
 });
 const NESTED_CALLS = ["txn.update", "txn.batchGet", "txn.batchGetForUpdate"] as const;
-// A function that writes its own entry would go on for ever.
+// Bounds the retries of an update callback that writes its own record.
 const MAX_UPDATE_ATTEMPTS = 1_000;

@@ -97,7 +97,7 @@ test("a write that was rolled back is not checked, and a view of bytes replaces 
     assert.deepEqual(await (await client.snapshot()).sub("u/", SECOND).scanKeys({}).toArray(), ["a"]);
   }));
 
-test("the check costs one request for all keys, and none for keys that were read or have no schema", () =>
+test("the version check costs one request for all keys, and none for keys already read or without a schema", () =>
   inWorld(async ({ client, cost }) => {
     const requests = async (body: (txn: Transaction) => unknown): Promise<number> =>
       (await cost(() => client.transaction(body)))[1];

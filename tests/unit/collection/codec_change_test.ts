@@ -123,7 +123,7 @@ for (const [name, [from, to]] of Object.entries(REJECTIONS)) {
     }));
 }
 
-test("entries that reindex() derived with an intermediate schema are found by the next one", () =>
+test("a delete removes entries that reindex() derived with an intermediate schema", () =>
   inWorld(async ({ client }) => {
     await client.transaction((txn) => usersWith(JSON_CODEC).in(txn).put("ada", ADA));
     await usersWith(codec.json(SECOND_SCHEMA)).reindex(client);
@@ -226,7 +226,7 @@ function writerOf(value: Codec<User>, txn: Transaction): UserWriter {
   return usersWith(value).in(txn);
 }
 
-test("taking over a stale entry conflicts with its record regaining the value", () =>
+test("replacing a stale unique entry conflicts with a concurrent write that restores the value", () =>
   inWorld(async ({ client }) => {
     await client.transaction((txn) => writerOf(DEFAULTING, txn).put("ada", { name: "ada" }));
     await using txn = await client.begin();
@@ -304,7 +304,7 @@ test("two writes of a pipelined transaction do not both take over a value when a
   });
 });
 
-test("a record whose normalized value is taken keeps its old one, and its write is rejected", () =>
+test("a record whose normalized unique value is a duplicate keeps its old entry, and put() is rejected", () =>
   inWorld(async ({ client }) => {
     const after = usersWith(codec.json(SECOND_SCHEMA));
     await client.transaction(async (txn) => {
@@ -427,7 +427,7 @@ function fillEmailIndex(client: Client): Promise<void> {
   });
 }
 
-test("with a schema, a put of unchanged entries costs one read, and an update two", () =>
+test("with a schema, put() with unchanged entries costs one read and update() costs two", () =>
   inWorld(async ({ client, cost }) => {
     const users = usersWith(codec.json(SECOND_SCHEMA));
     const put = (): Promise<void> => client.transaction((txn) => users.in(txn).put("bob", { name: "Bob" }));
@@ -437,7 +437,7 @@ test("with a schema, a put of unchanged entries costs one read, and an update tw
     assert.equal((await cost(update))[1], 3);
   }));
 
-test("after a return to a plain codec, an update that keeps a unique value claims it", () =>
+test("after reverting to a plain codec, update() restores the unique entry of an unchanged value", () =>
   inWorld(async ({ client }) => {
     const [normalizing, plain] = [usersWith(NORMALIZING), usersWith(JSON_CODEC)];
     await client.transaction((txn) => plain.in(txn).put("ada", ADA));

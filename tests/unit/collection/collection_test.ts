@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a collection stores, byte by byte, and which definitions it refuses.
+// The storage format of collections, validation of definitions, and index maintenance.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -21,7 +21,7 @@ const books = defineCollection({
   unique: { byIsbn: (book) => book.isbn },
 });
 
-test("the bytes of a collection stay as they are for ever", async () => {
+test("records and index entries match the golden bytes", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   await client.transaction(async (txn) => {
@@ -34,7 +34,7 @@ test("the bytes of a collection stay as they are for ever", async () => {
   assert.deepEqual(found.map(({ key, value }) => [hex(key), hex(value)]), GOLDEN);
 });
 
-test("a definition that cannot work is refused at once", () => {
+test("defineCollection() rejects an invalid definition", () => {
   const codecs = { key: codec.utf8, value: codec.json<Book>() };
   const byYear = (book: Book): number => book.year;
   const define = (options: object): unknown => defineCollection({ prefix: "b/", ...codecs, ...options });
@@ -54,7 +54,7 @@ test("a definition that cannot work is refused at once", () => {
   assert.throws(() => books.in({} as never), { name: "TypeError", message: /expected a transaction/ });
 });
 
-test("what somebody has written without the indexes is made right by the next write, or by reindex()", async () => {
+test("the next write or reindex() repairs the index after a write that bypassed the collection", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const codecs = { key: codec.uint64, value: codec.json<Book>() };
@@ -75,7 +75,7 @@ test("what somebody has written without the indexes is made right by the next wr
   assert.deepEqual(await indexed(), [undefined, 1n]);
 });
 
-test("an entry that was written without the indexes takes nothing from who has its value", async () => {
+test("changing or deleting an unindexed duplicate keeps the unique entry of the other record", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const codecs = { key: codec.uint64, value: codec.json<Book>() };
@@ -100,7 +100,7 @@ test("an entry that was written without the indexes takes nothing from who has i
   }
 });
 
-test("update() takes bytes that the function has changed in place", async () => {
+test("update() accepts bytes that the callback modified in place", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const blobs = defineCollection({
@@ -116,7 +116,7 @@ test("update() takes bytes that the function has changed in place", async () => 
   assert.deepEqual(found, [{ key: "a", value: Uint8Array.of(2) }]);
 });
 
-test("a write costs no more requests than it has to", async () => {
+test("put() and delete() send the expected RPCs", async () => {
   const methods: string[] = [];
   await using cluster = await Playground.start();
   await using client = await connect(cluster, {
@@ -127,7 +127,7 @@ test("a write costs no more requests than it has to", async () => {
   assert.deepEqual(methods.splice(0), ["KvBatchGet", "KvPrewrite"]);
   await client.transaction((txn) => books.in(txn).put(1n, { ...book, year: 1962 }));
   assert.deepEqual(methods.splice(0), ["KvBatchGet", "KvPrewrite"]);
-  // Whoever leaves a unique value looks whether it is still its own.
+  // The old unique entry is read to verify its owner before it is deleted.
   await client.transaction((txn) => books.in(txn).put(1n, { ...book, isbn: "2" }));
   assert.deepEqual(methods.splice(0), ["KvBatchGet", "KvBatchGet", "KvPrewrite"]);
   await client.transaction((txn) => books.in(txn).delete(1n));
@@ -135,13 +135,13 @@ test("a write costs no more requests than it has to", async () => {
 });
 
 const GOLDEN: readonly (readonly [key: string, value: string])[] = [
-  // The entries.
+  // Records.
   [
     "626f6f6b2f0000000000000007",
     "7b226973626e223a22782d31222c22617574686f72223a224c656d222c2279656172223a313936317d",
   ],
   ["626f6f6b2f0000000000000008", "7b22617574686f72223a224c656d222c2279656172223a317d"],
-  // "index/book/", the name, the author, the year, the own key.
+  // "index/book/", index name, author, year, record ID.
   [
     "696e6465782f626f6f6b2f026279417574686f7200024c656d0021bff00000000000000100ff00ff00ff00ff00ff00ff00ff0800",
     "01",
@@ -150,9 +150,9 @@ const GOLDEN: readonly (readonly [key: string, value: string])[] = [
     "696e6465782f626f6f6b2f026279417574686f7200024c656d0021c09ea400000000000100ff00ff00ff00ff00ff00ff00ff0700",
     "01",
   ],
-  // "index/book/", the name, the number; the own key is the value.
+  // "index/book/", index name, ISBN. The value holds the record ID.
   ["696e6465782f626f6f6b2f0262794973626e0002782d3100", "010000000000000007"],
-  // "index/book/", the name, the year, the own key.
+  // "index/book/", index name, year, record ID.
   ["696e6465782f626f6f6b2f026279596561720021bff00000000000000100ff00ff00ff00ff00ff00ff00ff0800", "01"],
   ["696e6465782f626f6f6b2f026279596561720021c09ea400000000000100ff00ff00ff00ff00ff00ff00ff0700", "01"],
 ];

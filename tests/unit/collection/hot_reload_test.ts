@@ -12,7 +12,7 @@ import { inWorld } from "../../helpers/adapter_world.ts";
 
 const ROOT = resolve(import.meta.dirname ?? ".", "../../..");
 
-test("collections and details of a second copy of the modules work with the client of the first", async () => {
+test("collections and TransactionDetails from reloaded modules work with an existing client", async () => {
   await mkdir(join(ROOT, ".cache"), { recursive: true });
   const copy = await mkdtemp(join(ROOT, ".cache", "reload-"));
   try {

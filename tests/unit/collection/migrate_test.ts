@@ -73,7 +73,7 @@ test("migrate() resumes after the last transaction, and rejects the cursor of an
         },
       }).then(() => true, (error) => (assert.equal(error.message, "crashed"), false));
     }
-    // Two pages of records, four of index entries, and the run that finds nothing left.
+    // Two pages of records, four of index entries, and a final empty run.
     assert.deepEqual(totals, { entries: 300, runs: 7 });
     assert.deepEqual(await second.migrate(client), {
       entries: 300,
@@ -137,7 +137,7 @@ test("migrate() does not rewrite with a codec that transforms twice, or with pla
     assert.deepEqual([failed, await scanAll(client)], [[0, 1, 1], before]);
   }));
 
-test("migrate() splits a page that outgrows a transaction, and reports a record that outgrows an entry", () =>
+test("migrate() splits a page above the transaction size limit, and reports a single oversized record", () =>
   inWorld(async ({ client }) => {
     await client.transaction((txn) => {
       for (const [key, size] of Object.entries({ a: 700, b: 700, c: 3_000, d: 700 })) {
@@ -177,7 +177,7 @@ test("migrate() rewrites with a randomized codec, as in a rotation of encryption
     assert.deepEqual([(await now.get("n/a"))?.[0], await notesWith(2).in(now).get("a")], [2, "text"]);
   }));
 
-test("a dry run's table of unique values reports once that it is full, and keeps what it has", () => {
+test("a full reservation table calls onFull once and keeps its entries", () => {
   const spec = { name: "byEmail", isUnique: true, extract: () => undefined };
   const entry = (key: number, owner = key) => ({
     spec,

@@ -51,7 +51,7 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
     }));
 }
 
-test("reindex() indexes what it can and names the rest", () =>
+test("reindex() indexes valid records and reports the others as skipped", () =>
   inWorld(async ({ client, warnings }) => {
     const first = defineCollection({ ...BASE, indexes: { byCity: (user) => user.city.length } });
     await client.transaction(async (txn) => {
@@ -70,7 +70,7 @@ test("reindex() indexes what it can and names the rest", () =>
     assert.match(warnings.join(), /cannot be indexed/);
   }));
 
-test("duplicates in a new unique index are named and can still be updated", () =>
+test("reindex() reports duplicates in a new unique index, and they can still be updated", () =>
   inWorld(async ({ client }) => {
     await client.transaction(async (txn) => {
       for (const key of ["a", "b", "c"]) await before.in(txn).put(key, { ...GOOD, email: "same" });
