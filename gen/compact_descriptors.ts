@@ -3,8 +3,14 @@
 // needs the schema of `descriptor.proto` to parse it, so a bundler can drop neither. Here each message and method
 // is a file of its own, given as a plain object.
 
-import type { DescEnum, DescFile, DescMessage, DescMethod, ScalarType } from "@bufbuild/protobuf";
-import { createFileRegistry } from "@bufbuild/protobuf";
+import {
+  createFileRegistry,
+  type DescEnum,
+  type DescFile,
+  type DescMessage,
+  type DescMethod,
+  type ScalarType,
+} from "@bufbuild/protobuf";
 import { protoCamelCase } from "@bufbuild/protobuf/reflect";
 import type { FileDescriptorProto } from "@bufbuild/protobuf/wkt";
 import { lazyEnum, lazyMessage, lazyMethod } from "./lazy.ts";

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { equalBytes } from "./compare.ts";
-import { contentOf, isAscii } from "./key_text.ts";
 import { youngArray } from "./young_array.ts";
 import { type KeyInput, toBytes, utf8Encode } from "./utf8.ts";
 
@@ -171,6 +170,34 @@ function hashOf(key: Uint8Array): number {
 function mixed(hash: number): number {
   return hash ^ (hash >>> 15);
 }
+
+/**
+ * Converts a key to a string with one character per byte, for use as a `Map` key.
+ *
+ * `TextDecoder` treats "latin1" as windows-1252, which is also injective and ASCII-compatible, so an ASCII
+ * string needs no conversion.
+ */
+export function contentOf(key: KeyInput): string {
+  if (typeof key === "string") return isAscii(key) ? key : textOf(utf8Encode(key));
+  return textOf(toBytes(key));
+}
+
+function isAscii(text: string): boolean {
+  for (let i = 0; i < text.length; i++) {
+    if (text.charCodeAt(i) > 0x7f) return false;
+  }
+  return true;
+}
+
+function textOf(key: Uint8Array): string {
+  // Two to four times as fast as the decoder in V8, and half as fast in JavaScriptCore.
+  return key.length <= SHORT_KEY_BYTES
+    ? Reflect.apply(String.fromCharCode, undefined, key)
+    : LATIN1.decode(key);
+}
+
+const LATIN1 = new TextDecoder("latin1");
+const SHORT_KEY_BYTES = 128;
 
 const FNV_OFFSET_BASIS = 0x811c9dc5;
 const FNV_PRIME = 0x01000193;

@@ -7,9 +7,8 @@ import { ifRevealed } from "../bytes/redact.ts";
 import { type ErrorContext, TikvError, UndeterminedError } from "../errors.ts";
 import { RpcError } from "../rpc/grpc_status.ts";
 import { onLostProposal, settleByResponse } from "./failure/undetermined.ts";
-import { epochsOf } from "./failure/epoch.ts";
+import { applyEffect, epochsOf } from "./failure/effects.ts";
 import { type Region, whyUnusable } from "./cache/region.ts";
-import { applyEffect } from "./failure/effects.ts";
 import { regionErrorOf } from "./failure/reply_error.ts";
 import {
   classify,
@@ -19,10 +18,9 @@ import {
   type RegionErrorName,
 } from "./failure/region_error.ts";
 import { ReplicaSelector, type Target } from "./replica/selector.ts";
-import type { RegionRequest, SenderOptions } from "./request.ts";
+import { type RegionRequest, sendAttempt, type SenderOptions } from "./request.ts";
 import { STALE, type Stale } from "./stale.ts";
 import { actionOfFailure, isCancelledByPeer } from "./failure/send_error.ts";
-import { sendAttempt } from "./traced_attempt.ts";
 
 /** The result of an attempt: a response, which may carry a region error, or a send error. */
 export type AttemptOutcome<O> = { readonly reply: O } | { readonly error: unknown };

@@ -4,13 +4,13 @@ import { RequestOrigin } from "../../gen/kvrpcpb_pb.ts";
 import type { Environment } from "../async/time/clock.ts";
 import { Deadline } from "../async/time/deadline.ts";
 import type { Operation } from "../async/operation/operation.ts";
-import type { ActiveSpan } from "../async/operation/tracing.ts";
+import type { ActiveSpan, SpanAttributes, Tracing } from "../async/operation/tracing.ts";
 import type { Encoding } from "../bytes/chunks.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import type { Observer } from "../observe/events.ts";
 import type { RequestTraceFields, RequestTracer } from "../observe/request_trace.ts";
 import type { RequestUnits } from "../pd/resource_control/request_units.ts";
-import type { AttemptRecord } from "../rpc/attempt_record.ts";
+import { type AttemptRecord, measuredOf } from "../rpc/attempt_record.ts";
 import type { ApiCodec } from "../rpc/commands/keyspace_codec.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
 import { URGENT } from "../rpc/batch/lane.ts";
@@ -26,6 +26,11 @@ import type { RegionCache } from "./cache/regions.ts";
 import type { ReadRoute } from "./replica/selector.ts";
 import type { RegionLoader } from "./cache/loader.ts";
 import type { StoreCache } from "./cache/stores.ts";
+import { attributesOfServer } from "../observe/tracer.ts";
+import { execDetailsOf, type MeasuredReply } from "../rpc/commands/exec_details.ts";
+import { fieldOf } from "./failure/region_error.ts";
+import { regionErrorOf } from "./failure/reply_error.ts";
+import { storeTimeOf } from "./store_time.ts";
 
 /** Describes the attempt that served a read. */
 export interface ServedRead {
@@ -310,4 +315,61 @@ function contextOf(options: SenderOptions, parts: ContextInput): Uint8Array {
 
 function timeoutOf({ settings }: SenderOptions, command: { readonly isLong?: boolean | undefined }): number {
   return command.isLong ? settings.longAttemptTimeoutMs : settings.attemptTimeoutMs;
+}
+
+/** Calls {@linkcode attempt}, in a span if the operation is traced. */
+export function sendAttempt<I, O>(options: SenderOptions, sent: RegionAttempt<I, O>): Promise<O> {
+  const { tracing } = sent.operation;
+  return tracing === undefined ? attempt(options, sent) : traced(tracing, options, sent);
+}
+
+function traced<I, O>(tracing: Tracing, options: SenderOptions, sent: RegionAttempt<I, O>): Promise<O> {
+  const { request, operation } = sent;
+  let unsent: { readonly error: unknown } | undefined;
+  const response = tracing.run(request.command.name, {
+    isClient: true,
+    attributes: { ...attributesOf(sent), "tikv.attempt": operation.attempts + 1 },
+    work: (span) => {
+      if (span.isRecorded) request.records ??= [];
+      try {
+        return annotate(attempt(options, { ...sent, span }), { options, sent, span });
+      } catch (error) {
+        unsent = { error };
+        return Promise.reject(error);
+      }
+    },
+  });
+  if (unsent === undefined) return response;
+  // Like `attempt()`, throw synchronously if nothing was sent.
+  response.catch(() => {});
+  throw (unsent as { readonly error: unknown }).error;
+}
+
+function attributesOf<I, O>({ region, peer, proxy, request }: RegionAttempt<I, O>): SpanAttributes {
+  return {
+    "rpc.method": request.command.name,
+    ...attributesOfServer((proxy ?? peer).store.address),
+    // Strings, because a u64 may not fit a JavaScript number.
+    "tikv.region.id": `${region.id}`,
+    "tikv.store.id": `${peer.storeId}`,
+  };
+}
+
+/** Adds the response's execution details and region error to the span. */
+async function annotate<I, O>(
+  response: Promise<O>,
+  { options, sent: { request }, span }: {
+    readonly options: SenderOptions;
+    readonly sent: RegionAttempt<I, O>;
+    readonly span: ActiveSpan;
+  },
+): Promise<O> {
+  const reply = await response;
+  if (!span.isRecorded) return reply;
+  const regionError = regionErrorOf(reply, request.command);
+  if (regionError !== undefined) span.describe({ "tikv.region_error": fieldOf(regionError, "unknown") });
+  const details = execDetailsOf(measuredOf(reply as MeasuredReply, request.records));
+  const time = details && storeTimeOf(details, options.settings.environment.clock.now());
+  if (time !== undefined) span.add(time);
+  return reply;
 }

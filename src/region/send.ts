@@ -8,10 +8,9 @@ import type { TaggedRequest } from "../rpc/commands/context.ts";
 import { settleByResponse } from "./failure/undetermined.ts";
 import type { Region } from "./cache/region.ts";
 import { isStale } from "./replica/selector.ts";
-import type { RegionRequest, RequestOptions, SenderOptions } from "./request.ts";
+import { type RegionRequest, type RequestOptions, sendAttempt, type SenderOptions } from "./request.ts";
 import { type AttemptOutcome, RegionCall, type RegionCallArgs } from "./call.ts";
 import { regionErrorOf } from "./failure/reply_error.ts";
-import { sendAttempt } from "./traced_attempt.ts";
 import type { Stale } from "./stale.ts";
 
 export type { RegionRequest, RequestOptions, SenderOptions } from "./request.ts";

@@ -3,6 +3,7 @@
 import type { ExecDetailsV2 } from "../../gen/kvrpcpb_pb.ts";
 import type { ClientEvent } from "../observe/events.ts";
 import { execDetailsOf, type MeasuredReply } from "./commands/exec_details.ts";
+import type { CallTimes } from "../async/operation/call_times.ts";
 
 /** The public part of an {@linkcode AttemptRecord}. */
 export type RpcEvent = Extract<ClientEvent, { type: "rpc" }>;
@@ -35,4 +36,26 @@ export class AttemptRecord implements MeasuredReply {
 export function measuredOf(reply: MeasuredReply, records: readonly AttemptRecord[] = []): MeasuredReply {
   const { execDetailsV2Bytes: bytes } = reply;
   return (bytes && records.findLast((record) => record.reply?.execDetailsV2Bytes === bytes)) ?? reply;
+}
+
+/** Attributes of a request for events, spans and accounting. */
+export interface RequestPurpose {
+  /** Name of the public operation, such as `raw.get`. */
+  readonly operation?: string | undefined;
+  readonly storeId?: bigint | undefined;
+  readonly storeLabels?: ReadonlyMap<string, string> | undefined;
+  readonly regionId?: bigint | undefined;
+  /** The store to which it is forwarded. */
+  readonly forwardedHost?: string | undefined;
+  /** Its `request_source`. */
+  readonly source?: string | undefined;
+  /** The role of the replica that serves the read; absent for writes. */
+  readonly reader?: "leader" | "follower" | undefined;
+  readonly isStaleRead?: boolean | undefined;
+  /** Accumulates the timings of its operation. */
+  readonly times?: CallTimes | undefined;
+  /** Receives the attempt's record when it finishes. */
+  readonly records?: AttemptRecord[] | undefined;
+  /** Called when it leaves the queue. */
+  readonly onSent?: (() => void) | undefined;
 }

@@ -210,7 +210,7 @@ export const OWN: readonly KnownBug[] = [
     effect: "Commands that a store never answers make all of it unreachable for good",
     from: "7ffd39b",
     changes: [{
-      file: "src/rpc/batch/given_up.ts",
+      file: "src/rpc/batch/stream.ts",
       text: "const until = Math.min(deadlineAt, now + MAX_EXECUTION_MS) + GRACE_MS;",
       by: "const until = Infinity;",
     }],

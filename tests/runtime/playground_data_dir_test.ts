@@ -23,7 +23,7 @@ import { test } from "node:test";
 import { crc32 } from "node:zlib";
 import { type Client, codec, connect, Rpc } from "../../mod.ts";
 import { ManualClock, Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
-import { lockSocketFile } from "../../src/server/directory_lock.ts";
+import { lockSocketFile } from "../../src/server/data_directory.ts";
 import { WalFile } from "../../src/server/wal_file.ts";
 import { checkHistory, writeHistory } from "../compat/data_dir/history.ts";
 import { temporaryFiles, tikv } from "../helpers/command_line.ts";

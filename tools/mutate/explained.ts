@@ -69,7 +69,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "two ways to the same text, of which one is quicker for short keys",
-    file: "src/bytes/key_text.ts",
+    file: "src/bytes/key_table.ts",
     code: "return key.length <= SHORT_KEY_BYTES",
     change: "key.length <= SHORT_KEY_BYTES → key.length < SHORT_KEY_BYTES",
   },
@@ -184,7 +184,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "a region that has left the list only refers to another one",
-    file: "src/region/cache/list.ts",
+    file: "src/region/cache/cached.ts",
     code: "region.older = undefined;",
     change: "region.older = undefined; → nothing",
   },

@@ -5,11 +5,9 @@ import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { keyAfter, type KeyRange } from "../../bytes/key_range.ts";
 import type { Observer } from "../../observe/events.ts";
-import { HotRegions } from "./busy_regions.ts";
 import type { InvalidReason, PeerContext, Region } from "./region.ts";
 import type { BucketsMeta } from "./meta.ts";
 import { RegionIndex } from "./region_index.ts";
-import { RegionLru } from "./list.ts";
 
 export interface CachedRegionsOptions {
   readonly environment: Environment;
@@ -261,6 +259,100 @@ export class CachedRegions {
     }
   }
 }
+
+/** An intrusive LRU list of regions that tracks their total size. */
+export class RegionLru {
+  #newest: Region | undefined;
+  #oldest: Region | undefined;
+  #sizeBytes = 0;
+
+  get newest(): Region | undefined {
+    return this.#newest;
+  }
+
+  get oldest(): Region | undefined {
+    return this.#oldest;
+  }
+
+  get sizeBytes(): number {
+    return this.#sizeBytes;
+  }
+
+  add(region: Region): void {
+    this.#sizeBytes += region.sizeBytes;
+    this.#link(region);
+  }
+
+  remove(region: Region): void {
+    this.#sizeBytes -= region.sizeBytes;
+    this.#unlink(region);
+  }
+
+  has(region: Region): boolean {
+    return region === this.#newest || region.newer !== undefined;
+  }
+
+  /** Marks a region in the list as most recently used. */
+  touch(region: Region): void {
+    if (region === this.#newest) return;
+    this.#unlink(region);
+    this.#link(region);
+  }
+
+  clear(): void {
+    // Unlink each region, so that one still in use does not retain all the others.
+    while (this.#oldest !== undefined) this.remove(this.#oldest);
+  }
+
+  #link(region: Region): void {
+    const newest = this.#newest;
+    region.older = newest;
+    if (newest === undefined) this.#oldest = region;
+    else newest.newer = region;
+    this.#newest = region;
+  }
+
+  #unlink(region: Region): void {
+    const { newer, older } = region;
+    if (newer === undefined) this.#newest = older;
+    else newer.older = older;
+    if (older === undefined) this.#oldest = newer;
+    else older.newer = newer;
+    region.newer = undefined;
+    region.older = undefined;
+  }
+}
+
+/** Bounds the number of regions with a `HotState`, which takes more memory than the region itself. */
+export class HotRegions {
+  // A ring buffer: when it is full, a new region replaces the oldest.
+  readonly #regions: Region[] = [];
+  #next = 0;
+
+  /** Caches a context on its region, replacing any for the same store. */
+  keep(region: Region, context: PeerContext): void {
+    const { hot } = region;
+    if (hot !== undefined) {
+      const others = hot.contexts.filter(({ store }) => store !== context.store);
+      region.hot = { ...hot, contexts: [...others, context] };
+      return;
+    }
+    const oldest = this.#regions[this.#next];
+    if (oldest !== undefined) oldest.hot = undefined;
+    this.#regions[this.#next] = region;
+    this.#next = (this.#next + 1) % MAX_HOT_REGIONS;
+    region.hot = { start: region.start, end: region.end, contexts: [context] };
+  }
+
+  clear(): void {
+    for (const region of this.#regions) region.hot = undefined;
+    this.#regions.length = 0;
+    this.#next = 0;
+  }
+}
+
+// About 2 MB in total.
+const MAX_HOT_REGIONS = 2_048;
 
 // As in client-go's `gcRoundFunc`: 50 regions per second.
 const SWEEP_MS = 1_000;

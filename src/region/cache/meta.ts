@@ -2,6 +2,7 @@
 // The subset of PD that this layer uses, typed structurally so that tests can substitute it.
 
 import type { PdMeta } from "../../pd/metadata/meta.ts";
+import { type ErrorKind, TikvError } from "../../errors.ts";
 
 export type {
   PdPeer as PeerMeta,
@@ -25,3 +26,22 @@ export interface BucketsMeta {
   readonly version: bigint;
   readonly keys: readonly Uint8Array[];
 }
+
+/** Returns whether a failed region or store lookup is not retryable. */
+export function isFinalMetaError(error: unknown): boolean {
+  // Any other error class is a programming error.
+  return !TikvError.is(error) || FINAL.has(error.kind);
+}
+
+const FINAL: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
+  "closed",
+  "misuse",
+  "unsupported",
+  "protocol",
+  // Region boundaries that cannot be decoded will not decode on a retry either.
+  "codec",
+  "mixed-mode",
+  "keyspace-not-found",
+  "cluster-mismatch",
+  "tls",
+]);

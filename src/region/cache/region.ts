@@ -2,7 +2,6 @@
 
 import { compareBytes } from "../../bytes/compare.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
-import { type Compact, compact } from "./compact.ts";
 import type { BucketsMeta, PeerMeta, RegionMeta } from "./meta.ts";
 import { PackedRange } from "./packed_range.ts";
 import type { CachedStore, RegionPeer } from "./store.ts";
@@ -302,6 +301,14 @@ interface RareFields {
   readonly mustExpire: boolean;
   readonly reload: Reload;
   readonly isShadowed: boolean;
+}
+
+/** A u64, stored as a number if that is exact. Unlike a bigint, a small number needs no heap allocation. */
+export type Compact = number | bigint;
+
+/** Equal values give `===` results. `BigInt()` converts back. */
+export function compact(value: bigint): Compact {
+  return value <= Number.MAX_SAFE_INTEGER ? Number(value) : value;
 }
 
 const RARE_DEFAULTS: RareFields = {

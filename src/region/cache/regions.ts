@@ -9,9 +9,7 @@ import { isEmptyRange, keyAfter, type KeyRange } from "../../bytes/key_range.ts"
 import { TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
 import { CachedRegions, type CachedRegionsOptions } from "./cached.ts";
-import { MissBatch } from "./key_batch.ts";
-import type { BucketsMeta } from "./meta.ts";
-import { isFinalMetaError } from "./meta_error.ts";
+import { type BucketsMeta, isFinalMetaError } from "./meta.ts";
 import type { InvalidReason, PeerContext, Region } from "./region.ts";
 import type { LoadOptions, RegionLoader } from "./loader.ts";
 
@@ -372,6 +370,36 @@ function spreadPoints(keys: readonly Uint8Array[]): KeyRange[] {
     }
   }
   return points;
+}
+
+/**
+ * Coalesces concurrent cache misses into one PD request. Results go to the cache; a caller whose key is still
+ * missing afterwards loads it individually.
+ */
+export class MissBatch {
+  readonly #load: (keys: readonly Uint8Array[]) => Promise<void>;
+  #keys: Uint8Array[] = [];
+  #next: Promise<void> | undefined;
+
+  /** @param load never rejects; it is not called for a single key */
+  constructor(load: (keys: readonly Uint8Array[]) => Promise<void>) {
+    this.#load = load;
+  }
+
+  /** Adds a key to the current batch and resolves when the batch has been loaded. */
+  add(key: Uint8Array): Promise<void> {
+    this.#keys.push(key);
+    return this.#next ??= this.#flush();
+  }
+
+  async #flush(): Promise<void> {
+    // Yield, so that the other callers woken by the same response can add their keys.
+    await undefined;
+    const keys = this.#keys;
+    this.#keys = [];
+    this.#next = undefined;
+    if (keys.length > 1) await this.#load(keys);
+  }
 }
 
 // Regions per scan request, as client-go's `defaultRegionsPerBatch`.

@@ -8,8 +8,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { noObserver, type Observer } from "../../observe/events.ts";
 import type { Liveness } from "../../rpc/store/probe.ts";
-import type { MetaSource, StoreMeta } from "./meta.ts";
-import { isFinalMetaError } from "./meta_error.ts";
+import { isFinalMetaError, type MetaSource, type StoreMeta } from "./meta.ts";
 import { SlowScores } from "./slow_score.ts";
 import { CachedStore } from "./store.ts";
 

@@ -5,7 +5,7 @@ import type { Deadline } from "../../async/time/deadline.ts";
 import type { Encoding } from "../../bytes/chunks.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
-import type { RequestPurpose } from "./request_purpose.ts";
+import type { RequestPurpose } from "../attempt_record.ts";
 import type { BatchItem } from "./wire.ts";
 
 /** Notified when an entry settles. */
@@ -190,3 +190,180 @@ export class BatchEntry implements BatchItem, AbortListener {
 }
 
 function noop(): void {}
+
+/**
+ * In-flight entries by request ID, in a hash table with linear probing.
+ *
+ * V8 links a `Map`'s outgrown tables to their successors, which keeps deleted entries alive until a full GC.
+ * This table clears a slot on deletion.
+ */
+export class EntryTable {
+  #slots: (BatchEntry | undefined)[] = emptySlots(MIN_SLOTS);
+  #size = 0;
+
+  get size(): number {
+    return this.#size;
+  }
+
+  get(id: number): BatchEntry | undefined {
+    return this.#slots[this.#slotOf(id)];
+  }
+
+  /** The entry's ID must be absent. */
+  add(entry: BatchEntry): void {
+    if (++this.#size * 2 > this.#slots.length) this.#grow();
+    this.#slots[this.#slotOf(entry.id)] = entry;
+  }
+
+  delete(id: number): boolean {
+    const slots = this.#slots;
+    const mask = slots.length - 1;
+    let hole = this.#slotOf(id);
+    if (slots[hole] === undefined) return false;
+    this.#size--;
+    // Backward-shift deletion: move later entries into the hole, unless that would put them before their home
+    // slot.
+    for (let at = (hole + 1) & mask;; at = (at + 1) & mask) {
+      const entry = slots[at];
+      if (entry === undefined) break;
+      if (((at - homeOf(entry.id, mask)) & mask) < ((at - hole) & mask)) continue;
+      slots[hole] = entry;
+      hole = at;
+    }
+    slots[hole] = undefined;
+    return true;
+  }
+
+  /** Returns the entries in ID order. */
+  values(): BatchEntry[] {
+    return this.#slots.filter((entry) => entry !== undefined).sort((a, b) => a.id - b.id);
+  }
+
+  clear(): void {
+    this.#slots = emptySlots(MIN_SLOTS);
+    this.#size = 0;
+  }
+
+  /** Returns the slot that holds the ID, or the free slot where it belongs. */
+  #slotOf(id: number): number {
+    const slots = this.#slots;
+    const mask = slots.length - 1;
+    let at = homeOf(id, mask);
+    for (let entry = slots[at]; entry !== undefined && entry.id !== id; entry = slots[at]) {
+      at = (at + 1) & mask;
+    }
+    return at;
+  }
+
+  #grow(): void {
+    const before = this.#slots;
+    this.#slots = emptySlots(before.length * 2);
+    for (let at = 0; at < before.length; at++) {
+      const entry = before[at];
+      if (entry === undefined) continue;
+      this.#slots[this.#slotOf(entry.id)] = entry;
+      before[at] = undefined;
+    }
+  }
+}
+
+/** Fibonacci hashing. Sequential IDs would otherwise form one cluster, which every deletion would scan. */
+function homeOf(id: number, mask: number): number {
+  return Math.imul(id, 0x9e3779b9) >>> Math.clz32(mask);
+}
+
+function emptySlots(count: number): (BatchEntry | undefined)[] {
+  return new Array<BatchEntry | undefined>(count).fill(undefined);
+}
+
+/**
+ * A priority queue of unsent commands, FIFO within a priority. Settled entries are removed lazily, and
+ * compacted once they make up half of the queue.
+ */
+export class EntryQueue implements EntryHolder {
+  #entries: BatchEntry[] = [];
+  #head = 0;
+  #live = 0;
+  #bytes = 0;
+
+  /** Number of unsettled entries. */
+  get length(): number {
+    return this.#live;
+  }
+
+  /** Total size of the unsettled entries. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  push(entry: BatchEntry): void {
+    entry.holder = this;
+    this.#live++;
+    this.#bytes += entry.size;
+    const entries = this.#entries;
+    if (entry.priority > 0) {
+      let at = entries.length;
+      while (at > this.#head && (entries[at - 1] as BatchEntry).priority < entry.priority) at--;
+      if (at < entries.length) {
+        entries.splice(at, 0, entry);
+        return;
+      }
+    }
+    entries.push(entry);
+  }
+
+  peek(): BatchEntry | undefined {
+    const entries = this.#entries;
+    while (this.#head < entries.length) {
+      const entry = entries[this.#head] as BatchEntry;
+      if (!entry.isSettled) return entry;
+      this.#head++;
+    }
+    this.#reset();
+    return undefined;
+  }
+
+  /** Removes the entry that `peek()` returned. */
+  shift(): void {
+    const entry = this.#entries[this.#head] as BatchEntry;
+    this.#head++;
+    this.#live--;
+    this.#bytes -= entry.size;
+    if (this.#head === this.#entries.length) this.#reset();
+  }
+
+  abandon(entry: BatchEntry): void {
+    this.#live--;
+    this.#bytes -= entry.size;
+    const waiting = this.#entries.length - this.#head;
+    if (waiting < MIN_COMPACT || waiting < 2 * this.#live) return;
+    this.#entries = this.#entries.slice(this.#head).filter((other) => !other.isSettled);
+    this.#head = 0;
+  }
+
+  /** Returns the unsettled entries, in order. */
+  waiting(): BatchEntry[] {
+    return this.#entries.slice(this.#head).filter((entry) => !entry.isSettled);
+  }
+
+  /** Removes and returns the unsettled entries, in order. */
+  takeAll(): BatchEntry[] {
+    const waiting = this.waiting();
+    for (const entry of waiting) entry.holder = undefined;
+    this.#live = 0;
+    this.#bytes = 0;
+    this.#reset();
+    return waiting;
+  }
+
+  #reset(): void {
+    this.#entries = [];
+    this.#head = 0;
+  }
+}
+
+// Shorter queues are not compacted.
+const MIN_COMPACT = 64;
+
+/** Table sizes must be powers of two. */
+const MIN_SLOTS = 64;

@@ -6,12 +6,10 @@ import type { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC, type RpcError } from "../grpc_status.ts";
 import type { Metadata, Transport, WireStatus } from "../transport.ts";
 import { DeadlineWatch } from "../../async/time/deadline_watch.ts";
-import { BatchEntry, type EntryOwner, type EntryRequest } from "./entry.ts";
-import { EntryQueue } from "./entry_queue.ts";
+import { BatchEntry, type EntryOwner, EntryQueue, type EntryRequest } from "./entry.ts";
 import { BATCH_COMMANDS_PATH, BatchStream, type BatchStreamOwner, type InFlight } from "./stream.ts";
 import { BatchWait, type BatchWaitSettings } from "./wait.ts";
-import type { BatchResponses } from "./wire.ts";
-import { messageSize } from "./wire.ts";
+import { type BatchResponses, messageSize } from "./wire.ts";
 
 /** Limits of the batch streams to one store. */
 export interface LaneLimits {

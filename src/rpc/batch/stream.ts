@@ -7,12 +7,8 @@ import { Reader } from "../../bytes/reader.ts";
 import type { Writer } from "../../bytes/writer.ts";
 import { TikvError } from "../../errors.ts";
 import type { Endpoint, Metadata, Transport, WireStatus, WireStream } from "../transport.ts";
-import { deliver, deliverInSlices, PendingResponse, SLICE_BYTES } from "./delivery.ts";
-import type { BatchEntry, EntryHolder } from "./entry.ts";
-import { EntryTable } from "./entry_table.ts";
-import { AbandonedCommands } from "./given_up.ts";
+import { type BatchEntry, type EntryHolder, EntryTable } from "./entry.ts";
 import { LargeBatch } from "./large_batch.ts";
-import { returnBuffer, takeBuffer } from "./spare_buffers.ts";
 import { BatchResponses, writeBatchRequest } from "./wire.ts";
 
 export interface BatchStreamOwner {
@@ -252,3 +248,165 @@ export function sendMessage(wire: WireStream, message: Encoding): boolean {
     ? wire.sendChunks(message.list)
     : wire.send(flatten(message));
 }
+
+/** The position of an entry's response in a message. */
+export class PendingResponse {
+  readonly entry: BatchEntry;
+  readonly start: number;
+  readonly end: number;
+
+  constructor(entry: BatchEntry, { pos, end }: Reader) {
+    this.entry = entry;
+    this.start = pos;
+    this.end = end;
+  }
+}
+
+/** Approximate number of bytes decoded between yields. */
+const SLICE_BYTES = 256 * 1024;
+
+/**
+ * Lets the callers of each slice resume before the next one is decoded. Decoded all at once, the rows of a hundred
+ * scans survive a scavenge, and V8 then pretenures what refers to them. Only microtasks run in between.
+ */
+async function deliverInSlices(responses: readonly PendingResponse[], reader: Reader): Promise<void> {
+  let sliceStart = 0;
+  for (const { entry, start, end } of responses) {
+    if (start - sliceStart >= SLICE_BYTES) {
+      for (let step = 0; step < RESUME_STEPS; step++) await undefined;
+      sliceStart = start;
+    }
+    reader.pos = start;
+    reader.end = end;
+    deliver(entry, reader);
+  }
+}
+
+/** Decodes a `BatchCommandsResponse.Response` and settles its entry. */
+export function deliver(entry: BatchEntry, reader: Reader): void {
+  const expected = (entry.tag << 3 | BYTES) >>> 0;
+  let reply: unknown;
+  let hasReply = false;
+  const isEmpty = reader.pos === reader.end;
+  try {
+    while (reader.pos < reader.end) {
+      const tag = reader.tag();
+      if (tag !== expected) {
+        reader.skip(tag);
+        continue;
+      }
+      const { decodeFrom } = entry.command;
+      if (decodeFrom === undefined) {
+        const bytes = reader.bytes();
+        entry.replyBytes = bytes.length;
+        reply = entry.command.decode(bytes);
+      } else {
+        const outer = reader.enter();
+        entry.replyBytes = reader.end - reader.pos;
+        reply = decodeFrom(reader);
+        reader.leave(outer);
+      }
+      hasReply = true;
+    }
+  } catch (cause) {
+    entry.failCorrupt("the response cannot be decoded", cause);
+    return;
+  }
+  if (hasReply) entry.resolve(reply);
+  else if (isEmpty && entry.command.since !== undefined) entry.failUnsupported(entry.command.since);
+  else entry.failCorrupt("the response is empty or belongs to another command");
+}
+
+/**
+ * Tracks the IDs of sent commands that were cancelled or timed out, so that their responses are recognized.
+ * They count as in flight only while TiKV may still be executing them, because some never get a response,
+ * such as proposals in a Raft group without a quorum.
+ */
+export class AbandonedCommands {
+  // By ID, the time until which a command counts as in flight.
+  readonly #until = new Map<number, number>();
+  // IDs that no longer count as in flight, oldest first.
+  readonly #late = new Set<number>();
+  #nextAt = Infinity;
+
+  /** Number of commands that count as in flight. */
+  get count(): number {
+    return this.#until.size;
+  }
+
+  /** Number of commands without a response. */
+  get total(): number {
+    return this.#until.size + this.#late.size;
+  }
+
+  add(id: number, deadlineAt: number, now: number): void {
+    const until = Math.min(deadlineAt, now + MAX_EXECUTION_MS) + GRACE_MS;
+    this.#until.set(id, until);
+    this.#nextAt = Math.min(this.#nextAt, until);
+  }
+
+  /** Removes a command when its response arrives. Returns false if the ID is unknown. */
+  remove(id: number): boolean {
+    return this.#until.delete(id) || this.#late.delete(id);
+  }
+
+  /** Stops counting expired commands as in flight, and returns the next expiry time. */
+  expire(now: number): number {
+    if (now < this.#nextAt) return this.#nextAt;
+    this.#nextAt = Infinity;
+    for (const [id, until] of this.#until) {
+      if (until > now) {
+        this.#nextAt = Math.min(this.#nextAt, until);
+        continue;
+      }
+      this.#until.delete(id);
+      this.#late.add(id);
+    }
+    for (const id of this.#late) {
+      if (this.#late.size <= MAX_LATE) break;
+      this.#late.delete(id);
+    }
+    return this.#nextAt;
+  }
+
+  clear(): void {
+    this.#until.clear();
+    this.#late.clear();
+  }
+}
+
+// Allocating a large response costs more than filling it, so all batch streams of the process share a few buffers.
+
+const MAX_SPARES = 2;
+const MAX_SPARE_BYTES = 4 * 1024 * 1024;
+
+/** Sorted by size, descending. */
+const spares: ArrayBufferLike[] = [];
+
+/** Returns `size` bytes with arbitrary content. */
+export function takeBuffer(size: number): Uint8Array {
+  const index = spares.findLastIndex(({ byteLength }) => byteLength >= size);
+  const [spare] = index < 0 ? [] : spares.splice(index, 1);
+  return spare === undefined ? new Uint8Array(size) : new Uint8Array(spare, 0, size);
+}
+
+/** Returns a buffer from `takeBuffer()` to the pool. It must not be read afterwards. */
+export function returnBuffer({ buffer }: Uint8Array): void {
+  if (buffer.byteLength > MAX_SPARE_BYTES) return;
+  spares.push(buffer);
+  spares.sort((a, b) => b.byteLength - a.byteLength).splice(MAX_SPARES);
+}
+
+/**
+ * TiKV measures `max_execution_duration_ms` from the command's arrival, so it stops later than the client.
+ */
+const GRACE_MS = 100;
+/** Applies to commands without a deadline. */
+const MAX_EXECUTION_MS = 60_000;
+/** Responses to older commands are reported as unknown. */
+const MAX_LATE = 16_384;
+
+const BYTES = 2;
+
+/** Approximate number of microtasks between a scan's response and its caller. */
+const RESUME_STEPS = 24;

@@ -1,8 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // The descriptor type for store RPCs. `descriptors.ts` has one per RPC.
 
-import type { DescMessage, Message, MessageInitShape } from "@bufbuild/protobuf";
-import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import {
+  create,
+  type DescMessage,
+  fromBinary,
+  type Message,
+  type MessageInitShape,
+  toBinary,
+} from "@bufbuild/protobuf";
 import type { GenMessage } from "@bufbuild/protobuf/codegenv2";
 import type { Chunks } from "../../bytes/chunks.ts";
 import { copyBytes } from "../../bytes/concat.ts";

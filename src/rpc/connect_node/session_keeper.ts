@@ -2,7 +2,7 @@
 
 import type { Http2SessionManager } from "@connectrpc/connect-node";
 import { TikvError } from "../../errors.ts";
-import type { Http2Link } from "../http2/link.ts";
+import type { Http2Link } from "../http2/dial.ts";
 import type { ConnectionKeeper } from "../http2/transport.ts";
 
 type ManagedStream = Awaited<ReturnType<Http2SessionManager["request"]>>;

@@ -2,9 +2,17 @@
 
 import { createTransportOver, type Http2Transport, type Http2TransportOptions } from "../http2/transport.ts";
 import type { Transport } from "../transport.ts";
-import type { Dialer } from "./dialer.ts";
+import { type Channel, type Dialer, openChannel } from "./dialer.ts";
 import { exchangeOverStreams } from "./http1.ts";
-import { StreamDial } from "./stream_dial.ts";
+import { microtask } from "../../async/time/clock.ts";
+import { concatBytes } from "../../bytes/concat.ts";
+import { TikvError } from "../../errors.ts";
+import { ConnectionLost, lossOfError } from "../http2/connection_lost.ts";
+import { type Dialing, type DialListener, type DialPlan, H2_ERROR } from "../http2/connector.ts";
+import { closedByPeer, WAITING_FOR } from "../http2/dial.ts";
+import { describePeer } from "../http2/sniff.ts";
+import { Connection } from "./connection.ts";
+import { ProtocolViolation } from "./frames.ts";
 
 /**
  * Returns a value for the `transport` option of `connect()` that speaks HTTP/2 on the dialer's streams. It holds
@@ -26,3 +34,115 @@ export function createStreamTransport(dial: Dialer, options: Http2TransportOptio
     exchange: (plan, request) => exchangeOverStreams(dial, { plan, request }),
   }, options);
 }
+
+// Runs an HTTP/2 connection on a dialer's streams, from the dial to its end.
+
+/** One connection attempt, and then the I/O of the connection. */
+export class StreamDial implements Dialing {
+  readonly #plan: DialPlan;
+  readonly #listener: DialListener;
+  readonly #ending = new AbortController();
+  readonly #connection: Connection;
+  #stage: keyof typeof WAITING_FOR = "preparing";
+  #channel: Channel | undefined;
+  #isFlushing = false;
+  /** The first received bytes, to identify a peer that does not speak HTTP/2. */
+  #greeting: Uint8Array = new Uint8Array(0);
+
+  constructor(
+    dial: Dialer,
+    { plan, listener }: { readonly plan: DialPlan; readonly listener: DialListener },
+  ) {
+    this.#plan = plan;
+    this.#connection = new Connection(plan.limits.windowBytes, () => this.#flushSoon());
+    this.#listener = listener;
+    this.#connection.on("remoteSettings", () => this.#connected());
+    this.#run(dial).catch((error) => this.#fail(error));
+  }
+
+  cancel(): void {
+    this.#end(H2_ERROR.NO_ERROR);
+  }
+
+  describeStage(): string {
+    return WAITING_FOR[this.#stage];
+  }
+
+  async #run(dial: Dialer): Promise<void> {
+    const { signal } = this.#ending;
+    const target = await this.#plan.target();
+    const material = await this.#plan.tls?.();
+    if (signal.aborted) return;
+    this.#stage = "socket";
+    this.#plan.sockets.add({ once: (_, closed) => signal.addEventListener("abort", closed) });
+    const channel = await openChannel(dial, { target, material, protocol: "h2", signal });
+    if (signal.aborted) return;
+    this.#channel = channel;
+    this.#stage = "settings";
+    this.#flushSoon();
+    for (let chunk = await channel.read(); chunk !== undefined; chunk = await channel.read()) {
+      if (signal.aborted) return;
+      const room = GREETING_BYTES - this.#greeting.length;
+      if (room > 0) this.#greeting = concatBytes(this.#greeting, chunk.subarray(0, room));
+      this.#connection.receive(chunk);
+    }
+    throw closedByPeer();
+  }
+
+  #connected(): void {
+    if (this.#stage !== "settings") return;
+    this.#stage = "connected";
+    const h2 = this.#connection;
+    const destroy = (): void => this.#end(H2_ERROR.NO_ERROR);
+    this.#listener.connected({
+      h2,
+      link: { request: (headers) => h2.request(headers), noteRead: () => {}, destroy, isDestroyedSoon: true },
+      // `h2.destroyed` covers the channel too.
+      socket: { destroyed: false, destroy },
+    });
+  }
+
+  #flushSoon(): void {
+    const channel = this.#channel;
+    if (this.#isFlushing || channel === undefined) return;
+    this.#isFlushing = true;
+    microtask(() => void this.#flush(channel));
+  }
+
+  /** Keeps one write in flight. Unsent data stays in the streams, which propagates backpressure. */
+  async #flush(channel: Channel): Promise<void> {
+    try {
+      for (let bytes; !this.#ending.signal.aborted && (bytes = this.#connection.takeOutput());) {
+        await channel.write(bytes);
+      }
+      this.#isFlushing = false;
+    } catch (error) {
+      this.#fail(error);
+    }
+  }
+
+  #fail(error: unknown): void {
+    if (this.#stage === "over") return;
+    const isForeign = this.#stage === "settings" && this.#greeting.length > 0;
+    const finding = isForeign ? describePeer(this.#greeting) : undefined;
+    const loss = finding === undefined
+      ? lossOfError(error)
+      : new ConnectionLost(finding, { cause: new TikvError("protocol", finding, { cause: error }) });
+    this.#end(error instanceof ProtocolViolation ? error.errorCode : H2_ERROR.NO_ERROR);
+    this.#listener.lost(loss);
+  }
+
+  #end(code: number): void {
+    if (this.#stage === "over") return;
+    // A server opens no streams, so it has no use for a graceful GOAWAY.
+    const canSend = this.#stage === "connected" && code !== H2_ERROR.NO_ERROR;
+    this.#stage = "over";
+    this.#connection.destroy(code);
+    const goaway = canSend ? this.#connection.takeOutput() : undefined;
+    // Best effort: the connection closes whether or not the GOAWAY is delivered.
+    if (goaway !== undefined) this.#channel?.write(goaway).catch(() => {});
+    this.#ending.abort();
+  }
+}
+
+const GREETING_BYTES = 64;

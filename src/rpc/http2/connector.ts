@@ -7,7 +7,6 @@ import type { DialTarget } from "../../config/client_options.ts";
 import type { HeaderFields } from "../grpc_metadata.ts";
 import type { HttpReply, HttpRequest, Metadata } from "../transport.ts";
 import type { ConnectionLost } from "./connection_lost.ts";
-import type { SocketCount } from "./socket_count.ts";
 import type { PemMaterial, TlsSource } from "./tls.ts";
 
 /** Opens the connections of a transport. */
@@ -134,3 +133,31 @@ export const H2_ERROR = {
 
 /** The flag of the last DATA or HEADERS frame of a stream. */
 export const END_STREAM = 1;
+
+/** Counts open sockets, so that `close()` can wait for the last one and tests can detect leaks. */
+export class SocketCount {
+  #count = 0;
+  #waiting: (() => void)[] = [];
+
+  get count(): number {
+    return this.#count;
+  }
+
+  /** Counts the socket until it has closed. */
+  add(socket: { once(event: "close", listener: () => void): unknown }): void {
+    this.#count++;
+    socket.once("close", () => {
+      this.#count--;
+      if (this.#count > 0) return;
+      const waiting = this.#waiting;
+      this.#waiting = [];
+      for (const resolve of waiting) resolve();
+    });
+  }
+
+  /** Resolves when no socket is open. */
+  whenNone(): Promise<void> {
+    if (this.#count === 0) return Promise.resolve();
+    return new Promise((resolve) => this.#waiting.push(resolve));
+  }
+}

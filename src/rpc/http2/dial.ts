@@ -6,19 +6,18 @@
 // `session.socket` on "connect". Listeners stay attached for the socket's lifetime, because an unhandled
 // error event crashes the process (or, in Deno, spins the event loop).
 
-import type { ClientHttp2Session } from "node:http2";
+import type { ClientHttp2Session, SecureClientSessionOptions } from "node:http2";
 import type { Socket } from "node:net";
 import { isPromise } from "../../async/is_promise.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
 import { builtin, missingBuiltin } from "./builtin.ts";
-import { coalesceFrames } from "./coalesce.ts";
 import { codeOf, ConnectionLost, isNetworkCode, lossOfError } from "./connection_lost.ts";
-import type { Dialing, DialListener, DialPlan } from "./connector.ts";
-import type { Http2Link, LinkMaker } from "./link.ts";
+import { type Dialing, type DialListener, type DialPlan, H2_ERROR, type Http2Streams } from "./connector.ts";
 import { sniffPeer } from "./sniff.ts";
-import type { PemMaterial } from "./tls.ts";
-import { describeTlsFailure, describeValidity, tlsConnectOptions } from "./tls.ts";
+import { describeTlsFailure, describeValidity, type PemMaterial, tlsConnectOptions } from "./tls.ts";
+import { microtask } from "../../async/time/clock.ts";
+import { guardAgainstGoaway } from "./goaway_guard.ts";
 
 export interface SocketDialPlan extends DialPlan {
   readonly link: LinkMaker;
@@ -215,6 +214,45 @@ function lossOfLink(error: unknown): ConnectionLost {
 export function closedByPeer(): ConnectionLost {
   return new ConnectionLost("the peer closed the connection");
 }
+
+/**
+ * Deno's `node:http2` writes each frame to the socket separately, which costs a large message one system call per
+ * 16 KiB. After a full frame, this corks the socket until the frames that follow synchronously are queued too.
+ */
+function coalesceFrames(socket: Socket): void {
+  if (!("Deno" in globalThis)) return;
+  const write = socket.write.bind(socket) as (chunk: Uint8Array | string, ...rest: unknown[]) => boolean;
+  socket.write = (chunk: Uint8Array | string, ...rest: unknown[]): boolean => {
+    if (chunk.length >= FULL_FRAME_BYTES && socket.writableCorked === 0) {
+      socket.cork();
+      microtask(() => socket.uncork());
+    }
+    return write(chunk, ...rest);
+  };
+}
+
+/** An HTTP/2 implementation bound to one socket: `node:http2` or a library on top of it. */
+export interface Http2Link extends Http2Streams {
+  readonly session: ClientHttp2Session | Promise<ClientHttp2Session>;
+}
+
+/** Starts HTTP/2 on the socket that `options.createConnection` returns. */
+export type LinkMaker = (authority: string, options: SecureClientSessionOptions) => Http2Link;
+
+/** Links through `node:http2`. */
+export function linkOfRuntime(authority: string, options: SecureClientSessionOptions): Http2Link {
+  const session = builtin("node:http2").connect(authority, options);
+  guardAgainstGoaway(session);
+  return {
+    session,
+    request: (headers) => session.request(headers),
+    noteRead: () => {},
+    // Without an error, streams in Node and Deno end silently and their callers hang.
+    destroy: (loss) => session.destroy(loss, H2_ERROR.CANCEL),
+  };
+}
+
+const FULL_FRAME_BYTES = 16_384;
 
 /** The default of 10 MB resets streams with ENHANCE_YOUR_CALM under load. */
 const SESSION_MEMORY_MB = 4096;

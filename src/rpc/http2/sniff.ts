@@ -5,7 +5,7 @@
 import type { Clock } from "../../async/time/clock.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import { builtin } from "./builtin.ts";
-import type { SocketCount } from "./socket_count.ts";
+import type { SocketCount } from "./connector.ts";
 import { type PemMaterial, tlsConnectOptions } from "./tls.ts";
 
 /**

@@ -24,13 +24,11 @@ import type {
 import { parseAddress } from "./address.ts";
 import { type CallPlan, Http2Call } from "./call.ts";
 import { ConnectionLost } from "./connection_lost.ts";
-import type { Connector, SessionLimits } from "./connector.ts";
-import { dial } from "./dial.ts";
+import { type Connector, type SessionLimits, SocketCount } from "./connector.ts";
+import { dial, type LinkMaker, linkOfRuntime } from "./dial.ts";
 import { callHttp, exchangeOverSocket } from "./http1_call.ts";
 import { Lane } from "./lane.ts";
-import { type LinkMaker, linkOfRuntime } from "./link.ts";
 import type { SessionPlan, SessionState } from "./session.ts";
-import { SocketCount } from "./socket_count.ts";
 import { type TlsOptions, type TlsSource, tlsSourceOf } from "./tls.ts";
 
 /** Resolves an advertised address to an endpoint. Called for each dial. */

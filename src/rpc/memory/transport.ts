@@ -1,14 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { checkNames, namesOf } from "../../config/checks.ts";
-import type { Environment } from "../../async/time/clock.ts";
+import { type Clock, type Environment, microtask } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC } from "../grpc_status.ts";
-import type { CallLink } from "./call.ts";
-import { MemoryCall } from "./call.ts";
-import { DeliveryScheduler } from "./turns.ts";
+import { type CallLink, MemoryCall } from "./call.ts";
 import { HTTP_STATUS, type Listener, type Service } from "../server.ts";
 import type {
   ConnectionId,
@@ -289,6 +287,36 @@ function wrongCount(status: WireStatus, received: number): WireStatus {
 function closedError(): TikvError {
   return new TikvError("closed", "Cannot call: the transport is closed");
 }
+
+/**
+ * Schedules in-memory deliveries as microtasks, which are fast and, on a simulated clock, deterministic. A
+ * request loop would then starve timers, so on the system clock it yields to the event loop every few
+ * milliseconds.
+ */
+export class DeliveryScheduler {
+  readonly #clock: Clock;
+  #yieldedAt: number;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+    this.#yieldedAt = clock.now();
+  }
+
+  defer(deliver: () => void): void {
+    const clock = this.#clock;
+    if (clock.turn === undefined || clock.now() - this.#yieldedAt < YIELD_INTERVAL_MS) {
+      microtask(deliver);
+      return;
+    }
+    clock.turn(() => {
+      this.#yieldedAt = clock.now();
+      deliver();
+    });
+  }
+}
+
+/** Below the usual timer jitter. */
+const YIELD_INTERVAL_MS = 4;
 
 const NETWORK_NAMES = namesOf<MemoryNetworkOptions>({
   latencyMs: true,

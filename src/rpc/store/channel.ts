@@ -2,7 +2,7 @@
 
 import { Deadline } from "../../async/time/deadline.ts";
 import type { Encoding } from "../../bytes/chunks.ts";
-import { TikvError } from "../../errors.ts";
+import { kindOf, TikvError } from "../../errors.ts";
 import type { BatchEntry } from "../batch/entry.ts";
 import {
   BatchLanes,
@@ -11,15 +11,23 @@ import {
   MAX_BATCH_BYTES,
   type UnexplainedEnd,
 } from "../batch/lane.ts";
-import type { BatchResponses, HealthFeedback } from "../batch/wire.ts";
-import type { RequestPurpose } from "../batch/request_purpose.ts";
-import { messageSize, readHealthFeedback, wholeMessage } from "../batch/wire.ts";
+import {
+  type BatchResponses,
+  type HealthFeedback,
+  messageSize,
+  readHealthFeedback,
+  wholeMessage,
+} from "../batch/wire.ts";
+import { AttemptRecord, type RequestPurpose, type RpcEvent } from "../attempt_record.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import * as COMMANDS from "../commands/descriptors.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { Transport } from "../transport.ts";
-import { isRecorded, recordAttempt, type Recorders } from "./ended_request.ts";
 import { HungRequests, type PendingRequest } from "./hung_requests.ts";
+import type { Clock } from "../../async/time/clock.ts";
+import type { DialTimes } from "../../observe/dial_times.ts";
+import type { Observer } from "../../observe/events.ts";
+import { type MeasuredReply, readCostOf, storeMsOf } from "../commands/exec_details.ts";
 
 /** The dependencies shared by all channels of a client. */
 export interface ChannelShared extends Recorders {
@@ -388,6 +396,84 @@ export class StoreChannel implements LanesOwner {
     this.#shared.observer?.({ type: "warning", message, ...(cause === undefined ? {} : { cause }) });
   }
 }
+
+export interface FinishedAttempt {
+  readonly command: Descriptor<unknown, unknown>;
+  readonly address: string;
+  readonly plain: unknown;
+  readonly purpose: RequestPurpose | undefined;
+  readonly startedAt: number;
+  /** Absent if it was never sent. */
+  readonly sentAt: number | undefined;
+  readonly sentBytes: number;
+  readonly answerBytes: number;
+  readonly isError: boolean;
+  readonly isBatched: boolean;
+  /** The response or the error. */
+  readonly outcome: unknown;
+}
+
+/** The consumers of records that all requests of a client share. */
+export interface Recorders {
+  readonly clock: Clock;
+  /** Absent if no observer is configured, so that no events are built. */
+  readonly observer: Observer | undefined;
+  /** Dial intervals, for attributing connect time to requests. */
+  readonly dials?: DialTimes | undefined;
+  /** The client's zone label. */
+  readonly zone?: string | undefined;
+}
+
+/** Whether anything consumes the record of a request. */
+export function isRecorded({ observer }: Recorders, purpose: RequestPurpose | undefined): boolean {
+  return observer !== undefined || purpose?.times !== undefined || purpose?.records !== undefined;
+}
+
+/** Creates the record of an attempt and passes it to its consumers. */
+function recordAttempt(end: FinishedAttempt, recorders: Recorders): void {
+  const { address, startedAt, purpose, isError, outcome } = end;
+  const now = recorders.clock.now();
+  const event = eventOf(end, { now, zone: recorders.zone });
+  purpose?.records?.push(new AttemptRecord(event, isError ? undefined : outcome as MeasuredReply));
+  purpose?.times?.addRequest({ ...event, connectMs: recorders.dials?.within(address, startedAt, now) });
+  recorders.observer?.(event);
+}
+
+function eventOf(
+  end: FinishedAttempt,
+  { now, zone }: { readonly now: number; readonly zone: string | undefined },
+): RpcEvent {
+  const { command, address, purpose = NO_PURPOSE, startedAt, sentAt = now, isError, outcome } = end;
+  const storeZone = purpose.storeLabels?.get("zone");
+  const { operation, storeId, regionId, forwardedHost, source, reader, isStaleRead } = purpose;
+  const readKeys = isError ? undefined : command.quirks.keysRead?.(outcome);
+  return {
+    type: "rpc",
+    method: command.name,
+    address,
+    peer: "store",
+    durationMs: now - startedAt,
+    isError,
+    error: isError ? kindOf(outcome) : undefined,
+    operation,
+    storeId,
+    regionId,
+    queueMs: sentAt - startedAt,
+    storeMs: isError ? undefined : storeMsOf(outcome),
+    sentBytes: end.sentBytes,
+    answerBytes: end.answerBytes,
+    forwardedTo: forwardedHost,
+    source,
+    reader,
+    isStaleRead,
+    isBatched: end.isBatched,
+    isSameZone: zone === undefined || storeZone === undefined ? undefined : zone === storeZone,
+    ...(end.plain === undefined ? undefined : command.quirks.entrySizes?.(end.plain)),
+    ...(readKeys === undefined ? undefined : { readKeys, ...readCostOf(outcome as MeasuredReply) }),
+  };
+}
+
+const NO_PURPOSE: RequestPurpose = {};
 
 /** Unary calls per connection before the next is used. Servers often limit concurrent streams to 100. */
 const FULL_UNARY_LANE = 100;

@@ -12,14 +12,17 @@ import { GRPC, RpcError } from "../grpc_status.ts";
 import type { BatchWaitSettings } from "../batch/wait.ts";
 import type { HealthFeedback } from "../batch/wire.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
-import type { RequestPurpose } from "../batch/request_purpose.ts";
+import type { RequestPurpose } from "../attempt_record.ts";
 import { intercept, type InterceptedCall, type Interceptor } from "../interceptor.ts";
-import { type ChannelRequest, type ChannelShared, type ChannelStats, StoreChannel } from "./channel.ts";
-import { isRecorded } from "./ended_request.ts";
+import {
+  type ChannelRequest,
+  type ChannelShared,
+  type ChannelStats,
+  isRecorded,
+  StoreChannel,
+} from "./channel.ts";
 import { type Liveness, probeStore } from "./probe.ts";
-import { assertReached, type ClusterTime } from "./preflight.ts";
-import { TtlChecks } from "./ttl_checks.ts";
-import { type Replicas, versionError } from "./version_check.ts";
+import { assertReached, type ClusterTime, type Replicas, TtlChecks, versionError } from "./preflight.ts";
 import type { Transport } from "../transport.ts";
 
 /** See the client options of the same names. */

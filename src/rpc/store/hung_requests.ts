@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { ClientEvent } from "../../observe/events.ts";
-import type { RequestPurpose } from "../batch/request_purpose.ts";
+import type { RequestPurpose } from "../attempt_record.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 
 export interface PendingRequest {

@@ -8,6 +8,12 @@ import type { Deadline } from "../../async/time/deadline.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
+import { EMPTY } from "../../bytes/concat.ts";
+import * as COMMANDS from "../commands/descriptors.ts";
+import type { ReplyOf } from "../commands/table.ts";
+import { encodeRegionContext } from "../commands/context.ts";
+import type { ChannelRequest } from "./channel.ts";
+import { type Capability, requirement, supports } from "../server_version.ts";
 
 /** The timestamp oracle. */
 export interface ClusterTime {
@@ -46,3 +52,101 @@ export async function assertReached(
   const seen = `it has a timestamp more than ${aheadMs} ms ahead of the cluster, whose newest is ${now}`;
   throw fail("misuse", `${seen}; such a request crashes TiKV`);
 }
+
+type Send = (address: string, request: ChannelRequest) => Promise<unknown>;
+
+/**
+ * Checks that a store has TTL enabled before its first RawGetKeyTTL, which crashes a plain API V1 store
+ * (`commands/guards.ts`). V1 and V1TTL requests are identical, so a client misconfigured as "v1ttl" otherwise
+ * works normally.
+ *
+ * The check is a RawPut with a TTL, which plain stores reject before any other validation (`raw_put` in
+ * TiKV's `src/storage/mod.rs` at 8e964719). It targets the nonexistent region 0, so other stores return a
+ * region error and write nothing.
+ */
+export class TtlChecks {
+  readonly #send: Send;
+  /** Addresses of the stores known to have TTL enabled. */
+  readonly #passed = new Set<string>();
+
+  constructor(send: Send) {
+    this.#send = send;
+  }
+
+  /** Rejects if the request's target store has TTL disabled. */
+  async before(address: string, { command, deadline, forwardedHost }: ChannelRequest): Promise<void> {
+    const target = forwardedHost ?? address;
+    if (this.#passed.has(target)) return;
+    const reply = await this.#send(address, {
+      command: COMMANDS.RawPut,
+      context: NO_REGION,
+      body: COMMANDS.RawPut.encode({ key: Uint8Array.of(0), value: EMPTY, ttl: 1n }),
+      deadline,
+      priority: 0,
+      forwardedHost,
+    }) as ReplyOf<"RawPut">;
+    if (reply.error !== "") throw ttlDisabledError(command.name, target, reply.error);
+    this.#passed.add(target);
+  }
+}
+
+function ttlDisabledError(method: string, address: string, text: string): RpcError {
+  const message = `Cannot send ${method}: "apiVersion" is "v1ttl", ` +
+    `but the store at ${address} has TTL disabled ("${text}") and would crash; set "storage.enable-ttl" there`;
+  return new RpcError("unsupported", message, {
+    code: GRPC.FAILED_PRECONDITION,
+    origin: "caller",
+    isMaybeExecuted: false,
+    context: { method, address },
+  });
+}
+
+// Rejects requests that a store is too old for; see `capabilities.ts`.
+
+/** A store and the TiKV version that PD reports for it. */
+export interface VersionedStore {
+  readonly address: string;
+  readonly id?: bigint | undefined;
+  readonly version?: string | undefined;
+}
+
+export interface Replicas {
+  readonly peers: readonly { readonly store: VersionedStore }[];
+}
+
+/** Whether every replica has the capability, so that a request may follow the leader to any of them. */
+export function allSupport({ peers }: Replicas, capability: Capability): boolean {
+  return peers.every(({ store }) => supports(store.version, capability));
+}
+
+/** Returns the error for a request that one of the stores involved is too old for. */
+export function versionError(
+  method: string,
+  capability: Capability,
+  { store, region, isForwarded }: {
+    readonly store: VersionedStore;
+    readonly region: Replicas | undefined;
+    readonly isForwarded: boolean;
+  },
+): RpcError | undefined {
+  const replicas = capability.scope === "replicas" || isForwarded ? region?.peers ?? [] : [];
+  const old = [store, ...replicas.map((peer) => peer.store)]
+    .find(({ version }) => !supports(version, capability));
+  if (old === undefined) return undefined;
+  const { id, address, version } = old;
+  const message = requirement(capability, { node: `store ${id ?? address}`, version });
+  return new RpcError("unsupported", message, {
+    code: GRPC.UNIMPLEMENTED,
+    origin: "caller",
+    isMaybeExecuted: false,
+    context: { method, address, ...id === undefined ? {} : { storeId: id } },
+  });
+}
+
+const NO_REGION = encodeRegionContext({
+  regionId: 0n,
+  confVer: 0n,
+  version: 0n,
+  peer: { id: 0n, storeId: 0n, role: "voter" },
+  apiVersion: 0,
+});

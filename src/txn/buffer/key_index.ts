@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { IntList, KeyList } from "./arena.ts";
-import { contentOf } from "../../bytes/key_text.ts";
+import { contentOf } from "../../bytes/key_table.ts";
 import { sortKeys } from "./key_sort.ts";
 
 /**

@@ -16,7 +16,7 @@ import { REGION_ROLLBACK } from "../../rpc/capabilities.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { BodyOf, ReplyOf } from "../../rpc/commands/table.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
-import { allSupport } from "../../rpc/store/version_check.ts";
+import { allSupport } from "../../rpc/store/preflight.ts";
 import { MAX_TS } from "../timestamps.ts";
 import { keyErrorOf } from "./key_error.ts";
 import { isPessimisticLock } from "./lock.ts";

@@ -3,10 +3,12 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { DescField, DescMessage, DescMethod } from "@bufbuild/protobuf";
 import {
   create,
   createRegistry,
+  type DescField,
+  type DescMessage,
+  type DescMethod,
   fromBinary,
   fromJson,
   ScalarType,

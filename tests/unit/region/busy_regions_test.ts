@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import { HotRegions } from "../../../src/region/cache/busy_regions.ts";
+import { HotRegions } from "../../../src/region/cache/cached.ts";
 import { type PeerContext, peerOf, Region } from "../../../src/region/cache/region.ts";
 import { CachedStore } from "../../../src/region/cache/store.ts";
 import { bytes, peerMeta, regionMeta } from "../../helpers/region_world.ts";

@@ -7,7 +7,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { BatchCommandsResponseSchema } from "../../../../gen/tikvpb_pb.ts";
 import { Deadline } from "../../../../src/async/time/deadline.ts";
 import { BatchLanes } from "../../../../src/rpc/batch/lane.ts";
-import { returnBuffer, takeBuffer } from "../../../../src/rpc/batch/spare_buffers.ts";
+import { returnBuffer, takeBuffer } from "../../../../src/rpc/batch/stream.ts";
 import { COMMANDS } from "../../../../src/rpc/commands/table.ts";
 import type { StreamHandlers } from "../../../../src/rpc/transport.ts";
 import { ManualClock } from "../../../../src/testing/mod.ts";

@@ -2,8 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { BatchEntry } from "../../../../src/rpc/batch/entry.ts";
-import { EntryTable } from "../../../../src/rpc/batch/entry_table.ts";
+import { type BatchEntry, EntryTable } from "../../../../src/rpc/batch/entry.ts";
 import { SeededRandom } from "../../../../src/testing/mod.ts";
 
 function entryOf(id: number): BatchEntry {
