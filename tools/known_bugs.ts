@@ -11,15 +11,15 @@ import { parseJunit } from "./gate/junit.ts";
 import { CACHE_DIR, ROOT } from "./runtimes.ts";
 
 const SOURCES = ["mod.ts", "src", "gen", "cli", "tests", "tools"];
-const LIMIT_MS = 180_000;
+const TEST_TIMEOUT_MS = 180_000;
 
 /** Whether a test detected a bug. */
-type Verdict =
+type BugResult =
   | { readonly isCaught: true; readonly test: string }
   | { readonly isCaught: false; readonly reason: string };
 
 /** Applies a bug's patch to the copy, runs its test, and reverts the patch. */
-async function judge(bug: KnownBug, folder: string): Promise<Verdict> {
+async function checkBug(bug: KnownBug, folder: string): Promise<BugResult> {
   const sources = new Map<string, string>();
   try {
     for (const change of bug.changes) {
@@ -37,7 +37,7 @@ async function judge(bug: KnownBug, folder: string): Promise<Verdict> {
 async function runTest(
   { name, caughtBy: { file, filter, seed, failure } }: KnownBug,
   folder: string,
-): Promise<Verdict> {
+): Promise<BugResult> {
   const report = join(folder, `${name}.xml`);
   const output = await new Deno.Command(Deno.execPath(), {
     args: [
@@ -56,7 +56,7 @@ async function runTest(
       ...(seed === undefined ? {} : { TIKV_SEED: String(seed), TIKV_SEEDS: "" }),
     },
     stdin: "null",
-    signal: AbortSignal.timeout(LIMIT_MS),
+    signal: AbortSignal.timeout(TEST_TIMEOUT_MS),
   }).output();
   const results = parseJunit(await readFile(report, "utf8").catch(() => ""));
   const failed = results.filter(({ status }) => status === "failed");
@@ -72,7 +72,7 @@ async function runTest(
   const seen = output.success ? "" : `: ${new TextDecoder().decode(output.stderr).trim()}`;
   const reason = output.signal === null
     ? `no test has ended${seen}`
-    : `its test ran for ${LIMIT_MS / 1_000} s`;
+    : `its test ran for ${TEST_TIMEOUT_MS / 1_000} s`;
   return { isCaught: false, reason };
 }
 
@@ -82,7 +82,7 @@ function summaryOf(message: string): string {
 }
 
 /** Checks the bugs concurrently and prints each result. Returns how many were caught. */
-export async function judgeAll(bugs: readonly KnownBug[], jobs: number): Promise<number> {
+export async function checkBugs(bugs: readonly KnownBug[], jobs: number): Promise<number> {
   const parent = join(CACHE_DIR, "known-bugs");
   await mkdir(parent, { recursive: true });
   const rest = [...bugs];
@@ -93,13 +93,13 @@ export async function judgeAll(bugs: readonly KnownBug[], jobs: number): Promise
       for (const source of SOURCES) await cp(join(ROOT, source), join(folder, source), { recursive: true });
       for (let bug = rest.shift(); bug !== undefined; bug = rest.shift()) {
         const start = Date.now();
-        const verdict = await judge(bug, folder);
+        const result = await checkBug(bug, folder);
         const seconds = ((Date.now() - start) / 1_000).toFixed(1);
-        if (verdict.isCaught) {
+        if (result.isCaught) {
           caught++;
-          console.log(`caught ${bug.name} (${seconds} s)\n  by ${bug.caughtBy.file}: ${verdict.test}`);
+          console.log(`caught ${bug.name} (${seconds} s)\n  by ${bug.caughtBy.file}: ${result.test}`);
         } else {
-          console.log(`MISSED ${bug.name} (${seconds} s): ${verdict.reason}\n  ${bug.effect}`);
+          console.log(`MISSED ${bug.name} (${seconds} s): ${result.reason}\n  ${bug.effect}`);
         }
       }
     } finally {
@@ -126,7 +126,7 @@ async function main(): Promise<number> {
     return 2;
   }
   const bugs = KNOWN_BUGS.filter(({ name }) => only?.includes(name) ?? true);
-  const caught = await judgeAll(bugs, Number(values.jobs));
+  const caught = await checkBugs(bugs, Number(values.jobs));
   console.log(`\n${caught} of ${bugs.length} caught`);
   return caught === bugs.length ? 0 : 1;
 }

@@ -11,10 +11,10 @@ import { CACHE_DIR, ROOT } from "./runtimes.ts";
 import process from "node:process";
 
 /** The first build compiles kvproto, which takes minutes on two cores. */
-const BUILD_LIMIT_MS = 15 * 60_000;
+const GO_BUILD_TIMEOUT_MS = 15 * 60_000;
 
 /** A built executable, or the reason why it is unavailable. */
-export type GoProgram =
+export type NativeProgram =
   | { readonly state: "built"; readonly path: string }
   | { readonly state: "absent"; readonly reason: string };
 
@@ -25,7 +25,7 @@ export type GoProgram =
 export async function goProgram(
   folder: string,
   args: readonly string[] = ["-ldflags=-s", "."],
-): Promise<GoProgram> {
+): Promise<NativeProgram> {
   const version = await runGo(["version"], ROOT).catch(() => undefined);
   if (version === undefined) return { state: "absent", reason: "Go is not installed" };
   const source = join(ROOT, folder);
@@ -56,7 +56,7 @@ async function build(source: string, path: string, args: readonly string[]): Pro
 }
 
 async function runGo(args: readonly string[], cwd: string): Promise<string> {
-  const { stdout } = await promisify(execFile)("go", [...args], { cwd, timeout: BUILD_LIMIT_MS });
+  const { stdout } = await promisify(execFile)("go", [...args], { cwd, timeout: GO_BUILD_TIMEOUT_MS });
   return stdout.trim();
 }
 
@@ -64,7 +64,7 @@ async function runGo(args: readonly string[], cwd: string): Promise<string> {
 const CARGO_TIMEOUT_MS = 60 * 60_000;
 
 /** Builds the crate `name` in a project folder. `absent` if Rust is not installed. */
-export async function rustProgram(folder: string, name: string): Promise<GoProgram> {
+export async function rustProgram(folder: string, name: string): Promise<NativeProgram> {
   const cwd = join(CACHE_DIR, "..", folder);
   const target = join(CACHE_DIR, "rust", basename(folder));
   const run = promisify(execFile);

@@ -3,7 +3,7 @@
 
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { type GoProgram, goProgram } from "../../tools/native_programs.ts";
+import { goProgram, type NativeProgram } from "../../tools/native_programs.ts";
 import type { TxnRecord } from "../simulation/history.ts";
 import type { Look } from "../simulation/appends.ts";
 import { Judge } from "./checker.ts";
@@ -42,7 +42,7 @@ export class Elle extends Judge<unknown, ListVerdict> {
 }
 
 /** Builds it where Go and a C compiler are: it can draw what it finds, with a library in C. */
-export async function elleProgram(): Promise<GoProgram> {
+export async function elleProgram(): Promise<NativeProgram> {
   const { stdout } = await promisify(execFile)("go", ["env", "CGO_ENABLED"]).catch(() => ({ stdout: "" }));
   if (stdout.trim() === "0") return { state: "absent", reason: "there is no C compiler for Go" };
   return await goProgram("tests/checkers/elle");

@@ -101,13 +101,17 @@ export class Consumer implements AsyncDisposable {
   }
 
   /** Runs a program, and asserts that its output matches `end`. */
-  async runs(runtime: RuntimeName, program: string = "main.ts", end: RegExp = /^done$/m): Promise<void> {
+  async assertRuns(
+    runtime: RuntimeName,
+    program: string = "main.ts",
+    end: RegExp = /^done$/m,
+  ): Promise<void> {
     const args = [...SCRIPT_ARGUMENTS[runtime], program];
     assert.match(await run(await runtimeBinary(runtime), args, this.folder), end);
   }
 
   /** Type-checks the programs and the package's declarations. */
-  async typechecks(options: Readonly<Record<string, unknown>>): Promise<void> {
+  async assertTypeChecks(options: Readonly<Record<string, unknown>>): Promise<void> {
     tools ??= toolFolder();
     const compilerOptions = {
       target: "es2022",
@@ -130,16 +134,16 @@ export class Consumer implements AsyncDisposable {
 }
 
 /** Copies the working tree, including uncommitted changes, into a new Git repository. Returns its URL. */
-export async function cloneOf(checkout: string, folder: string): Promise<string> {
+export async function snapshotRepository(checkout: string, folder: string): Promise<string> {
   const list = await run("git", ["ls-files", "-z", "--cached", "--others", "--exclude-standard"], checkout);
   for (const file of list.split("\0").filter((name) => name !== "")) {
     await mkdir(dirname(join(folder, file)), { recursive: true });
     // A deleted file is listed until its deletion is staged.
     await cp(join(checkout, file), join(folder, file)).catch((error) => assert.equal(error.code, "ENOENT"));
   }
-  const who = ["-c", "user.name=test", "-c", "user.email=test@localhost"];
+  const identity = ["-c", "user.name=test", "-c", "user.email=test@localhost"];
   await run("git", ["init", "--quiet", "--initial-branch=main"], folder);
   await run("git", ["add", "--all"], folder);
-  await run("git", [...who, "commit", "--quiet", "--message", "all"], folder);
+  await run("git", [...identity, "commit", "--quiet", "--message", "all"], folder);
   return `git+file://${folder}`;
 }

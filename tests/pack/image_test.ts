@@ -21,17 +21,17 @@ test("the serve-kv image installs the package, becomes healthy, and exits cleanl
   const step = (name: string): string =>
     (new RegExp(`^${name} (.*)$`, "m").exec(file)?.[1] ?? "").replaceAll("/tmp/", `${folder}/`)
       .replaceAll("4512", port);
-  const wordsOf = (text: string): string[] => JSON.parse(text.slice(text.indexOf("[")));
+  const execForm = (text: string): string[] => JSON.parse(text.slice(text.indexOf("[")));
   await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   const tool = await containerToolWith(step("FROM"));
   const name = basename(folder).toLowerCase();
-  const { build, start, inside }: Steps = tool === undefined
-    ? { build: ["sh", "-c", step("RUN")], start: wordsOf(step("ENTRYPOINT")), inside: [] }
+  const { build, start, execPrefix }: ImageCommands = tool === undefined
+    ? { build: ["sh", "-c", step("RUN")], start: execForm(step("ENTRYPOINT")), execPrefix: [] }
     : {
       build: [tool, "build", "--network=host", "--file=tools/Dockerfile", `--tag=${name}`, folder],
       start: [tool, "run", "--rm", "--init", "--read-only", "--network=host", `--name=${name}`]
         .concat("--env=DENO_KV_ACCESS_TOKEN", "--env=TIKV_PD_ADDRS", name),
-      inside: [tool, "exec", name],
+      execPrefix: [tool, "exec", name],
     };
   const env = {
     DENO_KV_ACCESS_TOKEN: "a-long-secret",
@@ -51,7 +51,7 @@ test("the serve-kv image installs the package, becomes healthy, and exits cleanl
   try {
     await pack(folder);
     assert.equal(await run(build), 0);
-    const health = [...inside, ...wordsOf(step("HEALTHCHECK"))];
+    const health = [...execPrefix, ...execForm(step("HEALTHCHECK"))];
     assert.notEqual(await run(health), 0);
     // Listen on loopback only.
     const [program = "", ...args] = [...start, "--host=127.0.0.1", `--port=${port}`];
@@ -60,13 +60,13 @@ test("the serve-kv image installs the package, becomes healthy, and exits cleanl
       stdio: "ignore",
       timeout: 60_000,
     });
-    const ended = new Promise((resolve) => server.once("exit", resolve));
+    const exited = new Promise((resolve) => server.once("exit", resolve));
     try {
       await until(async () => await run(health) === 0, "the server is healthy", 30_000);
     } finally {
       Deno.kill(server.pid ?? 0, "SIGTERM");
     }
-    assert.equal(await ended, 0);
+    assert.equal(await exited, 0);
   } finally {
     if (tool !== undefined) await run([tool, "image", "rm", "--force", name]);
     await rm(folder, { recursive: true, force: true });
@@ -74,11 +74,11 @@ test("the serve-kv image installs the package, becomes healthy, and exits cleanl
 });
 
 /** Command lines. */
-interface Steps {
+interface ImageCommands {
   readonly build: readonly string[];
   readonly start: readonly string[];
   /** The prefix that runs a command inside the container. */
-  readonly inside: readonly string[];
+  readonly execPrefix: readonly string[];
 }
 
 /** Returns a container tool that already has the image, so that nothing is pulled. */

@@ -12,7 +12,7 @@ import { markdownExamples } from "../../tools/docs/examples.ts";
 import { pack } from "../../tools/pack/pack.ts";
 import { runtimeBinary } from "../../tools/runtimes.ts";
 import { assertBundleWithin, PROGRAMS } from "../edge/bundle_limits.ts";
-import { cloneOf, Consumer, run, runTool } from "./consumer.ts";
+import { Consumer, run, runTool, snapshotRepository } from "./consumer.ts";
 
 const CHECKOUT: string = join(import.meta.dirname ?? ".", "..", "..");
 let folder = "";
@@ -22,7 +22,7 @@ let gitUrl = "";
 before(async () => {
   folder = await mkdtemp(join(tmpdir(), "tikv-package-"));
   tarball = await pack(folder);
-  gitUrl = await cloneOf(CHECKOUT, join(folder, "clone"));
+  gitUrl = await snapshotRepository(CHECKOUT, join(folder, "clone"));
 });
 after(() => rm(folder, { recursive: true, force: true }));
 
@@ -34,20 +34,20 @@ test("publint and attw accept the package as ESM-only", async () => {
 test("after npm install, the declarations compile, and the programs and the README example run in the oldest Node", async () => {
   await using consumer = await Consumer.create();
   await runTool("npm", ["install", tarball, "@bufbuild/protobuf"], consumer.folder);
-  await consumer.typechecks({ module: "nodenext" });
-  await consumer.typechecks({ module: "preserve", moduleResolution: "bundler" });
-  await consumer.runs("oldestNode");
-  await consumer.runs("oldestNode", "entries.ts");
-  await consumer.runs("node");
-  await consumer.runs("deno");
-  await consumer.runs("node", "messages.ts");
-  await consumer.runs("node", "codec.ts");
+  await consumer.assertTypeChecks({ module: "nodenext" });
+  await consumer.assertTypeChecks({ module: "preserve", moduleResolution: "bundler" });
+  await consumer.assertRuns("oldestNode");
+  await consumer.assertRuns("oldestNode", "entries.ts");
+  await consumer.assertRuns("node");
+  await consumer.assertRuns("deno");
+  await consumer.assertRuns("node", "messages.ts");
+  await consumer.assertRuns("node", "codec.ts");
 
   const [first] = markdownExamples("README.md", await readFile(join(CHECKOUT, "README.md"), "utf8"));
   await writeFile(join(consumer.folder, "hello.js"), first?.code ?? "");
-  await consumer.runs("oldestNode", "hello.js", /Ada/);
+  await consumer.assertRuns("oldestNode", "hello.js", /Ada/);
   await writeFile(join(consumer.folder, "old.cjs"), 'console.log(typeof require("@tikv/client").connect);');
-  await consumer.runs("oldestNode", "old.cjs", /^function$/m);
+  await consumer.assertRuns("oldestNode", "old.cjs", /^function$/m);
 });
 
 test("programs bundled from the package are within the same size limits as from the sources", async () => {
@@ -63,15 +63,15 @@ test("the connect-node entry point names its missing peer dependency, and works 
   await using consumer = await Consumer.create();
   await runTool("npm", ["install", tarball], consumer.folder);
   await writeFile(join(consumer.folder, "over_connect_node.js"), OVER_CONNECT_NODE);
-  await consumer.runs(
+  await consumer.assertRuns(
     "node",
     "over_connect_node.js",
     /^unsupported .*npm install @connectrpc\/connect-node$/m,
   );
-  await consumer.runs("node");
+  await consumer.assertRuns("node");
   await runTool("npm", ["install", "@connectrpc/connect-node"], consumer.folder);
-  await consumer.runs("node", "over_connect_node.js");
-  await consumer.runs("bun", "over_connect_node.js");
+  await consumer.assertRuns("node", "over_connect_node.js");
+  await consumer.assertRuns("bun", "over_connect_node.js");
 });
 
 const OVER_CONNECT_NODE = `import { connect } from "@tikv/client";
@@ -105,7 +105,7 @@ test("npx runs the package's CLI against the playground", async () => {
 test("pnpm installs the package, and it runs", async () => {
   await using consumer = await Consumer.create();
   await runTool("pnpm", ["add", tarball], consumer.folder);
-  await consumer.runs("node");
+  await consumer.assertRuns("node");
 });
 
 test("Yarn installs the package, and it runs without a node_modules folder", async () => {
@@ -119,7 +119,7 @@ test("Bun installs the package, and runs it and its CLI", async () => {
   await using consumer = await Consumer.create();
   const bun = await runtimeBinary("bun");
   await run(bun, ["add", tarball], consumer.folder);
-  await consumer.runs("bun");
+  await consumer.assertRuns("bun");
   const tikv = ["x", "--bun", "@tikv/client"];
   const seen = await run(bun, [...tikv, "--pd", cluster.pdAddresses.join(), "doctor"], consumer.folder);
   assert.match(seen, /^ok +store 1 /m);
@@ -129,19 +129,19 @@ test("Bun installs the package, and runs it and its CLI", async () => {
 test("npm builds the package from a git URL, and it type-checks and runs", async () => {
   await using consumer = await Consumer.create();
   await runTool("npm", ["install", "--allow-git=root", gitUrl, "@bufbuild/protobuf"], consumer.folder);
-  await consumer.typechecks({ module: "nodenext" });
-  await consumer.runs("node");
+  await consumer.assertTypeChecks({ module: "nodenext" });
+  await consumer.assertRuns("node");
 });
 
 test("Bun installs the package from a git URL, and its sources type-check and run", async () => {
   await using consumer = await Consumer.create();
   const bun = await runtimeBinary("bun");
   await run(bun, ["add", gitUrl], consumer.folder);
-  await consumer.runs("bun");
+  await consumer.assertRuns("bun");
   // Every entry point is type-checked, and `./connect-node` refers to this package's types.
   await run(bun, ["add", "@connectrpc/connect-node"], consumer.folder);
   // The compiler options of `bun init`.
-  await consumer.typechecks({
+  await consumer.assertTypeChecks({
     target: "esnext",
     module: "preserve",
     moduleResolution: "bundler",
@@ -158,7 +158,7 @@ test("Deno links a clone in place of the JSR package, and runs it and its CLI", 
   await using consumer = await Consumer.create();
   const imports = { "@tikv/client": "jsr:@tikv/client" };
   await writeFile(join(consumer.folder, "deno.json"), JSON.stringify({ links: [CHECKOUT], imports }));
-  await consumer.runs("deno");
+  await consumer.assertRuns("deno");
   const tikv = ["run", "-A", "jsr:@tikv/client/cli"];
   const pd = cluster.pdAddresses.join();
   const seen = await run(Deno.execPath(), [...tikv, "--pd", pd, "doctor"], consumer.folder);

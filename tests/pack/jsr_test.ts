@@ -74,10 +74,10 @@ test("the deno pack tarball compiles without skipLibCheck, and runs in Node and 
   const tarball = join(consumer.folder, "package.tgz");
   await run(Deno.execPath(), ["pack", "--allow-dirty", "--no-source-maps", `--output=${tarball}`], ROOT);
   await runTool("npm", ["install", tarball], consumer.folder);
-  await consumer.typechecks({ module: "nodenext" });
-  await consumer.runs("node");
-  await consumer.runs("bun");
-  await consumer.runs("node", "lazy.ts");
+  await consumer.assertTypeChecks({ module: "nodenext" });
+  await consumer.assertRuns("node");
+  await consumer.assertRuns("bun");
+  await consumer.assertRuns("node", "lazy.ts");
 });
 
 test("at least 80% of the symbols are documented, as JSR's score counts them", async () => {

@@ -6,7 +6,7 @@ import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { changesBetween, generatedChanges } from "../../tools/api/changes.ts";
+import { breakingChanges, protoBreakingChanges } from "../../tools/api/changes.ts";
 
 /** Compares two reports of one entry. */
 async function changes(released: string, current: string): Promise<string[]> {
@@ -16,7 +16,7 @@ async function changes(released: string, current: string): Promise<string[]> {
       await mkdir(join(folder, name));
       await writeFile(join(folder, name, "client.d.ts"), text);
     }
-    return changesBetween(join(folder, "released"), join(folder, "current"), ["client.d.ts"]);
+    return breakingChanges(join(folder, "released"), join(folder, "current"), ["client.d.ts"]);
   } finally {
     await rm(folder, { recursive: true });
   }
@@ -125,7 +125,7 @@ test("a generated message that lost a field is listed", () => {
   const released =
     "kvrpcpb.Get\n  key: Uint8Array\n  version: bigint\nkvrpcpb.Op\nkvrpcpb.Put\n  key: Uint8Array\n";
   const current = "kvrpcpb.Get\n  key: Uint8Array\n  version: number\n  more: string\nkvrpcpb.Op\n";
-  assert.deepEqual(generatedChanges(released, current), [
+  assert.deepEqual(protoBreakingChanges(released, current), [
     'proto: kvrpcpb.Get no longer has "version: bigint"',
     "proto: kvrpcpb.Put is gone",
   ]);

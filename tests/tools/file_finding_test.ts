@@ -5,7 +5,7 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { test } from "node:test";
-import { findingIn } from "../../tools/simulate/file_issue.ts";
+import { issueFromLog } from "../../tools/simulate/file_issue.ts";
 
 const LOG = `seed 6: trace 1f, 20 requests
 \x1b[31mseed 7 FAILS: Error: "a" has 12 and \`13\`\x1b[0m
@@ -18,13 +18,13 @@ seed 8 FAILS: Error: another
 const TITLE = 'Simulation: Error: "a" has N and `N`';
 
 test("the first seed that has failed is told whole, and its text stays text", () => {
-  assert.deepEqual(findingIn(LOG), {
+  assert.deepEqual(issueFromLog(LOG), {
     title: TITLE,
     body:
       '```text\nseed 7 FAILS: Error: "a" has 12 and `13`\n    at check\n  see it again: deno task simulate --seed 7\n```\n',
   });
-  assert.match(findingIn("seed 1 FAILS: ```\n")?.body ?? "", /^````text\n[^]*\n````\n$/);
-  assert.equal(findingIn("2 seeds, 0 failed\n"), undefined);
+  assert.match(issueFromLog("seed 1 FAILS: ```\n")?.body ?? "", /^````text\n[^]*\n````\n$/);
+  assert.equal(issueFromLog("2 seeds, 0 failed\n"), undefined);
 });
 
 test("a fault that is known gets a comment, and one that is not an issue", async () => {

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
-import { judgeAll } from "../../tools/known_bugs.ts";
+import { checkBugs } from "../../tools/known_bugs.ts";
 import { KNOWN_BUGS } from "../known_bugs/all.ts";
 import { changed } from "../known_bugs/known_bug.ts";
 
@@ -29,8 +29,8 @@ test("a known bug is caught only by its expected assertion", async () => {
     ...bug,
     changes: bug.changes.map((change) => ({ ...change, by: "noSuchName(error)" })),
   };
-  assert.equal(await judgeAll([bug], 1), 1);
-  assert.equal(await judgeAll([unrelated], 1), 0);
+  assert.equal(await checkBugs([bug], 1), 1);
+  assert.equal(await checkBugs([unrelated], 1), 0);
 });
 
 test("a change says so when its source has moved on", () => {

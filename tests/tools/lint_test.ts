@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { wayBack } from "../../tools/lint/layers.ts";
+import { findCycle } from "../../tools/lint/layers.ts";
 import layers, { layerViolation } from "../../tools/lint/layers.ts";
 import style from "../../tools/lint/style.ts";
 
@@ -144,8 +144,8 @@ test("the way back is the shortest, and there is none where nothing comes back",
     c: ["d"],
     d: ["a"],
   };
-  assert.deepEqual(wayBack("b", "a", (file) => imports[file] ?? []), ["b", "d", "a"]);
-  assert.equal(wayBack("b", "x", (file) => imports[file] ?? []), undefined);
+  assert.deepEqual(findCycle("b", "a", (file) => imports[file] ?? []), ["b", "d", "a"]);
+  assert.equal(findCycle("b", "x", (file) => imports[file] ?? []), undefined);
 });
 
 const LAYER_CASES: readonly (readonly [file: string, imported: string, isAllowed: boolean])[] = [

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { EXPLAINED } from "../../tools/mutate/explained.ts";
-import { mutantsOf, switched } from "../../tools/mutate/mutants.ts";
+import { instrument, mutantsOf } from "../../tools/mutate/mutants.ts";
 
 function changesOf(source: string): string[] {
   return mutantsOf("a.ts", source).map(({ change }) => change);
@@ -30,7 +30,7 @@ test("all mutants of a source can be in it at once, each behind its switch", () 
   const source = "(a) => { let b = 0; if (a > 1 && a < 9) b += a - 1; return b; }";
   const mutants = mutantsOf("a.ts", source).map((mutant, id) => ({ id, mutant }));
   const resultsWith = (fault: number): unknown[] => {
-    const make = new Function("isFaulty", `return ${switched(source, mutants)}`);
+    const make = new Function("isFaulty", `return ${instrument(source, mutants)}`);
     return [0, 1, 2, 5, 9].map(make((id: number) => id === fault));
   };
   assert.deepEqual(resultsWith(-1), [0, 0, 1, 4, 0]);

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { nextTurn } from "../../src/async/time/clock.ts";
-import { type Job, runSideBySide } from "../../tools/gate/scheduler.ts";
+import { type Job, runJobs } from "../../tools/gate/scheduler.ts";
 
 /** Jobs that end when they are told to. */
 class Stage {
@@ -13,7 +13,7 @@ class Stage {
   constructor(jobs: readonly Omit<Job, "run">[], room: number) {
     const run = (name: string): Promise<void> =>
       new Promise((resolve) => void this.running.set(name, resolve));
-    this.done = runSideBySide(jobs.map((job) => ({ ...job, run: () => run(job.name) })), room);
+    this.done = runJobs(jobs.map((job) => ({ ...job, run: () => run(job.name) })), room);
   }
 
   /** Ends a job, and returns what runs then. */
@@ -62,5 +62,5 @@ test("runSideBySide() leaves a job alone that wants to be, and starts none befor
 test("runSideBySide() refuses jobs that would wait for each other for ever", async () => {
   const run = (): Promise<void> => Promise.resolve();
   const jobs = [{ name: "a", needs: ["b"], run }, { name: "b", needs: ["a"], run }];
-  await assert.rejects(runSideBySide(jobs, 2), /Cannot run "a"/);
+  await assert.rejects(runJobs(jobs, 2), /Cannot run "a"/);
 });

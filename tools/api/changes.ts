@@ -10,9 +10,9 @@ import { join } from "node:path";
 import ts from "typescript";
 
 /** Whether the user's program receives a value (output) or passes it (input). */
-type Way = "gets" | "gives";
+type Variance = "gets" | "gives";
 
-const OTHER = { gets: "gives", gives: "gets" } as const satisfies Record<Way, Way>;
+const OPPOSITE = { gets: "gives", gives: "gets" } as const satisfies Record<Variance, Variance>;
 
 /** The report of types that no entry point exports. Its classes are opaque to programs. */
 const INTERNAL = "/internal.d.ts";
@@ -28,7 +28,7 @@ const IMPLEMENTABLE: ReadonlySet<string> = new Set([
 ]);
 
 /** Lists the breaking changes between two report folders, one per line. */
-export function changesBetween(released: string, current: string, files: readonly string[]): string[] {
+export function breakingChanges(released: string, current: string, files: readonly string[]): string[] {
   const declared = files.filter((file) => file.endsWith(".d.ts"));
   const program = ts.createProgram(
     declared.flatMap((file) => [join(released, file), join(current, file)]),
@@ -52,7 +52,7 @@ export function changesBetween(released: string, current: string, files: readonl
 }
 
 /** Lists the protobuf messages and fields that were removed or changed type. */
-export function generatedChanges(released: string, current: string): string[] {
+export function protoBreakingChanges(released: string, current: string): string[] {
   const now = messagesOf(current);
   const problems: string[] = [];
   for (const [name, fields] of messagesOf(released)) {
@@ -156,8 +156,8 @@ class Comparison {
   }
 
   /** Marks a named type as visited with this variance. Returns false if it already was. */
-  #isFirst(type: ts.Type, name: string, way: Way): boolean {
-    const key = `${name} ${way}`;
+  #markVisited(type: ts.Type, name: string, variance: Variance): boolean {
+    const key = `${name} ${variance}`;
     if (this.#seen.has(key)) return false;
     this.#seen.add(key);
     this.#cover(type, name);
@@ -175,44 +175,44 @@ class Comparison {
     const before = this.#propertiesOf(old);
     for (const [name, property] of this.#propertiesOf(now)) {
       const known = before.get(name);
-      if (hasQuestion(property)) continue;
+      if (isOptionalProperty(property)) continue;
       if (known === undefined) this.#report(`${path}.${name} is new, and required`);
-      else if (hasQuestion(known)) this.#report(`${path}.${name} is required`);
+      else if (isOptionalProperty(known)) this.#report(`${path}.${name} is required`);
     }
   }
 
-  #compare(old: ts.Type, now: ts.Type, way: Way, path: string): void {
-    if (old === now || isOpen(old) || isOpen(now)) return;
+  #compare(old: ts.Type, now: ts.Type, variance: Variance, path: string): void {
+    if (old === now || isUncomparable(old) || isUncomparable(now)) return;
     const [before, after] = [nameOf(old), nameOf(now)];
     if (before !== undefined && after !== undefined && before.symbol.name === after.symbol.name) {
       for (const [i, argument] of before.arguments.entries()) {
         const other = after.arguments[i];
-        if (other !== undefined) this.#compare(argument, other, way, path);
+        if (other !== undefined) this.#compare(argument, other, variance, path);
       }
       if (before.symbol === after.symbol) return;
       // Compare a generic type only once, with the type arguments of its first use.
       const { name } = before.symbol;
-      if (this.#isFirst(old, name, way)) this.#compareContent(old, now, way, name);
+      if (this.#markVisited(old, name, variance)) this.#compareContent(old, now, variance, name);
       return;
     }
-    if (before === undefined || after === undefined) return this.#compareContent(old, now, way, path);
+    if (before === undefined || after === undefined) return this.#compareContent(old, now, variance, path);
     // Two generic types with different names can each return new instances of themselves, which would recurse
     // forever.
-    const pair = `${before.symbol.name} ${after.symbol.name} ${way}`;
+    const pair = `${before.symbol.name} ${after.symbol.name} ${variance}`;
     if (this.#openPairs.has(pair)) return;
     this.#openPairs.add(pair);
-    this.#compareContent(old, now, way, path);
+    this.#compareContent(old, now, variance, path);
     this.#openPairs.delete(pair);
   }
 
-  #compareContent(old: ts.Type, now: ts.Type, way: Way, path: string): void {
+  #compareContent(old: ts.Type, now: ts.Type, variance: Variance, path: string): void {
     if (old.isUnion() || now.isUnion()) {
-      this.#compareUnions(partsOf(old), partsOf(now), way, path);
+      this.#compareUnions(unionMembers(old), unionMembers(now), variance, path);
     } else if (this.#isList(old) && this.#isList(now)) {
-      this.#compareLists(old, now, way, path);
+      this.#compareLists(old, now, variance, path);
     } else if (isObject(old) && isObject(now)) {
-      this.#compareObjects(old, now, way, path);
-    } else if (!this.#fits(old, now, way)) {
+      this.#compareObjects(old, now, variance, path);
+    } else if (!this.#isAssignable(old, now, variance)) {
       this.#report(`${path} was ${this.#textOf(old)}, and is ${this.#textOf(now)}`);
     }
   }
@@ -221,38 +221,45 @@ class Comparison {
     return this.#checker.isTupleType(type) || this.#checker.isArrayType(type);
   }
 
-  #compareLists(old: ts.Type, now: ts.Type, way: Way, path: string): void {
+  #compareLists(old: ts.Type, now: ts.Type, variance: Variance, path: string): void {
     const before = this.#checker.getTypeArguments(old as ts.TypeReference);
     const after = this.#checker.getTypeArguments(now as ts.TypeReference);
     if (this.#checker.isTupleType(old) !== this.#checker.isTupleType(now) || before.length !== after.length) {
-      if (!this.#fits(old, now, way)) {
+      if (!this.#isAssignable(old, now, variance)) {
         this.#report(`${path} was ${this.#textOf(old)}, and is ${this.#textOf(now)}`);
       }
       return;
     }
-    for (const [i, item] of before.entries()) this.#compare(item, after[i] ?? item, way, `${path}[${i}]`);
+    for (const [i, item] of before.entries()) {
+      this.#compare(item, after[i] ?? item, variance, `${path}[${i}]`);
+    }
   }
 
   /** An output union must not gain members, and an input union must not lose any. */
-  #compareUnions(old: readonly ts.Type[], now: readonly ts.Type[], way: Way, path: string): void {
-    const [given, known] = way === "gets" ? [now, old] : [old, now];
-    const isSet = old.every((type) => isNothing(type) || this.#labelOf(type) !== undefined);
-    if (known.some(isOpen)) return;
-    for (const type of given.filter((one) => !isOpen(one))) {
-      const label = this.#labelOf(type);
+  #compareUnions(old: readonly ts.Type[], now: readonly ts.Type[], variance: Variance, path: string): void {
+    const [given, known] = variance === "gets" ? [now, old] : [old, now];
+    const isSet = old.every((type) => isNullish(type) || this.#discriminantOf(type) !== undefined);
+    if (known.some(isUncomparable)) return;
+    for (const type of given.filter((one) => !isUncomparable(one))) {
+      const discriminant = this.#discriminantOf(type);
       const same = known.find((other) => {
         if (type.isStringLiteral() || other.isStringLiteral()) return false;
-        if (label !== undefined) return this.#labelOf(other) === label;
+        if (discriminant !== undefined) return this.#discriminantOf(other) === discriminant;
         const name = nameOf(type)?.symbol.name;
         return name !== undefined && name === nameOf(other)?.symbol.name;
       });
       if (same !== undefined) {
-        const [before, after] = way === "gets" ? [same, type] : [type, same];
-        this.#compare(before, after, way, label === undefined ? path : `${path} (${label})`);
-      } else if (!known.some((other) => this.#fitsOne(type, other, way, path))) {
-        if (way === "gets" && isSet && label !== undefined) continue;
+        const [before, after] = variance === "gets" ? [same, type] : [type, same];
+        this.#compare(
+          before,
+          after,
+          variance,
+          discriminant === undefined ? path : `${path} (${discriminant})`,
+        );
+      } else if (!known.some((other) => this.#isAssignableMember(type, other, variance, path))) {
+        if (variance === "gets" && isSet && discriminant !== undefined) continue;
         this.#report(
-          way === "gets"
+          variance === "gets"
             ? `${path} may be ${this.#textOf(type)}`
             : `${path} no longer takes ${this.#textOf(type)}`,
         );
@@ -260,7 +267,7 @@ class Comparison {
     }
   }
 
-  #fitsOne(given: ts.Type, known: ts.Type, way: Way, path: string): boolean {
+  #isAssignableMember(given: ts.Type, known: ts.Type, variance: Variance, path: string): boolean {
     if (this.#checker.isTypeAssignableTo(given, known)) return true;
     if (!isObject(given) || !isObject(known)) return this.#textOf(given) === this.#textOf(known);
     // Compared method by method, an array and a typed array would recurse forever.
@@ -268,15 +275,15 @@ class Comparison {
     // Anonymous object types are compatible if comparing them reports no problem.
     const own = this.#problems;
     this.#problems = new Set();
-    const [before, after] = way === "gets" ? [known, given] : [given, known];
-    this.#compareContent(before, after, way, path);
+    const [before, after] = variance === "gets" ? [known, given] : [given, known];
+    this.#compareContent(before, after, variance, path);
     const isSame = this.#problems.size === 0;
     this.#problems = own;
     return isSame;
   }
 
   /** Returns the discriminant of a union member: a string literal, or a literal field such as `type`. */
-  #labelOf(type: ts.Type): string | undefined {
+  #discriminantOf(type: ts.Type): string | undefined {
     if (type.isStringLiteral()) return type.value;
     if (!isObject(type)) return undefined;
     for (const property of type.getProperties()) {
@@ -286,11 +293,11 @@ class Comparison {
     return undefined;
   }
 
-  #compareObjects(old: ts.Type, now: ts.Type, way: Way, path: string): void {
+  #compareObjects(old: ts.Type, now: ts.Type, variance: Variance, path: string): void {
     const before = this.#propertiesOf(old);
     const after = this.#propertiesOf(now);
     // Only the class constructs its instances, so their members are outputs even in an input position.
-    const isOfClass = ((now.getSymbol()?.flags ?? 0) & ts.SymbolFlags.Class) !== 0;
+    const isClassInstance = ((now.getSymbol()?.flags ?? 0) & ts.SymbolFlags.Class) !== 0;
     for (const [own, property] of before) {
       const name = `${path}.${own}`;
       const found = after.get(own);
@@ -298,17 +305,17 @@ class Comparison {
         this.#report(`${name} is gone`);
         continue;
       }
-      const [wasOptional, isOptional] = [hasQuestion(property), hasQuestion(found)];
-      if (way === "gets" && isOptional && !wasOptional) this.#report(`${name} may be absent`);
-      if (way === "gives" && wasOptional && !isOptional) this.#report(`${name} is required`);
+      const [wasOptional, isOptional] = [isOptionalProperty(property), isOptionalProperty(found)];
+      if (variance === "gets" && isOptional && !wasOptional) this.#report(`${name} may be absent`);
+      if (variance === "gives" && wasOptional && !isOptional) this.#report(`${name} is required`);
       const [type, other] = this.#typesOf(property, found, wasOptional !== isOptional);
-      this.#compare(type, other, isOfClass ? "gets" : way, name);
+      this.#compare(type, other, isClassInstance ? "gets" : variance, name);
     }
-    if (way === "gives" && !isOfClass) this.#reportNewRequired(old, now, path);
+    if (variance === "gives" && !isClassInstance) this.#reportNewRequired(old, now, path);
     for (const kind of [ts.SignatureKind.Call, ts.SignatureKind.Construct]) {
       const calls = this.#checker.getSignaturesOfType(now, kind);
       for (const [i, signature] of this.#checker.getSignaturesOfType(old, kind).entries()) {
-        this.#compareSignature(signature, calls, { i, way, path });
+        this.#compareSignature(signature, calls, { i, variance, path });
       }
     }
   }
@@ -321,14 +328,16 @@ class Comparison {
   }
 
   #propertiesOf(type: ts.Type): Map<string, ts.Symbol> {
-    return new Map(this.#checker.getPropertiesOfType(type).map((symbol) => [readable(symbol.name), symbol]));
+    return new Map(
+      this.#checker.getPropertiesOfType(type).map((symbol) => [displayName(symbol.name), symbol]),
+    );
   }
 
   /** At least one new overload must be compatible with the old signature. */
   #compareSignature(
     old: ts.Signature,
     now: readonly ts.Signature[],
-    { i, way, path }: { readonly i: number; readonly way: Way; readonly path: string },
+    { i, variance, path }: { readonly i: number; readonly variance: Variance; readonly path: string },
   ): void {
     const own = this.#problems;
     let found: Set<string> | undefined;
@@ -339,7 +348,7 @@ class Comparison {
       this.#problems = new Set();
       // The problems of a rejected overload are discarded, so its types must not count as visited.
       if (seenBefore !== undefined) this.#seen = new Set(seenBefore);
-      this.#compareCalls(old, candidate, way, path);
+      this.#compareCalls(old, candidate, variance, path);
       if (found === undefined || this.#problems.size === 0) [found, seen] = [this.#problems, this.#seen];
       if (found.size === 0) break;
     }
@@ -349,7 +358,7 @@ class Comparison {
     for (const problem of found ?? []) this.#report(problem);
   }
 
-  #compareCalls(old: ts.Signature, now: ts.Signature, way: Way, path: string): void {
+  #compareCalls(old: ts.Signature, now: ts.Signature, variance: Variance, path: string): void {
     const [before, after] = [old.getParameters(), now.getParameters()];
     const isRest = (parameter: ts.Symbol | undefined): boolean => {
       const declaration = parameter?.valueDeclaration;
@@ -358,7 +367,7 @@ class Comparison {
     };
     const required = (list: readonly ts.Symbol[]): number =>
       list.filter((parameter) => !isOptionalParameter(parameter) && !isRest(parameter)).length;
-    if (way === "gets" && required(after) > required(before)) {
+    if (variance === "gets" && required(after) > required(before)) {
       this.#report(`${path}() needs ${required(after)} arguments, and not ${required(before)}`);
     }
     if (after.length < before.length && !isRest(after.at(-1))) {
@@ -373,14 +382,14 @@ class Comparison {
       const name = `${path}(${parameter.name})`;
       const isOneOptional = isOptionalParameter(parameter) !== isOptionalParameter(other);
       const [type, ofOther] = this.#typesOf(parameter, other, isOneOptional);
-      this.#compare(type, ofOther, OTHER[way], name);
+      this.#compare(type, ofOther, OPPOSITE[variance], name);
     }
-    this.#compare(old.getReturnType(), now.getReturnType(), way, `${path}()`);
+    this.#compare(old.getReturnType(), now.getReturnType(), variance, `${path}()`);
   }
 
-  #fits(old: ts.Type, now: ts.Type, way: Way): boolean {
+  #isAssignable(old: ts.Type, now: ts.Type, variance: Variance): boolean {
     if (this.#textOf(old) === this.#textOf(now)) return true;
-    const [given, known] = way === "gets" ? [now, old] : [old, now];
+    const [given, known] = variance === "gets" ? [now, old] : [old, now];
     return this.#checker.isTypeAssignableTo(given, known);
   }
 
@@ -407,7 +416,7 @@ function nameOf(
 }
 
 /** Whether a type cannot be compared: it is `any`, depends on a type parameter, or is an internal class. */
-function isOpen(type: ts.Type): boolean {
+function isUncomparable(type: ts.Type): boolean {
   if (type.flags & (ts.TypeFlags.Any | ts.TypeFlags.Instantiable)) return true;
   const declaration = type.getSymbol()?.declarations?.[0];
   return declaration !== undefined && ts.isClassDeclaration(declaration) &&
@@ -418,15 +427,15 @@ function isObject(type: ts.Type): boolean {
   return type.isIntersection() ? type.types.every(isObject) : (type.flags & ts.TypeFlags.Object) !== 0;
 }
 
-function isNothing(type: ts.Type): boolean {
+function isNullish(type: ts.Type): boolean {
   return (type.flags & (ts.TypeFlags.Undefined | ts.TypeFlags.Null | ts.TypeFlags.Void)) !== 0;
 }
 
-function partsOf(type: ts.Type): readonly ts.Type[] {
+function unionMembers(type: ts.Type): readonly ts.Type[] {
   return type.isUnion() ? type.types : [type];
 }
 
-function hasQuestion(symbol: ts.Symbol): boolean {
+function isOptionalProperty(symbol: ts.Symbol): boolean {
   return (symbol.flags & ts.SymbolFlags.Optional) !== 0;
 }
 
@@ -446,7 +455,7 @@ function typeParametersOf(symbol: ts.Symbol): readonly ts.TypeParameterDeclarati
 }
 
 /** `__@asyncDispose@123` → `[Symbol.asyncDispose]`. */
-function readable(name: string): string {
+function displayName(name: string): string {
   const [, symbol] = /^_*@(\w+)@\d+$/.exec(name) ?? [];
   return symbol === undefined ? name : `[Symbol.${symbol}]`;
 }

@@ -62,7 +62,7 @@ function programOf(root: string, entries: readonly string[]): ts.Program {
 }
 
 /** A report file under construction. */
-interface Page {
+interface ReportFile {
   /** Symbols by local name. */
   readonly names: Map<string, ts.Symbol>;
   readonly imports: Map<string, Set<string>>;
@@ -75,9 +75,9 @@ class Reporter {
   readonly #exports: Readonly<Record<string, string>>;
   readonly #program: ts.Program;
   readonly #checker: ts.TypeChecker;
-  readonly #pages = new Map<string, Page>();
+  readonly #pages = new Map<string, ReportFile>();
   /** Where a symbol is declared in the report, and under which name. */
-  readonly #places = new Map<ts.Symbol, { readonly page: string; readonly name: string }>();
+  readonly #locations = new Map<ts.Symbol, { readonly page: string; readonly name: string }>();
   readonly #queue: ts.Symbol[] = [];
 
   constructor(root: string, exports: Readonly<Record<string, string>>) {
@@ -114,7 +114,7 @@ class Reporter {
     return symbol.flags & ts.SymbolFlags.Alias ? this.#checker.getAliasedSymbol(symbol) : symbol;
   }
 
-  #pageOf(name: string): Page {
+  #pageOf(name: string): ReportFile {
     let page = this.#pages.get(name);
     if (page === undefined) {
       page = { names: new Map(), imports: new Map(), parts: [], reExports: new Map() };
@@ -127,39 +127,39 @@ class Reporter {
     const page = this.#pageOf(name);
     for (const one of exported) {
       const symbol = this.#resolve(one);
-      const place = this.#places.get(symbol);
+      const location = this.#locations.get(symbol);
       if (symbol.flags & ts.SymbolFlags.ValueModule) {
         const file = symbol.declarations?.[0]?.getSourceFile().fileName ?? "";
         const entry = Object.entries(this.#exports).find(([, path]) => join(this.#root, path) === file)?.[0];
         if (entry === undefined) throw new Error(`Cannot report "${one.name}": it is no entry`);
         push(page.reExports, `* as ${one.name}`, `./${fileOfEntry(entry)}.d.ts`);
-      } else if (place !== undefined) {
-        push(page.reExports, `./${place.page}.d.ts`, renamed(place.name, one.name));
+      } else if (location !== undefined) {
+        push(page.reExports, `./${location.page}.d.ts`, renamed(location.name, one.name));
       } else {
         page.names.set(one.name, symbol);
-        this.#places.set(symbol, { page: name, name: one.name });
+        this.#locations.set(symbol, { page: name, name: one.name });
         this.#queue.push(symbol);
       }
     }
   }
 
   /** Returns a symbol's location, queuing it for the internal file if it has none. */
-  #placeOf(symbol: ts.Symbol): { readonly page: string; readonly name: string } {
-    let place = this.#places.get(symbol);
-    if (place === undefined) {
+  #locationOf(symbol: ts.Symbol): { readonly page: string; readonly name: string } {
+    let location = this.#locations.get(symbol);
+    if (location === undefined) {
       const { names } = this.#pageOf(INTERNAL);
       let name = symbol.name;
       for (let i = 2; names.has(name); i++) name = `${symbol.name}${i}`;
       names.set(name, symbol);
-      place = { page: INTERNAL, name };
-      this.#places.set(symbol, place);
+      location = { page: INTERNAL, name };
+      this.#locations.set(symbol, location);
       this.#queue.push(symbol);
     }
-    return place;
+    return location;
   }
 
   #declare(symbol: ts.Symbol): void {
-    const { page, name } = this.#placeOf(symbol);
+    const { page, name } = this.#locationOf(symbol);
     for (const declaration of symbol.declarations ?? []) {
       if (page === INTERNAL && ts.isClassDeclaration(declaration)) {
         // Members of internal classes are not public API.
@@ -181,12 +181,13 @@ class Reporter {
     const edits: { from: number; to: number; text: string }[] = [];
     const visit = (node: ts.Node): void => {
       const isHidden = ts.isClassElement(node) && !ts.isConstructorDeclaration(node) &&
-        (node.name !== undefined && ts.isPrivateIdentifier(node.name) || isPrivate(node) || isRepeated(node));
+        (node.name !== undefined && ts.isPrivateIdentifier(node.name) || isPrivate(node) ||
+          isDuplicateMethod(node));
       if (isHidden) {
         edits.push({ from: node.getStart(file), to: node.end, text: "" });
         return;
       }
-      if (ts.isConstructorDeclaration(node) && this.#isForInsiders(node)) {
+      if (ts.isConstructorDeclaration(node) && this.#isInternalConstructor(node)) {
         edits.push({ from: node.getStart(file), to: node.end, text: "private constructor();" });
         return;
       }
@@ -200,14 +201,14 @@ class Reporter {
       }
       if (ts.isQualifiedName(node) && this.#isModule(node.left)) {
         // Replace a member of a namespace import with a named import.
-        const text = this.#nameOn(page, node.right, declaration) ?? node.right.text;
+        const text = this.#localName(page, node.right, declaration) ?? node.right.text;
         edits.push({ from: node.getStart(file), to: node.end, text });
         return;
       }
       if (ts.isIdentifier(node)) {
         const text = node.parent === declaration && "name" in declaration && declaration.name === node
           ? name
-          : this.#nameOn(page, node, declaration);
+          : this.#localName(page, node, declaration);
         if (text !== undefined && text !== node.text) {
           edits.push({ from: node.getStart(file), to: node.end, text });
         }
@@ -224,8 +225,8 @@ class Reporter {
   }
 
   /** Whether a constructor takes an unexported type, which means that only the package can call it. */
-  #isForInsiders(node: ts.ConstructorDeclaration): boolean {
-    let isForInsiders = false;
+  #isInternalConstructor(node: ts.ConstructorDeclaration): boolean {
+    let isInternal = false;
     const visit = (part: ts.Node): void => {
       if (ts.isTypeReferenceNode(part)) {
         const found = this.#checker.getSymbolAtLocation(part.typeName);
@@ -234,14 +235,14 @@ class Reporter {
           : this.#resolve(found);
         const file = symbol?.declarations?.[0]?.getSourceFile().fileName ?? "";
         const isOwn = pathIn(this.#root, file).startsWith("src/");
-        if (symbol !== undefined && isOwn && (this.#places.get(symbol)?.page ?? INTERNAL) === INTERNAL) {
-          isForInsiders = true;
+        if (symbol !== undefined && isOwn && (this.#locations.get(symbol)?.page ?? INTERNAL) === INTERNAL) {
+          isInternal = true;
         }
       }
       ts.forEachChild(part, visit);
     };
     for (const parameter of node.parameters) visit(parameter);
-    return isForInsiders;
+    return isInternal;
   }
 
   #isModule(name: ts.EntityName): boolean {
@@ -255,10 +256,10 @@ class Reporter {
     const members = found === undefined ? [] : this.#checker.getExportsOfModule(this.#resolve(found));
     const lines = members.map((member) => {
       const symbol = this.#resolve(member);
-      const place = this.#placeOf(symbol);
-      const local = place.page === page
-        ? place.name
-        : this.#import(this.#pageOf(page), `./${place.page}.d.ts`, place.name, symbol);
+      const location = this.#locationOf(symbol);
+      const local = location.page === page
+        ? location.name
+        : this.#import(this.#pageOf(page), `./${location.page}.d.ts`, location.name, symbol);
       return `readonly ${member.name}: typeof ${local};\n`;
     });
     return `{\n${lines.join("")}}`;
@@ -268,7 +269,7 @@ class Reporter {
    * Returns the local name of an identifier's target; `undefined` for globals and for declarations inside
    * `within`.
    */
-  #nameOn(pageName: string, node: ts.Identifier, within: ts.Node): string | undefined {
+  #localName(pageName: string, node: ts.Identifier, within: ts.Node): string | undefined {
     const isName = (ts.isPropertySignature(node.parent) || ts.isMethodSignature(node.parent) ||
       ts.isParameter(node.parent) || ts.isClassElement(node.parent) || ts.isNamedTupleMember(node.parent)) &&
       node.parent.name === node;
@@ -288,10 +289,10 @@ class Reporter {
       const from = path.startsWith("gen/") ? `../../../gen/${basename(path)}` : this.#packageOf(found);
       return this.#import(page, from, symbol.name, symbol);
     }
-    const place = this.#placeOf(symbol);
-    return place.page === pageName
-      ? place.name
-      : this.#import(page, `./${place.page}.d.ts`, place.name, symbol);
+    const location = this.#locationOf(symbol);
+    return location.page === pageName
+      ? location.name
+      : this.#import(page, `./${location.page}.d.ts`, location.name, symbol);
   }
 
   #packageOf(alias: ts.Symbol): string {
@@ -301,7 +302,7 @@ class Reporter {
     throw new Error(`Cannot tell where "${alias.name}" is imported from`);
   }
 
-  #import(page: Page, from: string, name: string, symbol: ts.Symbol): string {
+  #import(page: ReportFile, from: string, name: string, symbol: ts.Symbol): string {
     let own = name;
     for (let i = 2; page.names.has(own) && page.names.get(own) !== symbol; i++) own = `${name}${i}`;
     page.names.set(own, symbol);
@@ -337,7 +338,7 @@ function isPrivate(node: ts.ClassElement): boolean {
 }
 
 /** The compiler emits a method with a computed name twice, the second time as a property. */
-function isRepeated(node: ts.ClassElement): boolean {
+function isDuplicateMethod(node: ts.ClassElement): boolean {
   const name = node.name?.getText();
   return ts.isPropertyDeclaration(node) && name?.startsWith("[") === true &&
     node.parent.members.some((other) => ts.isMethodDeclaration(other) && other.name.getText() === name);
@@ -358,7 +359,7 @@ function push(map: Map<string, string[]>, key: string, value: string): void {
   else list.push(value);
 }
 
-function textOf(page: Page): string {
+function textOf(page: ReportFile): string {
   const lines = ["// SPDX-License-Identifier: Apache-2.0", "// Written by `deno task api`. Do not edit.", ""];
   for (const [from, names] of [...page.imports].sort(([a], [b]) => a < b ? -1 : 1)) {
     lines.push(`import type { ${[...names].sort().join(", ")} } from "${from}";`);

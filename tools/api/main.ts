@@ -7,7 +7,7 @@ import { execFileSync } from "node:child_process";
 import { cp, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { changesBetween, generatedChanges } from "./changes.ts";
+import { breakingChanges, protoBreakingChanges } from "./changes.ts";
 import { reportOf } from "./declarations.ts";
 import { ROOT } from "../runtimes.ts";
 
@@ -45,7 +45,7 @@ async function problemsOf(released: string, current: string): Promise<string[]> 
     [released, current].map((folder) => readFile(join(folder, "proto.txt"), "utf8")),
   );
   const [before = "", after = ""] = messages;
-  return [...changesBetween(released, current, files), ...generatedChanges(before, after)]
+  return [...breakingChanges(released, current, files), ...protoBreakingChanges(before, after)]
     .filter((problem) => !Object.hasOwn(accepted, problem));
 }
 

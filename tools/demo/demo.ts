@@ -29,10 +29,10 @@ in transactions while regions split and responses are lost.
 PATH  a file or folder, or a .csv or .jsonl file (default: the sources of this project)`;
 
 /** Thrown when a read does not match the data written. */
-class Difference extends Error {}
+class MismatchError extends Error {}
 
 function check(isSame: boolean, what: string): void {
-  if (!isSame) throw new Difference(what);
+  if (!isSame) throw new MismatchError(what);
 }
 
 function sameBytes(a: Uint8Array | undefined, b: Uint8Array): boolean {
@@ -54,7 +54,11 @@ async function inParallel<T>(items: readonly T[], work: (item: T) => Promise<voi
 }
 
 /** Splits regions and moves leaders while the load runs. */
-async function disturb(cluster: Playground, rows: readonly Row[], random: SeededRandom): Promise<void> {
+async function splitAndTransfer(
+  cluster: Playground,
+  rows: readonly Row[],
+  random: SeededRandom,
+): Promise<void> {
   await cluster.split(`demo/${random.pick(rows).key}`);
   await cluster.moveLeader(`demo/${random.pick(rows).key}`);
 }
@@ -74,10 +78,10 @@ async function load(
   const progress = new Progress("load", rows.length);
   const started = performance.now();
   let chunk = 0;
-  await inParallel(chunksOf(rows, CHUNK), async (part) => {
-    if (chunk++ % 4 === 0) await disturb(cluster, rows, random);
-    await table.batchPut(part.map(({ key, value }) => [key, value] as const));
-    progress.add(part.length);
+  await inParallel(chunksOf(rows, CHUNK), async (batch) => {
+    if (chunk++ % 4 === 0) await splitAndTransfer(cluster, rows, random);
+    await table.batchPut(batch.map(({ key, value }) => [key, value] as const));
+    progress.add(batch.length);
   });
   progress.end();
   report.phase("load (batchPut, regions split and moved)", rows.length, performance.now() - started);
@@ -94,13 +98,13 @@ async function readBack(
   const progress = new Progress("read", rows.length);
   const started = performance.now();
   let chunk = 0;
-  await inParallel(chunksOf(rows, CHUNK), async (part) => {
-    if (chunk++ % 8 === 0) await disturb(cluster, rows, random);
-    const found = await table.batchGet(part.map(({ key }) => key));
-    for (const { key, value } of part) {
+  await inParallel(chunksOf(rows, CHUNK), async (batch) => {
+    if (chunk++ % 8 === 0) await splitAndTransfer(cluster, rows, random);
+    const found = await table.batchGet(batch.map(({ key }) => key));
+    for (const { key, value } of batch) {
       check(sameBytes(found.get(key), value), `the value of "${key}" differs`);
     }
-    progress.add(part.length);
+    progress.add(batch.length);
   });
   progress.end();
   report.phase("read back, byte for byte (batchGet)", rows.length, performance.now() - started);
@@ -224,7 +228,7 @@ async function main(): Promise<number> {
     await demo(args[0] ?? join(ROOT, "src"));
     return 0;
   } catch (error) {
-    if (error instanceof Difference) console.error(`FAILED: ${error.message}`);
+    if (error instanceof MismatchError) console.error(`FAILED: ${error.message}`);
     else console.error(error instanceof LoadError ? error.message : error);
     return 1;
   }

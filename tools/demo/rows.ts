@@ -26,7 +26,7 @@ const SKIPPED: ReadonlySet<string> = new Set([".git", "node_modules", ".cache", 
 /** The rows of every text file below `path`, in key order. Throws when there is nothing to load. */
 export async function rowsOf(path: string): Promise<Row[]> {
   const isFolder = await isDirectory(path);
-  const files = isFolder ? await filesBelow(path) : [path];
+  const files = isFolder ? await listFiles(path) : [path];
   const rows: Row[] = [];
   for (const file of files) {
     const source = await sourceOf(file);
@@ -111,12 +111,12 @@ function recordsIn(text: string): Span[] {
 
 const TABLES: ReadonlySet<string> = new Set(["csv", "tsv", "tab"]);
 
-async function filesBelow(folder: string): Promise<string[]> {
+async function listFiles(folder: string): Promise<string[]> {
   const files: string[] = [];
   for (const entry of await readdir(folder, { withFileTypes: true })) {
     const path = join(folder, entry.name);
     if (entry.isDirectory()) {
-      if (!SKIPPED.has(entry.name)) files.push(...await filesBelow(path));
+      if (!SKIPPED.has(entry.name)) files.push(...await listFiles(path));
     } else if (entry.isFile()) files.push(path);
   }
   return files;

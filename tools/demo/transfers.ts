@@ -81,7 +81,7 @@ async function work(
     const to = nameOf(Math.floor(random.next() * ACCOUNTS));
     if (from === to) continue;
     const amount = BigInt(1 + Math.floor(random.next() * 30));
-    if (done % 10 === seed % 10) await disturb(cluster, from, seed);
+    if (done % 10 === seed % 10) await injectFault(cluster, from, seed);
     try {
       await client.transaction(async (txn) => {
         const accounts = txn.sub("account/", CODECS);
@@ -111,7 +111,7 @@ async function work(
   }
 }
 
-async function disturb(cluster: Playground, account: string, seed: number): Promise<void> {
+async function injectFault(cluster: Playground, account: string, seed: number): Promise<void> {
   const key = `account/${account}`;
   if (seed % 3 === 0) await cluster.split(key);
   else if (seed % 3 === 1) await cluster.moveLeader(key);

@@ -19,20 +19,20 @@ import { CACHE_DIR, ROOT } from "../runtimes.ts";
 const OUT = join(CACHE_DIR, "examples");
 
 /** Packages that examples import but the client does not depend on, at the versions that the tests use. */
-const OF_READERS = { "@opentelemetry/api": "npm:@opentelemetry/api@1.10.0", "zod": "npm:zod@4.6.7" };
+const EXAMPLE_IMPORTS = { "@opentelemetry/api": "npm:@opentelemetry/api@1.10.0", "zod": "npm:zod@4.6.7" };
 
-async function filesBelow(folder: string, suffix: string): Promise<string[]> {
+async function listFiles(folder: string, suffix: string): Promise<string[]> {
   const entries = await readdir(join(ROOT, folder), { withFileTypes: true, recursive: true });
   return entries.filter((entry) => entry.isFile() && entry.name.endsWith(suffix))
     .map((entry) => relative(ROOT, join(entry.parentPath, entry.name))).sort();
 }
 
 async function pages(): Promise<string[]> {
-  return ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md", ...await filesBelow("docs", ".md")];
+  return ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md", ...await listFiles("docs", ".md")];
 }
 
 async function sources(): Promise<string[]> {
-  return ["mod.ts", "gen/mod.ts", "cli/mod.ts", ...await filesBelow("src", ".ts")];
+  return ["mod.ts", "gen/mod.ts", "cli/mod.ts", ...await listFiles("src", ".ts")];
 }
 
 async function examplesOf(files: readonly string[]): Promise<Example[]> {
@@ -48,7 +48,7 @@ async function runExamples(examples: readonly Example[]): Promise<boolean> {
   await rm(OUT, { recursive: true, force: true });
   await mkdir(OUT, { recursive: true });
   const { exports, imports, compilerOptions } = JSON.parse(await readFile(join(ROOT, "deno.json"), "utf8"));
-  const map: Record<string, string> = { ...imports, ...OF_READERS };
+  const map: Record<string, string> = { ...imports, ...EXAMPLE_IMPORTS };
   for (const [name, path] of Object.entries(exports as Record<string, string>)) {
     map[`@tikv/client${name.slice(1)}`] = `../../${path.slice(2)}`;
   }
@@ -123,30 +123,30 @@ async function undocumented(entry: string): Promise<string[]> {
 }
 
 /** Every entry point needs a `@module` comment with an example, and every export a JSDoc. */
-async function checkEntries(): Promise<boolean> {
-  let isGood = true;
+async function checkEntryPoints(): Promise<boolean> {
+  let isValid = true;
   const { exports } = JSON.parse(await readFile(join(ROOT, "deno.json"), "utf8"));
   for (const [name, path] of Object.entries(exports as Record<string, string>)) {
     if (name === "./proto") continue; // the `.proto` files have no comments
     const missing = await undocumented(path);
     if (missing.length > 0) {
-      isGood = false;
+      isValid = false;
       console.error(`documentation: "${name}" exports without a docstring: ${missing.join(", ")}`);
     }
     const text = await readFile(join(ROOT, path), "utf8");
     if (!/@module/.test(text) || !/```ts/.test(text)) {
-      isGood = false;
+      isValid = false;
       console.error(`documentation: "${path}" has no @module text with an example`);
     }
   }
-  return isGood;
+  return isValid;
 }
 
 async function main(): Promise<void> {
   const isPartial = Deno.args.length > 0;
   const all = isPartial ? Deno.args : [...await pages(), ...await sources()];
   const outcomes = [
-    isPartial || await checkEntries(),
+    isPartial || await checkEntryPoints(),
     await checkLinks(all.filter((file) => file.endsWith(".md"))),
   ];
   const examples = await examplesOf(all);

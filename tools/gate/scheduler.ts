@@ -16,11 +16,11 @@ export interface Job {
  * Starts each job, in order, as soon as its load fits in the capacity. A small job may overtake one that does
  * not fit. A job's load is capped at the capacity.
  */
-export async function runSideBySide(jobs: readonly Job[], room: number): Promise<void> {
+export async function runJobs(jobs: readonly Job[], capacity: number): Promise<void> {
   const waiting = [...jobs];
   const unfinished = new Set(jobs.map(({ name }) => name));
   const running = new Map<Job, Promise<void>>();
-  const loadOf = ({ load = 1 }: Job): number => Math.min(load, room);
+  const loadOf = ({ load = 1 }: Job): number => Math.min(load, capacity);
 
   const start = (job: Job): void => {
     waiting.splice(waiting.indexOf(job), 1);
@@ -38,7 +38,7 @@ export async function runSideBySide(jobs: readonly Job[], room: number): Promise
         return;
       }
       const used = [...running.keys()].reduce((sum, other) => sum + loadOf(other), 0);
-      if (used + loadOf(job) <= room && !job.needs?.some((name) => unfinished.has(name))) start(job);
+      if (used + loadOf(job) <= capacity && !job.needs?.some((name) => unfinished.has(name))) start(job);
     }
   };
 

@@ -2,7 +2,7 @@
 // Runs steps concurrently, checks their prerequisites, and prints each step's counts and time.
 
 import { availableParallelism } from "node:os";
-import { type Job, runSideBySide } from "./scheduler.ts";
+import { type Job, runJobs } from "./scheduler.ts";
 
 /** The test counts of a step. */
 export interface Outcome {
@@ -92,8 +92,8 @@ export async function runSteps(
     failed.push(step);
     failures.push(output.slice(0, REPEATED_CHARACTERS));
   };
-  const room = availableParallelism() + OVERCOMMIT;
-  await runSideBySide(steps.map((step) => ({ ...step, run: () => run(step) })), room);
+  const capacity = availableParallelism() + OVERCOMMIT;
+  await runJobs(steps.map((step) => ({ ...step, run: () => run(step) })), capacity);
   if (failures.length > 0) log(`\nFailures:\n${failures.join("\n")}`);
   log(`\nRan ${outcomes.length} of ${steps.length} steps in ${secondsSince(startedAt)}`);
   if (failed.length > 0) log(`Failed: ${failed.map(({ name }) => name).join("; ")}`);

@@ -37,13 +37,13 @@ const LAYER_OF: Readonly<Record<string, number>> = {
 };
 
 /** Folders of the same layer that must not import each other. */
-const STRANGERS: ReadonlySet<string> = new Set(["raw>txn", "txn>raw"]);
+const FORBIDDEN_SIBLINGS: ReadonlySet<string> = new Set(["raw>txn", "txn>raw"]);
 
 /** Layers that may import the generated protobuf code. */
 const GEN_LAYERS = { lowest: 2, highest: 8 } as const;
 
 /** Folders outside the layer hierarchy, and the paths in `src/` that they may import. */
-const BESIDE: Readonly<Record<string, readonly RegExp[]>> = {
+const UNLAYERED: Readonly<Record<string, readonly RegExp[]>> = {
   "testing": [
     /^async\//,
     /^bytes\//,
@@ -74,9 +74,9 @@ export function layerViolation(file: string, imported: string): string | undefin
   }
   const from = file.slice("src/".length);
   const fromFolder = from.split("/")[0] ?? "";
-  const beside = BESIDE[fromFolder];
+  const allowed = UNLAYERED[fromFolder];
   if (imported.startsWith("gen/")) {
-    if (beside !== undefined) return undefined;
+    if (allowed !== undefined) return undefined;
     if (fromFolder === "kv_connect" && imported.startsWith("gen/denokv/")) return undefined;
     const layer = LAYER_OF[fromFolder];
     if (layer === undefined || layer < GEN_LAYERS.lowest || layer > GEN_LAYERS.highest) {
@@ -90,8 +90,8 @@ export function layerViolation(file: string, imported: string): string | undefin
   const to = imported.slice("src/".length);
   const toFolder = to.split("/")[0] ?? "";
   if (fromFolder === toFolder) return undefined;
-  if (beside !== undefined) {
-    return beside.some((pattern) => pattern.test(to))
+  if (allowed !== undefined) {
+    return allowed.some((pattern) => pattern.test(to))
       ? undefined
       : `"${fromFolder}/" must not import "${to}"`;
   }
@@ -101,7 +101,7 @@ export function layerViolation(file: string, imported: string): string | undefin
     return `"${fromFolder}" has no layer: add it to tools/lint/layers.ts and the map`;
   }
   if (toLayer === undefined) return `"${fromFolder}" must not import "${to}", which stands beside the layers`;
-  if (STRANGERS.has(`${fromFolder}>${toFolder}`)) return `"${fromFolder}/" must not import "${to}"`;
+  if (FORBIDDEN_SIBLINGS.has(`${fromFolder}>${toFolder}`)) return `"${fromFolder}/" must not import "${to}"`;
   if (toLayer > fromLayer) return `"${from}" (layer ${fromLayer}) must not import "${to}" (layer ${toLayer})`;
   if (toLayer === fromLayer && toLayer > 1) return `"${from}" must not import "${to}" of the same layer`;
   return undefined;
@@ -150,10 +150,10 @@ const plugin: Deno.lint.Plugin = {
       create: (context): Deno.lint.LintVisitor =>
         forImports(context.filename, (imported, node, file) => {
           if (!file.startsWith("src/") || !imported.startsWith("src/")) return;
-          const way = wayBack(imported, file);
-          if (way === undefined) return;
+          const cycle = findCycle(imported, file);
+          if (cycle === undefined) return;
           const hint = "move what both need into a file that imports neither";
-          context.report({ node, message: `"${file}" imports itself by ${way.join(" > ")}: ${hint}` });
+          context.report({ node, message: `"${file}" imports itself by ${cycle.join(" > ")}: ${hint}` });
         }),
     },
   },
@@ -178,7 +178,7 @@ function resolveImport(file: string, specifier: string): string | undefined {
 }
 
 /** Returns the shortest import path from `imported` back to `file`, if that import closes a cycle. */
-export function wayBack(
+export function findCycle(
   imported: string,
   file: string,
   importsOf: (file: string) => readonly string[] = readImports,
@@ -186,11 +186,11 @@ export function wayBack(
   const cameFrom = new Map<string, string | undefined>([[imported, undefined]]);
   for (const at of cameFrom.keys()) {
     if (at === file) {
-      const way: string[] = [];
+      const cycle: string[] = [];
       for (let step: string | undefined = at; step !== undefined; step = cameFrom.get(step)) {
-        way.unshift(step);
+        cycle.unshift(step);
       }
-      return way;
+      return cycle;
     }
     for (const next of importsOf(at)) if (!cameFrom.has(next)) cameFrom.set(next, at);
   }

@@ -13,7 +13,7 @@ let file = "";
 const titles: string[] = [];
 
 /** Sets the file to which the following tests belong. */
-export function turnTo(next: string): void {
+export function setCurrentFile(next: string): void {
   file = next;
 }
 

@@ -25,7 +25,7 @@ const OPTIONS: ts.CompilerOptions = {
  * Returns the mutants that compile. Each is a virtual file next to its source, all in one program, so that
  * shared imports are loaded once.
  */
-export function compiling(
+export function filterCompilable(
   mutants: readonly Mutant[],
   { root, sources }: { readonly root: string; readonly sources: ReadonlyMap<string, string> },
 ): Mutant[] {

@@ -7,10 +7,10 @@ import { glob, mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises"
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
-import { compiling } from "./compiler.ts";
+import { filterCompilable } from "./compiler.ts";
 import { isExplained } from "./explained.ts";
-import type { Job, Line, Run } from "./worker.ts";
-import { type Mutant, mutantsOf, switched } from "./mutants.ts";
+import type { Coverage, Job, WorkerMessage } from "./worker.ts";
+import { instrument, type Mutant, mutantsOf } from "./mutants.ts";
 import { CACHE_DIR, ROOT, runtimeBinary } from "../runtimes.ts";
 
 /** Worker processes; each needs one core. */
@@ -35,10 +35,10 @@ const TESTS = [
 const LONG_TESTS = /(faults|memory_cost|commit_abort|bad_input)_test/;
 
 /** A worker that spends this much CPU time on one mutant is considered hung. */
-const LIMIT_SECONDS = 60;
-const LOOK_MS = 5_000;
+const MAX_CPU_SECONDS = 60;
+const WATCHDOG_INTERVAL_MS = 5_000;
 
-type Fate = "killed" | "explained" | "survived";
+type MutantStatus = "killed" | "explained" | "survived";
 
 /** Returns the mutated sources by path. */
 async function readSources(): Promise<Map<string, string>> {
@@ -60,7 +60,7 @@ function startsWithAny(text: string, starts: readonly string[]): boolean {
 }
 
 /** Samples `count` mutants that compile. */
-function drawn(
+function sampleMutants(
   sources: ReadonlyMap<string, string>,
   { count, seed, only }: { readonly count: number; readonly seed: number; readonly only: readonly string[] },
 ): Mutant[] {
@@ -74,13 +74,13 @@ function drawn(
     while (some.length < (count - found.length) * 1.5 && all.length > 0) {
       some.push(...all.splice(random.int(all.length), 1));
     }
-    found.push(...compiling(some, { root: ROOT, sources }));
+    found.push(...filterCompilable(some, { root: ROOT, sources }));
   }
   return found.slice(0, count);
 }
 
 /** Runs a job in a Node worker and passes on each of its messages. Kills the worker if it hangs. */
-async function runJob(job: Job, path: string, onLine: (line: Line) => void): Promise<void> {
+async function runJob(job: Job, path: string, onLine: (line: WorkerMessage) => void): Promise<void> {
   await writeFile(path, JSON.stringify(job));
   const child = new Deno.Command(await runtimeBinary("node"), {
     args: ["--no-warnings", "tools/mutate/worker.ts", path],
@@ -93,10 +93,10 @@ async function runJob(job: Job, path: string, onLine: (line: Line) => void): Pro
   }).spawn();
   let since = 0;
   let seconds = 0;
-  const look = setInterval(async () => {
-    seconds = await processorTime(child.pid);
-    if (job.faults.length > 0 && seconds - since > LIMIT_SECONDS) child.kill("SIGKILL");
-  }, LOOK_MS);
+  const watchdog = setInterval(async () => {
+    seconds = await cpuSeconds(child.pid);
+    if (job.faults.length > 0 && seconds - since > MAX_CPU_SECONDS) child.kill("SIGKILL");
+  }, WATCHDOG_INTERVAL_MS);
   try {
     let rest = "";
     for await (const text of child.stdout.pipeThrough(new TextDecoderStream())) {
@@ -105,35 +105,35 @@ async function runJob(job: Job, path: string, onLine: (line: Line) => void): Pro
       for (const line of lines) {
         if (!line.startsWith("\u0001")) continue;
         since = seconds;
-        onLine(JSON.parse(line.slice(1)) as Line);
+        onLine(JSON.parse(line.slice(1)) as WorkerMessage);
       }
     }
     await child.status;
   } finally {
-    clearInterval(look);
+    clearInterval(watchdog);
   }
 }
 
 /** Returns a process's CPU time in seconds. Wall-clock time would depend on the machine's load. */
-async function processorTime(pid: number): Promise<number> {
+async function cpuSeconds(pid: number): Promise<number> {
   const { stdout } = await new Deno.Command("ps", { args: ["-o", "time=", "-p", String(pid)] }).output();
   const parts = new TextDecoder().decode(stdout).trim().split(/[-:]/).map(Number);
   return parts.reduce((sum, part) => sum * 60 + part, 0);
 }
 
 /** Records which tests cover which mutants, sharded between the workers. */
-async function observe(job: Job): Promise<void> {
+async function recordCoverage(job: Job): Promise<void> {
   const parts = await Promise.all(WORKERS.map(async (worker) => {
-    const runsFile = `${job.runsFile}.${worker}`;
+    const runsFile = `${job.coverageFile}.${worker}`;
     const tests = job.tests.filter((_, index) => index % WORKERS.length === worker);
-    await runJob({ ...job, tests, runsFile }, `${runsFile}.job`, () => {});
-    return JSON.parse(await readFile(runsFile, "utf8")) as Run[];
+    await runJob({ ...job, tests, coverageFile: runsFile }, `${runsFile}.job`, () => {});
+    return JSON.parse(await readFile(runsFile, "utf8")) as Coverage[];
   }));
-  await writeFile(job.runsFile, JSON.stringify(parts.flat()));
+  await writeFile(job.coverageFile, JSON.stringify(parts.flat()));
 }
 
 /** Tests a job's mutants and reports each result. Restarts the worker if it crashes or is killed. */
-async function tryFaults(job: Job, path: string, settle: (line: Line) => void): Promise<void> {
+async function runMutants(job: Job, path: string, settle: (line: WorkerMessage) => void): Promise<void> {
   const rest = [...job.faults];
   const tainted = new Set<number>();
   while (rest.length > 0) {
@@ -159,22 +159,22 @@ async function tryFaults(job: Job, path: string, settle: (line: Line) => void): 
 }
 
 /** Tests all mutants, and prints survivors as they are found. */
-async function tryAll(
+async function testMutants(
   mutants: readonly Mutant[],
   { sources, by, isVerbose }: {
     readonly sources: ReadonlyMap<string, string>;
     readonly by: readonly string[];
     readonly isVerbose: boolean;
   },
-): Promise<Map<Mutant, Fate>> {
-  const fates = new Map<Mutant, Fate>();
-  const settle = (line: Line): void => {
+): Promise<Map<Mutant, MutantStatus>> {
+  const statuses = new Map<Mutant, MutantStatus>();
+  const settle = (line: WorkerMessage): void => {
     const mutant = mutants[line.fault];
     if (mutant === undefined) return;
-    fates.set(mutant, line.kind === "survived" ? "survived" : "killed");
-    if (line.kind === "survived") console.log(`survived ${line.tests} tests: ${told(mutant)}`);
+    statuses.set(mutant, line.kind === "survived" ? "survived" : "killed");
+    if (line.kind === "survived") console.log(`survived ${line.tests} tests: ${describeMutant(mutant)}`);
     else if (isVerbose) {
-      console.log(`killed by "${line.kind === "killed" ? line.test : "all"}": ${told(mutant)}`);
+      console.log(`killed by "${line.kind === "killed" ? line.test : "all"}": ${describeMutant(mutant)}`);
     }
   };
   const folder = await mkdtemp(join(CACHE_DIR, "mutate-"));
@@ -184,34 +184,34 @@ async function tryAll(
     const tests = await Array.fromAsync(glob(TESTS, { cwd: ROOT }));
     const job: Job = {
       sources: Object.fromEntries(
-        files.map(([file, some]) => [file, switched(sources.get(file) ?? "", some)]),
+        files.map(([file, some]) => [file, instrument(sources.get(file) ?? "", some)]),
       ),
       tests: tests.filter((path) => !LONG_TESTS.test(path) && startsWithAny(path, by)).sort(),
       count: mutants.length,
       faults: [],
-      runsFile: join(folder, "runs.json"),
+      coverageFile: join(folder, "runs.json"),
     };
-    await observe(job);
+    await recordCoverage(job);
     const rest: number[] = [];
-    mutants.forEach((mutant, id) => isExplained(mutant) ? fates.set(mutant, "explained") : rest.push(id));
+    mutants.forEach((mutant, id) => isExplained(mutant) ? statuses.set(mutant, "explained") : rest.push(id));
     await Promise.all(WORKERS.map((worker) => {
       const faults = rest.filter((_, index) => index % WORKERS.length === worker);
-      return tryFaults({ ...job, faults }, join(folder, `${worker}.job`), settle);
+      return runMutants({ ...job, faults }, join(folder, `${worker}.job`), settle);
     }));
-    return fates;
+    return statuses;
   } finally {
     await rm(folder, { recursive: true, force: true });
   }
 }
 
-function told({ file, line, code, change }: Mutant): string {
+function describeMutant({ file, line, code, change }: Mutant): string {
   return `${file}:${line}\n  ${code}\n  ${change}`;
 }
 
 /** Prints the counts per module. Returns the fraction of mutants that were killed or are explained. */
-function printFigures(fates: ReadonlyMap<Mutant, Fate>): number {
-  const row = (name: string, found: readonly Fate[]): number => {
-    const count = (fate: Fate): number => found.filter((other) => other === fate).length;
+function printSummary(statuses: ReadonlyMap<Mutant, MutantStatus>): number {
+  const row = (name: string, found: readonly MutantStatus[]): number => {
+    const count = (status: MutantStatus): number => found.filter((other) => other === status).length;
     const share = found.length === 0 ? 1 : 1 - count("survived") / found.length;
     const cells = [found.length, count("killed"), count("explained"), count("survived")];
     const numbers = cells.map((cell) => String(cell).padStart(10)).join("");
@@ -220,10 +220,10 @@ function printFigures(fates: ReadonlyMap<Mutant, Fate>): number {
   };
   console.log("\nmodule     mutants    killed explained  survived");
   for (const name of Object.keys(MODULES)) {
-    const found = [...fates].filter(([{ file }]) => moduleOf(file) === name).map(([, fate]) => fate);
+    const found = [...statuses].filter(([{ file }]) => moduleOf(file) === name).map(([, status]) => status);
     if (found.length > 0) row(name, found);
   }
-  return row("all", [...fates.values()]);
+  return row("all", [...statuses.values()]);
 }
 
 async function main(): Promise<number> {
@@ -246,17 +246,17 @@ async function main(): Promise<number> {
   const listOf = (text: string): string[] => text.split(",").map((part) => part.trim()).filter(Boolean);
   const [only, by] = [listOf(values.only), listOf(values.by)];
   const sources = await readSources();
-  const mutants = drawn(sources, { count, seed, only });
+  const mutants = sampleMutants(sources, { count, seed, only });
   if (mutants.length === 0) {
     console.error(`Cannot draw mutants: no source begins with "${values.only}"`);
     return 2;
   }
   if (values.list) {
-    for (const mutant of mutants) console.log(told(mutant));
+    for (const mutant of mutants) console.log(describeMutant(mutant));
     return 0;
   }
   await mkdir(CACHE_DIR, { recursive: true });
-  return printFigures(await tryAll(mutants, { sources, by, isVerbose: values.verbose })) >= 0.85 ? 0 : 1;
+  return printSummary(await testMutants(mutants, { sources, by, isVerbose: values.verbose })) >= 0.85 ? 0 : 1;
 }
 
 Deno.exit(await main());

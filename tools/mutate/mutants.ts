@@ -26,7 +26,7 @@ export function mutated(source: string, { start, end, replacement }: Mutant): st
  * Returns the source with each mutant guarded by `isFaulty(id)` (mutant schemata), so that one process can
  * test them all without reloading.
  */
-export function switched(
+export function instrument(
   source: string,
   mutants: readonly { readonly id: number; readonly mutant: Mutant }[],
 ): string {
@@ -73,17 +73,17 @@ export function mutantsOf(file: string, source: string): Mutant[] {
       end: node.getEnd(),
       replacement,
       change,
-      isStatement: ts.isReturnStatement(node) || isStep(node),
+      isStatement: ts.isReturnStatement(node) || isRemovable(node),
     });
   };
   const visit = (node: ts.Node): void => {
     // Template literals are mostly messages, which tests should not assert on.
     if (ts.isTypeNode(node) || ts.isImportDeclaration(node) || ts.isTemplateExpression(node)) return;
     if (depth > 0) { for (const replacement of replacementsOf(node, tree)) add(node, replacement); }
-    const isLater = ts.isFunctionLike(node) || ts.isPropertyDeclaration(node);
-    if (isLater) depth++;
+    const isDeferred = ts.isFunctionLike(node) || ts.isPropertyDeclaration(node);
+    if (isDeferred) depth++;
     ts.forEachChild(node, visit);
-    if (isLater) depth--;
+    if (isDeferred) depth--;
   };
   visit(tree);
   return mutants;
@@ -117,7 +117,7 @@ function replacementsOf(node: ts.Node, tree: ts.SourceFile): string[] {
   if (ts.isPostfixUnaryExpression(node)) {
     return [`${text(node.operand)}${node.operator === ts.SyntaxKind.PlusPlusToken ? "--" : "++"}`];
   }
-  if (ts.isAwaitExpression(node)) return isLast(node) ? [] : [text(node.expression)];
+  if (ts.isAwaitExpression(node)) return isTailPosition(node) ? [] : [text(node.expression)];
   if (ts.isPropertyAssignment(node.parent) && node.parent.name === node) return [];
   if (ts.isNumericLiteral(node)) return [String(Number(node.text) + 1)];
   if (ts.isBigIntLiteral(node)) return [`${BigInt(node.text.slice(0, -1)) + 1n}n`];
@@ -128,7 +128,7 @@ function replacementsOf(node: ts.Node, tree: ts.SourceFile): string[] {
   }
   if (ts.isReturnStatement(node)) return returnsOf(node);
   if (isCondition(node)) return [`!(${text(node)})`];
-  return isStep(node) ? ["{}"] : [];
+  return isRemovable(node) ? ["{}"] : [];
 }
 
 function returnsOf({ expression }: ts.ReturnStatement): string[] {
@@ -148,10 +148,10 @@ function isCondition(node: ts.Node): boolean {
 }
 
 /** Whether this `await` is in tail position, where removing it gives an equivalent mutant. */
-function isLast(node: ts.Node): boolean {
+function isTailPosition(node: ts.Node): boolean {
   const { parent } = node;
-  if (ts.isParenthesizedExpression(parent)) return isLast(parent);
-  if (ts.isConditionalExpression(parent)) return parent.condition !== node && isLast(parent);
+  if (ts.isParenthesizedExpression(parent)) return isTailPosition(parent);
+  if (ts.isConditionalExpression(parent)) return parent.condition !== node && isTailPosition(parent);
   if (ts.isArrowFunction(parent)) return true;
   if (!ts.isReturnStatement(parent)) return false;
   for (
@@ -165,7 +165,7 @@ function isLast(node: ts.Node): boolean {
 }
 
 /** Statements that can be deleted. */
-function isStep(node: ts.Node): boolean {
+function isRemovable(node: ts.Node): boolean {
   return ts.isExpressionStatement(node) || ts.isBreakStatement(node) || ts.isContinueStatement(node) ||
     ts.isThrowStatement(node);
 }

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { performance } from "node:perf_hooks";
 import process, { argv, cpuUsage, cwd, exit, stdout } from "node:process";
 import { pathToFileURL } from "node:url";
-import { collected, type CollectedTest, turnTo } from "./collected_tests.ts";
+import { collected, type CollectedTest, setCurrentFile } from "./collected_tests.ts";
 
 /** A worker's input. */
 export interface Job {
@@ -19,30 +19,30 @@ export interface Job {
   /** The IDs of the mutants to test. If empty, the worker records coverage instead. */
   readonly faults: readonly number[];
   /** The coverage file. */
-  readonly runsFile: string;
+  readonly coverageFile: string;
 }
 
 /** A test's baseline run, with no mutant enabled. */
-export interface Run {
+export interface Coverage {
   readonly file: string;
   readonly name: string;
   readonly ms: number;
   /** How many mutant switches it evaluates. */
-  readonly turns: number;
+  readonly switchHits: number;
   readonly faults: readonly number[];
 }
 
 /** A message from the worker. */
-export type Line =
+export type WorkerMessage =
   | { readonly kind: "begins" | "survived"; readonly fault: number; readonly tests: number }
   | { readonly kind: "killed"; readonly fault: number; readonly test: string }
   /** The test also fails with the mutant disabled: an earlier mutant corrupted the process's state. */
   | { readonly kind: "tainted"; readonly fault: number };
 
 /** The CPU time budget for the tests of one mutant. */
-const EFFORT_MS = 5_000;
+const BUDGET_MS = 5_000;
 /** Slower tests are excluded. */
-const LONGEST_MS = 3_000;
+const MAX_TEST_MS = 3_000;
 /** A test that is idle for this long is considered hung. */
 const IDLE_MS = 5_000;
 /** Distinguishes the worker's messages from test output. */
@@ -51,14 +51,14 @@ const MARK = "\u0001";
 const job = JSON.parse(readFileSync(argv[2] ?? "", "utf8")) as Job;
 const seen = new Uint8Array(job.count);
 let active = -1;
-let turns = 0;
-let mostTurns = Infinity;
+let switchHits = 0;
+let maxSwitchHits = Infinity;
 
 Object.assign(globalThis, {
   isFaulty(fault: number): boolean {
     seen[fault] = 1;
     // Break infinite loops caused by a mutant.
-    if (++turns > mostTurns) throw new Error("it takes too long");
+    if (++switchHits > maxSwitchHits) throw new Error("it takes too long");
     return fault === active;
   },
 });
@@ -80,13 +80,13 @@ registerHooks({
 });
 
 /** Fails the current test on an uncaught error or a hang. */
-let fail: (reason: unknown) => void = refuse;
+let fail: (reason: unknown) => void = crash;
 process.on("beforeExit", () => fail(new Error("The test hangs")));
 process.on("uncaughtException", (error) => fail(error));
 process.on("unhandledRejection", (reason) => fail(reason));
 
 /** An error while no test is running is a bug in this worker. */
-function refuse(reason: unknown): void {
+function crash(reason: unknown): void {
   console.error(reason);
   exit(1);
 }
@@ -96,11 +96,11 @@ function ignore(): void {}
 
 /** Runs a test; resolves to whether it passes. */
 async function passes({ run }: CollectedTest): Promise<boolean> {
-  turns = 0;
+  switchHits = 0;
   const start = performance.eventLoopUtilization();
   const outside = Promise.withResolvers<never>();
   fail = outside.reject;
-  const look = setInterval(() => {
+  const watchdog = setInterval(() => {
     if (performance.eventLoopUtilization(start).idle > IDLE_MS) fail(new Error("The test hangs"));
   }, 1_000).unref();
   try {
@@ -111,64 +111,66 @@ async function passes({ run }: CollectedTest): Promise<boolean> {
   } catch {
     return false;
   } finally {
-    clearInterval(look);
+    clearInterval(watchdog);
     fail = ignore;
   }
 }
 
 /** Records each test's coverage, and drops tests that fail or are slow. */
-async function observe(): Promise<void> {
-  const runs: Run[] = [];
+async function recordCoverage(): Promise<void> {
+  const runs: Coverage[] = [];
   for (const test of collected) {
     seen.fill(0);
     const start = cpuUsage();
-    const isFit = await passes(test);
+    const hasPassed = await passes(test);
     const { user, system } = cpuUsage(start);
     const ms = (user + system) / 1_000;
     const faults = Array.from(seen.keys()).filter((fault) => seen[fault] === 1);
-    if (isFit && ms < LONGEST_MS) runs.push({ file: test.file, name: test.name, ms, turns, faults });
+    if (hasPassed && ms < MAX_TEST_MS) {
+      runs.push({ file: test.file, name: test.name, ms, switchHits, faults });
+    }
   }
-  writeFileSync(job.runsFile, JSON.stringify(runs));
+  writeFileSync(job.coverageFile, JSON.stringify(runs));
 }
 
 /** Runs the tests that cover a mutant, starting with the fastest and most specific. */
-async function judge(fault: number, runs: readonly Run[]): Promise<Line> {
-  const cost = (run: Run): number => (run.ms + 1) * run.faults.length;
-  const able = runs.filter(({ faults }) => faults.includes(fault)).sort((a, b) => cost(a) - cost(b));
+async function testMutant(fault: number, runs: readonly Coverage[]): Promise<WorkerMessage> {
+  const cost = (run: Coverage): number => (run.ms + 1) * run.faults.length;
+  const covering = runs.filter(({ faults }) => faults.includes(fault)).sort((a, b) => cost(a) - cost(b));
   let ms = 0;
   let tests = 0;
-  for (const run of able) {
-    if (ms + run.ms > EFFORT_MS) continue;
+  for (const run of covering) {
+    if (ms + run.ms > BUDGET_MS) continue;
     ms += run.ms;
     const test = collected.find(({ file, name }) => file === run.file && name === run.name);
     if (test === undefined) continue;
     tests++;
     active = fault;
-    mostTurns = run.turns * 20 + 100_000;
+    maxSwitchHits = run.switchHits * 20 + 100_000;
     const isKilled = !await passes(test) && !await passes(test);
     active = -1;
-    mostTurns = Infinity;
+    maxSwitchHits = Infinity;
     if (!isKilled) continue;
     return await passes(test) ? { kind: "killed", fault, test: run.name } : { kind: "tainted", fault };
   }
   return { kind: "survived", fault, tests };
 }
 
-function say(line: Line): void {
+function send(line: WorkerMessage): void {
   stdout.write(`\n${MARK}${JSON.stringify(line)}\n`);
 }
 
 for (const file of job.tests) {
-  turnTo(file);
+  setCurrentFile(file);
   await import(pathToFileURL(join(cwd(), file)).href);
 }
-if (job.faults.length === 0) await observe();
+if (job.faults.length === 0) await recordCoverage();
 else {
-  const runs = JSON.parse(readFileSync(job.runsFile, "utf8")) as Run[];
+  const runs = JSON.parse(readFileSync(job.coverageFile, "utf8")) as Coverage[];
   for (const fault of job.faults) {
-    say({ kind: "begins", fault, tests: 0 });
-    const line = await judge(fault, runs);
-    say(line);
+    send({ kind: "begins", fault, tests: 0 });
+    const line = await testMutant(fault, runs);
+    send(line);
     if (line.kind === "tainted") break;
   }
 }

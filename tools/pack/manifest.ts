@@ -23,7 +23,7 @@ export interface NpmManifest {
 }
 
 /** Fields that only a checkout needs. */
-const OF_CHECKOUT: ReadonlySet<string> = new Set(["private", "files", "scripts", "devDependencies"]);
+const DEVELOPMENT_FIELDS: ReadonlySet<string> = new Set(["private", "files", "scripts", "devDependencies"]);
 
 /** Returns the `exports` of package.json for those of deno.json. */
 export function npmExports(entries: Readonly<Record<string, string>>): Record<string, NpmEntry> {
@@ -42,7 +42,7 @@ export function publishedManifest(manifest: NpmManifest, repository?: string): R
     [name, { types, default: code }] as const
   );
   return {
-    ...Object.fromEntries(Object.entries(manifest).filter(([field]) => !OF_CHECKOUT.has(field))),
+    ...Object.fromEntries(Object.entries(manifest).filter(([field]) => !DEVELOPMENT_FIELDS.has(field))),
     ...repository === undefined ? {} : { repository: { type: "git", url: repository } },
     exports: Object.fromEntries(entries),
   };

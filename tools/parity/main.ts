@@ -11,7 +11,7 @@ import { ROOT } from "../runtimes.ts";
 const FILE = join(ROOT, "docs", "parity.md");
 
 /** The ID prefix of test-tool rows, whose public API is the playground instead of a client. */
-const OF_PLAYGROUND = "TST-";
+const PLAYGROUND_PREFIX = "TST-";
 
 const STATUSES = ["done", "internal", "partly", "planned", "excluded"] as const;
 type Status = typeof STATUSES[number];
@@ -62,7 +62,7 @@ async function testsPerId(): Promise<Map<string, TaggedTest[]>> {
   for (const test of taggedTests(sources)) {
     for (const id of test.ids) {
       // Unit tests of the playground do not cover the client.
-      const counts = id.startsWith(OF_PLAYGROUND) || !test.path.startsWith("tests/unit/playground/");
+      const counts = id.startsWith(PLAYGROUND_PREFIX) || !test.path.startsWith("tests/unit/playground/");
       tests.set(id, [...tests.get(id) ?? [], ...counts ? [test] : []]);
     }
   }
@@ -107,7 +107,7 @@ async function main(): Promise<void> {
     if (row.status !== "planned" && row.status !== "excluded" && count === 0) {
       problems.push(`${row.id}: "${row.status}" without a test`);
     }
-    const isPublic = row.id.startsWith(OF_PLAYGROUND) || tests.get(row.id)?.some((test) => test.isPublic);
+    const isPublic = row.id.startsWith(PLAYGROUND_PREFIX) || tests.get(row.id)?.some((test) => test.isPublic);
     if (row.status === "done" && !isPublic) {
       problems.push(`${row.id}: "done", but none of its tests uses the public API`);
     }
@@ -122,8 +122,8 @@ async function main(): Promise<void> {
     }
   }
   for (const problem of problems) console.error(`parity: ${problem}`);
-  const tally = STATUSES.map((status) => `${rows.filter((row) => row.status === status).length} ${status}`);
-  console.log(`parity: ${rows.length} features: ${tally.join(", ")}`);
+  const totals = STATUSES.map((status) => `${rows.filter((row) => row.status === status).length} ${status}`);
+  console.log(`parity: ${rows.length} features: ${totals.join(", ")}`);
   if (problems.length > 0) Deno.exit(1);
 }
 

@@ -13,9 +13,9 @@ interface Panel {
   readonly queries: Readonly<Record<string, string>>;
   readonly isStacked?: boolean;
   /** The threshold above which the chart is red. */
-  readonly alarm?: number;
+  readonly threshold?: number;
   /** The series count failures, so an empty chart shows "None" instead of "No data". */
-  readonly isTrouble?: boolean;
+  readonly countsFailures?: boolean;
 }
 
 interface Row {
@@ -24,10 +24,10 @@ interface Row {
 }
 
 /** The label selector of every query. */
-const CHOSEN = 'job=~"$job",instance=~"$instance"';
+const SELECTOR = 'job=~"$job",instance=~"$instance"';
 
 function rate(metric: string, matchers = ""): string {
-  return `rate(${metric}{${CHOSEN}${matchers}}[$__rate_interval])`;
+  return `rate(${metric}{${SELECTOR}${matchers}}[$__rate_interval])`;
 }
 
 function quantile(q: number, metric: string, by = "", matchers = ""): string {
@@ -63,7 +63,7 @@ const ROWS: readonly Row[] = [
         title: "Failed calls",
         description: "By error kind, including conflicts that client.transaction() retried.",
         unit: "ops",
-        isTrouble: true,
+        countsFailures: true,
         queries: {
           "{{error_type}}": `sum by (error_type) (${rate(`${CALLS}_count`, ',error_type!=""')})`,
         },
@@ -73,7 +73,7 @@ const ROWS: readonly Row[] = [
         title: "Backoff",
         description: "Total seconds of backoff per second, by reason.",
         unit: "short",
-        isTrouble: true,
+        countsFailures: true,
         queries: { "{{type}}": `sum by (type) (${rate(`${GO}backoff_seconds_sum`)})` },
         isStacked: true,
       },
@@ -114,7 +114,7 @@ const ROWS: readonly Row[] = [
         title: "Region errors",
         description: "Some are normal when data moves. Many of server_is_busy are not.",
         unit: "ops",
-        isTrouble: true,
+        countsFailures: true,
         queries: { "{{type}}": `sum by (type) (${rate(`${GO}region_err_total`)})` },
         isStacked: true,
       },
@@ -122,7 +122,7 @@ const ROWS: readonly Row[] = [
         title: "RPC failures",
         description: "By store and error kind.",
         unit: "ops",
-        isTrouble: true,
+        countsFailures: true,
         queries: { "{{store}} {{type}}": `sum by (store, type) (${rate(`${GO}rpc_err_total`)})` },
         isStacked: true,
       },
@@ -130,16 +130,16 @@ const ROWS: readonly Row[] = [
         title: "Unreachable stores",
         description: "1 while a store is unreachable from this process.",
         unit: "short",
-        queries: { "{{store}}": `max by (store) (${GO}store_liveness_state{${CHOSEN}})` },
-        alarm: 1,
+        queries: { "{{store}}": `max by (store) (${GO}store_liveness_state{${SELECTOR}})` },
+        threshold: 1,
       },
       {
         title: "Store slow score",
         description: "Reported by each store, from 1 to 100. Replica reads avoid stores at 80 or above.",
         unit: "short",
-        isTrouble: true,
-        queries: { "{{store}}": `max by (store) (${GO}feedback_slow_score{${CHOSEN}})` },
-        alarm: 80,
+        countsFailures: true,
+        queries: { "{{store}}": `max by (store) (${GO}feedback_slow_score{${SELECTOR}})` },
+        threshold: 80,
       },
     ],
   },
@@ -188,7 +188,7 @@ const ROWS: readonly Row[] = [
         title: "Conflicts and locks",
         description: "Write conflicts and lock contention.",
         unit: "ops",
-        isTrouble: true,
+        countsFailures: true,
         queries: {
           "conflicts": `sum(${rate(`${GO}txn_write_conflict_counter`)})`,
           "locks: {{type}}": `sum by (type) (${rate(`${GO}lock_resolver_actions_total`)})`,
@@ -218,14 +218,14 @@ const ROWS: readonly Row[] = [
         title: "Lost connections",
         description: "Lost connections and failed connection attempts.",
         unit: "ops",
-        isTrouble: true,
+        countsFailures: true,
         queries: { "{{address}}": `sum by (address) (${rate(`${GO}connection_transient_failure_count`)})` },
       },
       {
         title: "Late responses",
         description: "Responses to canceled or timed-out requests.",
         unit: "ops",
-        isTrouble: true,
+        countsFailures: true,
         queries: {
           "{{target}}": `sum by (target) (${rate(`${GO}batch_stream_outdated_response_count`)})`,
         },
@@ -238,7 +238,7 @@ const ROWS: readonly Row[] = [
 export function dashboard(): Record<string, unknown> {
   const panels: Record<string, unknown>[] = [];
   let y = 0;
-  for (const { title, panels: ofRow } of ROWS) {
+  for (const { title, panels: rowPanels } of ROWS) {
     panels.push({
       type: "row",
       id: panels.length + 1,
@@ -247,14 +247,14 @@ export function dashboard(): Record<string, unknown> {
       gridPos: { x: 0, y, w: 24, h: 1 },
     });
     y++;
-    const perLine = ofRow.length % 4 === 0 ? 4 : 3;
-    ofRow.forEach((panel, index) => {
+    const perLine = rowPanels.length % 4 === 0 ? 4 : 3;
+    rowPanels.forEach((panel, index) => {
       const width = 24 / perLine;
       const line = Math.floor(index / perLine);
       const gridPos = { x: index % perLine * width, y: y + line * HEIGHT, w: width, h: HEIGHT };
       panels.push(chart(panel, { id: panels.length + 1, gridPos }));
     });
-    y += Math.ceil(ofRow.length / perLine) * HEIGHT;
+    y += Math.ceil(rowPanels.length / perLine) * HEIGHT;
   }
   return {
     title: "TiKV client for TypeScript",
@@ -268,8 +268,8 @@ export function dashboard(): Record<string, unknown> {
     templating: {
       list: [
         { name: "datasource", label: "Data source", type: "datasource", query: "prometheus" },
-        chooser("job", "Job", `label_values(${CALLS}_count, job)`),
-        chooser("instance", "Instance", `label_values(${CALLS}_count{job=~"$job"}, instance)`),
+        templateVariable("job", "Job", `label_values(${CALLS}_count, job)`),
+        templateVariable("instance", "Instance", `label_values(${CALLS}_count{job=~"$job"}, instance)`),
       ],
     },
     panels,
@@ -277,12 +277,12 @@ export function dashboard(): Record<string, unknown> {
 }
 
 function chart(
-  { title, description, unit, queries, isStacked = false, alarm, isTrouble = false }: Panel,
+  { title, description, unit, queries, isStacked = false, threshold, countsFailures = false }: Panel,
   place: Readonly<Record<string, unknown>>,
 ): Record<string, unknown> {
   const steps = [
     { color: "green", value: null },
-    ...(alarm === undefined ? [] : [{ color: "red", value: alarm }]),
+    ...(threshold === undefined ? [] : [{ color: "red", value: threshold }]),
   ];
   return {
     type: "timeseries",
@@ -294,14 +294,14 @@ function chart(
       defaults: {
         unit,
         min: 0,
-        ...(isTrouble ? { noValue: "None" } : {}),
+        ...(countsFailures ? { noValue: "None" } : {}),
         thresholds: { mode: "absolute", steps },
         custom: {
           lineWidth: 1,
           fillOpacity: isStacked ? 30 : 0,
           showPoints: "never",
           stacking: { mode: isStacked ? "normal" : "none", group: "A" },
-          thresholdsStyle: { mode: alarm === undefined ? "off" : "line" },
+          thresholdsStyle: { mode: threshold === undefined ? "off" : "line" },
         },
       },
       overrides: [],
@@ -319,7 +319,7 @@ function chart(
   };
 }
 
-function chooser(name: string, label: string, query: string): Record<string, unknown> {
+function templateVariable(name: string, label: string, query: string): Record<string, unknown> {
   return {
     name,
     label,

@@ -5,32 +5,32 @@
 import process from "node:process";
 
 /** A GitHub issue. */
-export interface Finding {
+export interface Issue {
   readonly title: string;
   readonly body: string;
 }
 
 /** Finds the first failure in a log. */
-export function findingIn(log: string): Finding | undefined {
+export function issueFromLog(log: string): Issue | undefined {
   // deno-lint-ignore no-control-regex
   const lines = log.replaceAll(/\x1b\[[0-9;]*m/g, "").split("\n");
   const first = lines.findIndex((line) => FAILURE.test(line));
   const [, fault = ""] = FAILURE.exec(lines[first] ?? "") ?? [];
   if (first < 0) return undefined;
   const next = lines.findIndex((line, index) => index > first && /^(seed \d+|\d+ seeds)\b/.test(line));
-  const report = lines.slice(first, next < 0 ? undefined : next).join("\n").slice(0, LONGEST_REPORT);
+  const report = lines.slice(first, next < 0 ? undefined : next).join("\n").slice(0, MAX_REPORT_LENGTH);
   // The fence must be longer than any run of backticks in the report.
   const fence = "`".repeat(Math.max(3, ...[...report.matchAll(/`+/g)].map(([ticks]) => ticks.length + 1)));
   return {
     // Mask numbers, so that the same failure has the same title for every seed.
-    title: `Simulation: ${fault.replaceAll(/\d+/g, "N").slice(0, LONGEST_TITLE)}`,
+    title: `Simulation: ${fault.replaceAll(/\d+/g, "N").slice(0, MAX_TITLE_LENGTH)}`,
     body: `${fence}text\n${report.trimEnd()}\n${fence}\n`,
   };
 }
 
 const FAILURE = /^seed \d+ FAILS: (.+)$/;
-const LONGEST_REPORT = 60_000;
-const LONGEST_TITLE = 150;
+const MAX_REPORT_LENGTH = 60_000;
+const MAX_TITLE_LENGTH = 150;
 
 async function gh(...args: readonly string[]): Promise<string> {
   const { success, stdout } = await new Deno.Command("gh", { args: [...args], stderr: "inherit" }).output();
@@ -39,13 +39,13 @@ async function gh(...args: readonly string[]): Promise<string> {
 }
 
 async function main(path: string): Promise<void> {
-  const finding = findingIn(await Deno.readTextFile(path));
-  if (finding === undefined) {
+  const issue = issueFromLog(await Deno.readTextFile(path));
+  if (issue === undefined) {
     console.error(`No failing seed in ${path}: the run failed for another reason`);
     process.exitCode = 1;
     return;
   }
-  const { title, body } = finding;
+  const { title, body } = issue;
   const open: unknown = JSON.parse(await gh("issue", "list", "--limit", "1000", "--json", "number,title"));
   const known = (open as { number: number; title: string }[]).find((issue) => issue.title === title);
   const file = await Deno.makeTempFile();

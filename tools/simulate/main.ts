@@ -65,17 +65,29 @@ function* scenariosOf({ seed, seeds, until, changes }: Plan): Generator<Scenario
 }
 
 /** Checks the raw history for linearizability, if Porcupine is available. */
-async function judged({ seed }: Scenario, told: Told, judge: Porcupine | undefined): Promise<Told> {
-  if ("error" in told || judge === undefined || told.summary.raw.length === 0) return told;
-  const { illegal } = await judge.judge(`seed ${seed}`, told.summary.raw);
-  return illegal.length === 0 ? told : { error: `Raw data is not linearizable at ${illegal.join(", ")}` };
+async function checkLinearizable(
+  { seed }: Scenario,
+  result: Told,
+  checker: Porcupine | undefined,
+): Promise<Told> {
+  if ("error" in result || checker === undefined || result.summary.raw.length === 0) return result;
+  const { illegal } = await checker.judge(`seed ${seed}`, result.summary.raw);
+  return illegal.length === 0 ? result : { error: `Raw data is not linearizable at ${illegal.join(", ")}` };
 }
 
-async function reportFailure(scenario: Scenario, error: string, judge: Porcupine | undefined): Promise<void> {
+async function reportFailure(
+  scenario: Scenario,
+  error: string,
+  checker: Porcupine | undefined,
+): Promise<void> {
   const { seed } = scenario;
   const thread = new Thread();
   try {
-    const again = await judged(scenario, await thread.play(scenario, { hasStacks: true }), judge);
+    const again = await checkLinearizable(
+      scenario,
+      await thread.play(scenario, { hasStacks: true }),
+      checker,
+    );
     console.error(
       `seed ${seed} FAILS: ${"error" in again ? again.error : `${error}, but not the second time`}`,
     );
@@ -83,7 +95,7 @@ async function reportFailure(scenario: Scenario, error: string, judge: Porcupine
     console.error(`  see it again: deno task simulate --seed ${seed}`);
     const smaller = await shrink(
       scenario,
-      async (one) => "error" in await judged(one, await thread.play(one), judge),
+      async (one) => "error" in await checkLinearizable(one, await thread.play(one), checker),
     );
     const changed = Object.entries(smaller).filter(([name, value]) =>
       value !== scenario[name as keyof Scenario]
@@ -106,29 +118,29 @@ async function main(): Promise<number> {
   }
   const program = await goProgram("tests/checkers/go");
   if (program.state === "absent") console.error(`Skipping the linearizability check: ${program.reason}`);
-  const judge = program.state === "absent" ? undefined : new Porcupine(program.path);
+  const checker = program.state === "absent" ? undefined : new Porcupine(program.path);
   const sum = { seeds: 0, failed: 0, requests: 0, transactions: 0, raw: 0, virtualMs: 0 };
   const startMs = performance.now();
-  const report = async (scenario: Scenario, played: Told): Promise<void> => {
+  const report = async (scenario: Scenario, unchecked: Told): Promise<void> => {
     sum.seeds++;
-    const told = await judged(scenario, played, judge);
-    if ("error" in told) {
+    const result = await checkLinearizable(scenario, unchecked, checker);
+    if ("error" in result) {
       sum.failed++;
-      return await reportFailure(scenario, told.error, judge);
+      return await reportFailure(scenario, result.error, checker);
     }
-    const { trace, requests, tally, raw, virtualMs, transactions } = told.summary;
+    const { trace, requests, tally, raw, virtualMs, transactions } = result.summary;
     sum.requests += requests;
     sum.transactions += transactions;
     sum.raw += raw.length;
     sum.virtualMs += virtualMs;
-    if (plan.seeds <= MANY) {
+    if (plan.seeds <= MAX_LISTED_SEEDS) {
       console.log(`seed ${scenario.seed}: trace ${trace}, ${requests} requests, ${tally}`);
     }
   };
   try {
     await playAll(scenariosOf(plan), { jobs: Math.min(plan.jobs, plan.seeds), report });
   } finally {
-    await judge?.[Symbol.asyncDispose]();
+    await checker?.[Symbol.asyncDispose]();
   }
   const seconds = (performance.now() - startMs) / 1_000;
   const { user, system } = cpuUsage();
@@ -142,6 +154,6 @@ async function main(): Promise<number> {
 }
 
 /** Above this many seeds, only the totals are printed. */
-const MANY = 20;
+const MAX_LISTED_SEEDS = 20;
 
 Deno.exit(await main());
