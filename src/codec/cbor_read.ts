@@ -6,25 +6,25 @@ import { utf8Decode } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
 import { ARRAY_TAGS, ERRORS, MAJOR, MAX_DEPTH, SIMPLE, TAG, toLittleEndian, VERSION } from "./cbor_tags.ts";
 
-/** The value of bytes that `writeCbor` made; a `codec` error for all others. */
+/** Decodes the output of `writeCbor`. Malformed input is a `codec` error. */
 export function readCbor(encoded: Uint8Array): unknown {
   return new CborReader(encoded).read();
 }
 
-/** A place in the list of shared objects whose object is still being read. */
+/** Placeholder in the shared-object table for an object that is still being decoded. */
 const PENDING = Symbol("unread");
 
-/** Reads one value. Nothing is made larger than the bytes that are there allow. */
+/** Decodes one value. Declared lengths are checked against the remaining input before allocating. */
 class CborReader {
   readonly #buf: Uint8Array;
   readonly #view: DataView;
   #pos = 0;
   #depth = 0;
-  // Of the head that was read last: its lowest 5 bits, and the number that these stand for.
+  // The additional information (low 5 bits) and the argument of the last item head.
   #info = 0;
   #argument = 0;
   readonly #shared: unknown[] = [];
-  /** Place of the object that comes next, when it has a mark. */
+  /** The shared-object slot of the next object, if a `shared` tag precedes it. */
   #pendingSlot: number | undefined;
 
   constructor(encoded: Uint8Array) {
@@ -59,7 +59,7 @@ class CborReader {
       case MAJOR.simple:
         return this.#simple(this.#info);
     }
-    // Only what is an object is a level of the value.
+    // Bigints and sharing tags do not count toward the nesting depth.
     if (major === MAJOR.tag && DEPTHLESS_TAGS.has(argument)) return this.#tagged(argument);
     if (++this.#depth > MAX_DEPTH) throw this.#malformed(`nested more than ${MAX_DEPTH} levels`);
     const value = major === MAJOR.array
@@ -141,7 +141,7 @@ class CborReader {
     return items;
   }
 
-  /** The tag of a hole with its `undefined` is three bytes. */
+  /** An array hole takes three bytes: tag 31 and `undefined`. */
   #isHole(): boolean {
     const at = this.#pos;
     const [first, second, third] = [this.#buf[at], this.#buf[at + 1], this.#buf[at + 2]];
@@ -160,7 +160,7 @@ class CborReader {
       const name = this.#string();
       if (Object.hasOwn(object, name)) throw this.#malformed("duplicate field");
       const value = this.#value();
-      // As an assignment this would set the prototype.
+      // An assignment would set the prototype.
       if (name === "__proto__") {
         Object.defineProperty(object, name, { value, enumerable: true, writable: true, configurable: true });
       } else {
@@ -181,14 +181,14 @@ class CborReader {
     return map;
   }
 
-  /** How some libraries write dates by default. */
+  /** Tag 0, an RFC 3339 string, which some CBOR libraries write by default. */
   #dateOfText(): Date {
     const date = new Date(this.#string());
     if (Number.isNaN(date.getTime())) throw this.#malformed("invalid date");
     return date;
   }
 
-  /** The one time in milliseconds that has these seconds, however far from 1970. */
+  /** Converts epoch seconds to the exact millisecond, correcting the rounding error of distant dates. */
   #date(): Date {
     const seconds = this.#value();
     if (typeof seconds !== "number") throw this.#malformed("non-numeric date");
@@ -227,7 +227,7 @@ class CborReader {
     const { name = type, message = "" } = fields;
     for (const field of ["name", "message", "stack", "cause", "errors"]) {
       const isStored = Object.hasOwn(fields, field);
-      // Without a text of its own it would show where it was read.
+      // Without a stored stack, the error would show the decoder's stack.
       const value = isStored ? fields[field] : field === "stack" ? `${name}: ${message}` : undefined;
       if (!isStored && field !== "stack") continue;
       Object.defineProperty(error, field, { value, enumerable: false, writable: true, configurable: true });
@@ -243,11 +243,11 @@ class CborReader {
     const size = type.BYTES_PER_ELEMENT;
     const bytes = this.#take(this.#number(MAJOR.bytes));
     if (bytes.length % size !== 0) throw this.#malformed(`${name} with a partial element`);
-    // A copy begins where every item may begin.
+    // The copy starts at offset 0, so it is aligned for any element size.
     return this.#register(new type(toLittleEndian(copyBytes(bytes), size).buffer));
   }
 
-  /** Notes an object before what is in it is read, which may refer to it. */
+  /** Registers a shared object before its contents are decoded, because they may reference it. */
   #register<T>(value: T): T {
     if (this.#pendingSlot !== undefined) this.#shared[this.#pendingSlot] = value;
     this.#pendingSlot = undefined;
@@ -272,14 +272,14 @@ class CborReader {
     return utf8Decode(bytes);
   }
 
-  /** The argument of an item that has to be of one kind. */
+  /** Reads an item head of the expected major type and returns its argument. */
   #number(expected: number): number {
     const major = this.#head();
     if (major === expected) return this.#argument;
     throw this.#malformed(`major type ${major}, expected ${expected}`);
   }
 
-  /** Reads the first byte of an item with its argument; returns its kind. */
+  /** Reads an item head (initial byte and argument) and returns the major type. */
   #head(): number {
     const first = this.#byte();
     const info = first & 0x1f;
@@ -288,7 +288,7 @@ class CborReader {
       this.#argument = info;
       return first >> 5;
     }
-    // What has no length up front is not written, and not read.
+    // Indefinite-length items are not supported.
     if (info > 27) throw this.#malformed("item of unknown length");
     const at = this.#pos;
     const length = 1 << (info - 24);
@@ -316,7 +316,10 @@ class CborReader {
     return this.#buf.subarray(start, this.#pos);
   }
 
-  /** Each item takes a byte at least, so that no number alone can ask for memory. */
+  /**
+   * Also bounds item counts: each item takes at least one byte, so a forged count cannot cause a large
+   * allocation.
+   */
   #assertRemaining(length: number): void {
     if (length > this.#buf.length - this.#pos) throw this.#malformed("unexpected end of input");
   }
@@ -332,7 +335,7 @@ function bigintOf(bytes: Uint8Array): bigint {
   return BigInt(`0x${hex(bytes)}`);
 }
 
-/** A float of 16 bits: 1 of the sign, 5 of the exponent, 10 of the fraction. */
+/** Decodes an IEEE 754 half: 1 sign bit, 5 exponent bits, 10 fraction bits. */
 function decodeFloat16(bits: number): number {
   const exponent = bits >> 10 & 0x1f;
   const fraction = bits & 0x3ff;
@@ -355,5 +358,5 @@ const DEPTHLESS_TAGS: ReadonlySet<number> = new Set([
   TAG.reference,
 ]);
 
-// Up to here a loop beats the call into the engine's decoder.
+// Below this length a loop is faster than `TextDecoder`.
 const SHORT_STRING_LENGTH = 24;

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// What `codec.structured` writes of CBOR (RFC 8949), and the registered tags for what JavaScript has besides.
+// The subset of CBOR (RFC 8949) used by `codec.structured`, and the registered tags for JavaScript types.
 
-/** The first byte, which is the number 1 in CBOR: a later format begins with another. */
+/** The format version, stored as the first byte. It is also the CBOR integer 1. */
 export const VERSION = 1;
 
-/** Values within values; deeper ones would end the engine's stack in some runtime. */
+/** Deeper nesting would overflow the stack in some runtimes. */
 export const MAX_DEPTH = 1_000;
 
 export const MAJOR = {
@@ -34,12 +34,12 @@ export const TAG = {
   date: 1,
   bigint: 2,
   negativeBigint: 3,
-  /** An object by the name of its class and arguments. */
+  /** An object serialized as its class name and constructor arguments. */
   object: 27,
-  /** What `reference` refers to, counted from 0 in the order of these tags. */
+  /** Marks a shared value. `reference` holds its index, counted from 0 in tag order. */
   shared: 28,
   reference: 29,
-  /** No item at all in an array, put on `undefined`. */
+  /** Marks an `undefined` as a hole in a sparse array. */
   hole: 31,
   set: 258,
   map: 259,
@@ -61,7 +61,7 @@ export const ARRAY_TAGS: Readonly<Record<string, number>> = {
   Float64Array: 86,
 };
 
-/** The errors that every runtime has; others come back as an `Error` with their name. */
+/** The error classes common to all runtimes. Others decode as an `Error` with their `name`. */
 export const ERRORS: Readonly<Record<string, ErrorConstructor>> = {
   Error,
   EvalError,
@@ -72,7 +72,7 @@ export const ERRORS: Readonly<Record<string, ErrorConstructor>> = {
   URIError,
 };
 
-/** Turns the bytes of numbers around where the processor keeps them the other way round. */
+/** Swaps the bytes of each element on a big-endian CPU. */
 export function toLittleEndian(bytes: Uint8Array, size: number, isLittle: boolean = IS_LITTLE): Uint8Array {
   if (isLittle || size === 1) return bytes;
   const swapped = bytes.slice();

@@ -4,24 +4,27 @@ import { parseHex } from "../bytes/hex.ts";
 import { asBytes, nameOf, utf8Encode } from "../bytes/utf8.ts";
 import { ARRAY_TAGS, ERRORS, MAJOR, MAX_DEPTH, SIMPLE, TAG, toLittleEndian, VERSION } from "./cbor_tags.ts";
 
-/** The bytes of a structured value; a `TypeError` for what is no data. */
+/** Encodes a structured value. An unsupported type is a `TypeError`. */
 export function writeCbor(value: unknown): Uint8Array {
   return new CborWriter().write(value);
 }
 
-/** A place where an object is met again. */
+/** The offset of a repeated occurrence of an object. */
 interface Reference {
   readonly at: number;
   readonly target: object;
 }
 
-/** Writes one value. An object that is met again is referred to; its first place gets its mark at the end. */
+/**
+ * Encodes one value. A repeated object becomes a reference, and a final pass tags its first occurrence as
+ * shared.
+ */
 class CborWriter {
   #buf = new Uint8Array(128);
   #view = new DataView(this.#buf.buffer);
   #pos = 0;
   #depth = 0;
-  /** The names that lead to the value under way, by depth: for messages only. */
+  /** The property path of the current value, indexed by depth, for error messages. */
   readonly #path: (string | number)[] = [];
   readonly #starts = new Map<object, number>();
   readonly #references: Reference[] = [];
@@ -57,7 +60,7 @@ class CborWriter {
       if (value >= 0) this.#head(MAJOR.unsigned, value);
       else this.#head(MAJOR.negative, -1 - value);
     } else if (value === 0 || !Number.isFinite(value)) {
-      // -0, NaN and the infinities in their shortest form, which also makes all NaN one.
+      // -0, NaN and the infinities are written as half floats, which also canonicalizes NaN.
       this.#reserve(3);
       this.#buf[this.#pos++] = MAJOR.simple << 5 | SIMPLE.half;
       this.#view.setUint16(
@@ -75,7 +78,7 @@ class CborWriter {
     }
   }
 
-  /** Always as a big number, whatever its size: that is how it differs from a `number`. */
+  /** Always uses a bignum tag, even for small values, to distinguish a `bigint` from a `number`. */
   #bigint(value: bigint): void {
     this.#head(MAJOR.tag, value < 0n ? TAG.negativeBigint : TAG.bigint);
     const magnitude = value < 0n ? -1n - value : value;
@@ -123,7 +126,7 @@ class CborWriter {
     }
   }
 
-  /** What is not plain is known by its tag, which also knows objects of another realm. */
+  /** Identifies built-in types by `Object.prototype.toString`, which also works across realms. */
   #builtIn(value: object): void {
     const name = Object.prototype.toString.call(value).slice("[object ".length, -1);
     const bytes = asBytes(value);
@@ -178,7 +181,7 @@ class CborWriter {
     }
   }
 
-  /** What `structuredClone` keeps of an error, and its name. */
+  /** Writes the error fields that `structuredClone` preserves, plus `name`. */
   #error(error: Error): void {
     const { name, message, stack } = error;
     const isAggregate = "errors" in error && Array.isArray(error.errors);
@@ -246,13 +249,13 @@ class CborWriter {
     this.#view = new DataView(larger.buffer);
   }
 
-  /** Puts a mark in front of each object that is referred to, and its number into each reference. */
+  /** Inserts a `shared` tag before each referenced object, and the object's index into each reference. */
   #withSharedTags(): Uint8Array {
     const startOf = (target: object): number => this.#starts.get(target) ?? 0;
     const targets = [...new Set(this.#references.map(({ target }) => target))]
       .sort((a, b) => startOf(a) - startOf(b));
     const indexes = new Map(targets.map((target, i) => [target, i]));
-    // The number of a reference comes before the mark of an object that begins right there.
+    // At equal offsets, a reference's index must precede the next object's `shared` tag; the sort is stable.
     const insertions = [
       ...this.#references.map(({ at, target }) => ({
         at,
@@ -283,7 +286,7 @@ class CborWriter {
   }
 }
 
-/** Writes the first byte of an item with its argument in the shortest form; returns where it ends. */
+/** Writes an item head in its shortest form and returns the end offset. */
 function writeHead(view: DataView, pos: number, major: number, argument: number): number {
   if (argument < 24) {
     view.setUint8(pos, major | argument);
@@ -309,14 +312,14 @@ function writeHead(view: DataView, pos: number, major: number, argument: number)
   return pos + 9;
 }
 
-/** Whether the object was made by `{}`, in any realm, or without a prototype. */
+/** Whether the object is a plain object of any realm, or has a null prototype. */
 function isPlain(value: object): boolean {
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype === null || prototype === Object.prototype) return true;
   return Object.getPrototypeOf(prototype) === null && Object.hasOwn(prototype as object, "isPrototypeOf");
 }
 
-/** Whether the object is of this class itself: what a subclass adds would be lost. */
+/** Whether the object is a direct instance of a supported built-in. A subclass would lose its own state. */
 function isExactBuiltIn(value: object, name: string): boolean {
   const prototype = Object.getPrototypeOf(value);
   const className = prototype?.constructor?.name;
@@ -328,5 +331,5 @@ function isExactBuiltIn(value: object, name: string): boolean {
 const FAKE_DATES: ReadonlySet<string> = new Set(["ClockDate", "MockDate"]);
 const BUILT_IN: ReadonlySet<string> = new Set(["Date", "Map", "Set", "RegExp", "ArrayBuffer"]);
 
-// Up to here a loop beats the call into the engine's encoder.
+// Below this length a loop is faster than `TextEncoder`.
 const SHORT_STRING_LENGTH = 48;

@@ -11,10 +11,10 @@ import {
 import { toOwnBytes } from "../bytes/ownership.ts";
 
 /**
- * Turns values into bytes and back: `decode(encode(value))` equals `value`.
+ * Converts values to and from bytes: `decode(encode(value))` equals `value`.
  *
  * `encode` throws a `TypeError` or `RangeError` for a value that it cannot represent; `decode` throws a
- * `codec` error for bytes that it did not write.
+ * `codec` error for malformed bytes.
  */
 export interface Codec<T> {
   /** Encodes a value. */
@@ -38,19 +38,19 @@ export interface KeyCodec<T> extends Codec<T> {
  */
 export interface PrefixKeyCodec<T, P = T> extends KeyCodec<T> {
   /**
-   * The keys that begin with `prefix`, and no others. Its `start` is also the bound used
-   * for `prefix` in `{ start, end }`.
+   * Returns the range of exactly the keys that start with `prefix`. Its `start` is also the bound used for
+   * `prefix` in `{ start, end }`.
    */
   rangeOfPrefix(prefix: P): KeyRange;
 }
 
-/** The type of the values of a codec. */
+/** The value type of a codec. */
 export type ValueOf<C> = C extends Codec<infer T> ? T : never;
 
-/** The type of the prefixes of a key codec; `never` if it has none. */
+/** The prefix type of a key codec; `never` if it does not support prefixes. */
 export type PrefixOf<C> = C extends { rangeOfPrefix(prefix: infer P): KeyRange } ? P : never;
 
-/** The type of the bounds of a range over keys of a codec. */
+/** The type of range bounds for a key codec. */
 export type BoundOf<C> = C extends { rangeOfPrefix(prefix: infer P): KeyRange } ? P : ValueOf<C>;
 
 /** A range over keys of a codec: `{ prefix }` or `{ start, end }`. */

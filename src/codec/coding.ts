@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// How a view's keys and values become the bytes of the whole data, and back.
+// Converts between a view's typed keys and values and the stored bytes. A full key includes the view's
+// prefix; a relative key does not.
 
 import type { Clock } from "../async/time/clock.ts";
 import { TimeSlicer } from "../async/time/time_slice.ts";
@@ -81,14 +82,14 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   readonly prefix: Uint8Array;
   readonly keys: K;
   readonly values: V;
-  // Bytes need no codec, and may be given as strings, which the codec of bytes refuses.
+  // Byte keys and values bypass the codec, because they may also be strings, which `codec.bytes` rejects.
   readonly #hasByteKeys: boolean;
   readonly #hasByteValues: boolean;
-  /** Precedes the keys in errors. */
+  /** Prepended to the keys in errors. */
   #outerPrefix: Uint8Array = EMPTY;
   readonly #mapKeys: KeyCoding<KeyOut<K>, KeyIn<K>> = {
     encode: (key) => this.prefix.length === 0 ? this.#encodeRelativeKey(key) : this.encodeKeyBriefly(key),
-    // The map still needs the original for lookups.
+    // Copied, because the map still needs the encoded key for lookups.
     decode: (encoded) => this.#decodeRelativeKey(copyBytes(this.stripPrefix(encoded))),
   };
 
@@ -100,14 +101,14 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     this.#hasByteValues = (values as Codec<unknown>) === bytes;
   }
 
-  /** Returns a copy for data that is read through a view with this prefix, so that errors have whole keys. */
+  /** Returns a copy whose errors report full keys, for data that is read through a view with this prefix. */
   under(outerPrefix: Uint8Array): Coding<K, V> {
     const coding = new Coding(this.prefix, this.keys, this.values);
     coding.#outerPrefix = outerPrefix;
     return coding;
   }
 
-  /** The bytes of a key among all data. */
+  /** Encodes a key, including the view's prefix. */
   encodeKey(key: KeyIn<K>): Uint8Array {
     const relative = this.#encodeRelativeKey(key);
     return this.#hasByteKeys && typeof key === "string"
@@ -115,7 +116,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
       : concatBytes(this.prefix, relative);
   }
 
-  /** The same for the time of one call; see {@linkcode pooledBytes}. */
+  /** Like `encodeKey()`, into a pooled buffer for use during one call. */
   encodeKeyBriefly(key: KeyIn<K>): Uint8Array {
     const brief = this.#hasByteKeys && typeof key === "string" ? pooledBytes(this.prefix, key) : undefined;
     return brief ?? pooledCopy(this.prefix, this.#encodeRelativeKey(key));
@@ -125,12 +126,12 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return this.#decodeRelativeKey(unshareEmpty(this.stripPrefix(encoded)));
   }
 
-  /** A key of this view without its prefix. */
+  /** Converts a full key to a relative key. */
   stripPrefix(encoded: Uint8Array): Uint8Array {
     return this.prefix.length === 0 ? encoded : encoded.subarray(this.prefix.length);
   }
 
-  /** A key as {@linkcode Coding.stripPrefix} leaves it, among all data. */
+  /** Converts a relative key to a full key. */
   addPrefix(relative: Uint8Array): Uint8Array {
     return this.prefix.length === 0 ? relative : concatBytes(this.prefix, relative);
   }
@@ -140,7 +141,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return this.#hasByteValues && typeof value === "string" ? encoded : copyBytes(encoded);
   }
 
-  /** The same for the time of one call. */
+  /** Like `encodeValue()`, into a pooled buffer for use during one call. */
   encodeValueBriefly(value: ValueIn<V>): Uint8Array {
     const encoded = this.borrowValue(value);
     return this.#hasByteValues && typeof value === "string" ? encoded : pooledCopy(EMPTY, encoded);
@@ -152,7 +153,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return brief ?? this.#valueBytes(value);
   }
 
-  /** A value that is a text whose bytes can be made later; undefined for all others. */
+  /** Returns a string value whose UTF-8 encoding can be deferred, or undefined for any other value. */
   textOf(value: ValueIn<V>): string | undefined {
     if (!this.#hasByteValues || typeof value !== "string") return undefined;
     assertWellFormed(value);
@@ -168,7 +169,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     }
   }
 
-  /** The same for a caller's key, which is encoded only for an error. */
+  /** Like `decodeValue()`, with a typed key that is encoded only on error. */
   decodeValueOf(encoded: Uint8Array, key: KeyIn<K>): ValueOut<V> {
     try {
       return this.#decodeValue(encoded);
@@ -177,13 +178,16 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     }
   }
 
-  /** Throws the decoding error of a value that a later release wrote, whose fields are unknown. */
+  /** Throws a `DecodeError` if the value has a later schema version than the codec supports. */
   assertNotNewer(encoded: Uint8Array, key: Uint8Array): void {
     const error = newerVersionError(this.values, encoded);
     if (error !== undefined) throw this.decodeError(error, { key, value: encoded });
   }
 
-  /** Adds the entry to a codec's error. The message of a foreign error may quote data, so it is not repeated. */
+  /**
+   * Wraps a codec's error with the entry. The message of a third-party error is omitted, because it may quote
+   * data.
+   */
   decodeError(error: unknown, { key, value }: Entry): DecodeError {
     const isCodecError = TikvError.is(error) && error.kind === "codec";
     return new DecodeError(
@@ -196,7 +200,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     );
   }
 
-  /** The entries of a caller, of those among all data. Where both are bytes they are handed on. */
+  /** Decodes stored entries. A byte view without a prefix returns them without copying. */
   decodeEntries(entries: readonly Entry[]): readonly Entry<KeyOut<K>, ValueOut<V>>[] {
     if (this.#hasByteKeys && this.#hasByteValues && this.prefix.length === 0 && !entries.some(hasEmptyPart)) {
       return entries as readonly Entry<KeyOut<K>, ValueOut<V>>[];
@@ -207,7 +211,7 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     }));
   }
 
-  /** The range among all data. */
+  /** Encodes a range, including the view's prefix. */
   encodeRange(range: ViewRange<K>): KeyRange {
     const relative = this.#hasByteKeys
       ? toRange(range as RangeInput)
@@ -216,8 +220,8 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   /**
-   * Turns a map of stored keys and values into the caller's, without its undefined values. Decodes in place, so
-   * nothing else may refer to `found`, and in time slices.
+   * Converts a map of stored entries to a typed map, dropping undefined values. Decodes in place, so `found`
+   * must not be shared, and yields to the event loop periodically.
    */
   async decodeMap<T, U>(
     found: KeyMap<T | undefined>,
@@ -255,17 +259,17 @@ export class Coding<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 }
 
-// Whoever comes from a database of documents gives an object.
+// The hint is for callers who pass an object, as with a document database.
 const EXPECTED_VALUE = 'a Uint8Array or a string, or a view with a codec: sub("", { value: codec.json() })';
 
-/** The whole data as bytes. */
+/** The coding of a root view: no prefix, byte keys and byte values. */
 export const ROOT_CODING: Coding<ByteKeys, ByteValues> = new Coding<ByteKeys, ByteValues>(
   EMPTY,
   bytes,
   bytes,
 );
 
-/** The coding of a view within a view. */
+/** Creates the coding of a nested view. */
 export function subCoding<K extends KeyCodec<unknown>, V extends Codec<unknown>>(
   outer: Coding<KeyCodec<unknown>, Codec<unknown>>,
   prefix: KeyInput,
@@ -274,10 +278,10 @@ export function subCoding<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   checkNames("the codecs", codecs, CODEC_NAMES);
   checkMethods("key", codecs.key, ["encode", "decode"]);
   checkMethods("value", codecs.value, ["encode", "decode"]);
-  // What is not given has the type of the outer view, which is the default of the type parameter.
+  // An omitted codec is inherited from the outer view, whose type is the type parameter's default.
   const keys = codecs.key ?? outer.keys as K;
   const values = codecs.value ?? outer.values as V;
-  // A copy: the caller may write into the array later.
+  // `concatBytes` copies the prefix, which the caller may modify later.
   return new Coding(concatBytes(outer.prefix, toBytes(prefix)), keys, values);
 }
 
@@ -285,14 +289,14 @@ function hasEmptyPart({ key, value }: Entry): boolean {
   return key.length === 0 || value.length === 0;
 }
 
-/** A codec is the caller's: what it gives need not be what its type says. */
+/** Validates the result of a user-supplied codec at runtime. */
 function bytesOf(encoded: unknown, what: string): Uint8Array {
   const result = asBytes(encoded);
   if (result !== undefined) return result;
   throw new TypeError(`The codec returned ${nameOf(encoded)} for the ${what}: expected bytes`);
 }
 
-/** A string is iterable too, but never meant as a list of keys. */
+/** Validates a list argument. Strings and byte arrays are iterable, but are rejected as a likely mistake. */
 export function iterable<T>(values: Iterable<T>, what: string): Iterable<T> {
   const value: unknown = values;
   const isIterable = typeof value === "object" && value !== null && Symbol.iterator in value;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Counters: values that are numbers, whichever codec keeps them.
+// The arithmetic of `increment()`, for any codec of numbers or bigints.
 
 import { nameOf } from "../bytes/utf8.ts";
 import type { ValueOf } from "./codec.ts";
@@ -12,9 +12,9 @@ export type Changed<V> = ValueIn<V> | undefined;
 export type CountOf<V> = Extract<ValueOf<V>, bigint | number>;
 
 /**
- * What a counter grows by: what was given, or one, in the kind of number that the codec takes.
+ * Returns the increment: `by`, or else 1 or 1n, whichever the codec accepts.
  *
- * @param encode the codec's, which refuses what it cannot keep
+ * @param encode the codec's encoder, which throws for an unsupported type
  */
 export function stepOf(by: unknown, encode: (value: never) => unknown): bigint | number {
   if (typeof by === "bigint" || (typeof by === "number" && Number.isFinite(by))) return by;
@@ -34,7 +34,7 @@ export function stepOf(by: unknown, encode: (value: never) => unknown): bigint |
   return one;
 }
 
-/** What a counter is after a step; the first step begins at zero. */
+/** Adds `by` to a counter. A missing counter starts at zero. */
 export function countUp(value: unknown, by: bigint | number): bigint | number {
   if (value === undefined) return by;
   if (typeof value === "bigint" && typeof by === "bigint") return value + by;
@@ -42,7 +42,7 @@ export function countUp(value: unknown, by: bigint | number): bigint | number {
     throw new TypeError(`Cannot add a ${typeof by} to ${nameOf(value)}: expected the same kind of number`);
   }
   const sum = value + by;
-  // Beyond it a number stays what it is when one is added, and the counter would stand still unseen.
+  // Above 2^53, adding 1 can leave a number unchanged, and increments would be lost silently.
   if (Number.isInteger(sum) && !Number.isSafeInteger(sum)) {
     throw new RangeError(`Cannot increment to ${sum}: numbers are only exact up to 2^53, expected a bigint`);
   }
@@ -54,7 +54,7 @@ function canEncode(value: bigint | number, encode: (value: never) => unknown): b
     encode(value as never);
     return true;
   } catch {
-    // That it is refused is the answer.
+    // The codec does not support this type.
     return false;
   }
 }

@@ -7,7 +7,10 @@ import type { KeyRange } from "../bytes/key_range.ts";
 import { decodeBytes, encodeBytes } from "../bytes/memcomparable.ts";
 import { TikvError } from "../errors.ts";
 
-/** How a cluster stores keys: as they are (`v1`), with a TTL per value, or in keyspaces (`v2`). */
+/**
+ * The cluster's API version: plain keys (`v1`), plain keys with a TTL per value (`v1ttl`), or keyspaces
+ * (`v2`).
+ */
 export type ApiVersionName = "v1" | "v1ttl" | "v2";
 
 /** The data mode: raw or transactional. */
@@ -32,7 +35,7 @@ export interface ApiKeyCodec {
   decodeKey(encoded: Uint8Array): Uint8Array;
   /** Encodes a range for a request; unbounded becomes the end of the keyspace. */
   encodeRange(range: KeyRange): KeyRange;
-  /** The part of a range that is in the keyspace; `undefined` if all of it is outside. */
+  /** Decodes a range, clamped to the keyspace; `undefined` if they do not overlap. */
   decodeRange(encoded: KeyRange): KeyRange | undefined;
   /** Encodes a key for PD and region boundaries. */
   encodeRegionKey(key: Uint8Array): Uint8Array;
@@ -41,36 +44,36 @@ export interface ApiKeyCodec {
   /** Encodes a range for PD. */
   encodeRegionRange(range: KeyRange): KeyRange;
   /**
-   * The part of a region that is in the keyspace; `undefined` if all of it is outside. Malformed boundaries
-   * are a `codec` error.
+   * Decodes a region's range, clamped to the keyspace; `undefined` if they do not overlap. Malformed
+   * boundaries are a `codec` error.
    */
   decodeRegionRange(encoded: KeyRange): KeyRange | undefined;
-  /** The boundaries of a region's buckets, clamped to the keyspace. */
+  /** Decodes the boundaries of a region's buckets, clamped to the keyspace. */
   decodeBucketKeys(encoded: readonly Uint8Array[]): Uint8Array[];
 }
 
-/** The keyspace id that stands for "no keyspace" in the request context. */
+/** The keyspace ID that means "no keyspace" in the request context. */
 export const NULL_KEYSPACE_ID = 0xffff_ffff;
 
-/** The keyspace that exists in every cluster of API version 2. */
+/** The ID of the default keyspace, which every API V2 cluster has. */
 export const DEFAULT_KEYSPACE_ID = 0;
 
-/** The largest id that fits the key prefix. */
+/** The largest ID that fits the 3 bytes of the key prefix. */
 export const MAX_KEYSPACE_ID = 0xff_ffff;
 
-/** The codec of API version 1: keys are stored as they are. */
+/** The API V1 codec, which leaves keys unchanged. */
 export function v1Codec(mode: KeyMode): ApiKeyCodec {
   return plainCodec("v1", mode);
 }
 
-/** The codec of API version 1 with TTL: the keys of version 1. Only raw data can have a TTL. */
+/** The API V1TTL codec. Keys are those of V1, and only raw mode is supported. */
 export function v1TtlCodec(): ApiKeyCodec {
   return plainCodec("v1ttl", "raw");
 }
 
 /**
- * The codec of API version 2: each key begins with a byte for the mode and three for the
- * keyspace. An id above {@linkcode MAX_KEYSPACE_ID} is a `RangeError`.
+ * The API V2 codec: each key is prefixed with a mode byte and a 3-byte keyspace ID. An ID above
+ * {@linkcode MAX_KEYSPACE_ID} is a `RangeError`.
  */
 export function v2Codec(mode: KeyMode, keyspaceId: number): ApiKeyCodec {
   if (!Number.isInteger(keyspaceId) || keyspaceId < 0 || keyspaceId > MAX_KEYSPACE_ID) {
@@ -80,8 +83,8 @@ export function v2Codec(mode: KeyMode, keyspaceId: number): ApiKeyCodec {
   }
   const prefixValue = MODE_BYTE[mode] * 2 ** 24 + keyspaceId;
   const prefix = fourBytes(prefixValue);
-  // Behind the last keyspace the next mode begins, and a store refuses ranges that reach there
-  // (`parse_range_mode` in `components/api_version/src/api_v2.rs` of TiKV): the largest key stands for it.
+  // The last keyspace would end at the next mode byte, and TiKV rejects such a range (`parse_range_mode` in
+  // `components/api_version/src/api_v2.rs`), so its largest key is used as the end.
   const end = keyspaceId === MAX_KEYSPACE_ID ? largestKey(prefix) : fourBytes(prefixValue + 1);
 
   function encodeKey(key: Uint8Array): Uint8Array {
@@ -111,7 +114,7 @@ export function v2Codec(mode: KeyMode, keyspaceId: number): ApiKeyCodec {
     return { start: stripOrClamp(encoded.start), end: stripOrClamp(encoded.end) };
   }
 
-  // A border inside the keyspace loses the prefix; one outside is a border of the keyspace itself.
+  // Strips the prefix from a boundary inside the keyspace. A boundary outside it becomes unbounded.
   function stripOrClamp(boundary: Uint8Array): Uint8Array {
     const isInside = startsWith(boundary, prefix) && compareBytes(boundary, end) < 0;
     return isInside ? boundary.subarray(PREFIX_BYTES) : EMPTY;
@@ -128,7 +131,7 @@ export function v2Codec(mode: KeyMode, keyspaceId: number): ApiKeyCodec {
         keys.push(EMPTY);
       } else if (startsWith(key, prefix)) {
         const inner = key.subarray(PREFIX_BYTES);
-        // The first key of the keyspace is there already, as the border that was clamped to it.
+        // Skips the keyspace's start key if an earlier boundary was already clamped to it.
         if (inner.length > 0 || keys[0]?.length !== 0) keys.push(inner);
       }
     });
@@ -155,7 +158,7 @@ export function v2Codec(mode: KeyMode, keyspaceId: number): ApiKeyCodec {
   });
 }
 
-// Raw data of version 1 is cut into regions at plain keys, transactional data at memcomparable ones.
+// In API V1, region boundaries are plain keys for raw data and memcomparable keys for transactional data.
 function plainCodec(apiVersion: "v1" | "v1ttl", mode: KeyMode): ApiKeyCodec {
   const encodeRegionKey = mode === "raw" ? identity : encodeBytes;
   const decodeRegionKey = mode === "raw" ? identity : decodeBoundary;
@@ -181,7 +184,7 @@ function plainCodec(apiVersion: "v1" | "v1ttl", mode: KeyMode): ApiKeyCodec {
   });
 }
 
-// An empty border is unbounded and never encoded.
+// An empty boundary means unbounded and is not memcomparable-encoded.
 function decodeBoundary(encoded: Uint8Array): Uint8Array {
   return encoded.length === 0 ? EMPTY : decodeBytes(encoded);
 }
@@ -204,5 +207,5 @@ function fourBytes(value: number): Uint8Array {
 
 const MODE_BYTE = { raw: 0x72, txn: 0x78 } as const satisfies Record<KeyMode, number>;
 const PREFIX_BYTES = 4;
-/** What `storage.max-key-size` of TiKV is by default; some ranges must not have longer bounds. */
+/** The default of TiKV's `storage.max-key-size`, which also limits the range bounds of some requests. */
 const MAX_KEY_BYTES = 8 * 1024;

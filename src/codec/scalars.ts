@@ -5,7 +5,7 @@ import { asBytes, nameOf, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
 import type { KeyCodec, PrefixKeyCodec } from "./codec.ts";
 
-/** Bytes as they are. Nothing is copied in either direction. */
+/** The identity codec for bytes. It does not copy in either direction. */
 export const bytes: PrefixKeyCodec<Uint8Array> = Object.freeze({
   ordered: true,
   encode: assertBytes,
@@ -17,8 +17,8 @@ export const bytes: PrefixKeyCodec<Uint8Array> = Object.freeze({
 });
 
 /**
- * Strings as UTF-8. Keys have the order of code points. A lone surrogate is a `TypeError`;
- * malformed bytes are a `codec` error.
+ * Strings as UTF-8. Keys sort by code point. A lone surrogate is a `TypeError`; malformed bytes are a `codec`
+ * error.
  */
 export const utf8: PrefixKeyCodec<string> = Object.freeze({
   ordered: true,
@@ -51,8 +51,8 @@ export const int64: KeyCodec<bigint> = Object.freeze({
 });
 
 /**
- * Numbers as IEEE 754 doubles in 8 bytes that keep their order: the sign bit flipped, and all
- * others too if it was set. -0 is before 0, `NaN` after all.
+ * Numbers as order-preserving IEEE 754 doubles in 8 bytes: the sign bit is flipped, and for negative numbers
+ * all other bits too. -0 sorts before 0, and `NaN` last.
  */
 export const float64: KeyCodec<number> = Object.freeze({
   ordered: true,
@@ -77,16 +77,16 @@ export const boolean: KeyCodec<boolean> = Object.freeze({
   },
 });
 
-/** Writes a double so that the order of its 8 bytes is its own. */
+/** Writes a double as 8 bytes that sort in numeric order. */
 export function setOrderedFloat64(view: DataView, at: number, value: number): void {
-  // One NaN, so that equal keys have equal bytes whatever an engine keeps in the payload.
+  // Canonicalizes NaN, whose payload bits vary between engines, so that equal keys have equal bytes.
   if (Number.isNaN(value)) view.setBigInt64(at, NAN_BITS);
   else view.setFloat64(at, value);
   const bits = view.getBigInt64(at);
   view.setBigInt64(at, bits < 0n ? ~bits : bits ^ SIGN);
 }
 
-/** Reads what {@linkcode setOrderedFloat64} wrote. */
+/** Reverses {@linkcode setOrderedFloat64}. */
 export function getOrderedFloat64(view: DataView, at: number): number {
   const bits = view.getBigInt64(at);
   const scratch = new DataView(new ArrayBuffer(8));

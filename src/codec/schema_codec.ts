@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Validated, versioned values. Version 1 is stored in the plain format. Later versions start with "v", the
-// version in decimal and ":", as neither JSON nor a structured value can, so a plain codec never misreads them.
+// version in decimal and ":", which is invalid in both JSON and the structured format, so a plain codec never
+// misreads them.
 
 import { equalBytes } from "../bytes/compare.ts";
 import { concatBytes, copyBytes } from "../bytes/concat.ts";
@@ -10,7 +11,7 @@ import { TikvError } from "../errors.ts";
 import type { Codec } from "./codec.ts";
 import { type StandardSchema, synchronous, validate } from "./standard_schema.ts";
 
-/** The versions of a schema codec. */
+/** The versioning options of a schema codec. */
 export interface SchemaOptions<O> {
   /**
    * Pure functions that convert version 1 to 2, 2 to 3, and so on. Reads apply the missing ones and validate the
@@ -34,7 +35,7 @@ export interface SchemaCodec<I, O> extends Codec<O> {
   encode(value: O): Uint8Array;
 }
 
-/** What collections need from a schema codec. */
+/** The schema codec internals that collections use to derive old index entries. */
 export interface Versioning {
   readonly version: number;
   /** Yields a value as stored, then after each upgrade. An upgrade may modify the previous form. */
@@ -105,7 +106,7 @@ export function schemaCodec<I, O>(
     }
   }
 
-  // On the function, so that a codec that replaces `decode` does not inherit it.
+  // Attached to the function, so that a wrapper that replaces `decode` does not inherit it.
   Object.defineProperty(decode, VERSIONING, { value: { version, formsOf } satisfies Versioning });
   return { schema, encode, decode };
 }

@@ -3,11 +3,11 @@
 
 import { isPromise } from "../async/is_promise.ts";
 
-/** A problem that a schema found. */
+/** A validation issue reported by a schema. */
 export interface SchemaIssue {
-  /** The schema's description of it. */
+  /** The error message. */
   readonly message: string;
-  /** Its location in the value. */
+  /** The path of the invalid field. */
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
@@ -18,7 +18,7 @@ export type SchemaResult<O> =
 
 /** A schema of Zod, Valibot, ArkType or another Standard Schema library, with input `I` and output `O`. */
 export interface StandardSchema<I = unknown, O = I> {
-  /** The interface that the libraries share. */
+  /** The Standard Schema properties. */
   readonly "~standard": {
     readonly validate: (value: unknown) => SchemaResult<O> | Promise<SchemaResult<O>>;
     readonly types?: { readonly input: I; readonly output: O } | undefined;
@@ -48,10 +48,10 @@ export function validate<O>(schema: StandardSchema<unknown, O>, value: unknown):
   return result.value;
 }
 
-/** Rejects a promise as the result of a user's function. */
+/** Throws if a user's function returned a promise. */
 export function synchronous<T>(result: T | Promise<T>, source: string): T {
   if (!isPromise(result)) return result;
-  // The error below replaces a rejection, which would otherwise be unhandled.
+  // Suppresses an unhandled rejection; the error below is reported instead.
   result.then(undefined, () => {});
   throw new TypeError(`${source} returned a promise, but codecs are synchronous: it is async, or it threw`);
 }

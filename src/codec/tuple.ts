@@ -7,8 +7,8 @@ import type { PrefixKeyCodec } from "./codec.ts";
 import { getOrderedFloat64, setOrderedFloat64 } from "./scalars.ts";
 
 /**
- * What a tuple may hold. A `bigint` is an integer and a `number` a double, in both directions:
- * which of them comes back never depends on the value.
+ * A tuple element. A `bigint` is encoded as an integer and a `number` as a double, so decoding preserves the
+ * type.
  */
 export type TupleItem = null | Uint8Array | string | bigint | number | boolean | readonly TupleItem[];
 
@@ -32,11 +32,12 @@ export function tuple<T extends readonly TupleItem[]>(): PrefixKeyCodec<T, Tuple
   return {
     ordered: true,
     encode: (value: T) => packTuple(value),
-    // The one place where the caller's word is taken for the shape.
+    // `T` is an unchecked assertion by the caller.
     decode: (encoded: Uint8Array) => new TupleReader(encoded).tuple() as readonly TupleItem[] as T,
     rangeOfPrefix: (prefix: TuplePrefix<T>) => {
       const start = packTuple(prefix);
-      // Not prefixEnd(start): ["a"] would then have ["a\0"] in it, which goes on with the escape 0xff.
+      // prefixEnd(start) would include ["a\0"] in the range of ["a"], because its encoding continues with
+      // 0xff.
       return { start, end: concatBytes(start, ESCAPE_BYTES) };
     },
   };
@@ -47,7 +48,7 @@ function packTuple(items: unknown): Uint8Array {
     throw new TypeError(`Cannot encode ${nameOf(items)} as a tuple: expected an array`);
   }
   const out: number[] = [];
-  // for-of, unlike forEach(), also sees the holes of a sparse array.
+  // for-of, unlike forEach(), also visits the holes of a sparse array.
   for (const item of items) packItem(out, item, 0);
   return new Uint8Array(out);
 }
@@ -93,7 +94,7 @@ function packEscaped(out: number[], code: number, bytes: Uint8Array): void {
   out.push(END);
 }
 
-// Negative integers are the one's complement of their magnitude, so that more is less.
+// Negative integers store the one's complement of their magnitude, so that larger magnitudes sort first.
 function packInteger(out: number[], value: bigint): void {
   const negative = value < 0n;
   const magnitude = bytesOf(negative ? -value : value);
@@ -125,7 +126,7 @@ function bytesOf(magnitude: bigint): Uint8Array {
   return bytes;
 }
 
-/** Reads exactly what `packTuple()` writes: one encoding per tuple, so equal keys are equal bytes. */
+/** Accepts only the canonical encoding that `packTuple()` writes, so equal keys have equal bytes. */
 class TupleReader {
   readonly #bytes: Uint8Array;
   #pos = 0;
@@ -250,7 +251,7 @@ const DOUBLE = 0x21;
 const FALSE = 0x26;
 const TRUE = 0x27;
 
-// A zero byte ends bytes, strings and nested tuples; one that is content is followed by ESCAPE.
+// A zero byte terminates bytes, strings and nested tuples. A zero byte in the content is followed by ESCAPE.
 const END = 0x00;
 const ESCAPE = 0xff;
 const ESCAPE_BYTES: Uint8Array = Uint8Array.of(ESCAPE);

@@ -18,7 +18,7 @@ import { toRange } from "../../../src/bytes/key_range.ts";
 const { toKeyRange } = codec;
 const eventKey = codec.tuple<[day: string, seq: bigint]>();
 
-/** A key codec of a user: it has neither order nor prefixes. */
+/** A custom key codec that is unordered and has no prefixes. */
 const shuffled: KeyCodec<string> = {
   ordered: false,
   encode: (value) => new TextEncoder().encode(value).reverse(),
@@ -28,7 +28,7 @@ const shuffled: KeyCodec<string> = {
 /** Compiles only if both types are the same. */
 function sameType<A, B>(_: [A] extends [B] ? ([B] extends [A] ? true : false) : false): void {}
 
-test("toKeyRange() reads a prefix of a tuple, of a string and of bytes", () => {
+test("toKeyRange() encodes tuple, string and byte prefixes", () => {
   assert.deepEqual(toKeyRange(eventKey, { prefix: ["2026-08-21"] }), eventKey.rangeOfPrefix(["2026-08-21"]));
   assert.deepEqual(toKeyRange(eventKey, { prefix: [] }), { start: EMPTY, end: Uint8Array.of(0xff) });
   assert.deepEqual(toKeyRange(codec.utf8, { prefix: "a" }), toRange({ prefix: "a" }));
@@ -39,7 +39,7 @@ test("toKeyRange() reads a prefix of a tuple, of a string and of bytes", () => {
   );
 });
 
-test("toKeyRange() reads bounds as key values, of a tuple also as its first items", () => {
+test("toKeyRange() encodes typed bounds, including partial tuples", () => {
   assert.deepEqual(toKeyRange(codec.uint64, { start: 1n, end: 5n }), {
     start: codec.uint64.encode(1n),
     end: codec.uint64.encode(5n),
@@ -53,25 +53,25 @@ test("toKeyRange() reads bounds as key values, of a tuple also as its first item
   assert.deepEqual(toKeyRange(codec.uint64, {}), { start: EMPTY, end: EMPTY });
 });
 
-test("toKeyRange() refuses start after end with a RangeError", () => {
+test("toKeyRange() throws a RangeError if start is after end", () => {
   assert.throws(() => toKeyRange(codec.int64, { start: 1n, end: -1n }), RangeError);
   assert.throws(() => toKeyRange(eventKey, { start: ["b"], end: ["a", 1n] }), RangeError);
 });
 
-test("toKeyRange() refuses a prefix of a codec that has none, at compile time and at run time", () => {
+test("toKeyRange() rejects a prefix if the codec has no prefixes, at compile time and at runtime", () => {
   // @ts-expect-error an integer has no prefixes
   assert.throws(() => toKeyRange(codec.uint64, { prefix: 1n }), TypeError);
   // @ts-expect-error this codec has no prefixes
   assert.throws(() => toKeyRange(shuffled, { prefix: "a" }), TypeError);
 });
 
-test("toKeyRange() refuses bounds of a codec that keeps no order, but not the whole range", () => {
+test("toKeyRange() rejects bounds for an unordered codec, but accepts the full range", () => {
   assert.throws(() => toKeyRange(shuffled, { start: "a" }), TypeError);
   assert.throws(() => toKeyRange(shuffled, { end: "a" }), TypeError);
   assert.deepEqual(toKeyRange(shuffled, {}), { start: EMPTY, end: EMPTY });
 });
 
-test("toKeyRange() refuses what is no range, and bounds of another type, with a TypeError", () => {
+test("toKeyRange() throws a TypeError for a malformed range or bounds of the wrong type", () => {
   const wrong: unknown[] = [
     undefined,
     "a",
@@ -87,13 +87,13 @@ test("toKeyRange() refuses what is no range, and bounds of another type, with a 
   }
 });
 
-test("toKeyRange() never asks a codec for the prefix undefined", () => {
+test("toKeyRange() rejects an undefined prefix without calling the codec", () => {
   const lax: PrefixKeyCodec<string> = { ...codec.utf8, rangeOfPrefix: () => assert.fail("called") };
   const missingPrefix = { prefix: undefined } as unknown as { prefix: string };
   assert.throws(() => toKeyRange(lax, missingPrefix), TypeError);
 });
 
-test("the types of values, prefixes and bounds follow from the codec", () => {
+test("value, prefix and bound types are inferred from the codec", () => {
   sameType<ValueOf<typeof codec.utf8>, string>(true);
   sameType<ValueOf<typeof codec.uint64>, bigint>(true);
   sameType<ValueOf<typeof eventKey>, [day: string, seq: bigint]>(true);
@@ -110,7 +110,7 @@ test("the types of values, prefixes and bounds follow from the codec", () => {
   const _both: RangeInputOf<typeof codec.utf8> = { prefix: "a", start: "a" };
 });
 
-test("keys under a prefix of a view sort by their values", () => {
+test("tuple keys under a view's prefix sort by value", () => {
   const view = new TextEncoder().encode("event/");
   const keys = ([["b", 1n], ["a", 10n], ["a", 9n], ["a", -1n]] satisfies [string, bigint][])
     .map((key) => concatBytes(view, eventKey.encode(key)));
@@ -123,7 +123,7 @@ test("keys under a prefix of a view sort by their values", () => {
   ]);
 });
 
-test("the entry point has these names and no others", () => {
+test("the entry point exports exactly the expected names", () => {
   const names = [
     "DecodeError",
     "ValidationError",

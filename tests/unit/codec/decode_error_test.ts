@@ -28,7 +28,7 @@ async function assertDecodeErrors(key: string, reads: (() => Promise<unknown>)[]
   }
 }
 
-test("every transactional read of an undecodable value reports its whole key, bytes and cause", async () => {
+test("every transactional read of an undecodable value reports its full key, bytes and cause", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const definition = { prefix: "p/", ...CODECS, unique: { byValue: (value: string) => value } };
@@ -69,7 +69,7 @@ test("every transactional read of an undecodable value reports its whole key, by
   ]);
 });
 
-test("every read of an undecodable expiring entry reports its whole key", async () => {
+test("every read of an undecodable expiring entry reports its full key", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const codes = defineExpiring({ prefix: "p/", ...CODECS });
@@ -87,7 +87,7 @@ test("every read of an undecodable expiring entry reports its whole key", async 
   await assert.rejects(codes.in(await client.snapshot()).scan({}).toArray(), error);
 });
 
-test("every raw read of an undecodable value reports its whole key, and JSON the parser's error", async () => {
+test("every raw read of an undecodable value reports its full key, with the parser's error as the cause for JSON", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const view = client.raw.atomic().sub("p/", CODECS);

@@ -7,7 +7,7 @@ import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { json } from "../../../src/codec/json.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 
-test("json() keeps every JSON value", () => {
+test("json() round-trips every JSON value", () => {
   const codec = json<unknown>();
   fc.assert(fc.property(fc.jsonValue(), (value) => {
     // JSON has no -0.
@@ -21,12 +21,12 @@ test("json() writes compact UTF-8 text", () => {
   assert.deepEqual(json<{ n: string }>().encode({ n: "é" }), utf8Encode('{"n":"é"}'));
 });
 
-test("json() escapes a lone surrogate, so that it comes back", () => {
+test("json() round-trips a lone surrogate by escaping it", () => {
   const codec = json<string>();
   assert.equal(codec.decode(codec.encode("\ud800")), "\ud800");
 });
 
-test("json() refuses values without a JSON text with a TypeError", () => {
+test("json() throws a TypeError for values with no JSON representation", () => {
   const loop: { self?: unknown } = {};
   loop.self = loop;
   for (const value of [undefined, () => 1, Symbol("s"), 1n, loop, { toJSON: () => undefined }]) {
@@ -34,14 +34,14 @@ test("json() refuses values without a JSON text with a TypeError", () => {
   }
 });
 
-test("json() refuses malformed bytes and keeps the parser's error as the cause", () => {
+test("json() rejects malformed bytes with the parser's error as the cause", () => {
   const error = throwsKind(() => json<unknown>().decode(utf8Encode("{nope")), "codec");
   assert.ok(error.cause instanceof SyntaxError);
   throwsKind(() => json<unknown>().decode(new Uint8Array(0)), "codec");
   throwsKind(() => json<unknown>().decode(Uint8Array.of(0x22, 0xff, 0x22)), "codec");
 });
 
-test("json() shows no stored data in the message of its error", () => {
+test("json() omits stored data from its error message", () => {
   const error = throwsKind(() => json<unknown>().decode(utf8Encode("secret")), "codec");
   assert.equal(error.message.includes("secret"), false);
 });

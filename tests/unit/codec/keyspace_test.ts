@@ -40,7 +40,7 @@ const V2: readonly ApiKeyCodec[] = ALL.filter((codec) => codec.apiVersion === "v
 
 const ranges = () => fc.record({ start: keys(3), end: keys(3) }, { noNullPrototype: true });
 
-test("[KS-001] each codec says its API version, mode and keyspace", () => {
+test("[KS-001] each codec reports its API version, mode and keyspace ID", () => {
   assert.deepEqual(ALL.map((codec) => [codec.apiVersion, codec.mode, codec.keyspaceId]), [
     ["v1", "raw", NULL_KEYSPACE_ID],
     ["v1", "txn", NULL_KEYSPACE_ID],
@@ -53,10 +53,9 @@ test("[KS-001] each codec says its API version, mode and keyspace", () => {
   assert.equal(NULL_KEYSPACE_ID, 0xffffffff);
 });
 
-test("[KS-001] keys, ranges, region keys and region ranges come back as they were", () => {
+test("[KS-001] keys, ranges, region keys and region ranges round-trip", () => {
   fc.assert(
     fc.property(fc.constantFrom(...ALL), keys(), ranges(), (codec, key, r) => {
-      // V2 strips an empty field to itself; a region key of it is the first key of the keyspace.
       assert.deepEqual(codec.decodeKey(codec.encodeKey(key)), key);
       assert.deepEqual(codec.decodeRegionKey(codec.encodeRegionKey(key)), key);
       if (isEmptyRange(r)) return;
@@ -67,7 +66,7 @@ test("[KS-001] keys, ranges, region keys and region ranges come back as they wer
   );
 });
 
-test("[KS-001] encoded keys and region keys keep their order", () => {
+test("[KS-001] key and region key encodings preserve order", () => {
   fc.assert(fc.property(fc.constantFrom(...ALL), keys(), keys(), (codec, left, right) => {
     const order = Math.sign(compareBytes(left, right));
     assert.equal(Math.sign(compareBytes(codec.encodeKey(left), codec.encodeKey(right))), order);
@@ -75,7 +74,7 @@ test("[KS-001] encoded keys and region keys keep their order", () => {
   }));
 });
 
-test("[KS-002] V1 raw leaves all keys and ranges as they are", () => {
+test("[KS-002] V1 raw leaves keys and ranges unchanged", () => {
   for (const codec of [v1Codec("raw"), v1TtlCodec()]) {
     const key = b("010203");
     for (const same of ["encodeKey", "decodeKey", "encodeRegionKey", "decodeRegionKey"] as const) {
@@ -88,7 +87,7 @@ test("[KS-002] V1 raw leaves all keys and ranges as they are", () => {
   }
 });
 
-test("[KS-002] V1 txn has plain keys in requests and memcomparable keys at region borders", () => {
+test("[KS-002] V1 txn uses plain keys in requests and memcomparable keys for region boundaries", () => {
   const codec = v1Codec("txn");
   assert.deepEqual(codec.encodeKey(b("01")), b("01"));
   assert.deepEqual(codec.encodeRange(range("01", "")), range("01", ""));
@@ -105,7 +104,7 @@ test("[KS-002] V1 txn has plain keys in requests and memcomparable keys at regio
   throwsKind(() => codec.decodeRegionKey(b("01")), "codec");
 });
 
-test("[KS-003] the V2 prefix is the mode and 24 bits of keyspace, and ends one after, with carry", () => {
+test("[KS-003] the V2 prefix is the mode byte and a 24-bit keyspace ID, and the range ends at the next prefix", () => {
   const rows: readonly (readonly [codec: ApiKeyCodec, first: string, end: string])[] = [
     [v2Codec("raw", 0), "72000000", "72000001"],
     [v2Codec("raw", 0xff), "720000ff", "72000100"],
@@ -119,7 +118,7 @@ test("[KS-003] the V2 prefix is the mode and 24 bits of keyspace, and ends one a
   }
 });
 
-test("[KS-003] a keyspace id that does not fit 24 bits is a RangeError", () => {
+test("[KS-003] a keyspace ID that does not fit 24 bits is a RangeError", () => {
   for (const id of [-1, 0x1000000, NULL_KEYSPACE_ID, 1.5, NaN, Infinity]) {
     assert.throws(() => v2Codec("raw", id), RangeError);
     assert.throws(() => v2Codec("txn", id), RangeError);
@@ -141,7 +140,7 @@ test("[KS-003] encoded keys never share memory with each other, the key or the c
   assert.deepEqual(key, b("6b"));
 });
 
-test("[KS-004] a key of another keyspace or mode is a codec error that shows no key", () => {
+test("[KS-004] a key of another keyspace or mode is a codec error that redacts the key", () => {
   for (const foreign of ["780102046b", "780102026b", "720102036b", "780102", "78", "6b"]) {
     const error = throwsKind(() => txn.decodeKey(b(foreign)), "codec");
     assert.equal(error.message.includes(foreign), false);
@@ -149,7 +148,7 @@ test("[KS-004] a key of another keyspace or mode is a codec error that shows no 
   }
 });
 
-test("[KS-004] an empty key is a field that was not set, and stays empty", () => {
+test("[KS-004] decodeKey() leaves an empty (unset) key empty", () => {
   for (const codec of ALL) assert.deepEqual(codec.decodeKey(EMPTY), EMPTY);
 });
 
@@ -169,14 +168,14 @@ test("[KS-005] V2 region keys are memcomparable with the prefix, for raw data to
     "7200000000000000fb",
     "720000006b000000fc",
   ]);
-  // Unbounded, it ends where the next keyspace begins.
+  // An unbounded range ends at the start of the next keyspace.
   assert.deepEqual(hexRange(raw.encodeRegionRange(range("", ""))), [
     "7200000000000000fb",
     "7200000100000000fb",
   ]);
 });
 
-test("[KS-006] decodeRegionRange() strips borders in the keyspace and clamps those outside", () => {
+test("[KS-006] decodeRegionRange() strips the prefix from boundaries in the keyspace and clamps the others", () => {
   const at = (key: string) => key === "" ? "" : hex(encodeBytes(b(key)));
   const rows: readonly (readonly [start: string, end: string, decoded: readonly string[] | undefined])[] = [
     ["", "", ["", ""]],
@@ -187,7 +186,7 @@ test("[KS-006] decodeRegionRange() strips borders in the keyspace and clamps tho
     ["780102036b", "", ["6b", ""]],
     ["72", "79", ["", ""]],
     ["", "7801020300", ["", "00"]],
-    // Outside: before it, up to its first key; after it, from its end on.
+    // Ranges entirely before or after the keyspace.
     ["", "78010203", undefined],
     ["78010202", "7801020265", undefined],
     ["78010204", "", undefined],
@@ -203,7 +202,7 @@ test("[KS-006] decodeRegionRange() strips borders in the keyspace and clamps tho
   }
 });
 
-test("[KS-006] decodeRange() has exactly the user's keys whose stored form is in the range", () => {
+test("[KS-006] decodeRange() contains exactly the user keys whose encoding is in the range", () => {
   const near = () =>
     fc.constantFrom("", "78010202", "7801020200", "78010203", "7801020300", "7801020361", "78010204", "79");
   fc.assert(
@@ -217,7 +216,7 @@ test("[KS-006] decodeRange() has exactly the user's keys whose stored form is in
   );
 });
 
-test("[KS-006] malformed region borders are a codec error", () => {
+test("[KS-006] malformed region boundaries are a codec error", () => {
   for (const codec of V2) {
     for (const bad of ["78010203", "78010203000000fb", "ffffffffffffffffff", "7801020300000001fb"]) {
       throwsKind(() => codec.decodeRegionRange(range(bad, "")), "codec");
@@ -227,15 +226,15 @@ test("[KS-006] malformed region borders are a codec error", () => {
   }
 });
 
-test("[KS-010] decodeBucketKeys() clamps the outer borders, strips the inner ones and drops the rest", () => {
+test("[KS-010] decodeBucketKeys() clamps the outer boundaries, strips the inner ones and drops the rest", () => {
   const decode = (...boundaries: string[]) =>
     txn.decodeBucketKeys(boundaries.map((key) => key === "" ? EMPTY : encodeBytes(b(key)))).map(hex);
   assert.deepEqual(decode("78010203", "7801020361", "7801020362", "78010204"), ["", "61", "62", ""]);
   assert.deepEqual(decode("", "7801020361", ""), ["", "61", ""]);
   assert.deepEqual(decode("78010202", "7801020361", "7801020500"), ["", "61", ""]);
-  // Borders of other keyspaces in the middle are none of ours.
+  // Inner boundaries in other keyspaces are dropped.
   assert.deepEqual(decode("7200", "78010202", "7801020361", "78010205", "79"), ["", "61", ""]);
-  // The first key of the keyspace is not there twice, however many borders are before it.
+  // The keyspace's start key appears only once.
   assert.deepEqual(decode("78010202", "78010203", "7801020361", ""), ["", "61", ""]);
   assert.deepEqual(decode("7801020361", "7801020362"), ["61", "62"]);
   assert.deepEqual(decode("7801020361", "7801020362", ""), ["61", "62", ""]);
@@ -243,7 +242,7 @@ test("[KS-010] decodeBucketKeys() clamps the outer borders, strips the inner one
   throwsKind(() => txn.decodeBucketKeys([b("01")]), "codec");
 });
 
-test("[KS-010] V1 decodes each bucket border as a region key", () => {
+test("[KS-010] V1 decodes each bucket boundary as a region key", () => {
   const boundaries = ["", "61", "62", ""].map(b);
   const encoded = boundaries.map((key) => key.length === 0 ? EMPTY : encodeBytes(key));
   assert.deepEqual(v1Codec("txn").decodeBucketKeys(encoded), boundaries);
@@ -251,7 +250,7 @@ test("[KS-010] V1 decodes each bucket border as a region key", () => {
   throwsKind(() => v1Codec("txn").decodeBucketKeys([b("61")]), "codec");
 });
 
-test("[KS-015] region borders are what memcomparable makes of stored keys", () => {
+test("[KS-015] a V2 region key is the memcomparable encoding of the prefixed key", () => {
   fc.assert(fc.property(fc.constantFrom(...V2), keys(), (codec, key) => {
     assert.deepEqual(decodeBytes(codec.encodeRegionKey(key)), concatBytes(codec.encodeKey(EMPTY), key));
   }));

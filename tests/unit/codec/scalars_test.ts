@@ -14,7 +14,7 @@ import { throwsKind } from "../../helpers/error_kind.ts";
 const uint64s = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n });
 const int64s = fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n });
 
-/** Checks that a codec gives values back and keeps their order. */
+/** Asserts that a codec round-trips values and preserves their order. */
 function assertOrderedRoundTrip<T>(
   codec: KeyCodec<T>,
   values: fc.Arbitrary<T>,
@@ -31,7 +31,7 @@ function assertOrderedRoundTrip<T>(
   );
 }
 
-/** Checks values against golden bytes, both ways. */
+/** Asserts that values encode to the golden bytes and decode from them. */
 function assertGolden<T>(codec: KeyCodec<T>, rows: readonly (readonly [value: T, digits: string])[]): void {
   for (const [value, digits] of rows) {
     assert.equal(hex(codec.encode(value)), digits);
@@ -48,14 +48,14 @@ function compareDoubles(a: number, b: number): number {
   return a < b ? -1 : 1;
 }
 
-test("bytes gives back the same array, in either direction", () => {
+test("bytes returns the same array from encode() and decode()", () => {
   const value = Uint8Array.of(1, 2);
   assert.equal(bytes.encode(value), value);
   assert.equal(bytes.decode(value), value);
   assertOrderedRoundTrip(bytes, keys(), compareBytes);
 });
 
-test("utf8 keeps strings and their order by code points", () => {
+test("utf8 round-trips strings and sorts them by code point", () => {
   const points = (text: string) => Array.from(text, (char) => char.codePointAt(0) ?? 0);
   assertOrderedRoundTrip(utf8, texts(), (a, b) => {
     const [left, right] = [points(a), points(b)];
@@ -66,7 +66,7 @@ test("utf8 keeps strings and their order by code points", () => {
   throwsKind(() => utf8.decode(Uint8Array.of(0xff)), "codec");
 });
 
-test("bytes and utf8 have prefixes: exactly the keys that begin with them", () => {
+test("prefix ranges of bytes and utf8 contain exactly the keys with that prefix", () => {
   fc.assert(fc.property(keys(3), keys(4), (prefix, key) => {
     assert.equal(contains(bytes.rangeOfPrefix(prefix), key), startsWith(key, prefix));
   }));
@@ -76,7 +76,7 @@ test("bytes and utf8 have prefixes: exactly the keys that begin with them", () =
   }));
 });
 
-test("uint64 keeps integers and their order in 8 bytes", () => {
+test("uint64 round-trips integers in 8 bytes and preserves order", () => {
   assertGolden(uint64, [[0n, "0000000000000000"], [1n, "0000000000000001"], [
     2n ** 64n - 1n,
     "ffffffffffffffff",
@@ -84,7 +84,7 @@ test("uint64 keeps integers and their order in 8 bytes", () => {
   assertOrderedRoundTrip(uint64, uint64s, (a, b) => a < b ? -1 : a > b ? 1 : 0);
 });
 
-test("int64 keeps integers and their order in 8 bytes", () => {
+test("int64 round-trips integers in 8 bytes and preserves order", () => {
   assertGolden(int64, [
     [-(2n ** 63n), "0000000000000000"],
     [-1n, "7fffffffffffffff"],
@@ -95,7 +95,7 @@ test("int64 keeps integers and their order in 8 bytes", () => {
   assertOrderedRoundTrip(int64, int64s, (a, b) => a < b ? -1 : a > b ? 1 : 0);
 });
 
-test("float64 keeps doubles and their total order in 8 bytes", () => {
+test("float64 round-trips doubles in 8 bytes and preserves their total order", () => {
   assertGolden(float64, [
     [-Infinity, "000fffffffffffff"],
     [-1.5, "4007ffffffffffff"],
@@ -112,18 +112,18 @@ test("float64 keeps doubles and their total order in 8 bytes", () => {
   );
 });
 
-test("float64 reads any NaN, and a view at any offset", () => {
+test("float64 decodes a non-canonical NaN and unaligned input", () => {
   assert.deepEqual(float64.decode(parseHex("0000000000000000")), NaN);
   assert.deepEqual(float64.decode(parseHex("ffbff8000000000000").subarray(1)), 1.5);
 });
 
-test("boolean is one byte, false first", () => {
+test("boolean encodes as one byte, and false sorts first", () => {
   assertGolden(boolean, [[false, "00"], [true, "01"]]);
   assertOrderedRoundTrip(boolean, fc.boolean(), (a, b) => Number(a) - Number(b));
   throwsKind(() => boolean.decode(Uint8Array.of(2)), "codec");
 });
 
-test("codecs of a fixed length refuse every other one", () => {
+test("fixed-length codecs reject input of any other length", () => {
   for (const length of [0, 1, 7, 8, 9]) {
     const encoded = new Uint8Array(length);
     if (length !== 8) {
@@ -138,7 +138,7 @@ test("integers out of range are a RangeError", () => {
   for (const value of [-(2n ** 63n) - 1n, 2n ** 63n]) assert.throws(() => int64.encode(value), RangeError);
 });
 
-test("values of another type are a TypeError", () => {
+test("values of the wrong type are a TypeError", () => {
   const wrong: readonly (readonly [encode: (value: never) => unknown, values: readonly unknown[]])[] = [
     [bytes.encode, ["a", 1, undefined, null, [1]]],
     [bytes.rangeOfPrefix, ["a", undefined]],

@@ -12,7 +12,7 @@ const LIST = schemaOf((list: number[]) => {
 });
 const UPGRADES = [(text: string) => Number(text), (number: number) => [number]];
 
-test("a read applies the upgrades that the stored version lacks, and a write stores the last version", () => {
+test("decode() applies the missing upgrades, and encode() writes the latest version", () => {
   const lists = json(LIST, { upgrades: UPGRADES });
   for (const stored of ['"7"', "v2:7", "v3:[7]"]) assert.deepEqual(lists.decode(utf8.encode(stored)), [7]);
   assert.equal(utf8.decode(lists.encode([7])), "v3:[7]");
@@ -59,7 +59,7 @@ test("invalid input is a TypeError with the issues, which are not serialized", (
   assert.equal(new ValidationError(issues).message, 'Invalid value at "a.0": bad (and 1 more)');
 });
 
-test("an argument that is not a schema, and invalid options, are rejected at once", () => {
+test("json() rejects an invalid schema or invalid options", () => {
   for (const schema of [{}, null, "User", () => 1]) {
     assert.throws(() => json(schema as never), /Standard Schema/);
   }

@@ -11,12 +11,11 @@ import { throwsKind } from "../../helpers/error_kind.ts";
 
 const codec = structured<unknown>();
 
-/** What comes back. */
 function roundTrip(value: unknown): unknown {
   return codec.decode(codec.encode(value));
 }
 
-/** Values and their bytes, which are stored in databases: a row is never changed. */
+/** Golden encodings. They are stored in databases, so a row must never change. */
 const GOLDEN: readonly (readonly [value: unknown, digits: string])[] = [
   [null, "01f6"],
   [undefined, "01f7"],
@@ -75,14 +74,14 @@ const GOLDEN: readonly (readonly [value: unknown, digits: string])[] = [
   [/a+/gi, "01d9524a82" + "62612b" + "626769"],
 ];
 
-test("structured() keeps every kind of data, in bytes that never change", () => {
+test("structured() encodes and decodes every supported type as the golden bytes", () => {
   for (const [value, digits] of GOLDEN) {
     assert.equal(hex(codec.encode(value)), digits);
     assert.deepEqual(codec.decode(parseHex(digits)), value);
   }
 });
 
-test("structured() keeps objects that are in a value several times, or in themselves", () => {
+test("structured() preserves shared and circular references", () => {
   const shared = { a: 1 };
   assert.equal(hex(codec.encode([shared, shared])), "0182" + "d81ca1616101" + "d81d00");
   const [first, second] = roundTrip([shared, shared]) as object[];
@@ -103,18 +102,18 @@ test("structured() keeps objects that are in a value several times, or in themse
   assert.equal(decoded.leaf.next, decoded.list[0]);
   assert.equal(decoded.list[0].children.get("leaf"), decoded.list[1]);
   assert.deepEqual([...decoded.list[0].all], [decoded.leaf, decoded.list[0].all]);
-  // A reference right before an object that is referred to as well.
+  // A reference directly followed by another shared object.
   const [a, b] = [{}, {}];
   const [c, d, e, f] = roundTrip([a, a, b, b]) as object[];
   assert.ok(c === d && e === f && c !== e);
 });
 
-test("structured() reads a text that other writers let be referred to, and the list behind it", () => {
-  // A marked "x", an empty list, and a reference to the first that is marked.
+test("structured() decodes a shared string from another CBOR encoder, followed by an array", () => {
+  // "x" tagged as shared, an empty array, and a reference to shared value 0.
   assert.deepEqual(codec.decode(parseHex("0183" + "d81c6178" + "80" + "d81d00")), ["x", [], "x"]);
 });
 
-test("structured() keeps errors with their name, message, stack, cause and parts", () => {
+test("structured() preserves an error's name, message, stack, cause and aggregated errors", () => {
   const cause = new RangeError("inner");
   const error = new TypeError("outer", { cause });
   const decoded = roundTrip(error) as Error;
@@ -147,12 +146,12 @@ test("structured() keeps errors with their name, message, stack, cause and parts
   assert.equal((roundTrip(bare) as Error).message, "bare");
 });
 
-test("structured() keeps dates to the millisecond, as far as there are any", () => {
+test("structured() preserves dates to the millisecond over their whole range", () => {
   const max = 8.64e15;
   fc.assert(fc.property(fc.integer({ min: -max, max }), (ms) => {
     assert.equal((roundTrip(new Date(ms)) as Date).getTime(), ms);
   }));
-  // No date is equal to an invalid one in every runtime.
+  // Runtimes differ in whether invalid dates are deeply equal.
   assert.equal(hex(codec.encode(new Date(NaN))), "01c1f97e00");
   assert.ok(Number.isNaN((roundTrip(new Date(NaN)) as Date).getTime()));
   for (const ms of [-max, max, 1, -1, 4.45e15 + 1, 4.45e15 + 3]) {
@@ -160,10 +159,7 @@ test("structured() keeps dates to the millisecond, as far as there are any", () 
   }
 });
 
-/**
- * Maps and sets as lists. A map may have two dates of the same moment as keys, and Bun takes the one for the other
- * when it compares.
- */
+/** Converts maps and sets to arrays, because Bun's deep equality confuses map keys that are equal dates. */
 function inOrder(value: unknown): unknown {
   if (value instanceof Map) return { map: Array.from(value, (entry) => entry.map(inOrder)) };
   if (value instanceof Set) return { set: Array.from(value, inOrder) };
@@ -173,7 +169,7 @@ function inOrder(value: unknown): unknown {
   return Object.fromEntries(Object.entries(value).map(([name, field]) => [name, inOrder(field)]));
 }
 
-test("structured() gives back any data that it takes", () => {
+test("structured() round-trips arbitrary supported values", () => {
   const data = fc.anything({
     withBigInt: true,
     withDate: true,
@@ -195,7 +191,7 @@ test("structured() gives back any data that it takes", () => {
   );
 });
 
-test("structured() takes data of another realm, and objects without a prototype", () => {
+test("structured() accepts cross-realm values and null-prototype objects", () => {
   const foreign = runInNewContext(
     `({ at: new Date(5), map: new Map([[1, [2]]]), bytes: new Uint8Array([1]), error: new TypeError("x") })`,
   );
@@ -214,7 +210,7 @@ test("structured() takes data of another realm, and objects without a prototype"
   assert.deepEqual(roundTrip(Object.assign(Object.create(null), { a: 1 })), { a: 1 });
 });
 
-test("structured() stores a field named __proto__ as a field", () => {
+test("structured() stores __proto__ as an ordinary field", () => {
   const value = JSON.parse('{"__proto__":{"isAdmin":true}}');
   const decoded = roundTrip(value) as Record<string, unknown>;
   assert.equal(Object.getPrototypeOf(decoded), Object.prototype);
@@ -222,7 +218,7 @@ test("structured() stores a field named __proto__ as a field", () => {
   assert.deepEqual(Object.keys(decoded), ["__proto__"]);
 });
 
-test("structured() stores the part of a buffer that an array shows, and gives a copy", () => {
+test("structured() stores only a typed array's own bytes, and decodes to a copy", () => {
   const buffer = new Uint8Array([0, 1, 0, 2, 0, 3]).buffer;
   const decoded = roundTrip(new Uint8Array(buffer, 1, 1)) as Uint8Array;
   assert.deepEqual([decoded, decoded.buffer.byteLength], [new Uint8Array([1]), 1]);
@@ -233,7 +229,7 @@ test("structured() stores the part of a buffer that an array shows, and gives a 
   assert.equal(hex(toLittleEndian(parseHex("00010002"), 2, false)), "01000200");
 });
 
-test("structured() refuses what is no data, and names the place", () => {
+test("structured() rejects unsupported types and reports their path", () => {
   class User {
     readonly name = "Ada";
   }
@@ -257,7 +253,7 @@ test("structured() refuses what is no data, and names the place", () => {
   }
 });
 
-test("structured() takes a thousand levels, and says when there are more", () => {
+test("structured() accepts 1,000 nesting levels and rejects more", () => {
   const nested = (levels: number, wrap: (inner: unknown) => unknown, leaf: unknown = 1): unknown => {
     let value = leaf;
     for (let i = 0; i < levels; i++) value = wrap(value);
@@ -275,7 +271,7 @@ test("structured() takes a thousand levels, and says when there are more", () =>
     assert.deepEqual(codec.encode(roundTrip(value)), codec.encode(value));
     assert.throws(() => codec.encode(nested(1_001, wrap)), { name: "RangeError", message: /1000 levels/ });
   }
-  // What is no level of its own fits into the last one: a bigint, and an object that was there before.
+  // Bigints and references do not count as a level, so they fit at the maximum depth.
   const leaf = {};
   for (
     const value of [nested(1_000, (inner) => [inner], -5n), [leaf, nested(999, (inner) => [inner], leaf)]]
@@ -286,7 +282,7 @@ test("structured() takes a thousand levels, and says when there are more", () =>
   throwsKind(() => codec.decode(parseHex("01" + "d81c".repeat(100_000) + "00")), "codec");
 });
 
-test("structured() reads what others write, as far as it is data", () => {
+test("structured() decodes alternative encodings from other CBOR libraries", () => {
   const rows: readonly (readonly [digits: string, value: unknown])[] = [
     ["01f93e00", 1.5],
     ["01f90001", 2 ** -24],
@@ -299,7 +295,7 @@ test("structured() reads what others write, as far as it is data", () => {
   for (const [digits, value] of rows) assert.deepEqual(codec.decode(parseHex(digits)), value);
 });
 
-test("structured() refuses bytes that it did not write, quickly and with a codec error", () => {
+test("structured() rejects malformed bytes with a codec error", () => {
   const rows = [
     "",
     "00f6",
@@ -313,14 +309,14 @@ test("structured() refuses bytes that it did not write, quickly and with a codec
     "01e0",
     "019f00ff",
     "015f4101ff",
-    // Lengths far beyond what is there.
+    // Declared lengths far beyond the input.
     "019bffffffffffffffff",
     "01bb001fffffffffffff",
     "015b00000000ffffffff",
     "017a7fffffff",
     "01d901029affffffff",
     "01d90103baffffffff",
-    // Malformed texts, fields and tags.
+    // Malformed strings, fields and tags.
     "0161ff",
     "01a10001",
     "01a2616101616102",
@@ -341,7 +337,7 @@ test("structured() refuses bytes that it did not write, quickly and with a codec
   for (const digits of rows) throwsKind(() => codec.decode(parseHex(digits)), "codec");
 });
 
-test("structured() never fails in another way, whatever the bytes", () => {
+test("structured() throws only codec errors for fuzzed input", () => {
   const samples = GOLDEN.map(([value]) => codec.encode([value, { value }, new Map([[value, value]])]));
   const changed = fc.tuple(fc.nat(samples.length - 1), fc.nat(), fc.nat(255)).map(([i, at, byte]) => {
     const bytes = (samples[i] as Uint8Array).slice();

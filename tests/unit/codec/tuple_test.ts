@@ -13,7 +13,7 @@ import { throwsKind } from "../../helpers/error_kind.ts";
 const any = tuple<readonly TupleItem[]>();
 const b = (...bytes: number[]) => Uint8Array.from(bytes);
 
-// Made with FoundationDB's Python binding, which agrees here with the type codes' specification.
+// Generated with FoundationDB's Python binding, which matches the tuple specification for these values.
 const GOLDEN: readonly (readonly [items: readonly TupleItem[], digits: string])[] = [
   [[], ""],
   [[null], "00"],
@@ -51,7 +51,7 @@ const GOLDEN: readonly (readonly [items: readonly TupleItem[], digits: string])[
   ],
 ];
 
-/** Items of every type, nested; bigints of all sizes around the borders of bytes. */
+/** Generates nested items of every type, with bigints around each power of two. */
 function items(depth = 2): fc.Arbitrary<TupleItem> {
   const aroundPower = fc.tuple(
     fc.integer({ min: 0, max: 80 }),
@@ -81,7 +81,7 @@ function typeOf(item: TupleItem): string {
   return typeof item === "object" ? "tuple" : typeof item;
 }
 
-/** The order that the documentation promises, computed on the values. */
+/** A reference implementation of the documented order. */
 function compareItems(a: TupleItem, c: TupleItem): number {
   const types = TYPE_ORDER.indexOf(typeOf(a)) - TYPE_ORDER.indexOf(typeOf(c));
   if (types !== 0) return types;
@@ -118,9 +118,9 @@ test("tuple() writes and reads the bytes of FoundationDB's tuple layer", () => {
   }
 });
 
-test("tuple() writes integers of 8 bytes with the code of their length, the largest too", () => {
-  // As the specification and the Go, Java and Ruby bindings have it. The Python binding writes
-  // this one value and its negative as integers of arbitrary size.
+test("tuple() encodes the largest 8-byte integers with the fixed-length type code", () => {
+  // Matches the specification and the Go, Java and Ruby bindings. The Python binding encodes these two values
+  // as arbitrary-precision integers.
   for (
     const [value, digits] of [[2n ** 64n - 1n, "1cffffffffffffffff"], [
       1n - 2n ** 64n,
@@ -132,7 +132,7 @@ test("tuple() writes integers of 8 bytes with the code of their length, the larg
   }
 });
 
-test("tuple() gives back what it was given, bigint as bigint and number as number", () => {
+test("tuple() round-trips items and preserves bigint and number types", () => {
   fc.assert(
     fc.property(tuples(), (value) => {
       assert.deepEqual(any.decode(any.encode(value)), value);
@@ -141,7 +141,7 @@ test("tuple() gives back what it was given, bigint as bigint and number as numbe
   );
 });
 
-test("tuple() keeps the order of types, values and lengths", () => {
+test("tuple() sorts by type, value and length", () => {
   assert.equal(any.ordered, true);
   fc.assert(
     fc.property(tuples(), tuples(), fc.nat(4), (a, c, shared) => {
@@ -153,7 +153,7 @@ test("tuple() keeps the order of types, values and lengths", () => {
   );
 });
 
-test("rangeOfPrefix() has exactly the tuples that begin with the items", () => {
+test("rangeOfPrefix() contains exactly the tuples that start with the items", () => {
   fc.assert(
     fc.property(tuples(), tuples(), fc.nat(4), (prefix, other, shared) => {
       const value = [...prefix.slice(0, shared), ...other];
@@ -166,7 +166,7 @@ test("rangeOfPrefix() has exactly the tuples that begin with the items", () => {
   );
 });
 
-test("rangeOfPrefix() does not take a longer string for the same item", () => {
+test("rangeOfPrefix() excludes tuples whose item only starts with the given string", () => {
   const range = tuple<[string, bigint]>().rangeOfPrefix(["a"]);
   const seen = [["a"], ["a", 1n], ["a", "\uffff"], ["a\0"], ["a\0b", 1n], ["ab", 1n]].map((key) =>
     contains(range, any.encode(key))
@@ -174,7 +174,7 @@ test("rangeOfPrefix() does not take a longer string for the same item", () => {
   assert.deepEqual(seen, [true, true, true, false, false, false]);
 });
 
-test("a typed tuple gives its items their types", () => {
+test("a typed tuple codec checks item types at compile time", () => {
   const codec = tuple<[day: string, seq: bigint]>();
   const [day, seq] = codec.decode(codec.encode(["2026-08-21", 7n]));
   const checked: [string, bigint] = [day, seq];
@@ -183,7 +183,7 @@ test("a typed tuple gives its items their types", () => {
   codec.rangeOfPrefix(["2026-08-21"]);
   codec.rangeOfPrefix(["2026-08-21", 7n]);
   codec.rangeOfPrefix(["2026-08-21"] as const);
-  // @ts-expect-error a number is a double: it cannot stand for the bigint
+  // @ts-expect-error a number is a double: it is not assignable to bigint
   codec.encode(["2026-08-21", 7]);
   // @ts-expect-error an item is missing
   codec.encode(["2026-08-21"]);
@@ -193,7 +193,7 @@ test("a typed tuple gives its items their types", () => {
   codec.rangeOfPrefix(["2026-08-21", 7n, 1n]);
 });
 
-test("tuple() refuses what would not come back with a TypeError", () => {
+test("tuple() throws a TypeError for unsupported items", () => {
   const holes = new Array(1);
   const wrong: unknown[] = [undefined, null, "a", b(1), { 0: "a", length: 1 }, [undefined], holes, [[
     undefined,
@@ -204,7 +204,7 @@ test("tuple() refuses what would not come back with a TypeError", () => {
   }
 });
 
-test("tuple() refuses integers of more than 255 bytes and excessive nesting with a RangeError", () => {
+test("tuple() throws a RangeError for integers above 255 bytes and nesting above 64 levels", () => {
   for (const value of [2n ** 2040n, -(2n ** 2040n)]) assert.throws(() => any.encode([value]), RangeError);
   const loop: TupleItem[] = [];
   loop.push(loop);
@@ -215,7 +215,7 @@ test("tuple() refuses integers of more than 255 bytes and excessive nesting with
   assert.throws(() => any.encode([deep]), RangeError);
 });
 
-test("tuple() refuses bytes that it does not write", () => {
+test("tuple() rejects malformed bytes and unsupported type codes", () => {
   const bad: readonly (readonly [digits: string, why: string])[] = [
     ["01", "unterminated bytes"],
     ["0161", "unterminated bytes"],
@@ -249,7 +249,7 @@ test("tuple() refuses bytes that it does not write", () => {
   }
 });
 
-test("tuple() accepts no second encoding of a tuple", () => {
+test("tuple() accepts only the canonical encoding", () => {
   const code = fc.constantFrom(
     0,
     1,
@@ -286,7 +286,7 @@ test("tuple() accepts no second encoding of a tuple", () => {
   );
 });
 
-test("decoded bytes are the caller's own", () => {
+test("decoded byte items do not alias the input", () => {
   const encoded = any.encode([b(1, 2)]);
   const [bytes] = any.decode(encoded);
   encoded.fill(9);
