@@ -12,8 +12,8 @@ export const COLLECTIONS: readonly KnownBug[] = [
     from: "f15b5da",
     changes: [{
       file: "src/collection/index_update.ts",
-      text: "const isAssumed = this.#layout.isPlain && old.isDecodable &&",
-      by: "const isAssumed = old.isDecodable ||",
+      text: "const isAssumedPresent = this.#layout.isPlain && old.isDecodable &&",
+      by: "const isAssumedPresent = old.isDecodable ||",
     }],
     caughtBy: { file, filter: "from JSON to a schema", failure: "wrong entries" },
   },
@@ -30,7 +30,7 @@ export const COLLECTIONS: readonly KnownBug[] = [
     from: "f15b5da",
     changes: [{
       file: "src/collection/writer.ts",
-      text: "if (current !== undefined) this.#coding.assertNotNewer(current, own);",
+      text: "if (current !== undefined) coding.assertNotNewer(current, id);",
       by: "",
     }],
     caughtBy: { file, filter: "never overwrites", failure: "overwritten" },
