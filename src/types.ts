@@ -58,3 +58,6 @@ export interface Entry<K = Uint8Array, V = Uint8Array> {
 
 /** The isolation level of a transaction. */
 export type TransactionIsolation = "snapshot" | "serializable";
+
+/** The maximum timestamp, at which every lock TTL has expired. */
+export const MAX_TS = 0xffff_ffff_ffff_ffffn;

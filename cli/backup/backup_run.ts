@@ -5,7 +5,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { type Client, physicalMsOf, TikvError, type Timestamp } from "../../mod.ts";
 import type { KeyRange } from "../../src/bytes/key_range.ts";
-import { OutOfOrderError } from "../../src/changes/out_of_order_error.ts";
+import { OutOfOrderError } from "../../src/changes/feed_error.ts";
 import type { ChangeReader, ReaderOptions } from "../../src/changes/reader.ts";
 import { internalsOf } from "../../src/client/internals.ts";
 import { showDuration, showTimestamp } from "../args/duration.ts";

@@ -12,7 +12,7 @@ import type { Chain } from "./windows.ts";
 import { systemRandom } from "../../src/async/time/clock.ts";
 import { compareBytes } from "../../src/bytes/compare.ts";
 import { copyBytes } from "../../src/bytes/concat.ts";
-import { SpillFile } from "../../src/changes/spill_file.ts";
+import { SpillFile } from "../../src/changes/spilled_changes.ts";
 import { decodeBinary, encodeBinary } from "../formats/export_format.ts";
 
 export interface StateOptions {

@@ -17,10 +17,11 @@ import type { Descriptor } from "../rpc/commands/descriptor.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { scanLocks } from "../txn/locks/lock_scan.ts";
 import { sendToKey } from "../plan/dispatch.ts";
-import type { Timestamp } from "../types.ts";
+import type { CallOptions, Timestamp } from "../types.ts";
 import { hasLock } from "../txn/snapshot/snapshot_checksum.ts";
-import { hasSameEntries } from "./range_compare.ts";
 import type { TxnLayers } from "./txn_layers.ts";
+import { admittedSession } from "../plan/session.ts";
+import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 
 export interface FlashbackRegions {
   readonly parts: TxnLayers;
@@ -292,6 +293,33 @@ async function sendWithRetry<I, O extends { readonly error: string }>(
     if (reply === STALE) return STALE;
     if (reply.error === "") return undefined;
     await operation.backoffs.wait("tikvRPC", serverError(command.name, reply.error));
+  }
+}
+
+/** Compares a range at two timestamps entry by entry. In TiKV's XOR checksum, equal changes cancel out. */
+async function hasSameEntries(
+  parts: TxnLayers,
+  { range, at }: { readonly range: KeyRange; readonly at: readonly [Timestamp, Timestamp] },
+  defaults: CallOptions,
+): Promise<boolean> {
+  const session = admittedSession(parts.session);
+  const scanAt = async (ts: Timestamp) => {
+    const snapshot = await openSnapshot({ ...parts, session }, { ts, cacheBytes: 0 }, {
+      defaults,
+      timestamp: (operation) => session.oracle.timestamp(operation),
+    });
+    return snapshot.scan(range)[Symbol.asyncIterator]();
+  };
+  const [left, right] = [await scanAt(at[0]), await scanAt(at[1])];
+  try {
+    for (;;) {
+      const [a, b] = [await left.next(), await right.next()];
+      if (a.done || b.done) return a.done === b.done;
+      if (!equalBytes(a.value.key, b.value.key) || !equalBytes(a.value.value, b.value.value)) return false;
+    }
+  } finally {
+    await left.return?.();
+    await right.return?.();
   }
 }
 

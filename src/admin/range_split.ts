@@ -3,7 +3,7 @@
 
 import type { Operation } from "../async/operation/operation.ts";
 import { withJsonWithin } from "../bytes/json_form.ts";
-import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
+import { isEmptyRange, keyAfter, type KeyRange, type RangeInput, toRange } from "../bytes/key_range.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import { checkNames, checkNumber, namesOf } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
@@ -12,8 +12,7 @@ import { pdStep } from "../pd/pd_step.ts";
 import { runSubranges } from "../plan/range_task.ts";
 import { admittedSession, runOperation, startOfLongCall } from "../plan/session.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
-import type { CallOptions, RegionId } from "../types.ts";
-import { cutByWeight, cutEvenly, joinPairs, sampleEntries, type Segment } from "./range_pieces.ts";
+import type { CallOptions, Entry, RegionId } from "../types.ts";
 import { waitForScatter } from "./region_splitter.ts";
 import { splitOnStores } from "./store_split.ts";
 import type { TxnLayers } from "./txn_layers.ts";
@@ -220,6 +219,95 @@ function checkTarget(into: SplitTarget): SplitTarget {
   }
   return { regionBytes: checkNumber("regionBytes", regionBytes, { min: 1, max: Number.MAX_SAFE_INTEGER }) };
 }
+
+// Samples the data distribution of a range and chooses split keys.
+
+/** A run of adjacent entries: its first key and estimated total weight. */
+export interface Segment {
+  readonly key: Uint8Array;
+  readonly weight: number;
+}
+
+/** Reads the first entry and then every `sampleStep`-th, up to `limit`. */
+export type ReadSamples = (
+  range: KeyRange,
+  options: { readonly sampleStep: number; readonly limit: number },
+) => AsyncIterable<readonly Entry[]>;
+
+/**
+ * Estimates the weight distribution of a range. The sampling step starts at 1 and doubles, so a small range
+ * is exact and a large one is cheap.
+ */
+async function sampleEntries(
+  range: KeyRange,
+  read: ReadSamples,
+  weightOf: (entry: Entry) => number,
+): Promise<readonly Segment[]> {
+  let segments: readonly Segment[] = [];
+  let rest = range;
+  for (let sampleStep = 1;; sampleStep = Math.min(2 * sampleStep, MAX_STEP)) {
+    const found: Segment[] = [];
+    for await (const page of read(rest, { sampleStep, limit: SAMPLES })) {
+      for (const [index, entry] of page.entries()) {
+        // The next page starts right after this page's last entry, so that entry represents only itself.
+        const entries = index < page.length - 1 ? sampleStep : 1;
+        found.push({ key: entry.key, weight: weightOf(entry) * entries });
+      }
+    }
+    segments = [...segments, ...found];
+    while (segments.length > MAX_SEGMENTS) segments = joinPairs(segments);
+    const last = found.at(-1);
+    if (last === undefined || found.length < SAMPLES) return segments;
+    rest = { start: keyAfter(last.key), end: rest.end };
+  }
+}
+
+/** Halves the number of segments by merging adjacent pairs. */
+function joinPairs(segments: readonly Segment[]): Segment[] {
+  const joined: Segment[] = [];
+  for (let at = 0; at < segments.length; at += 2) {
+    const [first, second] = [segments[at], segments[at + 1]];
+    if (first === undefined) break;
+    joined.push({ key: first.key, weight: first.weight + (second?.weight ?? 0) });
+  }
+  return joined;
+}
+
+/** Returns split keys for `parts` parts of similar weight; fewer if there are too few segments. */
+function cutEvenly(segments: readonly Segment[], parts: number): Uint8Array[] {
+  const all = segments.reduce((sum, { weight }) => sum + weight, 0);
+  const cuts: Uint8Array[] = [];
+  let before = 0;
+  let part = 1;
+  for (const [index, { key, weight }] of segments.entries()) {
+    // Split before or after this segment, whichever is closer to the target.
+    const isDue = before + weight / 2 > (all * part) / parts;
+    if (isDue && index > 0) cuts.push(key);
+    while (part < parts && before + weight / 2 > (all * part) / parts) part++;
+    before += weight;
+    if (cuts.length === parts - 1) break;
+  }
+  return cuts;
+}
+
+/** Returns split keys such that no part exceeds `most`, unless a single segment does. */
+function cutByWeight(segments: readonly Segment[], maxWeight: number): Uint8Array[] {
+  const cuts: Uint8Array[] = [];
+  let since = 0;
+  for (const [index, { key, weight }] of segments.entries()) {
+    if (index > 0 && since + weight > maxWeight) {
+      cuts.push(key);
+      since = 0;
+    }
+    since += weight;
+  }
+  return cuts;
+}
+
+const SAMPLES = 1_024;
+/** The largest sampling step: TiKV scans this many entries for each one that it returns. */
+const MAX_STEP = 64;
+const MAX_SEGMENTS = 1_024;
 
 /** A sanity limit: a store leads tens of thousands of regions. */
 const MAX_REGIONS = 2 ** 17;

@@ -4,20 +4,24 @@
 import { onAborted } from "../async/sync/abort.ts";
 import type { Timer } from "../async/time/clock.ts";
 import type { Operation } from "../async/operation/operation.ts";
-import type { KeyRange } from "../bytes/key_range.ts";
+import { intersect, type KeyRange } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
 import type { Region } from "../region/cache/region.ts";
-import type { Timestamp } from "../types.ts";
-import { MAX_TS } from "../txn/timestamps.ts";
+import { MAX_TS, type Timestamp } from "../types.ts";
 import { HAS_REQUEST_SCOPES } from "../async/request_scope.ts";
 import { type BufferOptions, ChangeBuffer, type FeedItem } from "./change_buffer.ts";
-import { crashesOnFeeds, type FeedFailure, historyLostError, messageOf } from "./feed_error.ts";
+import {
+  crashesOnFeeds,
+  type FeedFailure,
+  historyLostError,
+  messageOf,
+  OutOfOrderError,
+  RAW_KEYS,
+} from "./feed_error.ts";
 import { type FeedHub, hubOf } from "./feed_hub.ts";
 import { feedOperation, type FeedParts } from "./feed_parts.ts";
-import { OutOfOrderError } from "./out_of_order_error.ts";
 import { Frontier, type KeySpan } from "./frontier.ts";
 import type { RowChange } from "./row_matcher.ts";
-import { reportStall } from "./stall_report.ts";
 
 export interface FeedOptions extends BufferOptions {
   /** Sorted and disjoint. */
@@ -400,6 +404,32 @@ export class ChangeFeed {
     this.#isPollDue = this.isAbandoned || stalled.length > 0;
     if (this.#isPollDue) this.#notify();
   }
+}
+
+/** Warns about a stalled feed, choosing the slowest span with the most specific cause. */
+function reportStall(parts: FeedParts, slowest: readonly KeySpan[]): void {
+  const span = slowest.find(({ lastError }) => lastError !== undefined) ??
+    slowest.find(({ subscription }) => subscription?.diagnose().isGuess === false) ?? slowest[0];
+  if (span === undefined) return;
+  const { region, subscription, lastError, advancedAt, ts } = span;
+  const { clock } = parts.session.settings.environment;
+  const lagMs = Math.max(clock.now() - advancedAt, clock.wallNow() - Number(ts >> 18n));
+  const where = region === undefined
+    ? "a region lookup"
+    : `region ${region.id} on store ${region.leader.storeId}`;
+  const causes = [subscription?.diagnose().cause ?? "not subscribed"];
+  if (lastError !== undefined) causes.push(`last error: ${lastError}`);
+  const hasRawKeys = parts.keys.apiVersion !== "v2" && region !== undefined &&
+    intersect(region, RAW_KEYS) !== undefined;
+  if (hasRawKeys && lastError === "RegionNotFound") {
+    causes.push(
+      'writes to keys that start with "r" interrupt this region\'s feed: isolate them with pd.split(["r", "s"])',
+    );
+  }
+  hubOf(parts).warn(
+    where,
+    `Change feed stalled at ${where} (lag ${Math.round(lagMs / 1_000)} s): ${causes.join("; ")}`,
+  );
 }
 
 /** Concurrent incremental scans per feed. */

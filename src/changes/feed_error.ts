@@ -93,3 +93,15 @@ export function messageOf(error: unknown): string {
 
 /** Keys that start with `r`, which the feed treats as raw data in every API version (`sink_put` in TiKV). */
 export const RAW_KEYS: KeyRange = { start: Uint8Array.of(0x72), end: Uint8Array.of(0x73) };
+
+/** A store sent a commit at or below a timestamp that the feed had already resolved. */
+export class OutOfOrderError extends TikvError<"protocol"> {
+  readonly commitTs: bigint;
+
+  constructor({ regionId, commitTs, resolvedTs }: Record<"regionId" | "commitTs" | "resolvedTs", bigint>) {
+    const message = `Out-of-order change: region ${regionId} sent a commit at ${commitTs} after resolving ` +
+      `${resolvedTs}. The last cursor would skip it: restart from a new snapshot`;
+    super("protocol", message, { context: { regionId } });
+    this.commitTs = commitTs;
+  }
+}

@@ -6,10 +6,9 @@ import type { Permit } from "../async/sync/semaphore.ts";
 import { intersect, type KeyRange } from "../bytes/key_range.ts";
 import { SnapshotTooOldError, TikvError } from "../errors.ts";
 import { anySignal } from "../plan/session.ts";
-import type { CallOptions, Timestamp } from "../types.ts";
+import { type CallOptions, MAX_TS, type Timestamp } from "../types.ts";
 import type { HeldHistory, HoldHistoryOptions } from "../admin/gc/history.ts";
 import type { SafePointQuery } from "../admin/gc/safe_point_query.ts";
-import { MAX_TS } from "../txn/timestamps.ts";
 import { memoryDefault } from "../config/memory_defaults.ts";
 import type { ChangesOptions } from "./changes_options.ts";
 import { CursorFormat, type Position } from "./cursor.ts";
@@ -19,7 +18,7 @@ import { hubOf, type ReadKind } from "./feed_hub.ts";
 import type { FeedParts } from "./feed_parts.ts";
 import type { ItemSource } from "./lazy_iterator.ts";
 import type { RowChange } from "./row_matcher.ts";
-import { SpillFile } from "./spill_file.ts";
+import { SpillFile } from "./spilled_changes.ts";
 
 export interface ChangesContext {
   readonly feed: FeedParts;

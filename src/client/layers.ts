@@ -4,9 +4,8 @@
 
 import { type BackupRegistry, internalRegistry } from "../admin/backup_registry.ts";
 import { GcBarriers } from "../admin/gc/barriers.ts";
-import type { GcSpace } from "../admin/gc/collect.ts";
+import { type GcSpace, gcSpaceOf } from "../admin/gc/collect.ts";
 import { createSafePointQuery } from "../admin/gc/safe_point_query.ts";
-import { gcSpaceOf } from "../admin/gc/spaces.ts";
 import { splitOnStores } from "../admin/store_split.ts";
 import type { TxnLayers } from "../admin/txn_layers.ts";
 import { loadModule } from "../async/time/clock.ts";
@@ -21,7 +20,7 @@ import { budgetsOf } from "../pd/resource_control/resource_budgets.ts";
 import { budgetedSender } from "../plan/resource_group.ts";
 import { createHttp2Transport, type TransportMaker } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
-import { PIPELINING } from "../txn/pipelined/pipelining.ts";
+import { PIPELINING } from "../txn/pipelined/source.ts";
 import { assembleCore, type CoreLayers, type CoreOptions, type Throttle } from "./core_layers.ts";
 import { keysOf } from "./keys.ts";
 import { assertMode } from "./mode_check.ts";

@@ -17,8 +17,7 @@ import {
   type ScanPass,
 } from "../plan/typed_reader.ts";
 import { countKeys, type ReaderLike } from "../txn/snapshot/reader.ts";
-import { MAX_TS } from "../txn/timestamps.ts";
-import { type CallOptions, type Entry, physicalMsOf, type Timestamp } from "../types.ts";
+import { type CallOptions, type Entry, MAX_TS, physicalMsOf, type Timestamp } from "../types.ts";
 import { decodeExpiring, dueMsOf, endOfDue, entryKeyOf, type ExpiringValue, SHARDS } from "./layout.ts";
 import type { AnyLayout } from "./sweep.ts";
 import { compareBytes } from "../bytes/compare.ts";

@@ -2,24 +2,26 @@
 
 import { loadModule } from "../async/time/clock.ts";
 import { concatBytes } from "../bytes/concat.ts";
-import type { KeyInput } from "../bytes/utf8.ts";
-import { toBytes } from "../bytes/utf8.ts";
+import { type KeyInput, toBytes } from "../bytes/utf8.ts";
 import { checkNames, namesOf } from "../config/checks.ts";
 import { MemoryNetwork } from "../rpc/memory/transport.ts";
 import type { Service } from "../rpc/server.ts";
 import type { ApiVersionName } from "./state/api_version.ts";
-import type { CallCounts, MemberState, StoreState } from "./state/cluster.ts";
-import { Cluster } from "./state/cluster.ts";
+import { type CallCounts, Cluster, type MemberState, type StoreState } from "./state/cluster.ts";
 import type { Persistence } from "./disk/persistence.ts";
 import type { StoredStore } from "./disk/rows.ts";
 import type { Faults } from "./faults.ts";
-import type { FeedFaults } from "./feed/trouble.ts";
-import { checkFeedFaults } from "./feed/trouble.ts";
-import type { Keyspace } from "./state/keyspaces.ts";
-import { DEFAULT_KEYSPACE } from "./state/keyspaces.ts";
+import { checkFeedFaults, type FeedFaults } from "./feed/trouble.ts";
+import { DEFAULT_KEYSPACE, type Keyspace } from "./state/keyspaces.ts";
 import { Nodes } from "./nodes.ts";
-import type { KeyOptions, PlaygroundConnectOptions, PlaygroundOptions, PlaygroundPlan } from "./options.ts";
-import { KEY_OPTION_NAMES, planOf } from "./options.ts";
+import {
+  KEY_OPTION_NAMES,
+  type KeyOptions,
+  planOf,
+  type PlaygroundConnectOptions,
+  type PlaygroundOptions,
+  type PlaygroundPlan,
+} from "./options.ts";
 import type { StoreCrash } from "./errors.ts";
 import type { PeerRole, Region } from "./state/regions.ts";
 import { ServiceControl } from "./services.ts";

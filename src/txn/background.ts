@@ -2,8 +2,7 @@
 
 import { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
-import type { BackgroundTask, TxnIdentity } from "./identity.ts";
-import { invokeCallback } from "./tell_caller.ts";
+import { type BackgroundTask, invokeCallback, type TxnIdentity } from "./identity.ts";
 
 /** The kind and timeout of a background task. */
 export interface BackgroundWork {

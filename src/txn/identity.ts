@@ -6,8 +6,8 @@ import type { WriteOutcome } from "../errors.ts";
 import type { ContextFields } from "../rpc/commands/context.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import type { LockCaller } from "./locks/lock_resolver.ts";
-import type { LockRegistry } from "./locks/lock_registry.ts";
-import type { MinCommitTs } from "./min_commit_ts.ts";
+import type { LockRegistry } from "./locks/lock.ts";
+import type { MinCommitTs } from "./commit/limits.ts";
 import type { TxnSession } from "./session.ts";
 
 /** The state that all requests of a transaction share. */
@@ -62,4 +62,17 @@ export interface BackgroundTask {
   readonly kind: "commit" | "clean-up" | "release";
   /** Resolves when the task ends, even on failure. Other transactions resolve any remaining locks. */
   readonly done: Promise<void>;
+}
+
+/** Invokes a user callback. An exception becomes a warning event and does not affect the transaction. */
+export function invokeCallback<T>(
+  { session }: Pick<TxnIdentity, "session">,
+  { name, callback }: { readonly name: string; readonly callback: ((value: T) => void) | undefined },
+  value: T,
+): void {
+  try {
+    callback?.(value);
+  } catch (cause) {
+    session.settings.observe({ type: "warning", message: `Ignored an error from "${name}"`, cause });
+  }
 }

@@ -60,7 +60,7 @@ export type {
   DestroyedRange,
   DestroyRangeOptions,
 } from "../admin/range_removal.ts";
-export type { ResolvingLock } from "./locks/lock_registry.ts";
+export type { ResolvingLock } from "./locks/lock.ts";
 export { ReadDetails } from "./snapshot/read_details.ts";
 export type {
   PoolStats,

@@ -231,7 +231,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     effect: "A commit whose answer was lost is told as failed, though it may be there",
     from: "clients that have no word for an unknown outcome",
     changes: [{
-      file: "src/txn/commit/commit.ts",
+      file: "src/txn/commit/committer.ts",
       text: "if (child.isUndetermined) throw run.markUndetermined(error, operation);",
       by: "",
     }],

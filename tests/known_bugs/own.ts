@@ -46,7 +46,7 @@ export const OWN: readonly KnownBug[] = [
     effect: "Who gives a lock call up overwrites what others have committed since",
     from: "4c95b5e",
     changes: [{
-      file: "src/txn/commit/requests.ts",
+      file: "src/txn/commit/prewrite.ts",
       text: "if (held === undefined || held.size === 0) return undefined;",
       by: "if (held !== null) return undefined;",
     }, LOCKS_NOT_HEARD_OUT],
@@ -61,7 +61,7 @@ export const OWN: readonly KnownBug[] = [
     effect: "The same, found by a model that knows nothing of it",
     from: "4c95b5e",
     changes: [{
-      file: "src/txn/commit/requests.ts",
+      file: "src/txn/commit/prewrite.ts",
       text: "if (held === undefined || held.size === 0) return undefined;",
       by: "if (held !== null) return undefined;",
     }, LOCKS_NOT_HEARD_OUT],
@@ -311,7 +311,7 @@ export const OWN: readonly KnownBug[] = [
     effect: "A sign of life that comes late moves the moment of a commit that is being decided",
     from: "the rules of async commit",
     changes: [{
-      file: "src/txn/min_commit_ts.ts",
+      file: "src/txn/commit/limits.ts",
       text: 'if (by === "heartbeat" && this.#isCommitting) return;',
       by: "",
     }],

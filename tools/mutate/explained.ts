@@ -38,7 +38,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "an estimate of memory, by one byte",
-    file: "src/changes/held_changes.ts",
+    file: "src/changes/change_buffer.ts",
     code: "txn = { startTs, commitTs, source, rows: [], bytes: 0 };",
     change: "0 → 1",
   },
@@ -106,7 +106,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "no transaction began before either of them",
-    file: "src/changes/stuck_locks.ts",
+    file: "src/changes/region_feed.ts",
     code: "if (found.locks.length > 0) await locks.breakLocks(found.locks, { startTs: 0n }, operation);",
     change: "0n → 1n",
   },
@@ -160,7 +160,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "others have their turn later",
-    file: "src/txn/pipelined/mutations.ts",
+    file: "src/txn/pipelined/flush.ts",
     code: "if (pace.isExpired(WINDOW)) await pace.next();",
     change: "await pace.next(); → nothing",
   },
@@ -251,7 +251,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "what was waited for is not added up",
-    file: "src/txn/commit/pre_split.ts",
+    file: "src/txn/commit/prewrite.ts",
     code: "operation.join(child);",
     change: "operation.join(child); → nothing",
   },
@@ -263,7 +263,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "the size of a deleted key, by one byte",
-    file: "src/txn/commit/mutation.ts",
+    file: "src/txn/commit/run.ts",
     code: "return key.length + (value?.length ?? 0);",
     change: "0 → 1",
   },

@@ -12,8 +12,7 @@ import { Semaphore } from "../../async/sync/semaphore.ts";
 import { SnapshotTooOldError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
 import { type GcScope, type GcSteps, SHARED_SCOPE } from "../../pd/api/gc.ts";
-import type { Timestamp } from "../../types.ts";
-import { MAX_TS } from "../../txn/timestamps.ts";
+import { MAX_TS, type Timestamp } from "../../types.ts";
 
 export interface GcBarriersOptions {
   readonly gc: GcSteps;

@@ -3,11 +3,11 @@
 // what only snapshots from before it see.
 
 import { withJsonWithin } from "../../bytes/json_form.ts";
-import type { KeyRange } from "../../bytes/key_range.ts";
-import { nameOf } from "../../bytes/utf8.ts";
+import { ALL_KEYS, type KeyRange } from "../../bytes/key_range.ts";
+import { nameOf, utf8Encode } from "../../bytes/utf8.ts";
 import { assertValidTs } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
-import { assertNotBehind, type GcSteps, type PdGcState } from "../../pd/api/gc.ts";
+import { assertNotBehind, type GcSteps, type PdGcBarrier, type PdGcState } from "../../pd/api/gc.ts";
 import type { PdOperationCall } from "../../pd/connection/link.ts";
 import { pdStep } from "../../pd/pd_step.ts";
 import { runSubranges } from "../../plan/range_task.ts";
@@ -16,8 +16,8 @@ import { type CallOptions, physicalMsOf, type Timestamp, timestampOf } from "../
 import type { LockClock } from "../../txn/locks/lock_clock.ts";
 import type { TxnSession } from "../../txn/session.ts";
 import type { GcBarriers } from "./barriers.ts";
-import { clearExpiredBarriers } from "./expired_barriers.ts";
 import { forceResolveRange, type LockSpace } from "../../txn/locks/lock_scan.ts";
+import { type ApiKeyCodec, v1Codec } from "../../codec/keyspace.ts";
 
 /** A GC target given as a retention period. */
 export interface GcKeep {
@@ -199,6 +199,76 @@ function before(now: Timestamp, ms: number): Timestamp {
 function laterOf(a: Timestamp, b: Timestamp): Timestamp {
   return a > b ? a : b;
 }
+
+export interface ExpiredBarriers {
+  readonly own: readonly PdGcBarrier[];
+  readonly global: readonly PdGcBarrier[];
+}
+
+/**
+ * Deletes expired barriers, oldest first, until PD can delete the rest. PD deletes them in the etcd
+ * transaction that advances the safe point (`advanceTxnSafePointImpl` in `pkg/gc/gc_state_manager.go`), and
+ * etcd allows 128 operations, so too many would block GC permanently.
+ */
+async function clearExpiredBarriers(
+  { calls, scope: ownScope }: GcSteps,
+  { own, global }: ExpiredBarriers,
+  callPd: <T>(work: (call: PdOperationCall) => Promise<T>) => Promise<T>,
+): Promise<void> {
+  const excess = [
+    ...own.map((barrier) => ({ ...barrier, scope: ownScope })),
+    ...global.map((barrier) => ({ ...barrier, scope: { ...ownScope, isGlobal: true } })),
+  ].sort((a, b) => Number(a.ts - b.ts)).slice(0, -LEFT_TO_PD);
+  for (let at = 0; at < excess.length; at += DELETE_CONCURRENCY) {
+    const results = await Promise.allSettled(
+      excess.slice(at, at + DELETE_CONCURRENCY).map(async ({ name, scope }) => {
+        const deleted = await callPd((call) => calls.deleteBarrier(name, scope, call));
+        // PD has no conditional delete, and the owner may have renewed it since it was listed.
+        if (deleted !== undefined && deleted.ttlMs > 0) {
+          await callPd((call) => calls.setBarrier(deleted, scope, call));
+        }
+      }),
+    );
+    for (const result of results) if (result.status === "rejected") throw result.reason;
+  }
+}
+
+// The key ranges in which GC must resolve locks before it advances a safe point.
+
+export interface GcSpaceOptions {
+  readonly hasKeyspace: boolean;
+  /** The client's keyspace, or all keys on API V1. */
+  readonly own: LockSpace;
+  /** Opens routing and lock resolution for another key encoding. */
+  readonly open: (keys: ApiKeyCodec) => LockSpace & { close(): void };
+}
+
+/** Returns the keys that a GC state covers. */
+export function gcSpaceOf({ hasKeyspace, own, open }: GcSpaceOptions, state: PdGcState): GcSpace {
+  if (!hasKeyspace || state.keyspaceId !== undefined) {
+    return { routing: own.routing, locks: own.locks, ranges: [ALL_KEYS], close: () => {} };
+  }
+  // The shared safe point covers all keyspaces. Use API V1 keys, which V2 stores accept for ScanLock and
+  // ResolveLock (`scan_lock` and `sched_txn_command` in TiKV's `src/storage/mod.rs`). Keyspaces with
+  // keyspace-level GC are included, because stores without that feature apply the shared safe point to them.
+  const { routing, locks, close } = open(v1Codec("txn"));
+  return { routing, locks, ranges: SHARED_RANGES, close };
+}
+
+/**
+ * The transactional ranges on API V2: TiDB's `m` and `t`, and the keyspaces under `x` (`parse_key_mode` in
+ * TiKV's `components/api_version/src/api_v2.rs`).
+ */
+const SHARED_RANGES: readonly KeyRange[] = [["m", "n"], ["t", "u"], ["x", "y"]].map((
+  [start = "", end = ""],
+) => ({ start: utf8Encode(start), end: utf8Encode(end) }));
+
+/**
+ * PD's deletion is atomic and therefore preferred. This limit leaves room for barriers that expire during the
+ * run.
+ */
+const LEFT_TO_PD = 32;
+const DELETE_CONCURRENCY = 16;
 
 const ACTION = "collect garbage up to";
 const KEEP = schema.object<GcKeep>({ keepMs: schema.number(0, Number.MAX_SAFE_INTEGER).required() });

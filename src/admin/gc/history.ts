@@ -6,11 +6,10 @@ import { checkCallOptions } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import { checkBarrierName, checkGcTs } from "../../pd/api/gc.ts";
 import { admittedSession, runOperation } from "../../plan/session.ts";
-import type { CallOptions, Timestamp } from "../../types.ts";
+import { type CallOptions, MAX_TS, type Timestamp } from "../../types.ts";
 import type { LockClock } from "../../txn/locks/lock_clock.ts";
 import type { TxnSession } from "../../txn/session.ts";
 import { checkReadTs } from "../../txn/snapshot/snapshot_options.ts";
-import { MAX_TS } from "../../txn/timestamps.ts";
 import { type GcBarriers, type Hold, warnBarrierLeaked } from "./barriers.ts";
 
 /** Options of `client.holdHistory()`. */

@@ -2,8 +2,7 @@
 // The stored form of each row type. Any change here, including the order of fields, is a new format version.
 
 import type { KeyspaceState } from "../../../gen/keyspacepb_pb.ts";
-import type { LastChange, Lock, LockRecord, Write } from "../mvcc/records.ts";
-import { isShared } from "../mvcc/records.ts";
+import { isShared, type LastChange, type Lock, type LockRecord, type Write } from "../mvcc/records.ts";
 import type { VersionKey } from "../mvcc/column_families.ts";
 import type { Buckets, ClusterMode, StoreState } from "../state/cluster.ts";
 import type { GcBarrier, GcState } from "../state/gc_states.ts";
@@ -12,8 +11,20 @@ import type { MetaEntry, MetaEvent } from "../state/meta_storage.ts";
 import type { StoredRaw } from "../state/raw_engine.ts";
 import type { RawChange } from "../state/raw_log.ts";
 import type { Peer, Region } from "../state/regions.ts";
-import type { Codec } from "./codecs.ts";
-import { BOOL, BYTES, choice, converted, json, list, optional, struct, U64, UINT, VALUE } from "./codecs.ts";
+import {
+  BOOL,
+  BYTES,
+  choice,
+  type Codec,
+  converted,
+  json,
+  list,
+  optional,
+  struct,
+  U64,
+  UINT,
+  VALUE,
+} from "./codecs.ts";
 
 /** The scalar state of a cluster. */
 export interface Counters {

@@ -1,18 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { MessageInitShape } from "@bufbuild/protobuf";
-import { create } from "@bufbuild/protobuf";
-import type { KeyspaceMetaSchema } from "../../../gen/keyspacepb_pb.ts";
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import {
   GetAllKeyspacesResponseSchema,
   Keyspace as KeyspaceService,
+  type KeyspaceMetaSchema,
   LoadKeyspaceResponseSchema,
   UpdateKeyspaceStateResponseSchema,
 } from "../../../gen/keyspacepb_pb.ts";
 import { ErrorType } from "../../../gen/pdpb_pb.ts";
 import type { Keyspace } from "../state/keyspaces.ts";
-import type { PdScope } from "./call.ts";
-import { errorHeader, okHeader, pdUnary } from "./call.ts";
+import { errorHeader, okHeader, type PdScope, pdUnary } from "./call.ts";
 import type { ServiceTable } from "../service/table.ts";
 
 export function addKeyspaceMethods(table: ServiceTable, scope: PdScope): void {

@@ -1,14 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Operation } from "../../async/operation/operation.ts";
-import { TikvError } from "../../errors.ts";
-import type { Timestamp } from "../../types.ts";
-import { commitInBackground, commitPrimary } from "./commit.ts";
+import { TikvError, TxnAbortedError } from "../../errors.ts";
+import { physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
 import { rollBackInBackground } from "./clean_up.ts";
 import type { CommitPath, CommitRun } from "./run.ts";
-import { fetchCommitTs, prepareTimestamps } from "./timestamp.ts";
 import { queryOnePcCommitTs } from "./one_phase.ts";
-import { prewriteAll } from "./prewrite.ts";
+import { commitBody, prewriteAll } from "./prewrite.ts";
+import type { KeyError } from "../../../gen/kvrpcpb_pb.ts";
+import { equalBytes } from "../../bytes/compare.ts";
+import { STALE } from "../../region/stale.ts";
+import * as COMMANDS from "../../rpc/commands/descriptors.ts";
+import { writeErrorOf } from "../locks/write_error.ts";
+import { startInBackground } from "../background.ts";
+import { sendKeys, sendPrimary } from "../key_requests.ts";
+import { idempotentSender } from "../locks/lock_calls.ts";
+import type { Pipeline } from "../pipelined/pipeline.ts";
 
 export interface CommitOutcome {
   readonly commitTs: Timestamp;
@@ -90,6 +97,235 @@ function emitIfLarge({ options, sizeBytes }: CommitRun): void {
   if (keys <= LARGE_KEYS && sizeBytes <= LARGE_BYTES) return;
   txn.session.settings.observe({ type: "large-commit", startTs: txn.startTs, keys, sizeBytes });
 }
+
+export interface CommitKeys {
+  /** The prewritten keys, sorted. */
+  readonly keys: readonly Uint8Array[];
+  readonly commitTs: Timestamp;
+}
+
+/**
+ * Commits the batch that contains the primary, and returns the final commitTs and the remaining keys. Rejects
+ * with an `UndeterminedError` if the response was lost; any other error means that the transaction is not
+ * committed.
+ */
+export async function commitPrimary(
+  run: CommitRun,
+  { keys, commitTs }: CommitKeys,
+  operation: Operation,
+): Promise<CommitKeys> {
+  const child = operation.fork({ isolatesUndetermined: true });
+  try {
+    return await commitPrimaryBatch(run, { keys, commitTs }, child);
+  } catch (error) {
+    if (child.isUndetermined) throw run.markUndetermined(error, operation);
+    throw error;
+  } finally {
+    operation.join(child);
+  }
+}
+
+async function commitPrimaryBatch(
+  run: CommitRun,
+  work: CommitKeys,
+  operation: Operation,
+): Promise<CommitKeys> {
+  const { txn, primary } = run.options;
+  const { sender } = txn.session.routing;
+  let { commitTs } = work;
+  let isRetry = false;
+  const keys = await sendPrimary(txn, { keys: work.keys, primary }, {
+    operation,
+    send: async ({ region, items }) => {
+      for (;;) {
+        operation.deadline.throwIfExpired("commit the primary");
+        const body = commitBody(run, { keys: items, commitTs, role: "primary" });
+        const request = sender.request(COMMANDS.KvCommit, body, { context: txn.writeContext, isRetry });
+        const reply = await sender.send(region, request, operation);
+        isRetry = true;
+        if (reply === STALE) return STALE;
+        if (reply.error === undefined) return undefined;
+        commitTs = await retryCommitTs(run, reply.error, operation);
+      }
+    },
+  });
+  return { keys, commitTs };
+}
+
+/**
+ * Handles CommitTsExpired: a reader has pushed the primary's min_commit_ts past commitTs, so a new one is
+ * fetched. Any other key error aborts the transaction.
+ */
+async function retryCommitTs(run: CommitRun, error: KeyError, operation: Operation): Promise<Timestamp> {
+  const { txn, primary } = run.options;
+  const { commitTsExpired } = error;
+  if (commitTsExpired === undefined || !equalBytes(commitTsExpired.key, primary)) {
+    throw writeErrorOf(error, { txn, method: "KvCommit" });
+  }
+  const { minCommitTs, attemptedCommitTs } = commitTsExpired;
+  // No reader is that far ahead, so the lock or the response is corrupt (as in client-go's `commit.go`).
+  if (minCommitTs - attemptedCommitTs > MAX_COMMIT_TS_PUSH) {
+    const aheadMs = physicalMsOf((minCommitTs - attemptedCommitTs) as Timestamp);
+    throw new TikvError(
+      "protocol",
+      `Cannot commit: the primary lock requires a commit timestamp ${aheadMs} ms ahead of the current one`,
+    );
+  }
+  return await fetchCommitTs(run, operation);
+}
+
+/**
+ * Commits keys after the commit point. Failures are not returned to the caller: lock resolution commits any
+ * remaining lock.
+ */
+function commitInBackground(run: CommitRun, { keys, commitTs }: CommitKeys): void {
+  if (keys.length === 0) return;
+  const { txn, primary } = run.options;
+  const sender = idempotentSender(txn.session.routing.sender);
+  startInBackground(txn, { kind: "commit", budgetMs: SECONDARIES_TIMEOUT_MS }, async (operation) => {
+    await sendKeys(txn, keys, {
+      operation,
+      send: async ({ region, items }, child) => {
+        const role = items.some((key) => equalBytes(key, primary)) ? "primary" : "secondary";
+        const body = commitBody(run, { keys: items, commitTs, role });
+        const request = sender.request(COMMANDS.KvCommit, body, { context: txn.writeContext });
+        const reply = await sender.send(region, request, child);
+        if (reply === STALE) return STALE;
+        // CommitTsExpired is not retried here: all keys must have the same commitTs.
+        if (reply.error !== undefined) throw writeErrorOf(reply.error, { txn, method: "KvCommit" });
+        return undefined;
+      },
+    });
+  });
+}
+
+/**
+ * Commits the primary of a pipelined transaction; the flushed locks are resolved in the background. Rejects
+ * with an `UndeterminedError` if the response was lost (client-go returns the plain RPC error); any other
+ * error means that the transaction is not committed.
+ */
+export async function commitPipelined(
+  run: CommitRun,
+  pipeline: Pipeline,
+  operation: Operation,
+): Promise<Timestamp> {
+  const { txn, primary } = run.options;
+  const { keyCount: keys, sizeBytes } = pipeline;
+  txn.session.settings.observe({ type: "large-commit", startTs: txn.startTs, keys, sizeBytes });
+  // The conflict checks of all flushes are valid only if GC has not passed startTs.
+  await txn.checkSafePoint?.(operation);
+  const work = { keys: [primary], commitTs: await fetchCommitTs(run, operation) };
+  const { commitTs } = await commitPrimary(run, work, operation);
+  pipeline.commitSecondaries(commitTs);
+  return commitTs;
+}
+
+/**
+ * Sets minCommitTs and maxCommitTs and checks the transaction's age. This precedes the prewrite, which is
+ * irreversible in 1PC and async commit.
+ */
+async function prepareTimestamps(run: CommitRun, operation: Operation): Promise<void> {
+  const { txn, isCausal, commitWait, checkSchema, stamp } = run.options;
+  if (stamp !== undefined && commitWait === undefined) run.raiseMinCommitTs(stamp.ts + 1n);
+  else if (run.isDecidedByPrewrite && (!isCausal || commitWait !== undefined)) {
+    // Linearizability: commitTs must exceed the startTs of every transaction that began before this call.
+    run.raiseMinCommitTs(await timestampAfterWait(run, operation) + 1n);
+  }
+  const { latest = txn.startTs } = txn.session.oracle;
+  assertAge(run, latest);
+  if (!run.isDecidedByPrewrite) return;
+  const now = txn.startTs + timestampOf(BigInt(run.elapsedMs), 0n);
+  await checkSchema?.(now as Timestamp);
+  run.maxCommitTs = now + timestampOf(BigInt(run.limits.safeWindowMs), 0n);
+  if (stamp !== undefined && stamp.deadlineTs < run.maxCommitTs) run.maxCommitTs = stamp.deadlineTs;
+}
+
+/** Fetches the commitTs of a 2PC after the prewrite. Throws if a check rejects it. */
+async function fetchCommitTs(run: CommitRun, operation: Operation): Promise<Timestamp> {
+  const { acceptsCommitTs, checkSchema, validate, txn } = run.options;
+  let commitTs = await timestampAfterWait(run, operation);
+  // These locks have no min_commit_ts, so TiKV does not enforce it. A fair lock can follow a version whose
+  // commitTs TiKV calculated and PD has not allocated yet; committing at that timestamp would overwrite the
+  // version.
+  while (validate !== undefined && commitTs < run.minCommitTs) {
+    const cause = new TikvError("timeout", "Cannot commit: the TSO is behind a version that was read");
+    await operation.backoffs.wait("commitTSLag", cause);
+    commitTs = await timestampAfterWait(run, operation);
+  }
+  await checkSchema?.(commitTs);
+  assertAge(run, commitTs);
+  assertInWindow(run, commitTs);
+  if (acceptsCommitTs?.(commitTs) === false) {
+    throw new TxnAbortedError("Cannot commit: the caller rejected the commit timestamp", {
+      startTs: txn.startTs,
+    });
+  }
+  await validate?.(commitTs, operation);
+  return commitTs;
+}
+
+/**
+ * Fetches a timestamp. With a commit wait, polls the TSO until it passes `untilTs`, and fails immediately if
+ * the lag exceeds the timeout.
+ */
+async function timestampAfterWait(run: CommitRun, operation: Operation): Promise<Timestamp> {
+  const { txn, commitWait } = run.options;
+  const { oracle } = txn.session;
+  const first = await oracle.timestamp(operation);
+  if (commitWait === undefined || first > commitWait.untilTs) return first;
+  const { untilTs, timeoutMs } = commitWait;
+  let lagMs = physicalMsOf(untilTs) - physicalMsOf(first);
+  if (timeoutMs <= 0 || lagMs > timeoutMs) throw lagError(lagMs);
+  const child = operation.fork({ deadline: operation.deadline.within(timeoutMs) });
+  try {
+    for (let retries = 1;; retries++) {
+      // End the last backoff just before the deadline.
+      const maxMs = Math.max(1, Math.min(lagMs + 1, child.deadline.remainingMs() - 1));
+      await child.backoffs.wait("commitTSLag", lagError(lagMs), { maxMs });
+      const next = await oracle.timestamp(child);
+      run.lag = { firstTs: first, retries, waitedMs: child.backoffs.totalWaitMs };
+      if (next > untilTs) return next;
+      lagMs = physicalMsOf(untilTs) - physicalMsOf(next);
+    }
+  } finally {
+    operation.join(child);
+  }
+}
+
+function lagError(lagMs: number): TikvError<"timeout"> {
+  return new TikvError(
+    "timeout",
+    `Cannot commit: the TSO is ${lagMs} ms behind the commit-wait timestamp`,
+  );
+}
+
+function assertAge({ options, elapsedMs }: CommitRun, now: Timestamp): void {
+  const { startTs } = options.txn;
+  const ageMs = Math.max(physicalMsOf(now) - physicalMsOf(startTs), elapsedMs);
+  if (ageMs < MAX_AGE_MS) return;
+  throw new TxnAbortedError(
+    `Cannot commit: the transaction is ${ageMs} ms old, the limit is ${MAX_AGE_MS} ms`,
+    { startTs },
+  );
+}
+
+function assertInWindow({ options: { stamp, txn } }: CommitRun, commitTs: Timestamp): void {
+  if (stamp === undefined || commitTs <= stamp.deadlineTs) return;
+  const msUntil = (ts: Timestamp): number => physicalMsOf(ts) - physicalMsOf(stamp.ts);
+  throw new TxnAbortedError(
+    `Cannot append to the log: the commit took ${msUntil(commitTs)} ms, and the log's "windowMs" is ` +
+      `${msUntil(stamp.deadlineTs)}; if this persists, use smaller transactions or a longer window`,
+    { startTs: txn.startTs },
+  );
+}
+
+/** client-go's `MaxTxnTimeUse`. */
+const MAX_AGE_MS = 24 * 3_600_000;
+
+/** client-go's `CommitSecondaryMaxBackoff`. */
+const SECONDARIES_TIMEOUT_MS = 41_000;
+/** One hour, as a TSO difference. */
+const MAX_COMMIT_TS_PUSH = 3_600_000n << 18n;
 
 const LARGE_KEYS = 10_000;
 const LARGE_BYTES = 4 * 1024 * 1024;

@@ -2,25 +2,31 @@
 // The prewrite phase: checks each key for conflicts and locks it. In 1PC and async commit, this is the commit
 // point.
 
-import type { Operation } from "../../async/operation/operation.ts";
+import type { Operation, Uncertainty } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { TikvError, TxnAbortedError } from "../../errors.ts";
 import { ItemsSource } from "../../plan/part_source.ts";
 import { runShards, type ShardSource } from "../../plan/run.ts";
 import { batchByBytes, shardItems } from "../../plan/shard.ts";
 import { STALE, type Stale } from "../../region/stale.ts";
-import type { PrewriteReply } from "../../rpc/commands/bodies.ts";
+import type {
+  CommitBody,
+  ForUpdateTsConstraintBody,
+  MutationBody,
+  PrewriteBody,
+  PrewriteReply,
+} from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { conflictWithLock, lockWaitError } from "../locks/write_error.ts";
 import { windowAround } from "../key_requests.ts";
 import { lockSizer } from "./limits.ts";
-import type { CommitRun } from "./run.ts";
-import type { CommitMutation } from "./mutation.ts";
-import type { LockWatch } from "../locks/lock_registry.ts";
+import { type CommitMutation, type CommitRun, sizeOfMutation } from "./run.ts";
+import type { LockWatch } from "../locks/lock.ts";
 import { queryOnePcCommitTs } from "./one_phase.ts";
-import { preSplit } from "./pre_split.ts";
 import { classifyKeyErrors } from "./prewrite_errors.ts";
-import { lockTtlMs, MAX_TXN_SIZE, type PrewriteBatch, prewriteBody } from "./requests.ts";
+import { Assertion, CommitRole, Op, PrewriteRequest_PessimisticAction } from "../../../gen/kvrpcpb_pb.ts";
+import { physicalMsOf, type Timestamp } from "../../types.ts";
+import type { Region } from "../../region/cache/region.ts";
 
 /**
  * Prewrites all keys. Rejects with an `UndeterminedError` if a request without a response may have committed
@@ -295,3 +301,190 @@ const LAZY_BATCHING_KEYS = 1_024;
 function whole<T>(items: readonly T[]): readonly (readonly T[])[] {
   return [items];
 }
+
+/** The `txn_size` for an unknown number of keys. */
+const MAX_TXN_SIZE = 0xffff_ffff_ffff_ffffn;
+
+/**
+ * The initial lock TTL in milliseconds, which grows with the transaction's size (client-go's `txnLockTTL`).
+ */
+export function lockTtlMs(sizeBytes: number, elapsedMs: number): number {
+  if (sizeBytes < SIZED_TTL_BYTES) return DEFAULT_TTL_MS + elapsedMs;
+  const ttlMs = Math.floor(TTL_FACTOR * Math.sqrt(sizeBytes / (1024 * 1024)));
+  return Math.min(MAX_TTL_MS, Math.max(DEFAULT_TTL_MS, ttlMs)) + elapsedMs;
+}
+
+/** The mutations of one prewrite request. */
+export interface PrewriteBatch {
+  readonly region: Region;
+  readonly mutations: readonly CommitMutation[];
+  /** The number of the transaction's keys in the region, or `MAX_TXN_SIZE`. */
+  readonly txnSize: bigint;
+  /** A request with these keys has been sent. */
+  isSent: boolean;
+  /** An earlier attempt may have been applied. */
+  isRetry: boolean;
+  /** Inherited from an earlier attempt that may have committed the transaction. */
+  readonly doubt: Uncertainty | undefined;
+}
+
+/** Builds a PrewriteRequest. In async commit, the primary's batch lists all secondaries. */
+function prewriteBody(run: CommitRun, batch: PrewriteBatch, hasPrimary: boolean): PrewriteBody {
+  const { options } = run;
+  const { txn, primary, isPessimistic, assertionLevel } = options;
+  const { mutations } = batch;
+  const { usesAsyncCommit, triesOnePc } = run;
+  return {
+    mutations: mutations.map(mutationBody),
+    primaryLock: primary,
+    startVersion: txn.startTs,
+    lockTtl: prewriteTtl(run),
+    ...(isPessimistic ? { pessimisticActions: mutations.map(({ check }) => ACTIONS[check]) } : {}),
+    txnSize: batch.txnSize,
+    forUpdateTs: isPessimistic ? run.forUpdateTs : 0n,
+    minCommitTs: options.validate === undefined ? run.minCommitTs : 0n,
+    maxCommitTs: usesAsyncCommit || triesOnePc ? run.maxCommitTs : 0n,
+    useAsyncCommit: usesAsyncCommit,
+    tryOnePc: triesOnePc,
+    secondaries: usesAsyncCommit && hasPrimary ? secondariesOf(run) : undefined,
+    assertionLevel,
+    forUpdateTsConstraints: constraintsOf(run, mutations),
+  };
+}
+
+function prewriteTtl(run: CommitRun): bigint {
+  const { txn, isPessimistic } = run.options;
+  const ttlMs = lockTtlMs(run.sizeBytes, run.elapsedMs);
+  if (!isPessimistic || !run.usesAsyncCommit) return BigInt(ttlMs);
+  // The lock must not expire before max_commit_ts.
+  const windowMs = physicalMsOf(run.maxCommitTs as Timestamp) - physicalMsOf(txn.startTs) + 1;
+  return BigInt(Math.max(ttlMs, windowMs));
+}
+
+function secondariesOf({ options }: CommitRun): Uint8Array[] {
+  return options.mutations
+    .filter(({ key }) => !equalBytes(key, options.primary))
+    .map(({ key }) => key);
+}
+
+/**
+ * Pins the for_update_ts of each pessimistic lock. Otherwise TiKV accepts any lock of the transaction
+ * (`actions/prewrite.rs`), including one that an abandoned request acquired over a version that the
+ * transaction has not read.
+ */
+function constraintsOf(
+  { options }: CommitRun,
+  mutations: readonly CommitMutation[],
+): ForUpdateTsConstraintBody[] | undefined {
+  const { held } = options;
+  if (held === undefined || held.size === 0) return undefined;
+  return mutations.flatMap(({ key }, index) => {
+    const lock = held.get(key);
+    return lock === undefined ? [] : [{ index, expectedForUpdateTs: lock.forUpdateTs }];
+  });
+}
+
+export function mutationBody({ op, key, value, assertion }: CommitMutation): MutationBody {
+  return { op: OPS[op], key, value, assertion: ASSERTIONS[assertion] };
+}
+
+export function commitBody(
+  run: CommitRun,
+  { keys, commitTs, role }: {
+    readonly keys: readonly Uint8Array[];
+    readonly commitTs: Timestamp;
+    readonly role: "primary" | "secondary";
+  },
+): CommitBody {
+  const { txn, primary } = run.options;
+  return {
+    startVersion: txn.startTs,
+    keys,
+    commitVersion: commitTs,
+    commitRole: role === "primary" ? CommitRole.Primary : CommitRole.Secondary,
+    primaryKey: primary,
+    useAsyncCommit: run.usesAsyncCommit,
+  };
+}
+
+/**
+ * Splits the regions that receive very many mutations, to spread the load across stores. Best effort: it uses
+ * a fraction of the deadline, and a failure only emits a warning.
+ */
+async function preSplit(run: CommitRun, operation: Operation): Promise<void> {
+  const { session } = run.options.txn;
+  const { splitter, settings } = session;
+  const { mutations } = run.options;
+  if (splitter === undefined || mutations.length < run.limits.preSplitKeys) return;
+  const { regions } = session.routing;
+  const groups = new ItemsSource({
+    regions,
+    items: mutations,
+    keyOf: ({ key }) => key,
+    most: Infinity,
+    sizeOf: () => 1,
+  });
+  const keys: Uint8Array[] = [];
+  for (const { items } of await groups.next(operation)) {
+    if (items.length >= run.limits.preSplitKeys) keys.push(...splitKeysOf(run, items));
+  }
+  if (keys.length === 0) return;
+  const timeoutMs = Math.min(MAX_SPLIT_MS, operation.deadline.remainingMs() * SPLIT_DEADLINE_RATIO);
+  const child = operation.fork({
+    deadline: operation.deadline.within(timeoutMs),
+    isolatesUndetermined: true,
+  });
+  try {
+    await splitter.split(keys, child);
+  } catch (cause) {
+    operation.deadline.throwIfExpired("split regions before a huge transaction");
+    const message = "Failed to pre-split regions for a large transaction; using the existing regions";
+    settings.observe({ type: "warning", message, cause });
+  } finally {
+    operation.join(child);
+  }
+}
+
+/** Returns a split key every `preSplitBytes`. */
+function splitKeysOf({ limits }: CommitRun, mutations: readonly CommitMutation[]): Uint8Array[] {
+  const keys: Uint8Array[] = [];
+  let bytes = 0;
+  for (const mutation of mutations) {
+    bytes += sizeOfMutation(mutation);
+    if (bytes < limits.preSplitBytes) continue;
+    bytes = 0;
+    keys.push(mutation.key);
+  }
+  return keys;
+}
+
+/** The upper bound of client-go's `splitRegionBackoff`. */
+const MAX_SPLIT_MS = 120_000;
+/** The fraction of the remaining deadline that splitting may use. */
+const SPLIT_DEADLINE_RATIO = 0.25;
+
+const OPS = {
+  "put": Op.Put,
+  "insert": Op.Insert,
+  "delete": Op.Del,
+  "lock": Op.Lock,
+  "shared-lock": Op.SharedLock,
+  "check-not-exists": Op.CheckNotExists,
+} as const satisfies Record<CommitMutation["op"], Op>;
+
+const ASSERTIONS = {
+  "none": Assertion.None,
+  "exists": Assertion.Exist,
+  "not-exists": Assertion.NotExist,
+} as const satisfies Record<CommitMutation["assertion"], Assertion>;
+
+const ACTIONS = {
+  "none": PrewriteRequest_PessimisticAction.SKIP_PESSIMISTIC_CHECK,
+  "lock": PrewriteRequest_PessimisticAction.DO_PESSIMISTIC_CHECK,
+  "constraint": PrewriteRequest_PessimisticAction.DO_CONSTRAINT_CHECK,
+} as const satisfies Record<CommitMutation["check"], PrewriteRequest_PessimisticAction>;
+
+const DEFAULT_TTL_MS = 3_000;
+const MAX_TTL_MS = 20_000;
+const TTL_FACTOR = 6_000;
+const SIZED_TTL_BYTES = 16 * 1024;

@@ -4,8 +4,7 @@ import type { KeyError, LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { KeyExistsError, TikvError } from "../../errors.ts";
 import { conflictWithLock, writeErrorOf } from "../locks/write_error.ts";
-import type { CommitRun } from "./run.ts";
-import type { CommitMutation } from "./mutation.ts";
+import type { CommitMutation, CommitRun } from "./run.ts";
 import { expandSharedLock } from "../locks/lock.ts";
 
 /** The classified key errors of one prewrite response. */

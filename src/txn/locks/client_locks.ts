@@ -11,11 +11,10 @@ import { type KeyInput, nameOf } from "../../bytes/utf8.ts";
 import { checkCallOptions } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import { runOperation } from "../../plan/session.ts";
-import type { CallOptions, Timestamp } from "../../types.ts";
-import { MAX_TS } from "../timestamps.ts";
+import { type CallOptions, MAX_TS, type Timestamp } from "../../types.ts";
 import { scanWholeKeys } from "./lock_scan.ts";
 import { toWriteOutcome } from "./txn_status.ts";
-import type { ResolvingLock } from "./lock_registry.ts";
+import type { ResolvingLock } from "./lock.ts";
 import { checkReadTs } from "../snapshot/snapshot_options.ts";
 import type { SnapshotDependencies } from "../snapshot/snapshot_context.ts";
 

@@ -17,7 +17,7 @@ import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { BodyOf, ReplyOf } from "../../rpc/commands/table.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import { allSupport } from "../../rpc/store/preflight.ts";
-import { MAX_TS } from "../timestamps.ts";
+import { MAX_TS } from "../../types.ts";
 import { keyErrorOf } from "./key_error.ts";
 import { isPessimisticLock } from "./lock.ts";
 import { type PrimaryStatus, primaryStatusOf } from "./txn_status.ts";

@@ -9,7 +9,7 @@ import { runShards } from "../../plan/run.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import { isPessimisticLock, isPrimaryLock, type LockGroup } from "./lock.ts";
 import { type CleanRegions, type LockCalls, type ResolvedTxn, statusQueryOf } from "./lock_calls.ts";
-import { MAX_TS } from "../timestamps.ts";
+import { MAX_TS } from "../../types.ts";
 import type { LockCleaner } from "./lock_cleaner.ts";
 import type { LockClock } from "./lock_clock.ts";
 import { classifyLock, LOCK_STEPS, readActionOf, remainingMs, resolveModeOf } from "./lock_decision.ts";

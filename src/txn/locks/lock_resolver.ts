@@ -8,16 +8,13 @@ import type { Routing } from "../../plan/dispatch.ts";
 import type { Region } from "../../region/cache/region.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import type { Settings } from "../../config/settings.ts";
-import { physicalMsOf, type Timestamp } from "../../types.ts";
-import { batchResolveLocks } from "./lock_batch.ts";
-import { LockCalls } from "./lock_calls.ts";
-import { MAX_TS } from "../timestamps.ts";
+import { MAX_TS, physicalMsOf, type Timestamp } from "../../types.ts";
+import { LockCalls, type ResolvedTxn, statusQueryOf } from "./lock_calls.ts";
 import { LockCleaner } from "./lock_cleaner.ts";
 import type { LockClock } from "./lock_clock.ts";
 import { remainingMs } from "./lock_decision.ts";
-import { expandSharedLock, groupLocks } from "./lock.ts";
+import { expandSharedLock, groupLocks, isPessimisticLock, LockRegistry } from "./lock.ts";
 import { asyncCommitKeys, recoverAsyncCommit } from "./lock_recovery.ts";
-import { LockRegistry } from "./lock_registry.ts";
 import {
   LockResolution,
   type ResolveOptions,
@@ -25,6 +22,7 @@ import {
   type ResolverParts,
 } from "./lock_resolution.ts";
 import { isFinal, type TxnOutcome, TxnStatusCache } from "./txn_status.ts";
+import { hex } from "../../bytes/hex.ts";
 
 export type { ResolveOptions, ResolveResult } from "./lock_resolution.ts";
 
@@ -201,4 +199,83 @@ async function isolated<T>(operation: Operation, work: (child: Operation) => Pro
   } finally {
     operation.join(child);
   }
+}
+
+/** A page of ScanLock results from one region, with shared locks expanded. */
+export interface LockPage {
+  readonly locks: readonly LockInfo[];
+  readonly region: Region;
+  readonly context: ContextFields | undefined;
+}
+
+/** Force-resolves a page of locks for GC, regardless of TTL. Returns false if the region has changed. */
+async function batchResolveLocks(
+  parts: ResolverParts,
+  { locks, region, context }: LockPage,
+  operation: Operation,
+): Promise<boolean> {
+  const outcomes = new Map<string, { readonly ending: ResolvedTxn; readonly keys: Uint8Array[] }>();
+  for (const lock of locks) {
+    if (isPessimisticLock(lock)) {
+      // CheckTxnStatus must come first: the primary lock may protect newer locks.
+      await forceStatus(parts, { lock, forcesSyncCommit: false, context }, operation);
+      // Use PessimisticRollback, not the transaction's status: this lock may name a stale primary.
+      await parts.calls.release(lock, { operation, context });
+      continue;
+    }
+    const { lockVersion: startTs, isTxnFile, key, primaryLock } = lock;
+    const id = `${startTs}/${hex(primaryLock)}`;
+    const known = outcomes.get(id);
+    if (known !== undefined) {
+      known.keys.push(key);
+      continue;
+    }
+    const commitTs = await forceCommitTs(parts, { lock, context }, operation);
+    outcomes.set(id, { ending: { startTs, commitTs, isTxnFile }, keys: [key] });
+  }
+  const all = [...outcomes.values()];
+  const hasUniqueStartTs = ({ ending }: typeof all[number]): boolean =>
+    all.every((other) => other.ending === ending || other.ending.startTs !== ending.startTs);
+  // A batch ResolveLock matches by startTs alone, so transactions that share one are resolved by key; see
+  // `TxnId`.
+  for (const entry of all.filter((entry) => !hasUniqueStartTs(entry))) {
+    await parts.calls.resolveKeys(entry.keys, entry.ending, { operation, context });
+  }
+  const rest = all.filter(hasUniqueStartTs).map(({ ending }) => ending);
+  return rest.length === 0 || await parts.calls.resolveTransactions(region, rest, { operation, context });
+}
+
+async function forceCommitTs(
+  parts: ResolverParts,
+  { lock, context }: { readonly lock: LockInfo; readonly context: ContextFields | undefined },
+  operation: Operation,
+): Promise<bigint> {
+  let response = await forceStatus(parts, { lock, forcesSyncCommit: false, context }, operation);
+  if (response.state === "alive" && response.asyncPrimary !== undefined) {
+    const outcome = await recoverAsyncCommit(parts.calls, response.asyncPrimary, { operation, context });
+    if (outcome.state !== "sync") return outcome.state === "committed" ? outcome.commitTs : 0n;
+    response = await forceStatus(parts, { lock, forcesSyncCommit: true, context }, operation);
+  }
+  if (response.state === "committed") return response.commitTs;
+  if (response.state === "rolled-back") return 0n;
+  const detail = `its primary is "${response.state}" after a forced rollback`;
+  throw new TikvError("protocol", `Cannot resolve transaction ${lock.lockVersion}: ${detail}`);
+}
+
+function forceStatus(
+  { calls }: ResolverParts,
+  { lock, forcesSyncCommit, context }: {
+    readonly lock: LockInfo;
+    readonly forcesSyncCommit: boolean;
+    readonly context: ContextFields | undefined;
+  },
+  operation: Operation,
+): ReturnType<ResolverParts["calls"]["checkTxnStatus"]> {
+  const query = statusQueryOf(lock, {
+    callerTs: 0n,
+    currentTs: MAX_TS,
+    rollsBackIfMissing: true,
+    forcesSyncCommit,
+  });
+  return calls.checkTxnStatus(query, operation, context);
 }

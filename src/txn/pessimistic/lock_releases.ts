@@ -7,7 +7,7 @@ import { STALE } from "../../region/stale.ts";
 import type { TxnIdentity } from "../identity.ts";
 import { writeErrorOf } from "../locks/write_error.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
-import { MAX_TS } from "../timestamps.ts";
+import { MAX_TS } from "../../types.ts";
 import { sendKeys } from "../key_requests.ts";
 import { startInBackground } from "../background.ts";
 

@@ -25,9 +25,8 @@ import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
 import { lockSizer } from "../commit/limits.ts";
 import { lockWaitError, writeErrorOf } from "../locks/write_error.ts";
-import { expandSharedLock, formatOwner } from "../locks/lock.ts";
+import { expandSharedLock, formatOwner, type LockWatch } from "../locks/lock.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
-import type { LockWatch } from "../locks/lock_registry.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 
 /** The options of one lock call. */

@@ -3,27 +3,33 @@
 
 import { Assertion, type AssertionLevel, type KeyError, type LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
-import { equalBytes } from "../../bytes/compare.ts";
+import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import type { KeyMap } from "../../bytes/key_map.ts";
 import { KeyExistsError, TxnAbortedError } from "../../errors.ts";
 import { type RequestSender, sendToKey } from "../../plan/dispatch.ts";
-import { runShards } from "../../plan/run.ts";
-import { batchByBytes, shardItems } from "../../plan/shard.ts";
+import { runShards, type ShardSource } from "../../plan/run.ts";
+import {
+  batchByBytes,
+  type ItemsShard,
+  type RegionSource,
+  shardItems,
+  type ShardItemsOptions,
+} from "../../plan/shard.ts";
 import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
 import type { BodyOf } from "../../rpc/commands/table.ts";
-import type { CommitMutation } from "../commit/mutation.ts";
-import { mutationBody } from "../commit/requests.ts";
+import { assertionOf, type CommitMutation, opOf } from "../commit/run.ts";
+import { mutationBody } from "../commit/prewrite.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 import { elapsedMsOf, type TxnIdentity } from "../identity.ts";
 import { COMMIT_LIMITS, lockSizer } from "../commit/limits.ts";
-import { expandSharedLock } from "../locks/lock.ts";
+import { expandSharedLock, type LockWatch } from "../locks/lock.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
-import type { LockWatch } from "../locks/lock_registry.ts";
 import { conflictWithLock, lockWaitError, writeErrorOf } from "../locks/write_error.ts";
-import type { FlushedRanges } from "./flushed_ranges.ts";
-import { type FlushBatch, FlushBatches } from "./mutations.ts";
+import { TimeSlicer } from "../../async/time/time_slice.ts";
+import type { WriteBuffer } from "../buffer/buffer.ts";
+import { contains, keyAfter, type KeyRange } from "../../bytes/key_range.ts";
 
 export interface Flush {
   readonly txn: TxnIdentity;
@@ -198,6 +204,130 @@ function locksOf({ txn, failsOnLock }: Flush, { mutations, errors }: RejectedBat
   }
   return locks;
 }
+
+/** The mutations of one Flush request. */
+export type FlushBatch = ItemsShard<CommitMutation>;
+
+/** Yields the buffer's mutations in key order. */
+export function* mutationsOf(
+  writes: WriteBuffer,
+  hasAssertions: boolean,
+): Generator<CommitMutation, void, undefined> {
+  for (const { key, flags, write } of writes.entries()) {
+    const op = opOf({ isPessimistic: false, flags, write, lock: "none", isFiltered: false });
+    if (op === undefined) continue;
+    yield {
+      op,
+      key,
+      value: op !== "check-not-exists" && write.kind === "value" ? write.value : undefined,
+      assertion: hasAssertions ? assertionOf(flags) : "none",
+      check: "none",
+    };
+  }
+}
+
+/**
+ * Groups mutations by region and size lazily. Materializing a whole flush as objects would take several times
+ * its size in memory.
+ */
+export class FlushBatches implements ShardSource<FlushBatch> {
+  readonly #regions: RegionSource;
+  readonly #mutations: Iterator<CommitMutation, void>;
+  readonly #cut: ShardItemsOptions<CommitMutation>["cut"];
+  /** The last batch, which is not full yet. */
+  #open: FlushBatch | undefined;
+  isDone = false;
+
+  constructor(
+    mutations: Iterable<CommitMutation, void>,
+    { regions, cut }: Pick<ShardItemsOptions<CommitMutation>, "regions" | "cut">,
+  ) {
+    this.#regions = regions;
+    this.#mutations = mutations[Symbol.iterator]();
+    this.#cut = cut;
+  }
+
+  async next(operation: Operation): Promise<FlushBatch[]> {
+    const batches: FlushBatch[] = [];
+    const pace = new TimeSlicer(operation.deadline.clock);
+    while (batches.length === 0 && !this.isDone) {
+      operation.deadline.throwIfExpired("flush the writes");
+      const window = this.#take();
+      const groups = await this.#regions.groupKeys(window.map(({ key }) => key), operation);
+      for (const { region, indexes } of groups) {
+        const items = indexes.map((index) => window[index] as CommitMutation);
+        const open = this.#open;
+        const isSame = open !== undefined && open.region === region;
+        if (open !== undefined && !isSame) batches.push(open);
+        const all = isSame ? [...open.items, ...items] : items;
+        const chunks = this.#cut(all).map((chunk) => ({ region, items: chunk }));
+        this.#open = chunks.pop();
+        batches.push(...chunks);
+      }
+      if (this.isDone && this.#open !== undefined) batches.push(this.#open);
+      if (pace.isExpired(WINDOW)) await pace.next();
+    }
+    return batches;
+  }
+
+  #take(): readonly CommitMutation[] {
+    const window: CommitMutation[] = [];
+    while (window.length < WINDOW) {
+      const { done, value } = this.#mutations.next();
+      if (done === true) {
+        this.isDone = true;
+        break;
+      }
+      window.push(value);
+    }
+    return window;
+  }
+}
+
+/**
+ * The flushed key range in each region, so that lock resolution skips untouched regions. (client-go keeps one
+ * range and visits every region in it.)
+ */
+export class FlushedRanges {
+  readonly #ranges = new Map<bigint, KeyRange>();
+  #bounds: KeyRange | undefined;
+
+  /** Whether the key is between the lowest and the highest flushed key. */
+  mayHave(key: Uint8Array): boolean {
+    return this.#bounds !== undefined && contains(this.#bounds, key);
+  }
+
+  /** Records a batch by its first and last key. Must be called before the batch is sent. */
+  add(regionId: bigint, first: Uint8Array, last: Uint8Array): void {
+    this.#ranges.set(regionId, extended(this.#ranges.get(regionId), first, last));
+    this.#bounds = extended(this.#bounds, first, last);
+  }
+
+  /** Returns the sorted ranges, merging those that overlap after a region split or merge. */
+  merged(): readonly KeyRange[] {
+    const merged: KeyRange[] = [];
+    for (const range of [...this.#ranges.values()].sort((a, b) => compareBytes(a.start, b.start))) {
+      const last = merged.at(-1);
+      if (last === undefined || compareBytes(last.end, range.start) < 0) merged.push(range);
+      else if (compareBytes(last.end, range.end) < 0) {
+        merged[merged.length - 1] = { start: last.start, end: range.end };
+      }
+    }
+    return merged;
+  }
+}
+
+/** Copies the keys, which are views of the write buffer. */
+function extended(range: KeyRange | undefined, first: Uint8Array, last: Uint8Array): KeyRange {
+  if (range === undefined) return { start: first.slice(), end: keyAfter(last) };
+  const isBefore = compareBytes(first, range.start) < 0;
+  const isAfter = compareBytes(last, range.end) >= 0;
+  if (!isBefore && !isAfter) return range;
+  return { start: isBefore ? first.slice() : range.start, end: isAfter ? keyAfter(last) : range.end };
+}
+
+/** Mutations grouped per step; a step takes well under a millisecond. */
+const WINDOW = 1_024;
 
 /** client-go's total backoff for a flush. */
 const LOCK_WAIT_MS = 20_000;

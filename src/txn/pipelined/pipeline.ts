@@ -12,14 +12,12 @@ import { KeyMap } from "../../bytes/key_map.ts";
 import type { Timestamp } from "../../types.ts";
 import { startInBackground } from "../background.ts";
 import type { BufferView, WriteBuffer } from "../buffer/buffer.ts";
-import type { CommitMutation } from "../commit/mutation.ts";
+import type { CommitMutation } from "../commit/run.ts";
 import { Heartbeat } from "../heartbeat.ts";
 import type { TxnIdentity } from "../identity.ts";
 import { broadcast, broadcastLater, type BroadcastStatus } from "./broadcast.ts";
-import { flushWrites } from "./flush.ts";
-import { FlushedRanges } from "./flushed_ranges.ts";
+import { FlushedRanges, flushWrites, mutationsOf } from "./flush.ts";
 import { readFlushed } from "./flushed.ts";
-import { mutationsOf } from "./mutations.ts";
 import type { PipelinedSettings } from "./options.ts";
 import { resolveFlushed, rollBackPrimary } from "./resolve.ts";
 

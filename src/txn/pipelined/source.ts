@@ -11,7 +11,7 @@ import type { SnapshotScan } from "../snapshot/snapshot_scan.ts";
 import type { SnapshotSource } from "../transaction/source.ts";
 import { scanFlushed } from "./flushed.ts";
 import { mergeLayers, PageLayer, WritesLayer } from "./layers.ts";
-import type { Pipeline } from "./pipeline.ts";
+import { Pipeline, type PipelineParts } from "./pipeline.ts";
 
 /**
  * The read layers below a pipelined transaction's buffer: the in-flight flush, the flushed locks, then the
@@ -111,6 +111,17 @@ export class PipelinedSource implements SnapshotSource {
     );
   }
 }
+
+/** The implementation of pipelined transactions. It is injected, to keep it out of the core bundle. */
+export interface Pipelining {
+  create(parts: PipelineParts): Pipeline;
+  sourceOver(pipeline: Pipeline, below: SnapshotSource): SnapshotSource;
+}
+
+export const PIPELINING: Pipelining = {
+  create: (parts) => new Pipeline(parts),
+  sourceOver: (pipeline, below) => new PipelinedSource(pipeline, below),
+};
 
 /** Up to this limit, a scan uses the limit as its page size. */
 const SHORT_SCAN_KEYS = 256;

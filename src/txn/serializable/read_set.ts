@@ -8,7 +8,6 @@ import { copyRange, type KeyRange } from "../../bytes/key_range.ts";
 import { TikvError } from "../../errors.ts";
 import type { ScanRequest } from "../../plan/scan_request.ts";
 import type { Entry } from "../../types.ts";
-import { PackedRows } from "./packed_rows.ts";
 
 /** The result of reading one key. */
 export interface KeyRead {
@@ -274,6 +273,43 @@ function join(a: KeyRange, b: KeyRange): KeyRange | undefined {
 function isSameResult(a: KeyRead, b: KeyRead): boolean {
   if (a.value === undefined || b.value === undefined) return a.value === b.value && a.exists === b.exists;
   return equalBytes(a.value, b.value);
+}
+
+/** A copy of a page of entries in one buffer. Separate arrays would cost about 200 bytes per entry. */
+export class PackedRows {
+  readonly #bytes: Uint8Array;
+  /** The end offsets of each key and each value, alternating. */
+  readonly #ends: Uint32Array;
+
+  constructor(entries: readonly Entry[]) {
+    this.#bytes = new Uint8Array(entries.reduce((sum, { key, value }) => sum + key.length + value.length, 0));
+    this.#ends = new Uint32Array(2 * entries.length);
+    let offset = 0;
+    entries.forEach(({ key, value }, index) => {
+      this.#bytes.set(key, offset);
+      this.#ends[2 * index] = offset += key.length;
+      this.#bytes.set(value, offset);
+      this.#ends[2 * index + 1] = offset += value.length;
+    });
+  }
+
+  get count(): number {
+    return this.#ends.length / 2;
+  }
+
+  get sizeBytes(): number {
+    return this.#bytes.length + this.#ends.byteLength;
+  }
+
+  /** Returns the entries as views of the buffer. */
+  unpack(): Entry[] {
+    const field = (index: number): Uint8Array =>
+      this.#bytes.subarray(this.#ends[index - 1] ?? 0, this.#ends[index]);
+    return Array.from(
+      { length: this.count },
+      (_, index) => ({ key: field(2 * index), value: field(2 * index + 1) }),
+    );
+  }
 }
 
 /** The approximate memory of one record besides its keys and values. */

@@ -9,8 +9,7 @@ import { runDetached } from "../../async/context.ts";
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
 import type { SnapshotBound } from "../../pd/api/safe_points.ts";
-import type { Timestamp } from "../../types.ts";
-import { MAX_TS } from "../timestamps.ts";
+import { MAX_TS, type Timestamp } from "../../types.ts";
 
 export interface SafePointOptions {
   /** Loads the safe point from PD. */

@@ -28,8 +28,7 @@ import {
   type ScanPass,
   TypedReader,
 } from "../../plan/typed_reader.ts";
-import type { CallOptions, Entry, Timestamp } from "../../types.ts";
-import { MAX_TS } from "../timestamps.ts";
+import { type CallOptions, type Entry, MAX_TS, type Timestamp } from "../../types.ts";
 import type { Reader } from "./reader.ts";
 import type { Versioned } from "./snapshot_cache.ts";
 import {

@@ -5,8 +5,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { TikvError } from "../../errors.ts";
 import type { ResolvedLocks, SnapshotContext } from "./snapshot_context.ts";
-import { formatOwner } from "../locks/lock.ts";
-import type { LockWatch } from "../locks/lock_registry.ts";
+import { formatOwner, type LockWatch } from "../locks/lock.ts";
 
 export interface LockedReadOptions {
   /** The resolved locks that the read's requests carry. */

@@ -5,7 +5,7 @@ import { assertValidTs } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import { MAX_PAGE_LIMIT, SCAN_OPTIONS, type ScanDefaults } from "../../plan/scan_options.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
-import type { CallOptions, Timestamp } from "../../types.ts";
+import { type CallOptions, MAX_TS, type Timestamp } from "../../types.ts";
 import {
   type CheckedContext,
   commonFields,
@@ -13,7 +13,6 @@ import {
   type ContextOptions,
   usedFields,
 } from "../context_options.ts";
-import { MAX_TS } from "../timestamps.ts";
 import type { ReadDetails } from "./read_details.ts";
 import type { ReadScanOptions } from "./reader.ts";
 import { type CheckedRoute, type ReplicaReadOptions, ROUTE, type Routes, routesOf } from "./read_route.ts";

@@ -7,7 +7,7 @@ import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { KeyExistsError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
-import { needsLock } from "../pessimistic/held_locks.ts";
+import { needsLock } from "../pessimistic/pessimistic.ts";
 import { hasFlag, KEY_FLAG } from "../buffer/key_flags.ts";
 import type { LockedKey, LockTarget } from "../pessimistic/pessimistic_request.ts";
 import type { TransactionData } from "./data.ts";

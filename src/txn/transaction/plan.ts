@@ -7,7 +7,7 @@ import { TimeSlicer } from "../../async/time/time_slice.ts";
 import { compareBytes, equalBytes } from "../../bytes/compare.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import { keyExistsMessage, shortKey } from "../../bytes/redact.ts";
-import { KeySet } from "../../bytes/key_map.ts";
+import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { ALL_KEYS } from "../../bytes/key_range.ts";
 import { YOUNG } from "../../bytes/young_array.ts";
 import { AssertionFailedError, KeyExistsError, LockWaitTimeoutError, TikvError } from "../../errors.ts";
@@ -20,17 +20,20 @@ import {
   assertionOf,
   type BufferedKey,
   type CommitMutation,
+  type CommitStamp,
+  type CommitterOptions,
   opOf,
   pessimisticActionOf,
   sizeOfMutation,
-} from "../commit/mutation.ts";
-import type { CommitStamp, CommitterOptions } from "../commit/run.ts";
+} from "../commit/run.ts";
 import { adoptLocks } from "../contention/lock_ahead.ts";
 import type { LockCallOptions, LockTarget } from "../pessimistic/pessimistic_request.ts";
-import { MAX_LOCK_WAIT_MS } from "../serializable/validation.ts";
-import { validatorOf } from "../serializable/validator_of.ts";
+import { MAX_LOCK_WAIT_MS, validate } from "../serializable/validation.ts";
 import type { TransactionData } from "./data.ts";
 import { STAMP_BYTES } from "../buffer/undo_log.ts";
+import { measured } from "./measured.ts";
+import { rangesWrittenTo } from "../serializable/range_queue.ts";
+import type { Reads, ReadSet } from "../serializable/read_set.ts";
 
 export interface TxnCommitPlan {
   /** Sorted by key; never empty. */
@@ -367,6 +370,60 @@ export async function stampWrites(
   });
   const windowMs = writes.reduce((least, { windowMs }) => Math.min(least, windowMs), Infinity);
   return { stamp: { ts, deadlineTs: deadlineOf(windowMs) }, mutations };
+}
+
+/** Returns the validation step of a commit; undefined if it needs none. */
+export function validatorOf(
+  data: TransactionData,
+  mutations: readonly CommitMutation[],
+): CommitterOptions["validate"] {
+  const { txn, validationSource: sourceAt, reads: { readSet }, settings: { details, queueRole } } = data;
+  if (readSet === undefined) return undefined;
+  const reads = unprotectedReads(data, { readSet, mutations });
+  if (reads === undefined) return undefined;
+  const validation = {
+    ...reads,
+    txn,
+    sourceAt,
+    sizeBytes: readSet.sizeBytes,
+    yieldsTo: queueRole === "yields" ? rangesWrittenTo(reads, mutations) : [],
+    hasQueued: queueRole === "holds",
+  };
+  return (ts, operation) =>
+    measured(
+      { details, session: txn.session },
+      { step: "validate" },
+      () => validate(validation, ts, operation),
+    );
+}
+
+/** Returns the reads that the commit's own locks do not protect; undefined if there are none. */
+function unprotectedReads(
+  data: TransactionData,
+  { readSet, mutations }: { readonly readSet: ReadSet; readonly mutations: readonly CommitMutation[] },
+): Reads | undefined {
+  const { buffer, locks, reads, txn } = data;
+  // A key that was inserted and deleted again must be absent, but the commit does not lock it.
+  const addAbsent = (key: Uint8Array, ts: bigint): void =>
+    readSet.main.addKey({ key, exists: false, value: undefined, ts });
+  for (const { op, key } of mutations) if (op === "check-not-exists") addAbsent(key, reads.ts);
+  for (const [key, { exists, forUpdateTs }] of locks.held) {
+    const isInsert = hasFlag(buffer.flags(key) ?? 0, KEY_FLAG.presumeNotExists);
+    if (isInsert && exists === false) addAbsent(key, forUpdateTs);
+  }
+  // Without writes, the transaction is ordered at the timestamp of its reads.
+  if (readSet.isOneSnapshot && mutations.every(({ op }) => op === "check-not-exists")) return undefined;
+  const { keys: all, ranges, counts } = readSet.reads();
+  // A commit fails if a key that it locks has a version after this timestamp.
+  const unchangedSince = new KeyMap<bigint>();
+  for (const { op, key } of all.length === 0 ? [] : mutations) {
+    if (op !== "check-not-exists") unchangedSince.set(key, locks.heldLock(key)?.forUpdateTs ?? txn.startTs);
+  }
+  const keys = all.filter(({ key, ts }) => {
+    const since = unchangedSince.get(key);
+    return since === undefined || ts < since;
+  });
+  return keys.length + ranges.length + counts.length === 0 ? undefined : { keys, ranges, counts };
 }
 
 /** The size of a primary lock at the default async commit limits, plus a margin. */

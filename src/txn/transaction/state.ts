@@ -3,8 +3,7 @@
 import { TikvError } from "../../errors.ts";
 import type { Timestamp } from "../../types.ts";
 import { shortKey } from "../../bytes/redact.ts";
-import { formatOwner } from "../locks/lock.ts";
-import type { ResolvingLock } from "../locks/lock_registry.ts";
+import { formatOwner, type ResolvingLock } from "../locks/lock.ts";
 
 /** Accepts reads, writes and locks, until commit or rollback. */
 export interface ActiveState {

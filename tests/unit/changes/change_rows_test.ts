@@ -8,10 +8,10 @@ import { Event_LogType, type Event_Row, Event_Row_OpType, Event_RowSchema } from
 import type { KeyRange } from "../../../src/bytes/key_range.ts";
 import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
 import { CursorFormat } from "../../../src/changes/cursor.ts";
-import { PendingChanges } from "../../../src/changes/held_changes.ts";
+import { PendingChanges } from "../../../src/changes/change_buffer.ts";
 import { Frontier } from "../../../src/changes/frontier.ts";
 import { type RowChange, RowMatcher } from "../../../src/changes/row_matcher.ts";
-import { MAX_TS } from "../../../src/txn/timestamps.ts";
+import { MAX_TS } from "../../../src/types.ts";
 
 type RowName = "PREWRITE" | "COMMIT" | "ROLLBACK" | "COMMITTED" | "INITIALIZED";
 

@@ -8,9 +8,8 @@ import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Action, KeyErrorSchema, type LockInfo, LockInfoSchema, Op } from "../../../../gen/kvrpcpb_pb.ts";
 import { TikvError } from "../../../../src/errors.ts";
 import type { BodyOf } from "../../../../src/rpc/commands/table.ts";
-import { MAX_TS } from "../../../../src/txn/timestamps.ts";
+import { MAX_TS, timestampOf } from "../../../../src/types.ts";
 import type { ResolveOptions, ResolveResult } from "../../../../src/txn/locks/lock_resolver.ts";
-import { timestampOf } from "../../../../src/types.ts";
 import { bytes, text } from "../../../helpers/fake_store.ts";
 import { COMMITTED, LOCK_TS, NOTHING, READ_TS, type Scene, scene, START_MS } from "../fixture.ts";
 

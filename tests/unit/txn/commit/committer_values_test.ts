@@ -6,9 +6,8 @@ import { AssertionLevel } from "../../../../gen/kvrpcpb_pb.ts";
 import { utf8Encode } from "../../../../src/bytes/utf8.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { commitTransaction } from "../../../../src/txn/commit/committer.ts";
-import { CommitRun } from "../../../../src/txn/commit/run.ts";
-import { type CommitMutation } from "../../../../src/txn/commit/mutation.ts";
-import { MinCommitTs } from "../../../../src/txn/min_commit_ts.ts";
+import { type CommitMutation, CommitRun } from "../../../../src/txn/commit/run.ts";
+import { MinCommitTs } from "../../../../src/txn/commit/limits.ts";
 import { CommitWorld } from "../../../helpers/commit_world.ts";
 
 test("[TXN-059] a commit keeps no value once it is prewritten, while its keys are still being committed", async () => {

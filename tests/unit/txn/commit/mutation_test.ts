@@ -4,12 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { applyFlagChanges, type FlagChange } from "../../../../src/txn/buffer/key_flags.ts";
-import {
-  assertionOf,
-  type BufferedKey,
-  opOf,
-  pessimisticActionOf,
-} from "../../../../src/txn/commit/mutation.ts";
+import { assertionOf, type BufferedKey, opOf, pessimisticActionOf } from "../../../../src/txn/commit/run.ts";
 import { bytes } from "../../../helpers/fake_store.ts";
 
 type Row = readonly [

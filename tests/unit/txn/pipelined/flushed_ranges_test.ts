@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Decode, utf8Encode } from "../../../../src/bytes/utf8.ts";
-import { FlushedRanges } from "../../../../src/txn/pipelined/flushed_ranges.ts";
+import { FlushedRanges } from "../../../../src/txn/pipelined/flush.ts";
 
 function rangesOf(...parts: readonly (readonly [regionId: number, first: string, last: string])[]): string[] {
   const ranges = new FlushedRanges();
