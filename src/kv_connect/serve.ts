@@ -66,7 +66,7 @@ export async function serveKv(client: Client, options: ServeKvOptions): Promise<
     port,
     tls,
     maxBodyBytes: MAX_BODY_BYTES,
-    refuse: (head) => {
+    reject: (head) => {
       const rejection = guard(head);
       if (rejection?.status === 401) {
         warn("Refused a KV Connect request: its access token is missing or wrong");

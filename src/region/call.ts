@@ -1,4 +1,40 @@
 // SPDX-License-Identifier: Apache-2.0
+// Region request retry. `RegionSender` sends the first attempt to the cached leader; `RegionCall` takes over
+// if that fails or a replica must be selected. A request ends in a response, an error or `STALE`, on which
+// the caller regroups its keys by region and resends. The operation's deadline and backoff budget bound all
+// retries.
+//
+// After a failed attempt, the request retries the `same` replica, tries the `next-replica` (see
+// `SelectorState`), must `relocate` (returns `STALE`), or fails:
+// - A region error selects a row of `REGION_ERRORS`, which gives the cache update, backoff and next step.
+// - A send error triggers a liveness probe and a backoff, unless it is fatal (`actionOfFailure()`). An
+//   unreachable store's epoch is incremented, so that every region skips it. A transactional read that timed
+//   out tries another replica immediately.
+// - When no replica is left, `STALE` is returned, and the region is reloaded unless a read merely timed out.
+//
+// Invariants:
+// - Only transactional reads may be served by a follower. Every resend sets `is_retry_request`.
+// - Retries never spin. A backoff separates consecutive attempts on one replica, follows
+//   `MAX_IMMEDIATE_RETRIES` attempts without one, and precedes `STALE` unless EpochNotMatch supplied new
+//   regions.
+//
+// A write is undetermined when it may have been applied but no response confirms it. Reads never are. The
+// state is kept on the `Operation`, so it survives `STALE`. It is set as:
+// - `open` (may still be applied later), if an attempt that may have reached the store gets no response
+//   (timeout, lost connection, abort), or TiKV returns UndeterminedResult, which also ends the request. An
+//   `RpcError` with `isMaybeExecuted` false does not set it.
+// - `decided` (already applied or dropped), on StaleCommand or RegionNotFound, which TiKV also returns for
+//   writes that it had proposed to Raft. Other region errors mean that this attempt was not applied.
+//
+// An idempotent write is then retried. A non-idempotent one, such as RawCompareAndSwap, throws
+// `UndeterminedError` instead, except after an early RegionNotFound (see `onLostProposal()`).
+//
+// This layer clears the state in one place, `settleByResponse()`: a later attempt gets a response without a
+// region error. A region error or an error string on the retry does not describe the earlier attempt, so it
+// does not clear it, and a response that the earlier attempt may have caused (`maySeeOwnWrite`) throws. A key
+// error does clear it, although an `open` attempt may still be in flight, so prewrite checks
+// `pastUncertainty` and sets it again where needed. If the operation fails with the state set,
+// `Operation.fail()` converts the error to an `UndeterminedError`.
 
 import type { Error as RegionError } from "../../gen/errorpb_pb.ts";
 import type { BackoffName } from "../async/operation/backoff.ts";
@@ -43,7 +79,7 @@ interface RetryDecision {
   readonly hasRegions: boolean;
 }
 
-/** The retry loop of one request to one region. See the overview at the top of this file. */
+/** The retry loop of one request to one region. */
 export class RegionCall<I, O> {
   readonly #options: SenderOptions;
   readonly #args: RegionCallArgs<I, O>;

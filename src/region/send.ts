@@ -7,7 +7,7 @@ import type { Descriptor } from "../rpc/commands/descriptor.ts";
 import type { TaggedRequest } from "../rpc/commands/context.ts";
 import { settleByResponse } from "./failure/undetermined.ts";
 import type { Region } from "./cache/region.ts";
-import { isStale } from "./replica/selector.ts";
+import { isStale } from "./cache/store.ts";
 import { type RegionRequest, type RequestOptions, sendAttempt, type SenderOptions } from "./request.ts";
 import { type AttemptOutcome, RegionCall, type RegionCallArgs } from "./call.ts";
 import { regionErrorOf } from "./failure/reply_error.ts";

@@ -18,7 +18,7 @@ export interface WebListenOptions extends Pick<ListenOptions, "host" | "port" | 
   /** A larger request body gets status 413. */
   readonly maxBodyBytes: number;
   /** Called before the body is read. Returns a response to reject the request. */
-  readonly refuse?: ((head: RequestHead) => Response | undefined) | undefined;
+  readonly reject?: ((head: RequestHead) => Response | undefined) | undefined;
   readonly clock?: Clock | undefined;
 }
 
@@ -36,14 +36,14 @@ type AnyResponse = ServerResponse | Http2ServerResponse;
 
 /** Serves requests; resolves when the port is bound. */
 export async function listenWeb(handler: WebHandler, options: WebListenOptions): Promise<WebListener> {
-  const { host = "127.0.0.1", port = 0, tls, maxBodyBytes, refuse, clock = systemClock } = options;
+  const { host = "127.0.0.1", port = 0, tls, maxBodyBytes, reject, clock = systemClock } = options;
   const ending = new AbortController();
   const running = new Set<Promise<void>>();
   const sockets = new Set<Socket>();
   const sessions = new Map<ServerHttp2Session, Promise<void>>();
   const idle = new IdleSockets(clock);
   const serve = (request: AnyRequest, response: AnyResponse): void => {
-    const plan = { handler, maxBodyBytes, refuse, idle, ending: ending.signal };
+    const plan = { handler, maxBodyBytes, reject, idle, ending: ending.signal };
     // After the response headers, an error can only be signalled by aborting the response.
     const handled = exchange(request, response, plan).catch(() => void response.destroy())
       .finally(() => running.delete(handled));
@@ -100,7 +100,7 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
 interface ExchangePlan {
   readonly handler: WebHandler;
   readonly maxBodyBytes: number;
-  readonly refuse: WebListenOptions["refuse"];
+  readonly reject: WebListenOptions["reject"];
   readonly idle: IdleSockets;
   readonly ending: AbortSignal;
 }
@@ -118,7 +118,7 @@ async function exchange(request: AnyRequest, response: AnyResponse, plan: Exchan
   response.on("error", () => {});
   const signal = AbortSignal.any([gone.signal, plan.ending]);
   const head = headOf(request);
-  const rejection = plan.refuse?.(head);
+  const rejection = plan.reject?.(head);
   // Read and discard a rejected request's body, so that the connection can be reused.
   const body = await readBody(request, rejection === undefined ? plan.maxBodyBytes : 0);
   if (body === "cut" || gone.signal.aborted) return;
@@ -229,16 +229,17 @@ function webRequest(
   });
 }
 
-// Node enforces `headersTimeout` only on a server that listens itself, not on sockets that are handed to it.
-
 interface Connection {
   readonly socket: Socket;
   holds: number;
   timer?: Timer | undefined;
 }
 
-/** Closes connections that do not send a complete request in time. */
-export class IdleSockets {
+/**
+ * Closes connections that do not send a complete request in time. Node enforces `headersTimeout` only on a
+ * listening server, not on sockets passed to it.
+ */
+class IdleSockets {
   readonly #clock: Clock;
   /** By peer address, because a request's socket is a TLS or HTTP/2 wrapper of the accepted one. */
   readonly #connections = new Map<string, Connection>();

@@ -15,7 +15,7 @@ import type { ClientEvent } from "../../src/observe/events.ts";
 import type { HealthFeedback } from "../../src/rpc/batch/wire.ts";
 import type { Descriptor } from "../../src/rpc/commands/descriptor.ts";
 import { type BodyOf, type CommandName, COMMANDS, type ReplyOf } from "../../src/rpc/commands/table.ts";
-import type { Interceptor } from "../../src/rpc/interceptor.ts";
+import type { Interceptor } from "../../src/observe/interceptor.ts";
 import { MemoryNetwork, type MemoryNetworkOptions } from "../../src/rpc/memory/transport.ts";
 import type { ServerCall, ServerStatus } from "../../src/rpc/server.ts";
 import { StoreClient, type StoreClientSettings } from "../../src/rpc/store/client.ts";

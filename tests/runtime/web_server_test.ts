@@ -114,7 +114,7 @@ test("a request whose body is cut off is none, however much of it was there", as
 test("who is refused is told so before the body is kept", async () => {
   const server = await listenWeb(async (request) => new Response(`${request.url} ${await request.text()}`), {
     maxBodyBytes: 10,
-    refuse: ({ method, headers }) =>
+    reject: ({ method, headers }) =>
       headers.has("authorization") ? undefined : new Response(method, { status: 401 }),
   });
   const url = `http://${server.address}//a/b`;

@@ -261,7 +261,7 @@ export class CachedRegions {
 }
 
 /** An intrusive LRU list of regions that tracks their total size. */
-export class RegionLru {
+class RegionLru {
   #newest: Region | undefined;
   #oldest: Region | undefined;
   #sizeBytes = 0;

@@ -7,7 +7,7 @@ import { contains, containsByEnd, type KeyRange } from "../../bytes/key_range.ts
 import { TikvError } from "../../errors.ts";
 import type { Observer } from "../../observe/events.ts";
 import { isTiFlash } from "../../pd/metadata/region.ts";
-import type { MetaOptions, MetaSource, PeerMeta, RegionMeta } from "./meta.ts";
+import { type MetaOptions, type MetaSource, PD_ATTEMPTS, type PeerMeta, type RegionMeta } from "./meta.ts";
 import { leaderIndexIn, type NewPeer, peerOf, Region } from "./region.ts";
 import type { StoreCache } from "./stores.ts";
 
@@ -220,5 +220,3 @@ function notFound(what: string): TikvError {
 }
 
 const LATE_KEY = new Uint8Array(64).fill(0xff);
-// Multiplies the PD timeout, to allow failover to another member.
-const PD_ATTEMPTS = 3;

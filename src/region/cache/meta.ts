@@ -33,6 +33,9 @@ export function isFinalMetaError(error: unknown): boolean {
   return !TikvError.is(error) || FINAL.has(error.kind);
 }
 
+/** Multiplies the PD timeout of a lookup, to allow failover to another member. */
+export const PD_ATTEMPTS = 3;
+
 const FINAL: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "closed",
   "misuse",

@@ -196,7 +196,7 @@ function countOf(list: readonly Region[], key: Uint8Array, bound: Bound): number
 type Bound = typeof INCLUSIVE | typeof EXCLUSIVE;
 
 /** A run of adjacent cached regions whose keys share one buffer; see `PackedRange`. */
-export class RegionPage {
+class RegionPage {
   readonly #regions: Region[] = [];
   #memory: Uint8Array = EMPTY;
   #usedBytes = 0;

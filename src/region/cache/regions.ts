@@ -376,7 +376,7 @@ function spreadPoints(keys: readonly Uint8Array[]): KeyRange[] {
  * Coalesces concurrent cache misses into one PD request. Results go to the cache; a caller whose key is still
  * missing afterwards loads it individually.
  */
-export class MissBatch {
+class MissBatch {
   readonly #load: (keys: readonly Uint8Array[]) => Promise<void>;
   #keys: Uint8Array[] = [];
   #next: Promise<void> | undefined;

@@ -30,6 +30,11 @@ export interface RegionPeer {
   readonly storeEpoch: number;
 }
 
+/** Returns whether the peer's store was found unreachable or removed since the region was loaded. */
+export function isStale(peer: RegionPeer): boolean {
+  return peer.store.epoch !== peer.storeEpoch;
+}
+
 /** A store, shared by all regions that have a peer on it. */
 export class CachedStore {
   readonly id: bigint;

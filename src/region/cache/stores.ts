@@ -8,7 +8,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { noObserver, type Observer } from "../../observe/events.ts";
 import type { Liveness } from "../../rpc/store/probe.ts";
-import { isFinalMetaError, type MetaSource, type StoreMeta } from "./meta.ts";
+import { isFinalMetaError, type MetaSource, PD_ATTEMPTS, type StoreMeta } from "./meta.ts";
 import { SlowScores } from "./slow_score.ts";
 import { CachedStore } from "./store.ts";
 
@@ -396,5 +396,3 @@ const WATCH_MS = 1_000;
 const RESOLVE_ROUNDS = 3;
 // Up to this many stores are resolved individually, as client-go does for all.
 const FEW_STORES = 8;
-// Multiplies the PD timeout, to allow failover to another member.
-const PD_ATTEMPTS = 3;

@@ -95,7 +95,7 @@ export function epochsOf(region: Region, error: RegionError): RegionErrorFacts["
   return isBehind ? "behind" : "newer";
 }
 
-export interface Adoption {
+interface Adoption {
   readonly region: Region;
   /** With decoded region boundaries. */
   readonly error: RegionError;

@@ -250,7 +250,7 @@ export function sendMessage(wire: WireStream, message: Encoding): boolean {
 }
 
 /** The position of an entry's response in a message. */
-export class PendingResponse {
+class PendingResponse {
   readonly entry: BatchEntry;
   readonly start: number;
   readonly end: number;
@@ -283,7 +283,7 @@ async function deliverInSlices(responses: readonly PendingResponse[], reader: Re
 }
 
 /** Decodes a `BatchCommandsResponse.Response` and settles its entry. */
-export function deliver(entry: BatchEntry, reader: Reader): void {
+function deliver(entry: BatchEntry, reader: Reader): void {
   const expected = (entry.tag << 3 | BYTES) >>> 0;
   let reply: unknown;
   let hasReply = false;
@@ -322,7 +322,7 @@ export function deliver(entry: BatchEntry, reader: Reader): void {
  * They count as in flight only while TiKV may still be executing them, because some never get a response,
  * such as proposals in a Raft group without a quorum.
  */
-export class AbandonedCommands {
+class AbandonedCommands {
   // By ID, the time until which a command counts as in flight.
   readonly #until = new Map<number, number>();
   // IDs that no longer count as in flight, oldest first.
@@ -376,7 +376,6 @@ export class AbandonedCommands {
 }
 
 // Allocating a large response costs more than filling it, so all batch streams of the process share a few buffers.
-
 const MAX_SPARES = 2;
 const MAX_SPARE_BYTES = 4 * 1024 * 1024;
 

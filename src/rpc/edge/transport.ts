@@ -35,10 +35,8 @@ export function createStreamTransport(dial: Dialer, options: Http2TransportOptio
   }, options);
 }
 
-// Runs an HTTP/2 connection on a dialer's streams, from the dial to its end.
-
-/** One connection attempt, and then the I/O of the connection. */
-export class StreamDial implements Dialing {
+/** Runs one HTTP/2 connection on a dialer's streams, from dial to close. */
+class StreamDial implements Dialing {
   readonly #plan: DialPlan;
   readonly #listener: DialListener;
   readonly #ending = new AbortController();

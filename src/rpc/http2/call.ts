@@ -169,7 +169,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     this.#lane.submit(this);
   }
 
-  refuse(loss: ConnectionLost, connection: ConnectionId | undefined): void {
+  reject(loss: ConnectionLost, connection: ConnectionId | undefined): void {
     this.#finish(loss.status(connection, false));
   }
 

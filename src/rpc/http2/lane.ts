@@ -15,7 +15,7 @@ export interface LaneWaiter {
   /** Opens its stream. Returns false if the session cannot accept it, so that another must be dialed. */
   start(session: Http2ClientSession): boolean;
   /** No connection is available. */
-  refuse(loss: ConnectionLost, connection: ConnectionId | undefined): void;
+  reject(loss: ConnectionLost, connection: ConnectionId | undefined): void;
 }
 
 export interface LanePlan {
@@ -89,14 +89,14 @@ export class Lane implements SessionOwner {
         "overloaded",
         `Request queue is full: ${this.#waiting.size} requests are waiting for the connection`,
       );
-      waiter.refuse(new ConnectionLost(error.message, { cause: error }), undefined);
+      waiter.reject(new ConnectionLost(error.message, { cause: error }), undefined);
       return;
     }
     if (this.#current !== undefined) {
       this.#waiting.add(waiter);
       waiter.waits?.();
     } else if (this.#lastFailure !== undefined && this.#now() < this.#retryAt) {
-      waiter.refuse(this.#lastFailure.loss, this.#lastFailure.id);
+      waiter.reject(this.#lastFailure.loss, this.#lastFailure.id);
     } else {
       this.#waiting.add(waiter);
       waiter.waits?.();
@@ -189,7 +189,7 @@ export class Lane implements SessionOwner {
   #rejectAll(loss: ConnectionLost, connection: ConnectionId | undefined): void {
     const waiting = [...this.#waiting];
     this.#waiting.clear();
-    for (const waiter of waiting) waiter.refuse(loss, connection);
+    for (const waiter of waiting) waiter.reject(loss, connection);
   }
 
   #now(): number {

@@ -208,7 +208,7 @@ class PooledTransport implements Http2Transport {
     const lane = this.#laneOf(endpoint);
     const gzip = endpoint.kind === "store" ? this.#gzip : undefined;
     const call = new Http2Call(lane, { ...this.#callDefaults, path, gzip }, handlers, options);
-    if (this.#closing.signal.aborted) call.refuse(closedLoss(), undefined);
+    if (this.#closing.signal.aborted) call.reject(closedLoss(), undefined);
     else lane.submit(call);
     return call;
   }
@@ -243,7 +243,7 @@ class PooledTransport implements Http2Transport {
           resolve();
           return true;
         },
-        refuse: (loss: ConnectionLost, connection: WireStatus["connection"]): void => {
+        reject: (loss: ConnectionLost, connection: WireStatus["connection"]): void => {
           stop();
           reject(errorOfStatus(loss.status(connection, false), "connect", endpoint.address));
         },

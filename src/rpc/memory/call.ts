@@ -318,7 +318,7 @@ export interface PipeLink {
 }
 
 /** One direction of an in-memory stream. Delivers items asynchronously and in order. */
-export class Pipe<T> {
+class Pipe<T> {
   readonly #link: PipeLink;
   readonly #deliver: (item: T) => void;
   #queue: T[] = [];

@@ -293,7 +293,7 @@ function closedError(): TikvError {
  * request loop would then starve timers, so on the system clock it yields to the event loop every few
  * milliseconds.
  */
-export class DeliveryScheduler {
+class DeliveryScheduler {
   readonly #clock: Clock;
   #yieldedAt: number;
 

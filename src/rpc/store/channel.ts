@@ -397,7 +397,7 @@ export class StoreChannel implements LanesOwner {
   }
 }
 
-export interface FinishedAttempt {
+interface FinishedAttempt {
   readonly command: Descriptor<unknown, unknown>;
   readonly address: string;
   readonly plain: unknown;

@@ -13,7 +13,7 @@ import type { BatchWaitSettings } from "../batch/wait.ts";
 import type { HealthFeedback } from "../batch/wire.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import type { RequestPurpose } from "../attempt_record.ts";
-import { intercept, type InterceptedCall, type Interceptor } from "../interceptor.ts";
+import type { InterceptedCall, Interceptor } from "../../observe/interceptor.ts";
 import {
   type ChannelRequest,
   type ChannelShared,
@@ -391,6 +391,21 @@ export class StoreClient {
     this.#hungWatch?.cancel();
     this.#sweeper = this.#hungWatch = undefined;
   }
+}
+
+/** Chains interceptors around `send`, the first one outermost. */
+function intercept(
+  interceptors: readonly Interceptor[],
+  send: (call: InterceptedCall) => Promise<unknown>,
+): (call: InterceptedCall) => Promise<unknown> {
+  let next = send;
+  for (let index = interceptors.length - 1; index >= 0; index--) {
+    const interceptor = interceptors[index];
+    if (interceptor === undefined) continue;
+    const inner = next;
+    next = (call) => interceptor(call, inner);
+  }
+  return next;
 }
 
 /** Converts an interceptor's synchronous throw into a rejection. */

@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Validates that request timestamps are not ahead of PD. TiKV advances its max_ts to a request's timestamp,
-// and panics if PD has not reached it (`update_max_ts` in `components/concurrency_manager/src/lib.rs` at
-// 8e964719, `action-on-invalid-update`); each retry would crash another store. A write at a future timestamp
-// is invisible and blocks other writers of the key until PD catches up.
+// Checks that keep a request from a store that it would crash or that does not support it: timestamps ahead of
+// PD, TTL queries without TTL support, and capabilities of newer versions (`capabilities.ts`).
 
 import type { Deadline } from "../../async/time/deadline.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
@@ -26,6 +24,11 @@ export interface ClusterTime {
 /**
  * Fetches a new timestamp and throws if `ts` is ahead of it. The request has not been sent, so its errors
  * never make a write undetermined.
+ *
+ * TiKV advances its max_ts to a request's timestamp, and panics if PD has not reached it (`update_max_ts` in
+ * `components/concurrency_manager/src/lib.rs` at 8e964719, `action-on-invalid-update`); each retry would
+ * crash another store. A write at a future timestamp is invisible and blocks other writers of the key until
+ * PD catches up.
  */
 export async function assertReached(
   time: ClusterTime,
@@ -100,8 +103,6 @@ function ttlDisabledError(method: string, address: string, text: string): RpcErr
     context: { method, address },
   });
 }
-
-// Rejects requests that a store is too old for; see `capabilities.ts`.
 
 /** A store and the TiKV version that PD reports for it. */
 export interface VersionedStore {

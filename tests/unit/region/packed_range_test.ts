@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { compareBytes } from "../../../src/bytes/compare.ts";
 import { contains, containsByEnd, type KeyRange } from "../../../src/bytes/key_range.ts";
-import { PackedRange } from "../../../src/region/cache/packed_range.ts";
+import { PackedRange } from "../../../src/region/cache/region.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import { bytes } from "../../helpers/region_world.ts";
 

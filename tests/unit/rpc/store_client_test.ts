@@ -6,7 +6,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { HealthCheckResponseSchema } from "../../../gen/grpc/health/v1/health_pb.ts";
 import { Deadline } from "../../../src/async/time/deadline.ts";
 import { TimeoutError } from "../../../src/errors.ts";
-import type { InterceptedCall, Interceptor } from "../../../src/rpc/interceptor.ts";
+import type { InterceptedCall, Interceptor } from "../../../src/observe/interceptor.ts";
 import { ADDRESS, ScriptedStore } from "../../helpers/scripted_store.ts";
 
 test("[RPC-020] [RPC-021] interceptors see each attempt before it is batched, the first one outermost", async () => {

@@ -6,7 +6,7 @@ import { Op, PrewriteRequest_PessimisticAction as Action } from "../../../gen/kv
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { type BodyOf, type CommandName, COMMANDS } from "../../../src/rpc/commands/table.ts";
 import { RpcError } from "../../../src/rpc/grpc_status.ts";
-import type { Interceptor } from "../../../src/rpc/interceptor.ts";
+import type { Interceptor } from "../../../src/observe/interceptor.ts";
 import { ScriptedStore } from "../../helpers/scripted_store.ts";
 
 const key = utf8Encode("k");

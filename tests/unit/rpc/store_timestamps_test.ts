@@ -6,7 +6,7 @@ import { Op, PrewriteRequest_PessimisticAction } from "../../../gen/kvrpcpb_pb.t
 import { TikvError } from "../../../src/errors.ts";
 import type { BodyOf, CommandName } from "../../../src/rpc/commands/table.ts";
 import { RpcError } from "../../../src/rpc/grpc_status.ts";
-import type { Interceptor } from "../../../src/rpc/interceptor.ts";
+import type { Interceptor } from "../../../src/observe/interceptor.ts";
 import type { ClusterTime } from "../../../src/rpc/store/preflight.ts";
 import { physicalMsOf, type Timestamp, timestampOf } from "../../../src/types.ts";
 import { ScriptedStore } from "../../helpers/scripted_store.ts";
