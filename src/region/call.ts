@@ -456,8 +456,8 @@ export class RegionCall<I, O> {
     const { kind } = REGION_ERRORS[name];
     // Both the message and the fields may contain user keys.
     const cause = namesKeys(error) ? ifRevealed(error, this.#options.settings.revealKeys) : error;
-    const seen = error.message === "" || cause === undefined ? name : `${name}: ${error.message}`;
-    const message = `Region error (${request.command.name} in region ${region.id}): ${seen}`;
+    const detail = error.message === "" || cause === undefined ? name : `${name}: ${error.message}`;
+    const message = `Region error (${request.command.name} in region ${region.id}): ${detail}`;
     const options = { context: this.#context(target), cause };
     return kind === "undetermined"
       ? new UndeterminedError(message, options)

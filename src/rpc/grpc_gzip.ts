@@ -38,8 +38,8 @@ export function loadGzip(): Gzip {
         return new Uint8Array(buffer, byteOffset, length);
       } catch (cause) {
         if ((cause as { readonly code?: unknown }).code === "ERR_BUFFER_TOO_LARGE") {
-          const seen = `it decompresses to more than the limit of ${maxOutputLength} bytes`;
-          throw new TikvError("too-large", `Cannot read the message: ${seen}`);
+          const reason = `it decompresses to more than the limit of ${maxOutputLength} bytes`;
+          throw new TikvError("too-large", `Cannot read the message: ${reason}`);
         }
         throw new TikvError("protocol", "Cannot read the message: its gzip data is corrupt", { cause });
       }

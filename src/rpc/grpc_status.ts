@@ -81,10 +81,10 @@ export class RpcError extends TikvError {
 export function errorOfStatus(status: WireStatus, path: string, address: string): RpcError {
   // A plain HTTP path starts with the method, and its query may contain keys.
   const method = path.startsWith("/") ? path.slice(path.lastIndexOf("/") + 1) : path.replace(/\?.*/, "");
-  const seen = status.message === "" ? `status ${status.code}` : status.message;
+  const reason = status.message === "" ? `status ${status.code}` : status.message;
   const kind = kindOfStatus(status);
   const advice = kind === "too-large" && status.origin === "transport" ? '; raise "maxResponseBytes"' : "";
-  return new RpcError(kind, `RPC error (${method} to ${address}): ${seen}${advice}`, {
+  return new RpcError(kind, `RPC error (${method} to ${address}): ${reason}${advice}`, {
     code: status.code,
     origin: status.origin,
     isMaybeExecuted: status.isMaybeExecuted && !isRejectedUnexecuted(status),

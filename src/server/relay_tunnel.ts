@@ -62,9 +62,9 @@ export class Tunnel {
     let hasResponded = false;
     // With TLS 1.3, a server that rejects the client certificate may just close. An HTTP/2 client sends no request
     // before the server's SETTINGS, so it is certain that none was executed.
-    const closeBeforeResponse = (seen: string): void => {
+    const closeBeforeResponse = (reason: string): void => {
       const validity = material === undefined ? "" : describeValidity(material, clock.wallNow());
-      this.close(validity === "" ? RELAY_CLOSE.failed : RELAY_CLOSE.tls, seen + validity);
+      this.close(validity === "" ? RELAY_CLOSE.failed : RELAY_CLOSE.tls, reason + validity);
     };
     const isBeforeResponse = (): boolean => isConnected && !hasResponded && protocol === "h2";
     server.on("error", (error) => {

@@ -60,7 +60,7 @@ export async function applyEffect(
       if (effect === "flag-busy") replica.isBusy = true;
       return;
     case "flag-behind":
-      replica.isBehind = true;
+      replica.isLagging = true;
       return;
     case "count-busy":
       stores.markSlow(store);
@@ -95,7 +95,7 @@ export function epochsOf(region: Region, error: RegionError): RegionErrorFacts["
   return isBehind ? "behind" : "newer";
 }
 
-interface Adoption {
+interface EpochUpdate {
   readonly region: Region;
   /** With decoded region boundaries. */
   readonly error: RegionError;
@@ -107,7 +107,7 @@ interface Adoption {
 /** Caches the current regions from an EpochNotMatch. This saves a request to PD, which may lag the store. */
 async function adoptRegions(
   { loader, regions }: Pick<SenderOptions, "loader" | "regions">,
-  { region, error, storeId, operation }: Adoption,
+  { region, error, storeId, operation }: EpochUpdate,
 ): Promise<void> {
   const metas = (error.epochNotMatch?.currentRegions ?? []).flatMap((wire) =>
     readRegion({ region: wire, downPeers: [], pendingPeers: [] }, DECODED) ?? []

@@ -28,9 +28,9 @@ export function regionErrorOf(
 ): RegionError | undefined {
   const { regionError, error, errors, pairs, kvs } = reply as ErrorFields;
   if (regionError !== undefined) return regionError;
-  const seen = error ?? errors?.[0] ?? (pairs ?? kvs)?.[0]?.error;
-  if (seen === undefined || seen === "") return undefined;
-  const text = typeof seen === "string" ? seen : seen.abort;
+  const found = error ?? errors?.[0] ?? (pairs ?? kvs)?.[0]?.error;
+  if (found === undefined || found === "") return undefined;
+  const text = typeof found === "string" ? found : found.abort;
   if (text === undefined || text === "" || command.quirks.hasOpaqueErrors) return undefined;
   const known = KNOWN_MESSAGES.find(({ words }) => words.some((part) => text.includes(part)));
   return known === undefined ? undefined : create(compact.errorpb_Error, known.errorOf(text));

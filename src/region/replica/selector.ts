@@ -48,7 +48,7 @@ export class Replica {
   /** May be a leader that is partitioned from its Raft group. */
   isSuspect = false;
   /** Returned DataIsNotReady for a stale read. */
-  isBehind = false;
+  isLagging = false;
   /** Its estimated wait exceeded the busy threshold. */
   isBusy = false;
   /** Timeouts and ServerIsBusy errors that count toward `isSuspect`. */
@@ -349,7 +349,7 @@ export class ReplicaSelector {
   }
 }
 
-interface Choice {
+interface ScoringContext {
   readonly leader: Replica;
   readonly route: ReadRoute;
   readonly random: Random;
@@ -357,30 +357,30 @@ interface Choice {
 }
 
 /** Returns the candidate with the highest score, breaking ties randomly, or undefined if there is none. */
-function chooseReplica(replicas: readonly Replica[], choice: Choice): Replica | undefined {
+function chooseReplica(replicas: readonly Replica[], scoring: ScoringContext): Replica | undefined {
   let best = -1;
   let ties = 0;
   for (const replica of replicas) {
-    const score = scoreOf(replica, choice);
+    const score = scoreOf(replica, scoring);
     if (score > best) [best, ties] = [score, 1];
     else if (score === best) ties++;
   }
   if (best < 0) return undefined;
   // Avoids allocating a list of ties: this runs for every replica read.
-  let left = ties === 1 ? 0 : Math.floor(choice.random.next() * ties);
-  return replicas.find((replica) => scoreOf(replica, choice) === best && left-- === 0);
+  let left = ties === 1 ? 0 : Math.floor(scoring.random.next() * ties);
+  return replicas.find((replica) => scoreOf(replica, scoring) === best && left-- === 0);
 }
 
 function pick<T>(list: readonly T[], random: Random): T | undefined {
   return list.length < 2 ? list[0] : list[Math.floor(random.next() * list.length)];
 }
 
-function isCandidate(replica: Replica, { leader, route, isSlow }: Choice): boolean {
+function isCandidate(replica: Replica, { leader, route, isSlow }: ScoringContext): boolean {
   const { peer } = replica;
   if (isStale(peer) || peer.store.liveness === "unreachable") return false;
   const isLeader = replica === leader;
   // After DataIsNotReady, a follower gets a second attempt as a replica read.
-  if (replica.attempts >= (replica.isBehind && !isLeader ? 2 : 1)) return false;
+  if (replica.attempts >= (replica.isLagging && !isLeader ? 2 : 1)) return false;
   return isLeader || route.mode !== "prefer-leader" || !isSlow(peer.store);
 }
 
@@ -389,9 +389,9 @@ function isCandidate(replica: Replica, { leader, route, isSlow }: Choice): boole
 const SCORE = { isUntried: 1, isWanted: 2, isPreferred: 4, isMatch: 8, isFast: 16 };
 
 // Returns -1 if the replica is not a candidate.
-function scoreOf(replica: Replica, choice: Choice): number {
-  if (!isCandidate(replica, choice)) return -1;
-  const { leader, route, isSlow } = choice;
+function scoreOf(replica: Replica, scoring: ScoringContext): number {
+  if (!isCandidate(replica, scoring)) return -1;
+  const { leader, route, isSlow } = scoring;
   const { store } = replica.peer;
   const isFast = !isSlow(store);
   let score = replica === leader ? scoreOfLeader(route, isFast) : scoreOfFollower(route, replica.peer);

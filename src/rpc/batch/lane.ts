@@ -147,9 +147,9 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
       return;
     }
     if (this.#queue.length > 0 && this.#queue.bytes + size > this.#limits.maxQueuedBytes) {
-      const seen =
+      const reason =
         `${this.#queue.bytes} bytes are queued for the store, the limit is ${this.#limits.maxQueuedBytes}`;
-      entry.reject(entry.error("overloaded", seen, GRPC.RESOURCE_EXHAUSTED));
+      entry.reject(entry.error("overloaded", reason, GRPC.RESOURCE_EXHAUSTED));
       return;
     }
     this.#queue.push(entry);

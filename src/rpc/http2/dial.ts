@@ -161,22 +161,24 @@ class DialAttempt implements Dialing {
     } else if (stage === "settings") {
       this.#diagnose(error, target, material);
     } else {
-      const seen = error === undefined ? closedByPeer() : lossOfError(error);
+      const observed = error === undefined ? closedByPeer() : lossOfError(error);
       // PD and TiKV without TLS close the connection on a ClientHello, without an alert.
       const isEnded = material !== undefined && (error === undefined || codeOf(error) === "ECONNRESET");
-      const message = `${seen.message} during the TLS handshake (does it speak TLS?)`;
-      this.#fail(isEnded ? new ConnectionLost(message, { cause: seen.cause }) : seen);
+      const message = `${observed.message} during the TLS handshake (does it speak TLS?)`;
+      this.#fail(isEnded ? new ConnectionLost(message, { cause: observed.cause }) : observed);
     }
   }
 
   /** The peer accepted the connection but sent no SETTINGS. Identifies its protocol for the error message. */
   #diagnose(error: unknown, target: DialTarget, material: PemMaterial | undefined): void {
     this.#stage = "over";
-    const seen = error === undefined ? closedByPeer() : lossOfError(error);
-    this.#discard(seen);
+    const observed = error === undefined ? closedByPeer() : lossOfError(error);
+    this.#discard(observed);
     this.#stopSniff = sniffPeer(this.#plan, target, material, (finding) => {
-      const message = finding ?? `${seen.message} before it sent HTTP/2 SETTINGS${this.#hint(material)}`;
-      const cause = finding === undefined ? seen.cause : new TikvError("protocol", finding, { cause: error });
+      const message = finding ?? `${observed.message} before it sent HTTP/2 SETTINGS${this.#hint(material)}`;
+      const cause = finding === undefined
+        ? observed.cause
+        : new TikvError("protocol", finding, { cause: error });
       this.#listener.lost(new ConnectionLost(message, { cause }));
     });
   }

@@ -11,19 +11,19 @@ export type PemContent = "certificates" | "private key";
  * the option and never includes its content.
  */
 export function readPem(name: string, value: unknown, wanted: PemContent): string {
-  const fail: Fail = (seen) => {
-    throw new TypeError(`Cannot use "${name}": ${seen}`);
+  const fail: Fail = (problem) => {
+    throw new TypeError(`Cannot use "${name}": ${problem}`);
   };
   const text = textOf(name, value);
   if (text.trim() === "") fail(`it is empty, expected PEM: the contents of a file with ${wanted}`);
   if (!text.includes(BEGIN)) fail(withoutPem(text));
   if (/-----(\\r)?\\n/.test(text)) fail('its line breaks are written as "\\n", expected real ones');
-  const { label: expected, fitting } = WANTED[wanted];
+  const { label: expected, fitting: pattern } = WANTED[wanted];
   const blocks = blocksOf(text, fail);
-  const found = blocks.filter(({ label }) => fitting.test(label));
+  const found = blocks.filter(({ label }) => pattern.test(label));
   if (found.length === 0) {
-    const seen = blocks.map(({ label }) => `"${label}"`).join(", ");
-    fail(`it has ${seen}, expected "${expected}"`);
+    const problem = blocks.map(({ label }) => `"${label}"`).join(", ");
+    fail(`it has ${problem}, expected "${expected}"`);
   }
   // Like OpenSSL, use the first key.
   const used = wanted === "private key" ? found.slice(0, 1) : found;
@@ -70,7 +70,7 @@ function withoutPem(text: string): string {
     : "it is not PEM but looks like a path, expected the contents of the file";
 }
 
-type Fail = (seen: string) => never;
+type Fail = (problem: string) => never;
 
 interface Block {
   readonly label: string;

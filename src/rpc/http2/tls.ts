@@ -63,12 +63,12 @@ export function readTlsMaterial(material: TlsMaterial, from: string = "tls"): Pe
 function assertPair({ cert, key }: { readonly cert: string; readonly key: string }, from: string): void {
   const [own, ...others] = certificatesOf(cert).map((certificate) => isPair(certificate, key));
   if (own !== false) return;
-  const seen = others.includes(true)
+  const reason = others.includes(true)
     ? `it is the key of certificate ${
       others.indexOf(true) + 2
     } in "${from}.cert", expected that one to be the first`
     : `it is not the key of the certificate in "${from}.cert"`;
-  throw new TypeError(`Cannot use "${from}.key": ${seen}`);
+  throw new TypeError(`Cannot use "${from}.key": ${reason}`);
 }
 
 /** Returns undefined if `node:crypto` cannot parse the key or certificate, which TLS may still accept. */
@@ -150,8 +150,8 @@ export function describeTlsFailure(
   const name = material.serverName ?? target.serverName ?? target.host;
   const known = code === undefined ? undefined : FAILURES[code] ?? ALERTS[ALERT.exec(code)?.[1] ?? ""];
   // Prefer a known explanation; OpenSSL's message remains in the cause.
-  const seen = known === undefined ? text.trim() : known(name, error, material);
-  const shown = code === undefined || seen.includes(code) ? seen : `${seen} (${code})`;
+  const reason = known === undefined ? text.trim() : known(name, error, material);
+  const shown = code === undefined || reason.includes(code) ? reason : `${reason} (${code})`;
   const message = `the TLS handshake failed: ${shown}${describeValidity(material, wallMs)}`;
   return new ConnectionLost(message, { cause: error, isTlsFailure: true });
 }

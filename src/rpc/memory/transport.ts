@@ -41,7 +41,7 @@ export interface MemoryNetworkOptions {
 /** Whether an address serves calls, refuses connections, or accepts calls without responding. */
 export type LinkState = "up" | "refusing" | "silent";
 
-interface Site {
+interface Host {
   readonly address: string;
   service: Service | undefined;
   state: LinkState;
@@ -59,7 +59,7 @@ interface Site {
 export class MemoryNetwork {
   readonly #environment: Environment;
   readonly #options: MemoryNetworkOptions;
-  readonly #sites = new Map<string, Site>();
+  readonly #hosts = new Map<string, Host>();
 
   constructor(environment: Environment, options: MemoryNetworkOptions = {}) {
     checkNames("the options of the network", options, NETWORK_NAMES);
@@ -69,14 +69,14 @@ export class MemoryNetwork {
 
   /** Serves an address. Throws a `TypeError` if it is in use. */
   listen(address: string, service: Service): Listener {
-    const site = this.#site(address);
-    if (site.service !== undefined) throw new TypeError(`Cannot listen: "${address}" is in use`);
-    site.service = service;
+    const host = this.#host(address);
+    if (host.service !== undefined) throw new TypeError(`Cannot listen: "${address}" is in use`);
+    host.service = service;
     return {
       address,
       close: (): Promise<void> => {
-        if (site.service === service) {
-          site.service = undefined;
+        if (host.service === service) {
+          host.service = undefined;
           this.cut(address);
         }
         return Promise.resolve();
@@ -87,12 +87,12 @@ export class MemoryNetwork {
 
   /** Creates a client transport for this network. */
   transport(): Transport {
-    return new MemoryTransport(this.#environment, (address) => this.#site(address), this.#options);
+    return new MemoryTransport(this.#environment, (address) => this.#host(address), this.#options);
   }
 
   /** Drops every connection to an address, as a crash would. New connections succeed. */
   cut(address: string): void {
-    for (const call of [...this.#site(address).calls]) call.cut("the connection was lost");
+    for (const call of [...this.#host(address).calls]) call.cut("the connection was lost");
   }
 
   /**
@@ -100,9 +100,9 @@ export class MemoryNetwork {
    * `"refusing"` fails new calls and leaves open ones intact.
    */
   setLink(address: string, state: LinkState): void {
-    const site = this.#site(address);
-    site.state = state;
-    if (state !== "silent") { for (const call of [...site.calls]) call.resume(); }
+    const host = this.#host(address);
+    host.state = state;
+    if (state !== "silent") { for (const call of [...host.calls]) call.resume(); }
   }
 
   /** Drops an address's connections and refuses new ones, until `setLink(address, "up")`. */
@@ -113,22 +113,22 @@ export class MemoryNetwork {
 
   /** Returns the number of open calls to an address. */
   openCalls(address: string): number {
-    return this.#site(address).calls.size;
+    return this.#host(address).calls.size;
   }
 
-  #site(address: string): Site {
-    let site = this.#sites.get(address);
-    if (site === undefined) {
-      site = { address, service: undefined, state: "up", versions: 0, calls: new Set() };
-      this.#sites.set(address, site);
+  #host(address: string): Host {
+    let host = this.#hosts.get(address);
+    if (host === undefined) {
+      host = { address, service: undefined, state: "up", versions: 0, calls: new Set() };
+      this.#hosts.set(address, host);
     }
-    return site;
+    return host;
   }
 }
 
 class MemoryTransport implements Transport {
   readonly #environment: Environment;
-  readonly #siteOf: (address: string) => Site;
+  readonly #hostOf: (address: string) => Host;
   readonly #options: MemoryNetworkOptions;
   readonly #links = new Map<string, CallLink>();
   readonly #scheduler: DeliveryScheduler;
@@ -136,10 +136,10 @@ class MemoryTransport implements Transport {
   readonly #connections = new Map<string, { readonly id: ConnectionId; readonly calls: Set<MemoryCall> }>();
   #isClosed = false;
 
-  constructor(environment: Environment, siteOf: (address: string) => Site, options: MemoryNetworkOptions) {
+  constructor(environment: Environment, hostOf: (address: string) => Host, options: MemoryNetworkOptions) {
     this.#environment = environment;
     this.#scheduler = new DeliveryScheduler(environment.clock);
-    this.#siteOf = siteOf;
+    this.#hostOf = hostOf;
     this.#options = options;
   }
 
@@ -181,7 +181,7 @@ class MemoryTransport implements Transport {
       handlers,
       options,
     );
-    this.#siteOf(address).calls.add(call);
+    this.#hostOf(address).calls.add(call);
     if (this.#isClosed) call.cut("the transport is closed", closedError());
     return call;
   }
@@ -228,7 +228,7 @@ class MemoryTransport implements Transport {
     const key = `${lane} ${address}`;
     let connection = this.#connections.get(key);
     if (connection === undefined) {
-      connection = { id: { address, version: ++this.#siteOf(address).versions }, calls: new Set() };
+      connection = { id: { address, version: ++this.#hostOf(address).versions }, calls: new Set() };
       this.#connections.set(key, connection);
     }
     return connection;
@@ -237,10 +237,10 @@ class MemoryTransport implements Transport {
   #link(address: string): CallLink {
     let link = this.#links.get(address);
     if (link !== undefined) return link;
-    const site = this.#siteOf(address);
+    const host = this.#hostOf(address);
     const { clock } = this.#environment;
     const { latencyMs = () => 0, copiesMessages = false, windowMessages = Infinity } = this.#options;
-    const isHeld = (): boolean => site.state === "silent";
+    const isHeld = (): boolean => host.state === "silent";
     const towards = (direction: MemoryLink["direction"]) => {
       const from: MemoryLink = { address, direction };
       const defer = (deliver: () => void): void => this.#scheduler.defer(deliver);
@@ -251,8 +251,8 @@ class MemoryTransport implements Transport {
       reply: towards("reply"),
       windowMessages,
       copiesMessages,
-      serviceOf: () => site.state === "refusing" ? undefined : serviceWithProbe(site.service),
-      onSettled: (call) => site.calls.delete(call),
+      serviceOf: () => host.state === "refusing" ? undefined : serviceWithProbe(host.service),
+      onSettled: (call) => host.calls.delete(call),
     };
     this.#links.set(address, link);
     return link;

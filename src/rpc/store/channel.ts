@@ -190,7 +190,7 @@ export class StoreChannel implements LanesOwner {
       startedAt,
       sentAt,
       sentBytes,
-      answerBytes: replyBytes,
+      replyBytes,
       isError,
       isBatched: true,
       outcome,
@@ -318,7 +318,7 @@ export class StoreChannel implements LanesOwner {
         plain: request.plain,
         sentAt: startedAt,
         sentBytes: context.length + body.length,
-        answerBytes: received.bytes,
+        replyBytes: received.bytes,
         isError,
         isBatched: false,
         outcome,
@@ -406,7 +406,7 @@ interface FinishedAttempt {
   /** Absent if it was never sent. */
   readonly sentAt: number | undefined;
   readonly sentBytes: number;
-  readonly answerBytes: number;
+  readonly replyBytes: number;
   readonly isError: boolean;
   readonly isBatched: boolean;
   /** The response or the error. */
@@ -461,7 +461,7 @@ function eventOf(
     queueMs: sentAt - startedAt,
     storeMs: isError ? undefined : storeMsOf(outcome),
     sentBytes: end.sentBytes,
-    answerBytes: end.answerBytes,
+    answerBytes: end.replyBytes,
     forwardedTo: forwardedHost,
     source,
     reader,

@@ -277,8 +277,8 @@ export class StoreClient {
       request: request.plain,
       signal: options.signal ?? options.deadline.signal,
     };
-    const send = intercept(this.#interceptors, (seen) => {
-      const plain = seen.request as I;
+    const send = intercept(this.#interceptors, (intercepted) => {
+      const plain = intercepted.request as I;
       // An interceptor may have replaced the body.
       const sent = plain === request.plain ? request : { ...request, plain, body: command.encode(plain) };
       return this.#send(store, command, sent, options);

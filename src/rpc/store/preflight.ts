@@ -35,8 +35,8 @@ export async function assertReached(
   { name, ts, address }: { readonly name: string; readonly ts: bigint; readonly address: string },
   deadline: Deadline,
 ): Promise<void> {
-  const fail = (kind: ErrorKind, seen: string, cause?: unknown): RpcError =>
-    new RpcError(kind, `Cannot send ${name}: ${seen}`, {
+  const fail = (kind: ErrorKind, reason: string, cause?: unknown): RpcError =>
+    new RpcError(kind, `Cannot send ${name}: ${reason}`, {
       code: GRPC.INVALID_ARGUMENT,
       origin: "caller",
       isMaybeExecuted: false,
@@ -52,8 +52,8 @@ export async function assertReached(
   }
   if (ts <= now) return;
   const aheadMs = physicalMsOf(ts as Timestamp) - physicalMsOf(now as Timestamp);
-  const seen = `it has a timestamp more than ${aheadMs} ms ahead of the cluster, whose newest is ${now}`;
-  throw fail("misuse", `${seen}; such a request crashes TiKV`);
+  const reason = `it has a timestamp more than ${aheadMs} ms ahead of the cluster, whose newest is ${now}`;
+  throw fail("misuse", `${reason}; such a request crashes TiKV`);
 }
 
 type Send = (address: string, request: ChannelRequest) => Promise<unknown>;
