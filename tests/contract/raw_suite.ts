@@ -332,8 +332,20 @@ export function rawSuite(backend: Backend): void {
       checksum ^= crc64(pair);
       totalBytes += BigInt(pair.length);
     }
-    assert.deepEqual(await raw.checksum({}), { checksum, totalKeys: 4n, totalBytes });
-    assert.deepEqual(await raw.checksum({ start: "x" }), { checksum: 0n, totalKeys: 0n, totalBytes: 0n });
+    assert.deepEqual(await raw.checksum({}), {
+      checksum,
+      keys: 4,
+      bytes: Number(totalBytes),
+      totalKeys: 4n,
+      totalBytes,
+    });
+    assert.deepEqual(await raw.checksum({ start: "x" }), {
+      checksum: 0n,
+      keys: 0,
+      bytes: 0,
+      totalKeys: 0n,
+      totalBytes: 0n,
+    });
   });
 
   contract(
@@ -344,7 +356,7 @@ export function rawSuite(backend: Backend): void {
       const raw = client.raw.sub(prefix);
       await raw.batchPut([["a", "1"], ["b", "2"]]);
       const before = await raw.checksum({});
-      assert.equal(before.totalKeys, 2n);
+      assert.equal(before.keys, 2);
       await raw.put("b", "other");
       assert.notDeepEqual(await raw.checksum({}), before);
       await raw.put("b", "2");

@@ -33,7 +33,10 @@ test("JSON.stringify() of an error tells what is printed of it: 64-bit numbers a
       message: "late",
       kind: "timeout",
       retry: "call",
-      context: { causes: [{ reason: "regionMiss", count: 2, waitedMs: 6 }] },
+      context: {
+        waits: [{ reason: "regionMiss", count: 2, waitedMs: 6 }],
+        causes: [{ reason: "regionMiss", count: 2, waitedMs: 6 }],
+      },
       cause: { name: "RangeError", message: "user's own" },
     },
   });

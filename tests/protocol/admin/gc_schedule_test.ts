@@ -147,8 +147,8 @@ test("close() does not wait for a scheduled run", () =>
 
 test("the gc option needs keepMs and transactions", () =>
   withScene({}, async ({ open }) => {
-    await assert.rejects(open({ gcSchedule: {} as never }), /"gc.keepMs"/);
+    await assert.rejects(open({ gcSchedule: {} as never }), /"gcSchedule.keepMs"/);
     await assert.rejects(open({ gcSchedule: true as never }), TypeError);
     await assert.rejects(open({ gcSchedule: { ...GC, everyMs: 0 } }), RangeError);
-    await assert.rejects(open({ gcSchedule: GC, dataMode: "raw" }), /"gc" with "mode" "raw"/);
+    await assert.rejects(open({ gcSchedule: GC, dataMode: "raw" }), /"gcSchedule" with "dataMode" "raw"/);
   }));

@@ -54,10 +54,10 @@ for (const apiVersion of [1, 2] as const) {
     await using world = await scene({ apiVersion });
     const { client, cluster, run } = world;
     await fill(world, [...numbered("a/", 50), ...numbered("b/", 60), ...numbered("c/", 50)]);
-    const { boundaries: borders, ...rest } = await run(client.ranges.split({ prefix: "b/" }, { regions: 4 }));
+    const { boundaries, ...rest } = await run(client.ranges.split({ prefix: "b/" }, { regions: 4 }));
     const wanted = ["b/", "b/00015", "b/00030", "b/00045", "b0"];
-    assert.deepEqual(borders.map(utf8Decode), wanted);
-    assert.deepEqual({ ...rest }, { regions: 5, failedRegionIds: [] });
+    assert.deepEqual(boundaries.map(utf8Decode), wanted);
+    assert.deepEqual({ ...rest }, { borders: boundaries, regions: 5, failedRegionIds: [] });
     assert.deepEqual(await world.borders(), ["", ...wanted]);
     // The same again changes nothing and sends no split request.
     const asked = cluster.calls.get("SplitRegion");

@@ -13,7 +13,7 @@ for (const apiVersion of [1, 2] as const) {
   test(`pd.split() without a mode needs a cluster with raw data only (API V${apiVersion})`, async () => {
     await using cluster = await Playground.start({ stores: 1, apiVersion });
     await using client = await connect(cluster);
-    assert.match((await rejectsKind(client.pd.splitRegions(["m"]), "misuse")).message, /"mode"/);
+    assert.match((await rejectsKind(client.pd.splitRegions(["m"]), "misuse")).message, /"dataMode"/);
     await using writer = await connect(cluster);
     await writer.raw.put("a", "1");
     for (const key of ["m", "n"]) {

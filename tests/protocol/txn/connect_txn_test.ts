@@ -75,8 +75,8 @@ test("connectTxn() refuses what only a full client has", async () => {
     const [name, value] of Object.entries({
       meter,
       resourceControl: true,
-      gc: { keepMs: 600_000 },
-      mode: "raw",
+      gcSchedule: { keepMs: 600_000 },
+      dataMode: "raw",
     })
   ) {
     await assert.rejects(connectTxn(cluster, { [name]: value }), {

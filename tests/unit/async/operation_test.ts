@@ -37,6 +37,7 @@ test("fail() adds what is known of the operation, and keeps what the error knew"
     method: "RawPut",
     attempts: 1,
     elapsedMs: 2,
+    waits: [{ reason: "regionMiss", count: 1, waitedMs: 2 }],
     causes: [{ reason: "regionMiss", count: 1, waitedMs: 2 }],
   });
 });

@@ -91,14 +91,14 @@ test("sums of numbers and bigints keep to their bounds", () => {
   assert.equal(sum(2n ** 70n, -1n), 2n ** 70n - 1n);
   assert.deepEqual(sum(new KvU64(2n ** 64n - 1n), new KvU64(2n)), new KvU64(1n));
   assert.deepEqual(sum(new KvU64(1n), 2n), new KvU64(3n));
-  const most = packValue(10).data;
-  assert.equal(sum(8, 5, { most, isClamped: true }), 10);
-  assert.equal(sum(-8, -5, { least: packValue(-10).data, isClamped: true }), -10);
-  assert.throws(() => sum(8, 5, { most }), RangeError);
+  const max = packValue(10).data;
+  assert.equal(sum(8, 5, { max, isClamped: true }), 10);
+  assert.equal(sum(-8, -5, { min: packValue(-10).data, isClamped: true }), -10);
+  assert.throws(() => sum(8, 5, { max }), RangeError);
   for (const [before, by] of [[1, 1n], ["1", 1], [1, new KvU64(1n)], [new KvU64(1n), 1]]) {
     assert.throws(() => sum(before, by), TypeError);
   }
-  assert.throws(() => sum(1n, 1n, { most }), TypeError);
+  assert.throws(() => sum(1n, 1n, { max }), TypeError);
   const least = { type: "min", value: packU64(3n) } as const;
   assert.deepEqual(unpackValue(calculate(packU64(5n), least)), new KvU64(3n));
   assert.deepEqual(unpackValue(calculate(undefined, least)), new KvU64(3n));

@@ -212,7 +212,13 @@ test("[RAW-015] checksum() combines what the regions answer, trap 44: an error t
         ? { error: "", checksum: 0b1100n, totalKvs: 2n, totalBytes: 10n }
         : { error: "", checksum: 0b1010n, totalKvs: 3n, totalBytes: 20n },
   });
-  assert.deepEqual(await raw.checksum({}), { checksum: 0b0110n, totalKeys: 5n, totalBytes: 30n });
+  assert.deepEqual(await raw.checksum({}), {
+    checksum: 0b0110n,
+    keys: 5,
+    bytes: 30,
+    totalKeys: 5n,
+    totalBytes: 30n,
+  });
   const broken = fakeStore({ answer: () => ({ error: "no", checksum: 0n, totalKvs: 0n, totalBytes: 0n }) });
   await assert.rejects(broken.raw.checksum({}), (error) => TikvError.is(error) && error.kind === "server");
 });
