@@ -82,18 +82,18 @@ export const lazyMethod: Lazy<DescMethod> = lazyKind<DescMethod>([
 export const fileDesc: typeof library.fileDesc = (definitions, imports) =>
   lazyFile(() => library.fileDesc(definitions, imports));
 
-/** Describes a message by its place in the file. */
+/** Describes a message by its index path in the file. */
 export const messageDesc: typeof library.messageDesc = (file, path, ...paths) =>
   lazyMessage(() => library.messageDesc(file, path, ...paths));
 
-/** Describes an enumeration by its place in the file. */
+/** Describes an enum by its index path in the file. */
 export const enumDesc: typeof library.enumDesc = (file, path, ...paths) =>
   lazyEnum(() => library.enumDesc(file, path, ...paths));
 
 /** The services of this program. A bundler removes the definitions of those that nothing refers to. */
 const services: DescService[] = [];
 
-/** Describes a service by its place in the file. */
+/** Describes a service by its index path in the file. */
 export function serviceDesc<T extends library.GenServiceMethods>(
   file: DescFile,
   path: number,

@@ -71,7 +71,7 @@ async function runTest(
   }
   const seen = output.success ? "" : `: ${new TextDecoder().decode(output.stderr).trim()}`;
   const reason = output.signal === null
-    ? `no test has ended${seen}`
+    ? `no test finished${seen}`
     : `its test ran for ${TEST_TIMEOUT_MS / 1_000} s`;
   return { isCaught: false, reason };
 }

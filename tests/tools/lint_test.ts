@@ -125,15 +125,15 @@ test("style/no-runtime allows only the types of node: modules below src/rpc/http
 });
 
 test("layers/no-upward-import fires for an import of a higher layer", () => {
-  const source = SPDX + 'import { Raw } from "../raw/none.ts";';
+  const source = SPDX + 'import { Raw } from "../../raw/none.ts";';
   assert.deepEqual(idsOf(layers, "src/pd/metadata/meta.ts", source), ["layers/no-upward-import"]);
   assert.deepEqual(idsOf(layers, "src/client/client.ts", SPDX + 'import { Raw } from "../raw/raw.ts";'), []);
 });
 
-test("layers/no-circle fires for an import that comes back, also by types and over other files", () => {
+test("layers/no-cycle reports import cycles, including type-only and transitive ones", () => {
   const bad = SPDX + 'import type { A } from "./dial.ts";';
-  assert.deepEqual(idsOf(layers, "src/rpc/http2/tls.ts", bad), ["layers/no-circle"]);
-  assert.deepEqual(idsOf(layers, "src/rpc/http2/connection_lost.ts", bad), ["layers/no-circle"]);
+  assert.deepEqual(idsOf(layers, "src/rpc/http2/tls.ts", bad), ["layers/no-cycle"]);
+  assert.deepEqual(idsOf(layers, "src/rpc/http2/connection_lost.ts", bad), ["layers/no-cycle"]);
   assert.deepEqual(idsOf(layers, "src/rpc/http2/tls.ts", SPDX + 'import { readPem } from "./pem.ts";'), []);
 });
 

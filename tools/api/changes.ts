@@ -10,9 +10,9 @@ import { join } from "node:path";
 import ts from "typescript";
 
 /** Whether the user's program receives a value (output) or passes it (input). */
-type Variance = "gets" | "gives";
+type Variance = "output" | "input";
 
-const OPPOSITE = { gets: "gives", gives: "gets" } as const satisfies Record<Variance, Variance>;
+const OPPOSITE = { output: "input", input: "output" } as const satisfies Record<Variance, Variance>;
 
 /** The report of types that no entry point exports. Its classes are opaque to programs. */
 const INTERNAL = "/internal.d.ts";
@@ -110,7 +110,7 @@ class Comparison {
           this.#compare(
             this.#checker.getTypeOfSymbol(old),
             this.#checker.getTypeOfSymbol(found),
-            "gets",
+            "output",
             name,
           );
         } else this.#report(`${entry}: "${name}" is only a type`);
@@ -127,7 +127,7 @@ class Comparison {
       const [type, other] = [old, found].map((symbol) => this.#checker.getDeclaredTypeOfSymbol(symbol));
       if (type === undefined || other === undefined) continue;
       if (IMPLEMENTABLE.has(name)) this.#reportNewRequired(type, other, name);
-      if (!this.#covered.has(old.name)) this.#compare(type, other, "gets", name);
+      if (!this.#covered.has(old.name)) this.#compare(type, other, "output", name);
     }
   }
 
@@ -237,7 +237,7 @@ class Comparison {
 
   /** An output union must not gain members, and an input union must not lose any. */
   #compareUnions(old: readonly ts.Type[], now: readonly ts.Type[], variance: Variance, path: string): void {
-    const [given, known] = variance === "gets" ? [now, old] : [old, now];
+    const [given, known] = variance === "output" ? [now, old] : [old, now];
     const isSet = old.every((type) => isNullish(type) || this.#discriminantOf(type) !== undefined);
     if (known.some(isUncomparable)) return;
     for (const type of given.filter((one) => !isUncomparable(one))) {
@@ -249,7 +249,7 @@ class Comparison {
         return name !== undefined && name === nameOf(other)?.symbol.name;
       });
       if (same !== undefined) {
-        const [before, after] = variance === "gets" ? [same, type] : [type, same];
+        const [before, after] = variance === "output" ? [same, type] : [type, same];
         this.#compare(
           before,
           after,
@@ -257,9 +257,9 @@ class Comparison {
           discriminant === undefined ? path : `${path} (${discriminant})`,
         );
       } else if (!known.some((other) => this.#isAssignableMember(type, other, variance, path))) {
-        if (variance === "gets" && isSet && discriminant !== undefined) continue;
+        if (variance === "output" && isSet && discriminant !== undefined) continue;
         this.#report(
-          variance === "gets"
+          variance === "output"
             ? `${path} may be ${this.#textOf(type)}`
             : `${path} no longer takes ${this.#textOf(type)}`,
         );
@@ -275,7 +275,7 @@ class Comparison {
     // Anonymous object types are compatible if comparing them reports no problem.
     const own = this.#problems;
     this.#problems = new Set();
-    const [before, after] = variance === "gets" ? [known, given] : [given, known];
+    const [before, after] = variance === "output" ? [known, given] : [given, known];
     this.#compareContent(before, after, variance, path);
     const isSame = this.#problems.size === 0;
     this.#problems = own;
@@ -306,12 +306,12 @@ class Comparison {
         continue;
       }
       const [wasOptional, isOptional] = [isOptionalProperty(property), isOptionalProperty(found)];
-      if (variance === "gets" && isOptional && !wasOptional) this.#report(`${name} may be absent`);
-      if (variance === "gives" && wasOptional && !isOptional) this.#report(`${name} is required`);
+      if (variance === "output" && isOptional && !wasOptional) this.#report(`${name} may be absent`);
+      if (variance === "input" && wasOptional && !isOptional) this.#report(`${name} is required`);
       const [type, other] = this.#typesOf(property, found, wasOptional !== isOptional);
-      this.#compare(type, other, isClassInstance ? "gets" : variance, name);
+      this.#compare(type, other, isClassInstance ? "output" : variance, name);
     }
-    if (variance === "gives" && !isClassInstance) this.#reportNewRequired(old, now, path);
+    if (variance === "input" && !isClassInstance) this.#reportNewRequired(old, now, path);
     for (const kind of [ts.SignatureKind.Call, ts.SignatureKind.Construct]) {
       const calls = this.#checker.getSignaturesOfType(now, kind);
       for (const [i, signature] of this.#checker.getSignaturesOfType(old, kind).entries()) {
@@ -367,7 +367,7 @@ class Comparison {
     };
     const required = (list: readonly ts.Symbol[]): number =>
       list.filter((parameter) => !isOptionalParameter(parameter) && !isRest(parameter)).length;
-    if (variance === "gets" && required(after) > required(before)) {
+    if (variance === "output" && required(after) > required(before)) {
       this.#report(`${path}() needs ${required(after)} arguments, and not ${required(before)}`);
     }
     if (after.length < before.length && !isRest(after.at(-1))) {
@@ -389,7 +389,7 @@ class Comparison {
 
   #isAssignable(old: ts.Type, now: ts.Type, variance: Variance): boolean {
     if (this.#textOf(old) === this.#textOf(now)) return true;
-    const [given, known] = variance === "gets" ? [now, old] : [old, now];
+    const [given, known] = variance === "output" ? [now, old] : [old, now];
     return this.#checker.isTypeAssignableTo(given, known);
   }
 

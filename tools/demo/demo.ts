@@ -221,7 +221,7 @@ async function main(): Promise<number> {
   }
   const unknown = args.find((argument) => argument.startsWith("-"));
   if (unknown !== undefined || args.length > 1) {
-    console.error(`Cannot run the demo: "${unknown ?? args[1]}" is not understood\n\n${HELP}`);
+    console.error(`Cannot run the demo: unknown argument "${unknown ?? args[1]}"\n\n${HELP}`);
     return 2;
   }
   try {

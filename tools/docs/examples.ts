@@ -2,8 +2,8 @@
 // Extracts the examples from Markdown and JSDoc.
 //
 // A `ts` block is a complete program. It is run unchanged, and each `console.log()` must print the text of
-// its trailing comment. A `ts NAME.ts` block is a module that the page's other examples can import. A `ts
-// ignore` block is skipped.
+// its trailing comment. A `ts NAME.ts` block is a module that the page's other examples can import.
+// A `ts ignore` block is skipped.
 
 import process from "node:process";
 import { inspect } from "node:util";

@@ -131,7 +131,7 @@ async function checkEntryPoints(): Promise<boolean> {
     const missing = await undocumented(path);
     if (missing.length > 0) {
       isValid = false;
-      console.error(`documentation: "${name}" exports without a docstring: ${missing.join(", ")}`);
+      console.error(`documentation: "${name}" exports without a JSDoc: ${missing.join(", ")}`);
     }
     const text = await readFile(join(ROOT, path), "utf8");
     if (!/@module/.test(text) || !/```ts/.test(text)) {

@@ -100,7 +100,7 @@ export function layerViolation(file: string, imported: string): string | undefin
   if (fromLayer === undefined) {
     return `"${fromFolder}" has no layer: add it to tools/lint/layers.ts and the map`;
   }
-  if (toLayer === undefined) return `"${fromFolder}" must not import "${to}", which stands beside the layers`;
+  if (toLayer === undefined) return `"${fromFolder}" must not import "${to}", which is outside the layers`;
   if (FORBIDDEN_SIBLINGS.has(`${fromFolder}>${toFolder}`)) return `"${fromFolder}/" must not import "${to}"`;
   if (toLayer > fromLayer) return `"${from}" (layer ${fromLayer}) must not import "${to}" (layer ${toLayer})`;
   if (toLayer === fromLayer && toLayer > 1) return `"${from}" must not import "${to}" of the same layer`;
@@ -146,14 +146,17 @@ const plugin: Deno.lint.Plugin = {
           if (message !== undefined) context.report({ node, message });
         }),
     },
-    "no-circle": {
+    "no-cycle": {
       create: (context): Deno.lint.LintVisitor =>
         forImports(context.filename, (imported, node, file) => {
           if (!file.startsWith("src/") || !imported.startsWith("src/")) return;
           const cycle = findCycle(imported, file);
           if (cycle === undefined) return;
-          const hint = "move what both need into a file that imports neither";
-          context.report({ node, message: `"${file}" imports itself by ${cycle.join(" > ")}: ${hint}` });
+          const hint = "move the shared code into a file that imports neither";
+          context.report({
+            node,
+            message: `Import cycle in "${file}" through ${cycle.join(" > ")}: ${hint}`,
+          });
         }),
     },
   },

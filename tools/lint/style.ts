@@ -59,7 +59,7 @@ const plugin: Deno.lint.Plugin = {
         const name = file.slice(file.lastIndexOf("/") + 1);
         if (!FILE_NAME.test(name)) context.report({ node, message: `"${name}" is not in snake_case` });
         if (file.startsWith("src/") && VAGUE_FILE.test(file)) {
-          context.report({ node, message: `"${name}" says nothing: name the file after its main export` });
+          context.report({ node, message: `"${name}" is too vague: name the file after its main export` });
         }
       },
     })),
@@ -75,14 +75,14 @@ const plugin: Deno.lint.Plugin = {
     "explicit-exports": rule((context) => ({
       ExportAllDeclaration(node): void {
         if (node.exported === null) {
-          context.report({ node, message: "`export *` hides what is public: list the names" });
+          context.report({ node, message: "`export *` hides the public API: list the names" });
         }
       },
       ExportDefaultDeclaration(node): void {
         if (!projectPath(context.filename).startsWith("tools/lint")) {
           context.report({
             node,
-            message: "No default exports: a name is found by search, a default is not",
+            message: "Use a named export: default exports are hard to search for",
           });
         }
       },
@@ -129,7 +129,7 @@ const plugin: Deno.lint.Plugin = {
         ImportExpression: checkSource,
         Identifier(node): void {
           if (RUNTIME_GLOBALS.has(node.name) && isReference(node)) {
-            context.report({ node, message: `\`${node.name}\` is not there in every runtime` });
+            context.report({ node, message: `\`${node.name}\` is not available in every runtime` });
           }
         },
       };
@@ -163,7 +163,7 @@ const plugin: Deno.lint.Plugin = {
         if (/\.message\??\.(includes|startsWith|endsWith|match|indexOf|search)$/.test(callee)) {
           context.report({
             node,
-            message: "An error is not decided by its text: use the table of its source",
+            message: "Do not match on an error's message: use the mapping table of its source",
           });
         }
       },
@@ -175,7 +175,7 @@ const plugin: Deno.lint.Plugin = {
         if (callee === "setTimeout" || callee === "setInterval" || callee === "Math.random") {
           context.report({
             node,
-            message: `\`${callee}\` makes a test depend on luck: use ManualClock or a seed`,
+            message: `\`${callee}\` makes a test nondeterministic: use ManualClock or a seed`,
           });
         }
       },

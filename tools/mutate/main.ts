@@ -7,10 +7,9 @@ import { glob, mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises"
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
-import { filterCompilable } from "./compiler.ts";
 import { isExplained } from "./explained.ts";
 import type { Coverage, Job, WorkerMessage } from "./worker.ts";
-import { instrument, type Mutant, mutantsOf } from "./mutants.ts";
+import { filterCompilable, instrument, type Mutant, mutantsOf } from "./mutants.ts";
 import { CACHE_DIR, ROOT, runtimeBinary } from "../runtimes.ts";
 
 /** Worker processes; each needs one core. */
@@ -124,10 +123,10 @@ async function cpuSeconds(pid: number): Promise<number> {
 /** Records which tests cover which mutants, sharded between the workers. */
 async function recordCoverage(job: Job): Promise<void> {
   const parts = await Promise.all(WORKERS.map(async (worker) => {
-    const runsFile = `${job.coverageFile}.${worker}`;
+    const shardFile = `${job.coverageFile}.${worker}`;
     const tests = job.tests.filter((_, index) => index % WORKERS.length === worker);
-    await runJob({ ...job, tests, coverageFile: runsFile }, `${runsFile}.job`, () => {});
-    return JSON.parse(await readFile(runsFile, "utf8")) as Coverage[];
+    await runJob({ ...job, tests, coverageFile: shardFile }, `${shardFile}.job`, () => {});
+    return JSON.parse(await readFile(shardFile, "utf8")) as Coverage[];
   }));
   await writeFile(job.coverageFile, JSON.stringify(parts.flat()));
 }
@@ -137,12 +136,12 @@ async function runMutants(job: Job, path: string, settle: (line: WorkerMessage) 
   const rest = [...job.faults];
   const tainted = new Set<number>();
   while (rest.length > 0) {
-    let begun: number | undefined;
-    let hasBegun = false;
+    let current: number | undefined;
+    let hasStarted = false;
     await runJob({ ...job, faults: rest }, path, (line) => {
-      hasBegun = true;
-      begun = line.kind === "begins" ? line.fault : undefined;
-      if (line.kind === "begins") return;
+      hasStarted = true;
+      current = line.kind === "started" ? line.fault : undefined;
+      if (line.kind === "started") return;
       // Retry once in a fresh process; that result is final.
       if (line.kind === "tainted" && !tainted.has(line.fault)) {
         tainted.add(line.fault);
@@ -151,10 +150,10 @@ async function runMutants(job: Job, path: string, settle: (line: WorkerMessage) 
       rest.splice(rest.indexOf(line.fault), 1);
       settle(line);
     });
-    if (!hasBegun) throw new Error("Cannot try mutants: Node cannot load the tests with them");
-    if (begun === undefined) continue;
-    rest.splice(rest.indexOf(begun), 1);
-    settle({ kind: "killed", fault: begun, test: "the end of the process" });
+    if (!hasStarted) throw new Error("The worker cannot load the tests with the instrumented sources");
+    if (current === undefined) continue;
+    rest.splice(rest.indexOf(current), 1);
+    settle({ kind: "killed", fault: current, test: "a crash or timeout of the worker" });
   }
 }
 
@@ -189,7 +188,7 @@ async function testMutants(
       tests: tests.filter((path) => !LONG_TESTS.test(path) && startsWithAny(path, by)).sort(),
       count: mutants.length,
       faults: [],
-      coverageFile: join(folder, "runs.json"),
+      coverageFile: join(folder, "coverage.json"),
     };
     await recordCoverage(job);
     const rest: number[] = [];
@@ -240,7 +239,7 @@ async function main(): Promise<number> {
   });
   const [seed, count] = [Number(values.seed), Number(values.count)];
   if (!Number.isSafeInteger(seed) || !Number.isSafeInteger(count) || count < 1) {
-    console.error("Cannot draw mutants: --seed and --count are whole numbers");
+    console.error("--seed and --count must be integers");
     return 2;
   }
   const listOf = (text: string): string[] => text.split(",").map((part) => part.trim()).filter(Boolean);
@@ -248,7 +247,7 @@ async function main(): Promise<number> {
   const sources = await readSources();
   const mutants = sampleMutants(sources, { count, seed, only });
   if (mutants.length === 0) {
-    console.error(`Cannot draw mutants: no source begins with "${values.only}"`);
+    console.error(`No mutants in paths that start with "${values.only}"`);
     return 2;
   }
   if (values.list) {

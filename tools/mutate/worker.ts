@@ -34,7 +34,7 @@ export interface Coverage {
 
 /** A message from the worker. */
 export type WorkerMessage =
-  | { readonly kind: "begins" | "survived"; readonly fault: number; readonly tests: number }
+  | { readonly kind: "started" | "survived"; readonly fault: number; readonly tests: number }
   | { readonly kind: "killed"; readonly fault: number; readonly test: string }
   /** The test also fails with the mutant disabled: an earlier mutant corrupted the process's state. */
   | { readonly kind: "tainted"; readonly fault: number };
@@ -58,7 +58,7 @@ Object.assign(globalThis, {
   isFaulty(fault: number): boolean {
     seen[fault] = 1;
     // Break infinite loops caused by a mutant.
-    if (++switchHits > maxSwitchHits) throw new Error("it takes too long");
+    if (++switchHits > maxSwitchHits) throw new Error("The test seems to loop forever");
     return fault === active;
   },
 });
@@ -168,7 +168,7 @@ if (job.faults.length === 0) await recordCoverage();
 else {
   const runs = JSON.parse(readFileSync(job.coverageFile, "utf8")) as Coverage[];
   for (const fault of job.faults) {
-    send({ kind: "begins", fault, tests: 0 });
+    send({ kind: "started", fault, tests: 0 });
     const line = await testMutant(fault, runs);
     send(line);
     if (line.kind === "tainted") break;

@@ -48,10 +48,10 @@ export function manifestProblems(deno: Manifest, jsr: Manifest, npm: NpmFields):
     }
   }
   if (npm.private !== true) {
-    problems.push("package.json is not private: only what `deno task pack` makes of it is published");
+    problems.push("package.json is not private: only the output of `deno task pack` is published");
   }
   for (const [name, specifier] of Object.entries(deno.imports ?? {})) {
-    if (!ALLOWED.has(name)) problems.push(`"${name}" is not one of the packages that run time may need`);
+    if (!ALLOWED.has(name)) problems.push(`"${name}" is not a permitted runtime dependency`);
     // An optional peer dependency is pinned in `devDependencies`, for the tests.
     const isOptional = npm.peerDependencies?.[name] !== undefined &&
       npm.peerDependenciesMeta?.[name]?.optional === true;
@@ -114,7 +114,7 @@ async function main(): Promise<void> {
   }
   const changelog = await readFile(join(ROOT, "CHANGELOG.md"), "utf8");
   if (!changelog.includes(`## ${deno.version}`)) {
-    problems.push(`CHANGELOG.md has no part "## ${deno.version}"`);
+    problems.push(`CHANGELOG.md has no section "## ${deno.version}"`);
   }
   for (const problem of problems) console.error(`manifests: ${problem}`);
   if (problems.length > 0) Deno.exit(1);

@@ -34,7 +34,7 @@ const MAX_TITLE_LENGTH = 150;
 
 async function gh(...args: readonly string[]): Promise<string> {
   const { success, stdout } = await new Deno.Command("gh", { args: [...args], stderr: "inherit" }).output();
-  if (!success) throw new Error(`Cannot file the finding: gh ${args[0]} ${args[1]} has failed`);
+  if (!success) throw new Error(`Cannot file the issue: gh ${args[0]} ${args[1]} failed`);
   return new TextDecoder().decode(stdout);
 }
 

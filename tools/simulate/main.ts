@@ -89,10 +89,10 @@ async function reportFailure(
       checker,
     );
     console.error(
-      `seed ${seed} FAILS: ${"error" in again ? again.error : `${error}, but not the second time`}`,
+      `seed ${seed} FAILS: ${"error" in again ? again.error : `${error}, but not when rerun`}`,
     );
-    console.error(`  it has drawn ${JSON.stringify(scenario)}`);
-    console.error(`  see it again: deno task simulate --seed ${seed}`);
+    console.error(`  scenario: ${JSON.stringify(scenario)}`);
+    console.error(`  reproduce: deno task simulate --seed ${seed}`);
     const smaller = await shrink(
       scenario,
       async (one) => "error" in await checkLinearizable(one, await thread.play(one), checker),
@@ -102,7 +102,7 @@ async function reportFailure(
     );
     if (changed.length === 0) return;
     const changes = JSON.stringify(Object.fromEntries(changed));
-    console.error(`  a smaller one fails too: deno task simulate --seed ${seed} --with '${changes}'`);
+    console.error(`  shrunk scenario: deno task simulate --seed ${seed} --with '${changes}'`);
   } finally {
     thread.end();
   }

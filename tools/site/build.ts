@@ -66,7 +66,10 @@ async function main(): Promise<void> {
 
 if (import.meta.main) await main();
 
-/** Lists dead links, including anchors, which VitePress does not check. `files` maps the URL path of every file of the site to its HTML, if it is a page. */
+/**
+ * Lists dead links, including anchors, which VitePress does not check. `files` maps the URL path of every file
+ * of the site to its HTML, if it is a page.
+ */
 export function deadLinks(files: ReadonlyMap<string, string>): string[] {
   const ids = new Map(Array.from(files, ([path, html]) => [path, new Set(valuesOf(html, "id"))]));
   return [...files].flatMap(([path, html]) =>

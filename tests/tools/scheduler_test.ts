@@ -27,7 +27,7 @@ class Stage {
   }
 }
 
-test("runSideBySide() fills the room, and lets small jobs go ahead of those that do not fit", async () => {
+test("runJobs() fills the capacity, and lets small jobs overtake those that do not fit", async () => {
   const stage = new Stage([
     { name: "a" },
     { name: "waits", load: 0.5 },
@@ -44,7 +44,7 @@ test("runSideBySide() fills the room, and lets small jobs go ahead of those that
   await stage.done;
 });
 
-test("runSideBySide() leaves a job alone that wants to be, and starts none before what it needs", async () => {
+test("runJobs() runs an exclusive job alone, and starts no job before its dependencies", async () => {
   const stage = new Stage([
     { name: "a" },
     { name: "needs a", needs: ["a", "not in the list"] },
@@ -59,7 +59,7 @@ test("runSideBySide() leaves a job alone that wants to be, and starts none befor
   await stage.done;
 });
 
-test("runSideBySide() refuses jobs that would wait for each other for ever", async () => {
+test("runJobs() rejects jobs whose dependencies would deadlock", async () => {
   const run = (): Promise<void> => Promise.resolve();
   const jobs = [{ name: "a", needs: ["b"], run }, { name: "b", needs: ["a"], run }];
   await assert.rejects(runJobs(jobs, 2), /Cannot run "a"/);

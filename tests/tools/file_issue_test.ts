@@ -10,7 +10,7 @@ import { issueFromLog } from "../../tools/simulate/file_issue.ts";
 const LOG = `seed 6: trace 1f, 20 requests
 \x1b[31mseed 7 FAILS: Error: "a" has 12 and \`13\`\x1b[0m
     at check
-  see it again: deno task simulate --seed 7
+  reproduce: deno task simulate --seed 7
 seed 8 FAILS: Error: another
 2 seeds, 2 failed
 `;
@@ -21,7 +21,7 @@ test("the first seed that has failed is told whole, and its text stays text", ()
   assert.deepEqual(issueFromLog(LOG), {
     title: TITLE,
     body:
-      '```text\nseed 7 FAILS: Error: "a" has 12 and `13`\n    at check\n  see it again: deno task simulate --seed 7\n```\n',
+      '```text\nseed 7 FAILS: Error: "a" has 12 and `13`\n    at check\n  reproduce: deno task simulate --seed 7\n```\n',
   });
   assert.match(issueFromLog("seed 1 FAILS: ```\n")?.body ?? "", /^````text\n[^]*\n````\n$/);
   assert.equal(issueFromLog("2 seeds, 0 failed\n"), undefined);
