@@ -1,21 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import { CommitRole, type KeyError } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
-import { TikvError, TxnAbortedError } from "../../errors.ts";
-import { physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
-import { rollBackInBackground } from "./clean_up.ts";
-import type { CommitPath, CommitRun } from "./run.ts";
-import { queryOnePcCommitTs } from "./one_phase.ts";
-import { commitBody, prewriteAll } from "./prewrite.ts";
-import type { KeyError } from "../../../gen/kvrpcpb_pb.ts";
 import { equalBytes } from "../../bytes/compare.ts";
+import { TikvError, TxnAbortedError } from "../../errors.ts";
 import { STALE } from "../../region/stale.ts";
+import type { CommitBody } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
-import { writeErrorOf } from "../locks/write_error.ts";
+import { physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
 import { startInBackground } from "../background.ts";
-import { sendKeys, sendPrimary } from "../key_requests.ts";
+import { type SendKeys, sendKeys, sendPrimary } from "../key_requests.ts";
 import { idempotentSender } from "../locks/lock_calls.ts";
+import { writeErrorOf } from "../locks/write_error.ts";
+import { CLEANUP_MS, releaseInBackground } from "../pessimistic/lock_releases.ts";
 import type { Pipeline } from "../pipelined/pipeline.ts";
+import { prewriteAll, queryOnePcCommitTs } from "./prewrite.ts";
+import type { CommitPath, CommitRun } from "./run.ts";
 
 export interface CommitOutcome {
   readonly commitTs: Timestamp;
@@ -71,6 +71,36 @@ async function finishCommit(run: CommitRun, operation: Operation): Promise<Commi
   return { commitTs: rest.commitTs, path: "2pc" };
 }
 
+/**
+ * Rolls back a failed commit in the background. Must not be called after an `UndeterminedError`, because the
+ * transaction may be committed.
+ */
+function rollBackInBackground(run: CommitRun): void {
+  const { txn, held, mutations, primary } = run.options;
+  if (run.triesOnePc || !run.hasSent) {
+    // No prewrite lock exists, only pessimistic locks acquired before or during the prewrite.
+    const locked = mutations.filter(({ key, check }) => check === "lock" || held?.has(key) === true);
+    void releaseInBackground(txn, { keys: locked.map(({ key }) => key) });
+    return;
+  }
+  const keys = mutations.map(({ key }) => key);
+  startInBackground(txn, { kind: "clean-up", budgetMs: CLEANUP_MS }, async (operation) => {
+    const sender = idempotentSender(txn.session.routing.sender);
+    const send: SendKeys = async ({ region, items }, child) => {
+      const body = { startVersion: txn.startTs, keys: [...items] };
+      const request = sender.request(COMMANDS.KvBatchRollback, body, { context: txn.context });
+      const reply = await sender.send(region, request, child);
+      if (reply === STALE) return STALE;
+      if (reply.error !== undefined) throw writeErrorOf(reply.error, { txn, method: "KvBatchRollback" });
+      return undefined;
+    };
+    // Roll back the primary first: if it could still commit after a secondary is rolled back, the transaction
+    // would not be atomic.
+    const rest = await sendPrimary(txn, { keys, primary }, { operation, send });
+    await sendKeys(txn, rest, { operation, send });
+  });
+}
+
 /** A schema change can cause an assertion failure, so an error from `checkSchema` takes precedence. */
 async function preferSchemaError(run: CommitRun, error: unknown, operation: Operation): Promise<unknown> {
   const { checkSchema, txn } = run.options;
@@ -98,7 +128,7 @@ function emitIfLarge({ options, sizeBytes }: CommitRun): void {
   txn.session.settings.observe({ type: "large-commit", startTs: txn.startTs, keys, sizeBytes });
 }
 
-export interface CommitKeys {
+interface CommitKeys {
   /** The prewritten keys, sorted. */
   readonly keys: readonly Uint8Array[];
   readonly commitTs: Timestamp;
@@ -109,7 +139,7 @@ export interface CommitKeys {
  * with an `UndeterminedError` if the response was lost; any other error means that the transaction is not
  * committed.
  */
-export async function commitPrimary(
+async function commitPrimary(
   run: CommitRun,
   { keys, commitTs }: CommitKeys,
   operation: Operation,
@@ -197,6 +227,25 @@ function commitInBackground(run: CommitRun, { keys, commitTs }: CommitKeys): voi
       },
     });
   });
+}
+
+function commitBody(
+  run: CommitRun,
+  { keys, commitTs, role }: {
+    readonly keys: readonly Uint8Array[];
+    readonly commitTs: Timestamp;
+    readonly role: "primary" | "secondary";
+  },
+): CommitBody {
+  const { txn, primary } = run.options;
+  return {
+    startVersion: txn.startTs,
+    keys,
+    commitVersion: commitTs,
+    commitRole: role === "primary" ? CommitRole.Primary : CommitRole.Secondary,
+    primaryKey: primary,
+    useAsyncCommit: run.usesAsyncCommit,
+  };
 }
 
 /**

@@ -2,31 +2,30 @@
 // The prewrite phase: checks each key for conflicts and locks it. In 1PC and async commit, this is the commit
 // point.
 
+import { Assertion, Op, PrewriteRequest_PessimisticAction } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation, Uncertainty } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { TikvError, TxnAbortedError } from "../../errors.ts";
+import { sendToKey } from "../../plan/dispatch.ts";
 import { ItemsSource } from "../../plan/part_source.ts";
 import { runShards, type ShardSource } from "../../plan/run.ts";
 import { batchByBytes, shardItems } from "../../plan/shard.ts";
+import type { Region } from "../../region/cache/region.ts";
 import { STALE, type Stale } from "../../region/stale.ts";
 import type {
-  CommitBody,
   ForUpdateTsConstraintBody,
   MutationBody,
   PrewriteBody,
   PrewriteReply,
 } from "../../rpc/commands/bodies.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";
-import { conflictWithLock, lockWaitError } from "../locks/write_error.ts";
-import { windowAround } from "../key_requests.ts";
-import { lockSizer } from "./limits.ts";
-import { type CommitMutation, type CommitRun, sizeOfMutation } from "./run.ts";
-import type { LockWatch } from "../locks/lock.ts";
-import { queryOnePcCommitTs } from "./one_phase.ts";
-import { classifyKeyErrors } from "./prewrite_errors.ts";
-import { Assertion, CommitRole, Op, PrewriteRequest_PessimisticAction } from "../../../gen/kvrpcpb_pb.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
-import type { Region } from "../../region/cache/region.ts";
+import { windowAround } from "../key_requests.ts";
+import type { LockWatch } from "../locks/lock.ts";
+import { conflictWithLock, lockWaitError } from "../locks/write_error.ts";
+import { lockSizer } from "./limits.ts";
+import { classifyKeyErrors } from "./prewrite_errors.ts";
+import { type CommitMutation, type CommitRun, sizeOfMutation } from "./run.ts";
 
 /**
  * Prewrites all keys. Rejects with an `UndeterminedError` if a request without a response may have committed
@@ -287,6 +286,33 @@ function onPrewritten(run: CommitRun, batch: PrewriteBatch, reply: PrewriteReply
   });
 }
 
+/**
+ * Returns the commitTs if an undetermined 1PC prewrite committed the transaction, or 0. CheckTxnStatus is
+ * needed because TiKV reports success for a later prewrite or commit of such a transaction without returning
+ * its commitTs.
+ */
+export async function queryOnePcCommitTs(run: CommitRun, operation: Operation): Promise<bigint> {
+  const { txn, primary } = run.options;
+  const { session, startTs, context } = txn;
+  const request = session.routing.sender.request(COMMANDS.KvCheckTxnStatus, {
+    primaryKey: primary,
+    lockTs: startTs,
+    // Read-only: zero timestamps neither expire the lock nor push its min_commit_ts.
+    callerStartTs: 0n,
+    currentTs: 0n,
+    rollbackIfNotExist: false,
+    verifyIsPrimary: true,
+  }, { context });
+  const child = operation.fork({ isolatesUndetermined: true });
+  try {
+    return (await sendToKey(session.routing, primary, { request, operation: child })).commitVersion;
+  } catch (error) {
+    throw run.markUndetermined(error, operation);
+  } finally {
+    operation.join(child);
+  }
+}
+
 function isUndeterminedError(error: unknown, { deadline }: Operation): boolean {
   return TikvError.is(error) && error.kind === "undetermined" && !deadline.isAbortReason(error);
 }
@@ -386,25 +412,6 @@ function constraintsOf(
 
 export function mutationBody({ op, key, value, assertion }: CommitMutation): MutationBody {
   return { op: OPS[op], key, value, assertion: ASSERTIONS[assertion] };
-}
-
-export function commitBody(
-  run: CommitRun,
-  { keys, commitTs, role }: {
-    readonly keys: readonly Uint8Array[];
-    readonly commitTs: Timestamp;
-    readonly role: "primary" | "secondary";
-  },
-): CommitBody {
-  const { txn, primary } = run.options;
-  return {
-    startVersion: txn.startTs,
-    keys,
-    commitVersion: commitTs,
-    commitRole: role === "primary" ? CommitRole.Primary : CommitRole.Secondary,
-    primaryKey: primary,
-    useAsyncCommit: run.usesAsyncCommit,
-  };
 }
 
 /**

@@ -1,15 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
+// Releases pessimistic locks, including those that TiKV grants to an abandoned request.
 
 import type { Operation } from "../../async/operation/operation.ts";
-import { KeyMap } from "../../bytes/key_map.ts";
-import * as COMMANDS from "../../rpc/commands/descriptors.ts";
+import { KeyMap, KeySet } from "../../bytes/key_map.ts";
 import { STALE } from "../../region/stale.ts";
-import type { TxnIdentity } from "../identity.ts";
-import { writeErrorOf } from "../locks/write_error.ts";
-import { idempotentSender } from "../locks/lock_calls.ts";
+import type { PessimisticLockReply } from "../../rpc/commands/bodies.ts";
+import * as COMMANDS from "../../rpc/commands/descriptors.ts";
+import { RpcError } from "../../rpc/grpc_status.ts";
 import { MAX_TS } from "../../types.ts";
-import { sendKeys } from "../key_requests.ts";
 import { startInBackground } from "../background.ts";
+import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
+import type { TxnIdentity } from "../identity.ts";
+import { sendKeys } from "../key_requests.ts";
+import { idempotentSender } from "../locks/lock_calls.ts";
+import { writeErrorOf } from "../locks/write_error.ts";
+import { lockedAt } from "./pessimistic_request.ts";
 
 /** The parameters of a PessimisticRollback. */
 export interface PessimisticRollback {
@@ -54,6 +59,189 @@ export class LockReleases {
   }
 }
 
+/** A lock request whose caller stopped waiting for the response. */
+export interface LateRequest {
+  readonly keys: readonly Uint8Array[];
+  readonly forUpdateTs: bigint;
+}
+
+export interface LateLocksParts {
+  readonly txn: TxnIdentity;
+  /** Whether the transaction has since acquired the lock through another request. */
+  readonly isHeld: (key: Uint8Array) => boolean;
+  /** Whether the running lock call has requested the key. */
+  readonly isAsked: (key: Uint8Array) => boolean;
+  /** Resolves when no lock call is running. */
+  readonly settled: () => Promise<void>;
+}
+
+/** `committed` if the transaction may have committed; `undone` if it certainly has not. */
+export type LocksOutcome = "committed" | "undone";
+
+/**
+ * Cleans up after abandoned lock requests. A lock granted to one would block others until its TTL expires, so
+ * the response is awaited in the background and the lock is released.
+ *
+ * Without a response, the request may still be in flight. A rolled-back transaction then writes a rollback
+ * record on the key, which makes TiKV reject the request (`actions/acquire_pessimistic_lock.rs`). A committed
+ * transaction must not: the key may be a former primary, and CheckTxnStatus on it would report a rollback.
+ */
+export class LateLocks {
+  readonly releases: LockReleases;
+  /** The background tasks that await a response, by key. */
+  readonly #pending = new KeyMap<Promise<void>>();
+  readonly #txn: TxnIdentity;
+  readonly #parts: LateLocksParts;
+  readonly #lost = new KeySet();
+  #end: LocksOutcome | undefined;
+
+  constructor(parts: LateLocksParts) {
+    this.releases = new LockReleases(parts.txn);
+    this.#txn = parts.txn;
+    this.#parts = parts;
+  }
+
+  /** Whether a request without a response may still lock a key. */
+  get hasLost(): boolean {
+    return this.#lost.size > 0;
+  }
+
+  /** Awaits the response of an abandoned request in the background. */
+  track(request: LateRequest, response: Promise<PessimisticLockReply>): void {
+    // Avoid an unhandled rejection if the task is skipped.
+    response.catch(() => {});
+    let isStarted = false;
+    const { keys } = request;
+    const budgetMs = MANAGED_LOCK_TTL_MS + CLEANUP_MS;
+    const done = startInBackground(this.#txn, { kind: "release", budgetMs }, async (operation) => {
+      isStarted = true;
+      await this.#awaitResponse(request, response, operation);
+    });
+    if (!isStarted) return this.#markLost(keys);
+    for (const key of keys) this.#pending.set(key, done);
+    void done.then(() => {
+      for (const key of keys) if (this.#pending.get(key) === done) this.#pending.delete(key);
+    });
+  }
+
+  /**
+   * Waits for pending releases of `keys`, and briefly for pending responses. A late request would change the
+   * for_update_ts of a newly acquired lock, and the prewrite would treat that lock as lost.
+   */
+  async wait(keys: readonly Uint8Array[], operation: Operation): Promise<void> {
+    const pending = keys.flatMap((key) => this.#pending.get(key) ?? []);
+    if (pending.length > 0) {
+      const graceDeadline = operation.deadline.within(RESPONSE_WAIT_MS);
+      // Proceed without the response, unless the caller's deadline has expired.
+      await graceDeadline.race(Promise.all(pending), "wait for a lock response").catch(() => {});
+      operation.deadline.throwIfExpired("lock keys");
+    }
+    await this.releases.wait(keys, operation);
+  }
+
+  /**
+   * Releases `keys` at the end of the transaction. After a rollback, also fences off requests still in
+   * flight.
+   */
+  async end(outcome: LocksOutcome, keys: readonly Uint8Array[], operation: Operation): Promise<void> {
+    this.#end = outcome;
+    if (keys.length > 0) await releaseLocks(this.#txn, { keys }, operation);
+    if (outcome === "undone") await this.#fenceLost(operation);
+  }
+
+  /** Like {@linkcode end}, in the background. */
+  endInBackground(outcome: LocksOutcome, keys: readonly Uint8Array[]): void {
+    this.#end = outcome;
+    if (keys.length === 0 && (outcome === "committed" || !this.hasLost)) return;
+    void startInBackground(
+      this.#txn,
+      { kind: "release", budgetMs: CLEANUP_MS },
+      (operation) => this.end(outcome, keys, operation),
+    );
+  }
+
+  #markLost(keys: readonly Uint8Array[]): void {
+    for (const key of keys) this.#lost.add(key);
+  }
+
+  async #fenceLost(operation: Operation): Promise<void> {
+    const keys = [...this.#lost];
+    if (keys.length > 0) await writeRollbacks(this.#txn, keys, operation);
+    for (const key of keys) this.#lost.delete(key);
+  }
+
+  async #awaitResponse(
+    { keys, forUpdateTs }: LateRequest,
+    response: Promise<PessimisticLockReply>,
+    operation: Operation,
+  ): Promise<void> {
+    let ts: bigint | undefined;
+    try {
+      // Stop waiting when the client closes; the keys then count as lost.
+      const { deadline } = operation;
+      const reply = await deadline.withSignal(this.#txn.session.closing).race(
+        response,
+        "wait for a pending response",
+      );
+      // A region error can also follow a Raft proposal, so the lock may exist.
+      if (reply.regionError !== undefined) throw reply.regionError;
+      ts = lockedAt(reply, forUpdateTs);
+    } catch (error) {
+      if (error instanceof RpcError && !error.isMaybeExecuted) return;
+      this.#markLost(keys);
+      if (this.#end === "undone") await this.#fenceLost(operation);
+      return;
+    }
+    if (ts === undefined) return;
+    if (this.#end === undefined) await this.#releaseUnused({ keys, forUpdateTs: ts }, operation);
+    else await releaseLocks(this.#txn, { keys }, operation);
+  }
+
+  /** Releases the late locks of a running transaction, except those that it now holds. */
+  async #releaseUnused(
+    { keys, forUpdateTs }: Required<PessimisticRollback>,
+    operation: Operation,
+  ): Promise<void> {
+    const { isHeld, isAsked, settled } = this.#parts;
+    let rest = keys;
+    while (rest.length > 0) {
+      const free = rest.filter((key) => !isHeld(key) && !isAsked(key));
+      await this.releases.start({ keys: free, forUpdateTs }, operation);
+      rest = rest.filter(isAsked);
+      // Recheck the requested keys once the running call has succeeded or failed.
+      if (rest.length > 0) await settled();
+    }
+  }
+}
+
+/**
+ * Writes protected rollback records, using CheckSecondaryLocks. The next rollback on a key collapses an
+ * unprotected record, which happens almost immediately on a hot key.
+ */
+async function writeRollbacks(
+  txn: TxnIdentity,
+  keys: readonly Uint8Array[],
+  operation: Operation,
+): Promise<void> {
+  const sender = idempotentSender(txn.session.routing.sender);
+  await sendKeys(txn, keys, {
+    operation,
+    send: async ({ region, items }, child) => {
+      // One key per request: TiKV stops at the first key that it rolls back.
+      for (const key of items) {
+        const body = { keys: [key], startVersion: txn.startTs };
+        const request = sender.request(COMMANDS.KvCheckSecondaryLocks, body, { context: txn.context });
+        const reply = await sender.send(region, request, child);
+        if (reply === STALE) return STALE;
+        if (reply.error !== undefined) {
+          throw writeErrorOf(reply.error, { txn, method: "KvCheckSecondaryLocks" });
+        }
+      }
+      return undefined;
+    },
+  });
+}
+
 /** client-go's `cleanupMaxBackoff`. */
 export const CLEANUP_MS = 20_000;
 
@@ -92,3 +280,6 @@ export async function releaseLocks(
     operation.join(child);
   }
 }
+
+/** Long enough for most responses, and short enough that a hung store does not stall the call. */
+const RESPONSE_WAIT_MS = 500;

@@ -12,7 +12,7 @@ import { TikvError } from "../../errors.ts";
 import type { TxnIdentity } from "../identity.ts";
 import { StatementLocks } from "./fair_locking.ts";
 import type { Heartbeat } from "../heartbeat.ts";
-import { LateLocks, type LocksOutcome } from "./late_locks.ts";
+import { LateLocks, type LocksOutcome } from "./lock_releases.ts";
 import { lockInOrder, MAX_ORDERED_KEYS } from "./ordered_locks.ts";
 import {
   type LockAttemptOptions,

@@ -15,11 +15,16 @@ import type { BufferView, WriteBuffer } from "../buffer/buffer.ts";
 import type { CommitMutation } from "../commit/run.ts";
 import { Heartbeat } from "../heartbeat.ts";
 import type { TxnIdentity } from "../identity.ts";
-import { broadcast, broadcastLater, type BroadcastStatus } from "./broadcast.ts";
 import { FlushedRanges, flushWrites, mutationsOf } from "./flush.ts";
 import { readFlushed } from "./flushed.ts";
 import type { PipelinedSettings } from "./options.ts";
-import { resolveFlushed, rollBackPrimary } from "./resolve.ts";
+import {
+  broadcast,
+  broadcastLater,
+  type BroadcastStatus,
+  resolveFlushed,
+  rollBackPrimary,
+} from "./resolve.ts";
 
 export interface PipelineParts {
   readonly txn: TxnIdentity;
