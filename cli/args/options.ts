@@ -87,6 +87,16 @@ export async function connectOptionsOf(line: CommandLine): Promise<LineConnectOp
   };
 }
 
+/** Whether the options select plain API V1, where raw and transactional data share the column families. */
+export function isApiV1({ apiVersion = 1, keyspace }: LineConnectOptions): boolean {
+  return apiVersion === 1 && keyspace === undefined;
+}
+
+/** The keyspace that the options select; undefined unless they select API V2. */
+export function keyspaceOf({ apiVersion, keyspace }: LineConnectOptions): string | undefined {
+  return keyspace ?? (apiVersion === 2 ? "DEFAULT" : undefined);
+}
+
 function runsUntilStopped({ command, values }: CommandLine): boolean {
   return /\b(changes|copy|backup|relay|serve-kv)$/.test(command) ||
     (command === "gc" && values.every !== undefined);

@@ -9,8 +9,7 @@ import { toBytes } from "../../src/bytes/utf8.ts";
 import { UsageError } from "../args/arguments.ts";
 import { assertTransactionalRange } from "../client/data_mode.ts";
 import { durationOf, showDuration } from "../args/duration.ts";
-import { sourceOfClient } from "../commands/export.ts";
-import { showScope } from "../formats/export_manifest.ts";
+import { scopeOf, showScope } from "../formats/export_manifest.ts";
 import { InputError } from "../formats/input.ts";
 import { withShutdown } from "../terminal/interrupt.ts";
 import { type CommandLine, rangeOf, showRange } from "../args/options.ts";
@@ -116,7 +115,7 @@ async function manifestFor(
   client: Client,
   { line, signal, found }: { line: CommandLine; signal: AbortSignal; found: Manifest | undefined },
 ): Promise<Manifest> {
-  const place = await sourceOfClient(client, line);
+  const scope = await scopeOf(client, line);
   const input = rangeOf(line);
   const range = toRange(input ?? found?.range ?? {});
   if (found === undefined) {
@@ -127,7 +126,7 @@ async function manifestFor(
     const barrier = `tikv-backup-${randomBytes(8).toString("hex")}`;
     const empty = { snapshots: [], logs: [], gaps: [], omitted: [] };
     return {
-      ...place,
+      ...scope,
       range,
       prefix,
       barrier,
@@ -136,12 +135,12 @@ async function manifestFor(
       ...empty,
     };
   }
-  const isSame = found.clusterId === place.clusterId && found.keyspace === place.keyspace &&
+  const isSame = found.clusterId === scope.clusterId && found.keyspace === scope.keyspace &&
     covers(found.range, range) && covers(range, found.range);
   if (isSame) return found;
   throw new InputError(
     `"${line.operands[0]}" is a backup of ${showRange(found.range)} in ${showScope(found)}, ` +
-      `not of ${showRange(range)} in ${showScope(place)}: use another directory`,
+      `not of ${showRange(range)} in ${showScope(scope)}: use another directory`,
   );
 }
 

@@ -7,7 +7,7 @@ import { InputError } from "../formats/input.ts";
 import { type Catalog, findBackup } from "./catalog.ts";
 import type { DirectoryLock } from "./lock.ts";
 import { type Backup, filesOf, type Manifest } from "./manifest.ts";
-import { replaceFile, writeManifestFile } from "./manifest_file.ts";
+import { writeDurably, writeManifestFile } from "./manifest_file.ts";
 import { type DataName, FORMAT_1_MANIFEST, isFormat1, MANIFEST, parseName, snapshotName } from "./names.ts";
 
 /** Creates the directory if needed. Throws if it is neither empty nor a backup. */
@@ -90,7 +90,7 @@ export class BackupDirectory implements Backup {
   /** Format 1 files are not rewritten and do not describe themselves, so keep a copy of their manifest. */
   async #upgrade(): Promise<void> {
     await this.remove(({ type }) => type === "format 1");
-    await replaceFile(
+    await writeDurably(
       join(this.directory, FORMAT_1_MANIFEST),
       await readFile(join(this.directory, MANIFEST)),
     );

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Changes are appended to the tail. Renaming seals it as an immutable segment, which needs no disk space.
 
+import { renameDurably } from "../transfer/files.ts";
 import { truncate } from "node:fs/promises";
 import { join } from "node:path";
 import type { Entry, Timestamp } from "../../mod.ts";
@@ -17,7 +18,7 @@ import {
 } from "./payloads.ts";
 import type { LogFile, Notes } from "./manifest.ts";
 import { logName, TAIL } from "./names.ts";
-import { renameDurably, SegmentWriter } from "./segment.ts";
+import { SegmentWriter } from "./segment.ts";
 import { scanSegment } from "./segment_scan.ts";
 
 interface Tail {

@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 // `manifest.json` in both format versions. It is specified in docs/backup-format.md.
 
+import { replaceFile } from "../transfer/files.ts";
 import { createHash } from "node:crypto";
-import { readFile, rm, stat, writeFile } from "node:fs/promises";
+import { readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { parseHex } from "../../src/bytes/hex.ts";
 import { type Backup, filesOf, type Gap, type Manifest } from "./manifest.ts";
 import { MANIFEST, parseName, TAIL } from "./names.ts";
 import { FORMAT_VERSION, parseStored, storedText, tooNew } from "./payloads.ts";
-import { FileFault, renameDurably, temporaryPath } from "./segment.ts";
+import { FileFault, temporaryPath } from "./segment.ts";
 import { holesOf } from "./windows.ts";
 
 /** A manifest read from disk. */
@@ -51,18 +52,12 @@ export async function writeManifestFile({ directory, manifest }: Backup): Promis
     logs: manifest.logs.filter(({ name }) => name !== TAIL),
   });
   const signed = JSON.stringify({ ...JSON.parse(text), sha256: digestOf(text) }, undefined, 2);
-  await replaceFile(join(directory, MANIFEST), `${signed}\n`);
+  await writeDurably(join(directory, MANIFEST), `${signed}\n`);
 }
 
-/** Writes a file atomically and durably. */
-export async function replaceFile(path: string, content: string | Uint8Array): Promise<void> {
-  const temporary = temporaryPath(path);
-  try {
-    await writeFile(temporary, content, { flush: true });
-    await renameDurably(temporary, path);
-  } finally {
-    await rm(temporary, { force: true });
-  }
+/** Writes a file of the backup directory atomically and durably. */
+export function writeDurably(path: string, content: string | Uint8Array): Promise<void> {
+  return replaceFile(path, content, { temporary: temporaryPath(path), syncsDirectory: true });
 }
 
 /** Distinguishes a directory from its copies. The creation time is needed because inodes are reused. */

@@ -23,7 +23,7 @@ import { parseBytes, printable, showBytes } from "../formats/encoding.ts";
 import { heldScan } from "../transfer/held_scan.ts";
 import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
-import { limitsOf, sizeErrorOf } from "../commands/load/validation.ts";
+import { limitsOf, sizeErrorOf } from "../client/limits.ts";
 import { type CommandLine, connectOptionsOf, rangeOf, showRange, textOf } from "../args/options.ts";
 import { json } from "../terminal/output.ts";
 import { Status } from "../terminal/progress.ts";

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // The container of every format 2 file: a header and checksummed frames. It is specified in docs/backup-format.md.
 
+import { renameDurably, writeAt } from "../transfer/files.ts";
 import { createHash } from "node:crypto";
-import { type FileHandle, open, rename, rm, stat } from "node:fs/promises";
+import { type FileHandle, open, rm, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import process from "node:process";
 import { equalBytes } from "../../src/bytes/compare.ts";
 import { concatBytes } from "../../src/bytes/concat.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
@@ -94,9 +94,7 @@ export class SegmentWriter {
   }
 
   async #write(bytes: Uint8Array): Promise<void> {
-    for (let at = 0; at < bytes.length;) {
-      at += (await this.#handle.write(bytes, at, bytes.length - at, this.bytes + at)).bytesWritten;
-    }
+    await writeAt(this.#handle, bytes, this.bytes);
     this.bytes += bytes.length;
   }
 }
@@ -190,15 +188,6 @@ export class SegmentReader {
 /** The temporary name of a file. It starts with a dot, so that copy tools can exclude it. */
 export function temporaryPath(path: string): string {
   return join(dirname(path), `.${basename(path)}.new`);
-}
-
-/** Renames a file within its directory, so that the new name survives a power loss. */
-export async function renameDurably(from: string, to: string): Promise<void> {
-  await rename(from, to);
-  // Windows cannot open a directory.
-  if (process.platform === "win32") return;
-  const handle = await open(dirname(to));
-  await handle.sync().finally(() => handle.close());
 }
 
 const MAGIC = utf8Encode("TIKVBKUP");

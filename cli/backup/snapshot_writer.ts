@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // A snapshot is written as numbered parts, and resumes after the last complete one. A final file lists them.
 
+import { chunksOf } from "../transfer/txn_write.ts";
 import { join } from "node:path";
 import type { Client, Entry, Timestamp } from "../../mod.ts";
 import { contains, keyAfter } from "../../src/bytes/key_range.ts";
@@ -112,7 +113,7 @@ export class SnapshotWriter {
     try {
       const rest = { start: this.#start, end: backup.manifest.range.end };
       for await (const page of snapshot.scan(rest, { signal }).pages()) {
-        for (const block of blocksOf(page)) await this.#append(block);
+        for (const block of chunksOf(page, BLOCK_BYTES)) await this.#append(block);
         status.show(() => {
           const { entries = 0, writer } = this.#part ?? {};
           return `snapshot: ${this.#entries + entries} entries, ${
@@ -171,16 +172,6 @@ export class SnapshotWriter {
   /** The path of the next part. */
   get #path(): string {
     return join(this.#options.backup.directory, partName(this.#ts, this.parts.length));
-  }
-}
-
-function* blocksOf(page: readonly Entry[]): Generator<readonly Entry[], void, undefined> {
-  let [start, bytes] = [0, 0];
-  for (const [at, { key, value }] of page.entries()) {
-    bytes += key.length + value.length;
-    if (bytes < BLOCK_BYTES && at < page.length - 1) continue;
-    yield page.slice(start, at + 1);
-    [start, bytes] = [at + 1, 0];
   }
 }
 

@@ -4,7 +4,7 @@
 import { type Client, connect, type ConnectOptions } from "../../mod.ts";
 import { checkDataMode } from "./data_mode.ts";
 import { Pd, v1Codec, v2Codec } from "../../src/pd/mod.ts";
-import { type CommandLine, connectOptionsOf, pdAddressesOf, rangeOf } from "../args/options.ts";
+import { type CommandLine, connectOptionsOf, keyspaceOf, pdAddressesOf, rangeOf } from "../args/options.ts";
 import type { Print } from "../terminal/output.ts";
 
 /** The part of a command that needs a client. Returns the exit code. */
@@ -65,16 +65,15 @@ export function withClient(
 /** A command that needs only PD. */
 export function withPd(command: (pd: Pd, line: CommandLine, print: Print) => Promise<void>): Run {
   return async (line, print) => {
-    const { apiVersion, keyspace, tls, addressMap, timeoutMs, connectTimeoutMs } = await connectOptionsOf(
-      line,
-    );
+    const options = await connectOptionsOf(line);
+    const { tls, addressMap, timeoutMs, connectTimeoutMs } = options;
     const pd = await Pd.connect(pdAddressesOf(line), { tls, addressMap, timeoutMs, connectTimeoutMs });
     try {
       const mode = line.values.txn === true ? "txn" : "raw";
-      const isV2 = apiVersion === 2 || keyspace !== undefined;
-      const keys = isV2
-        ? v2Codec(mode, (await pd.keyspaces.getEnabled(keyspace ?? "DEFAULT")).id)
-        : v1Codec(mode);
+      const keyspace = keyspaceOf(options);
+      const keys = keyspace === undefined
+        ? v1Codec(mode)
+        : v2Codec(mode, (await pd.keyspaces.getEnabled(keyspace)).id);
       await command(pd.with({ keys }), line, print);
       return 0;
     } finally {

@@ -11,7 +11,14 @@ import { UsageError } from "../args/arguments.ts";
 import { DataProbe, isMvccKey, QUICK, THOROUGH, TIMESTAMP_BYTES } from "./data_probe.ts";
 import { quoted, showBytes } from "../formats/encoding.ts";
 import { InputError } from "../formats/input.ts";
-import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf, textOf } from "../args/options.ts";
+import {
+  type CommandLine,
+  connectOptionsOf,
+  isApiV1,
+  numberOf,
+  pdAddressesOf,
+  textOf,
+} from "../args/options.ts";
 import { warn } from "../terminal/log.ts";
 
 /** The kind of access that a command needs. */
@@ -30,7 +37,7 @@ export type Access =
  */
 export async function checkDataMode(line: CommandLine, access: Access): Promise<void> {
   const options = await connectOptionsOf(line);
-  if ((options.apiVersion ?? 1) !== 1 || options.keyspace !== undefined) return;
+  if (!isApiV1(options)) return;
   const isDestructive = access.action === "raw-delete-range" || access.action === "raw-split";
   if (line.values["allow-mixed"] === true && !isDestructive) return;
   // An unavailable region elsewhere in the cluster must not fail a write.

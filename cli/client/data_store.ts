@@ -14,7 +14,7 @@ import {
   type Timestamp,
 } from "../../mod.ts";
 import { UsageError } from "../args/arguments.ts";
-import { type CommandLine, connectOptionsOf, textOf } from "../args/options.ts";
+import { type CommandLine, connectOptionsOf, keyspaceOf, textOf } from "../args/options.ts";
 import { commitWrites } from "../transfer/txn_write.ts";
 
 /** An entry to write; only raw data can have a TTL. */
@@ -111,8 +111,7 @@ export function timestampOf(line: CommandLine): Timestamp | undefined {
  */
 export async function supportsTtl(client: Client, line: CommandLine): Promise<boolean> {
   if (line.values.txn === true) return false;
-  const { apiVersion, keyspace } = await connectOptionsOf(line);
-  if (apiVersion === 2 || keyspace !== undefined) return true;
+  if (keyspaceOf(await connectOptionsOf(line)) !== undefined) return true;
   const probe = client.plan(Rpc.rawBatchPut, { ttls: [1n, 1n] }).toKeys(
     [Uint8Array.of(0)],
     () => ({ pairs: [] }),

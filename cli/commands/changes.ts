@@ -3,7 +3,7 @@
 
 import { type Client, type Timestamp, timestampOf } from "../../mod.ts";
 import { UsageError } from "../args/arguments.ts";
-import { encodeField, type Encodings } from "./dump.ts";
+import { encodeField, type Encodings } from "../formats/export_format.ts";
 import { parseDuration } from "../args/duration.ts";
 import { withInterrupt } from "../terminal/interrupt.ts";
 import { type CommandLine, numberOf, rangeOf, textOf } from "../args/options.ts";

@@ -4,7 +4,6 @@
 import {
   type Client,
   connect,
-  type Entry,
   type HeldHistory,
   keyAfter,
   KeyMap,
@@ -28,10 +27,10 @@ import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
 import { type CommandLine, connectOptionsOf, rangeOf, textOf } from "../args/options.ts";
 import { json, type Print } from "../terminal/output.ts";
 import { Status } from "../terminal/progress.ts";
-import { spillDirectory } from "../transfer/files.ts";
-import { commitWrites } from "../transfer/txn_write.ts";
+import { readIfExists, replaceFile, spillDirectory } from "../transfer/files.ts";
+import { chunksOf, commitWrites } from "../transfer/txn_write.ts";
 import type { ClientWork } from "../client/connect.ts";
-import { readFile, rename, rm, writeFile } from "node:fs/promises";
+import { rm, writeFile } from "node:fs/promises";
 import { hex, parseHex } from "../../src/bytes/hex.ts";
 
 /**
@@ -224,7 +223,7 @@ class Copy {
     let entries = 0;
     const rest = { start: state.next ?? range.start, end: range.end };
     for await (const page of snapshot.scan(rest, { signal }).pages()) {
-      for (const chunk of chunksOf(page)) {
+      for (const chunk of chunksOf(page, BATCH_BYTES)) {
         await commitWrites(target, chunk);
         entries += chunk.length;
         const last = chunk.at(-1);
@@ -310,20 +309,6 @@ class Copy {
   }
 }
 
-/** Parts of a page that are small enough for one transaction. */
-function* chunksOf(page: readonly Entry[]): Generator<readonly Entry[], void> {
-  let start = 0;
-  let bytes = 0;
-  for (const [index, { key, value }] of page.entries()) {
-    bytes += key.length + value.length;
-    if (bytes < BATCH_BYTES) continue;
-    yield page.slice(start, index + 1);
-    start = index + 1;
-    bytes = 0;
-  }
-  if (start < page.length) yield page.slice(start);
-}
-
 /** Passes pages through, adding them to the totals that are reported. */
 async function* withTotals(pages: Pages, sum: { entries: number; checksum: bigint }): Pages {
   for await (const page of pages) {
@@ -349,13 +334,8 @@ export interface CopyState {
 
 /** Returns undefined if the file does not exist. */
 async function readCopyState(path: string, what: string): Promise<CopyState | undefined> {
-  let text: string;
-  try {
-    text = await readFile(path, "utf8");
-  } catch (cause) {
-    if ((cause as { code?: string }).code === "ENOENT") return undefined;
-    throw cause;
-  }
+  const text = await readIfExists(path);
+  if (text === undefined) return undefined;
   let fields: Partial<Record<keyof CopyState, unknown>>;
   try {
     fields = JSON.parse(text) ?? {};
@@ -397,8 +377,7 @@ async function writeCopyState(path: string, state: CopyState): Promise<void> {
     cursor,
     doneTs: doneTs && String(doneTs),
   });
-  await writeFile(`${path}.new`, `${text}\n`, { flush: true });
-  await rename(`${path}.new`, path);
+  await replaceFile(path, `${text}\n`);
 }
 
 const BATCH_BYTES = 1 << 20;

@@ -15,7 +15,7 @@ import {
   showInLine,
   tryDecodeUtf8,
 } from "../formats/encoding.ts";
-import { limitsOf } from "./load/validation.ts";
+import { limitsOf } from "../client/limits.ts";
 import { type CommandLine, numberOf, rangeOf, textOf } from "../args/options.ts";
 import { json, type Print, table } from "../terminal/output.ts";
 import { rawOf, storeOf } from "../client/data_store.ts";

@@ -3,48 +3,19 @@
 
 import { type Client, connect, type Entry, type RangeInput, type Raw } from "../../mod.ts";
 import { UsageError } from "../args/arguments.ts";
-import { type Encoding, type NamedEncoding, showBytes, tryDecodeUtf8 } from "../formats/encoding.ts";
+import { type DumpLine, dumpLine, type Encodings } from "../formats/export_format.ts";
 import { heldScan } from "../transfer/held_scan.ts";
-import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf, rangeOf } from "../args/options.ts";
+import {
+  type CommandLine,
+  connectOptionsOf,
+  isApiV1,
+  numberOf,
+  pdAddressesOf,
+  rangeOf,
+} from "../args/options.ts";
 import { json, type Print } from "../terminal/output.ts";
 import { areMvccKeys, otherModeHint } from "../client/data_mode.ts";
 import { rawOf, storeOf, supportsTtl, timestampOf } from "../client/data_store.ts";
-
-/**
- * One line of a dump.
- *
- * A string without a backslash is literal. A hex string or one with a backslash has an encoding field. Files
- * from other programs lack these fields, as do older dumps, in which every string is `escaped`.
- */
-export interface DumpLine {
-  readonly key: string;
-  readonly value: string;
-  readonly keyEncoding?: NamedEncoding | undefined;
-  readonly valueEncoding?: NamedEncoding | undefined;
-  /** When a raw entry expires, in ISO 8601. */
-  readonly ttlExpiresAt?: string | undefined;
-}
-
-/** Formats an entry. Bytes that the requested encoding cannot represent are `escaped`. */
-export function dumpLine({ key, value }: Entry, { keys, valuesAs }: Encodings): DumpLine {
-  const [keyText, keyEncoding] = encodeField(key, keys);
-  const [valueText, valueEncoding] = encodeField(value, valuesAs);
-  return { key: keyText, value: valueText, keyEncoding, valueEncoding };
-}
-
-export type Encodings = Pick<CommandLine, "keys" | "valuesAs">;
-
-/** Encodes bytes as a string, and returns the encoding too unless the string is literal. */
-export function encodeField(
-  bytes: Uint8Array,
-  requested: Encoding,
-): [text: string, encoding?: NamedEncoding] {
-  const encoding = requested === "hex" || (requested === "utf8" && tryDecodeUtf8(bytes) !== undefined)
-    ? requested
-    : "escaped";
-  const text = showBytes(bytes, encoding);
-  return encoding === "hex" || text.includes("\\") ? [text, encoding] : [text];
-}
 
 /**
  * Prints a range, stopping if the output pipe closes. Throws if the range has only data of the other mode,
@@ -81,7 +52,7 @@ async function ttlClientOf(client: Client, line: CommandLine): Promise<Client | 
   if (line.values["no-ttl"] === true) return undefined;
   const options = await connectOptionsOf(line);
   if (!await supportsTtl(client, line)) return undefined;
-  if ((options.apiVersion ?? 1) !== 1 || options.keyspace !== undefined) return client;
+  if (!isApiV1(options)) return client;
   return await connect(pdAddressesOf(line), { ...options, apiVersion: "v1ttl", dataMode: "raw" });
 }
 

@@ -2,6 +2,7 @@
 // `tikv txn export`: writes a snapshot to a file. An interrupted export can resume, because a GC barrier
 // holds its timestamp and `FILE.info` records its progress.
 
+import { writeAt } from "../transfer/files.ts";
 import { createHash, type Hash } from "node:crypto";
 import { type FileHandle, open, rm, stat } from "node:fs/promises";
 import { resolve } from "node:path";
@@ -17,12 +18,13 @@ import {
   type ExportManifest,
   manifestPathOf,
   readExportManifest,
+  scopeOf,
   showScope,
   writeExportManifest,
 } from "../formats/export_manifest.ts";
 import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
-import { type CommandLine, connectOptionsOf, rangeOf } from "../args/options.ts";
+import { type CommandLine, rangeOf } from "../args/options.ts";
 import { hasRawData } from "../client/data_mode.ts";
 import { json, type Print } from "../terminal/output.ts";
 import { megabytes, Status } from "../terminal/progress.ts";
@@ -62,13 +64,13 @@ export async function exportTo(line: CommandLine): Promise<ClientWork> {
   return async (client, print) => {
     const ts = timestampOf(line) ?? await client.pd.timestamp();
     const range = toRange(rangeOf(line) ?? {});
-    const place = await sourceOfClient(client, line);
+    const scope = await scopeOf(client, line);
     const start: ExportManifest = {
-      ...place,
+      ...scope,
       format: form,
       range,
       ts,
-      barrier: barrierName(path, range, place),
+      barrier: barrierName(path, range, scope),
       sha256: undefined,
       entries: 0,
       checksum: 0n,
@@ -81,7 +83,7 @@ export async function exportTo(line: CommandLine): Promise<ClientWork> {
 
 async function resume(client: Client, job: ExportJob, print: Print): Promise<0> {
   const { path, info } = job;
-  const { clusterId, keyspace } = await sourceOfClient(client, job.line);
+  const { clusterId, keyspace } = await scopeOf(client, job.line);
   if (clusterId !== info.clusterId || keyspace !== info.keyspace) {
     throw new InputError(
       `Cannot resume "${path}": it was exported from ${showScope(info)}, and this is ${
@@ -200,13 +202,6 @@ function barrierName(path: string, { start, end }: KeyRange, { keyspace = "" }: 
   return `tikv-export-${hash.digest("hex").slice(0, 16)}`;
 }
 
-/** The cluster and keyspace of a client. */
-export async function sourceOfClient(client: Client, line: CommandLine): Promise<ClusterScope> {
-  const { apiVersion, keyspace } = await connectOptionsOf(line);
-  const isV2 = apiVersion === 2 || keyspace !== undefined;
-  return { clusterId: client.clusterId, keyspace: isV2 ? keyspace ?? "DEFAULT" : undefined };
-}
-
 async function sizeOf(path: string): Promise<number | undefined> {
   try {
     const found = await stat(path);
@@ -323,15 +318,7 @@ export class ExportFile {
   }
 
   async #write(bytes: Uint8Array): Promise<void> {
-    for (let at = 0; at < bytes.length;) {
-      const { bytesWritten } = await this.#handle.write(
-        bytes,
-        at,
-        bytes.length - at,
-        this.info.fileBytes + at,
-      );
-      at += bytesWritten;
-    }
+    await writeAt(this.#handle, bytes, this.info.fileBytes);
     this.#hash.update(bytes);
   }
 }

@@ -18,7 +18,7 @@ import { entriesOf, exportPathOf } from "../formats/export_format.ts";
 import { heldScan } from "../transfer/held_scan.ts";
 import { InputError, type InputSource, sourceOf } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
-import { limitsOf, sizeErrorOf } from "./load/validation.ts";
+import { limitsOf, sizeErrorOf } from "../client/limits.ts";
 import { type CommandLine, numberOf, pdAddressesOf } from "../args/options.ts";
 import { json } from "../terminal/output.ts";
 import { Progress } from "../terminal/progress.ts";

@@ -6,8 +6,7 @@ import { concatBytes } from "../../src/bytes/concat.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
 import { Writer } from "../../src/bytes/writer.ts";
 import { UsageError } from "../args/arguments.ts";
-import { dumpLine, type Encodings } from "../commands/dump.ts";
-import { parseBytes, showBytes } from "./encoding.ts";
+import { type Encoding, type NamedEncoding, parseBytes, showBytes, tryDecodeUtf8 } from "./encoding.ts";
 import { InputError, type InputSource } from "./input.ts";
 import { type CommandLine, textOf } from "../args/options.ts";
 import { json } from "../terminal/output.ts";
@@ -15,6 +14,42 @@ import { type FileRow, rowsOf } from "./rows.ts";
 
 /** JSON Lines as in a dump, CSV, or a compact format that only `txn import` reads. */
 export type ExportFormat = "json" | "csv" | "binary";
+
+/**
+ * One line of a dump.
+ *
+ * A string without a backslash is literal. A hex string or one with a backslash has an encoding field. Files
+ * from other programs lack these fields, as do older dumps, in which every string is `escaped`.
+ */
+export interface DumpLine {
+  readonly key: string;
+  readonly value: string;
+  readonly keyEncoding?: NamedEncoding | undefined;
+  readonly valueEncoding?: NamedEncoding | undefined;
+  /** When a raw entry expires, in ISO 8601. */
+  readonly ttlExpiresAt?: string | undefined;
+}
+
+/** Formats an entry. Bytes that the requested encoding cannot represent are `escaped`. */
+export function dumpLine({ key, value }: Entry, { keys, valuesAs }: Encodings): DumpLine {
+  const [keyText, keyEncoding] = encodeField(key, keys);
+  const [valueText, valueEncoding] = encodeField(value, valuesAs);
+  return { key: keyText, value: valueText, keyEncoding, valueEncoding };
+}
+
+export type Encodings = Pick<CommandLine, "keys" | "valuesAs">;
+
+/** Encodes bytes as a string, and returns the encoding too unless the string is literal. */
+export function encodeField(
+  bytes: Uint8Array,
+  requested: Encoding,
+): [text: string, encoding?: NamedEncoding] {
+  const encoding = requested === "hex" || (requested === "utf8" && tryDecodeUtf8(bytes) !== undefined)
+    ? requested
+    : "escaped";
+  const text = showBytes(bytes, encoding);
+  return encoding === "hex" || text.includes("\\") ? [text, encoding] : [text];
+}
 
 /** The FILE operand of `txn export` and `txn import`. */
 export function exportPathOf({ command, operands: [path = "-"] }: CommandLine): string {

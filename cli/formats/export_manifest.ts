@@ -2,8 +2,9 @@
 // The manifest of an export, `FILE.info`: its snapshot timestamp, checksums and resume position. The data
 // file holds only entries, so that other programs can read it.
 
-import { readFile, rename, rm, writeFile } from "node:fs/promises";
-import type { Entry, Timestamp } from "../../mod.ts";
+import { type CommandLine, connectOptionsOf, keyspaceOf } from "../args/options.ts";
+import { readIfExists, replaceFile } from "../transfer/files.ts";
+import type { Client, Entry, Timestamp } from "../../mod.ts";
 import { hex, parseHex } from "../../src/bytes/hex.ts";
 import type { KeyRange } from "../../src/bytes/key_range.ts";
 import { showTimestamp } from "../args/duration.ts";
@@ -35,6 +36,10 @@ export interface ExportManifest extends ClusterScope {
   readonly next: Uint8Array | undefined;
 }
 
+export async function scopeOf({ clusterId }: Client, line: CommandLine): Promise<ClusterScope> {
+  return { clusterId, keyspace: keyspaceOf(await connectOptionsOf(line)) };
+}
+
 /** For example `cluster 7, keyspace "shop"`. */
 export function showScope({ clusterId, keyspace }: ClusterScope): string {
   return `cluster ${clusterId}${keyspace === undefined ? "" : `, keyspace "${keyspace}"`}`;
@@ -64,27 +69,14 @@ export async function writeExportManifest(path: string, info: ExportManifest): P
     holder: barrier,
     nextHex: next === undefined ? null : hex(next),
   };
-  const target = manifestPathOf(path);
-  const made = `${target}.new`;
-  try {
-    await writeFile(made, `${JSON.stringify(fields, undefined, 2)}\n`, { flush: true });
-    await rename(made, target);
-  } catch (error) {
-    await rm(made, { force: true });
-    throw error;
-  }
+  await replaceFile(manifestPathOf(path), `${JSON.stringify(fields, undefined, 2)}\n`);
 }
 
 /** Returns undefined if there is no manifest. */
 export async function readExportManifest(path: string): Promise<ExportManifest | undefined> {
   const target = manifestPathOf(path);
-  let text: string;
-  try {
-    text = await readFile(target, "utf8");
-  } catch (cause) {
-    if ((cause as { code?: string }).code === "ENOENT") return undefined;
-    throw cause;
-  }
+  const text = await readIfExists(target);
+  if (text === undefined) return undefined;
   let fields: Partial<Record<string, unknown>> | null;
   try {
     fields = JSON.parse(text);

@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { accessSync, constants } from "node:fs";
+import { type FileHandle, open, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
+import { dirname } from "node:path";
+import process from "node:process";
 
 /** The `spillDirectory` of the CLI's change feeds: the system's temporary directory, unless it is read-only. */
 export function spillDirectory(): string | undefined {
@@ -12,4 +15,41 @@ export function spillDirectory(): string | undefined {
     // The feed works without one, and warns if a backlog would have needed it.
     return undefined;
   }
+}
+
+/** Reads a UTF-8 file; undefined if it does not exist. */
+export function readIfExists(path: string): Promise<string | undefined> {
+  return readFile(path, "utf8").catch((cause) => cause.code === "ENOENT" ? undefined : Promise.reject(cause));
+}
+
+/** Writes all bytes at a file offset, continuing after short writes. */
+export async function writeAt(handle: FileHandle, bytes: Uint8Array, offset: number): Promise<void> {
+  for (let at = 0; at < bytes.length;) {
+    at += (await handle.write(bytes, at, bytes.length - at, offset + at)).bytesWritten;
+  }
+}
+
+/** Replaces a file atomically. Only with `syncsDirectory` is the replacement sure to survive a power loss. */
+export async function replaceFile(
+  path: string,
+  content: string | Uint8Array,
+  { temporary = `${path}.new`, syncsDirectory = false }: { temporary?: string; syncsDirectory?: boolean } =
+    {},
+): Promise<void> {
+  try {
+    await writeFile(temporary, content, { flush: true });
+    await (syncsDirectory ? renameDurably : rename)(temporary, path);
+  } catch (error) {
+    await rm(temporary, { force: true });
+    throw error;
+  }
+}
+
+/** Renames a file within its directory, so that the new name survives a power loss. */
+export async function renameDurably(from: string, to: string): Promise<void> {
+  await rename(from, to);
+  // Windows cannot open a directory.
+  if (process.platform === "win32") return;
+  const handle = await open(dirname(to));
+  await handle.sync().finally(() => handle.close());
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Client } from "../../mod.ts";
+import type { Client, Entry } from "../../mod.ts";
 import { putEmpty } from "../../src/txn/transaction/view.ts";
 
 /** A put, or a delete if the value is undefined. */
@@ -41,6 +41,17 @@ export async function* commitPages(
     const failed = results.find((end) => end.status === "rejected");
     if (failed !== undefined) throw failed.reason;
     yield chunks.reduce((sum, chunk) => sum + chunk.length, 0);
+  }
+}
+
+/** Splits a page into chunks that each end with the entry that reaches `maxBytes`. */
+export function* chunksOf(page: readonly Entry[], maxBytes: number): Generator<readonly Entry[], void> {
+  let [start, bytes] = [0, 0];
+  for (const [at, { key, value }] of page.entries()) {
+    bytes += key.length + value.length;
+    if (bytes < maxBytes && at < page.length - 1) continue;
+    yield page.slice(start, at + 1);
+    [start, bytes] = [at + 1, 0];
   }
 }
 

@@ -19,6 +19,7 @@ import { printable, quoted, showBytes } from "../../formats/encoding.ts";
 import {
   type CommandLine,
   connectOptionsOf,
+  isApiV1,
   type LineConnectOptions,
   pdAddressesOf,
 } from "../../args/options.ts";
@@ -167,7 +168,7 @@ class Diagnosis {
   }
 
   async #checkDataMode(seeds: readonly string[]): Promise<void> {
-    if ((this.#options.apiVersion ?? 1) !== 1 || this.#options.keyspace !== undefined) return;
+    if (!isApiV1(this.#options)) return;
     const client = await connect([...seeds], { ...this.#options, dataMode: "raw" });
     try {
       const [probe, sample] = [new DataProbe(client), { ...THOROUGH, start: undefined }];

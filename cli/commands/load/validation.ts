@@ -1,13 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { maxValueLength } from "../../../src/plan/entry_size.ts";
-import { maxKeyLength } from "../../../src/plan/key_size.ts";
-import { resolveSettings } from "../../../src/config/settings.ts";
+import { sizeErrorOf, type SizeLimits } from "../../client/limits.ts";
 import { isHazardousKey, valueHazardOf } from "../../client/data_mode.ts";
 import { showInLine } from "../../formats/encoding.ts";
 import type { EscapeDetector, RowMapper } from "./row_mapper.ts";
 import { InputError, type TextPosition } from "../../formats/input.ts";
-import { type CommandLine, connectOptionsOf } from "../../args/options.ts";
+import type { CommandLine } from "../../args/options.ts";
 import { table } from "../../terminal/output.ts";
 import type { FileRow } from "../../formats/rows.ts";
 
@@ -15,46 +13,8 @@ import type { FileRow } from "../../formats/rows.ts";
 const MAX_TRACKED_KEYS = 5_000_000;
 /** Fewer for a dump, where a duplicate is only a warning. */
 const MAX_TRACKED_DUMP_KEYS = 100_000;
-/** An upper bound on what IDs, epochs and a keyspace prefix add to the smallest Raft entry. */
-const HEADER_MARGIN_BYTES = 64;
 const SHOWN_ROWS = 5;
 const SHOWN_CHARACTERS = 60;
-/** These write transactional data without `--txn`. */
-const TXN_COMMANDS: ReadonlySet<string> = new Set(["txn import", "restore"]);
-
-export interface SizeLimits {
-  readonly keyBytes: number;
-  /** The limit on a key plus its value. */
-  readonly entryBytes: number;
-  /** The longest value that fits into a store's Raft entry with a key of this length. */
-  valueBytes(keyBytes: number): number;
-}
-
-/** The size limits of a client with these options. */
-export async function limitsOf(line: CommandLine): Promise<SizeLimits> {
-  const settings = resolveSettings(await connectOptionsOf(line));
-  const mode = line.values.txn === true || TXN_COMMANDS.has(line.command) ? "txn" : "raw";
-  const { apiVersion, maxEntryBytes } = settings;
-  const format = mode === "txn" ? mode : apiVersion;
-  // Only `load` keeps a safety margin: an export must stay importable.
-  const marginBytes = line.command === "load" ? HEADER_MARGIN_BYTES : 0;
-  return {
-    keyBytes: maxKeyLength(settings, mode),
-    entryBytes: maxEntryBytes,
-    valueBytes: (keyBytes) => maxValueLength(keyBytes, { format, maxEntryBytes }) - marginBytes,
-  };
-}
-
-/** Returns the size limit that an entry exceeds as a message, or undefined. */
-export function sizeErrorOf(
-  [key, value]: readonly [key: Uint8Array, value: Uint8Array],
-  { keyBytes, entryBytes, valueBytes }: SizeLimits,
-): string | undefined {
-  if (key.length > keyBytes) return `the key has ${key.length} bytes, expected at most ${keyBytes}`;
-  const size = key.length + value.length;
-  const limit = size > entryBytes ? entryBytes : key.length + valueBytes(key.length);
-  return size <= limit ? undefined : `the key and its value have ${size} bytes, expected at most ${limit}`;
-}
 
 /** Validates rows before they are written. It retains none of them. */
 export class RowValidator {

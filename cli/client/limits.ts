@@ -1,0 +1,45 @@
+// SPDX-License-Identifier: Apache-2.0
+
+import { maxValueLength } from "../../src/plan/entry_size.ts";
+import { maxKeyLength } from "../../src/plan/key_size.ts";
+import { resolveSettings } from "../../src/config/settings.ts";
+import { type CommandLine, connectOptionsOf } from "../args/options.ts";
+
+export interface SizeLimits {
+  readonly keyBytes: number;
+  /** The limit on a key plus its value. */
+  readonly entryBytes: number;
+  /** The longest value that fits into a store's Raft entry with a key of this length. */
+  valueBytes(keyBytes: number): number;
+}
+
+/** The size limits of a client with these options. */
+export async function limitsOf(line: CommandLine): Promise<SizeLimits> {
+  const settings = resolveSettings(await connectOptionsOf(line));
+  const mode = line.values.txn === true || TXN_COMMANDS.has(line.command) ? "txn" : "raw";
+  const { apiVersion, maxEntryBytes } = settings;
+  const format = mode === "txn" ? mode : apiVersion;
+  // Only `load` keeps a safety margin: an export must stay importable.
+  const marginBytes = line.command === "load" ? HEADER_MARGIN_BYTES : 0;
+  return {
+    keyBytes: maxKeyLength(settings, mode),
+    entryBytes: maxEntryBytes,
+    valueBytes: (keyBytes) => maxValueLength(keyBytes, { format, maxEntryBytes }) - marginBytes,
+  };
+}
+
+/** Returns the size limit that an entry exceeds as a message, or undefined. */
+export function sizeErrorOf(
+  [key, value]: readonly [key: Uint8Array, value: Uint8Array],
+  { keyBytes, entryBytes, valueBytes }: SizeLimits,
+): string | undefined {
+  if (key.length > keyBytes) return `the key has ${key.length} bytes, expected at most ${keyBytes}`;
+  const size = key.length + value.length;
+  const limit = size > entryBytes ? entryBytes : key.length + valueBytes(key.length);
+  return size <= limit ? undefined : `the key and its value have ${size} bytes, expected at most ${limit}`;
+}
+
+/** An upper bound on what IDs, epochs and a keyspace prefix add to the smallest Raft entry. */
+const HEADER_MARGIN_BYTES = 64;
+/** These write transactional data without `--txn`. */
+const TXN_COMMANDS: ReadonlySet<string> = new Set(["txn import", "restore"]);
