@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// clean keeps what goes over the wire: options of other generators, file options and sources are dropped.
+// clean keeps only the wire format: it drops custom options, file options and source info.
 func clean(file *descriptorpb.FileDescriptorProto) {
 	file.Options = nil
 	file.SourceCodeInfo = nil
@@ -50,7 +50,7 @@ func cleanEnum(enum *descriptorpb.EnumDescriptorProto) {
 	}
 }
 
-// known removes custom options; options that say nothing more become nil.
+// known removes custom options, and returns nil if no option is left.
 func known[T interface {
 	comparable
 	pb.Message

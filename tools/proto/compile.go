@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// compile writes the descriptors of every file below dir, dependencies before their users.
+// compile writes the descriptors of every file below dir, in topological order.
 func compile(dir string, out io.Writer) error {
 	names, err := protoFiles(dir)
 	if err != nil {

@@ -39,7 +39,7 @@ import (
 
 const module = "github.com/pingcap/kvproto"
 
-// roots are the files a client needs; what they import follows.
+// roots are the files a client needs; their imports are included transitively.
 var roots = []string{
 	"cdcpb.proto",
 	"coprocessor.proto",
@@ -58,7 +58,7 @@ var roots = []string{
 // codeGenOnly are imports that carry options for other generators and no message.
 var codeGenOnly = []string{"gogoproto/gogo.proto", "rustproto.proto"}
 
-// topLevel finds the lines that get an empty line before them; the printer sets none.
+// topLevel matches the declarations that need a preceding blank line, which the printer omits.
 var topLevel = regexp.MustCompile(`(?m)^((?:package|message|enum|service) )`)
 
 const header = `// SPDX-License-Identifier: Apache-2.0

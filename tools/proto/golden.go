@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// golden is what a test compares the generated TypeScript with. A member is one line of words, so that a
-// difference reads as a difference of the definition:
+// golden is the reference that a test compares the generated TypeScript with. Each member is one string, so
+// that a mismatch is readable:
 //
 //	file     "metapb", "proto3", "encryptionpb.proto" …           package, syntax, imports
 //	message  "2 region_epoch singular message metapb.RegionEpoch"  number name cardinality type [extras]
@@ -119,7 +119,7 @@ func typeWords(field *descriptorpb.FieldDescriptorProto) string {
 	return kind + " " + strings.TrimPrefix(field.GetTypeName(), ".")
 }
 
-// isPacked follows proto3: repeated numbers are packed unless an option says otherwise.
+// isPacked follows proto3: repeated numbers are packed unless an option overrides it.
 func isPacked(field *descriptorpb.FieldDescriptorProto) bool {
 	if field.GetLabel() != descriptorpb.FieldDescriptorProto_LABEL_REPEATED {
 		return false

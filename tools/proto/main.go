@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command proto moves the TiKV definitions from the pinned Go module into this repository.
+// Command proto extracts the TiKV definitions from the pinned Go module into this repository.
 //
 //	proto extract OUT_DIR    writes OUT_DIR/*.proto, OUT_DIR/descriptors.json and OUT_DIR/PIN
 //	proto compile PROTO_DIR  compiles every .proto file below PROTO_DIR; a FileDescriptorSet on stdout

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// trimmed are messages that a client must not send or never gets, with the fields of their types. TiKV's
-// handler of a feed does not survive NotifyTxnStatus; Admin is never sent, and would bring half of raft along.
+// trimmed are messages that a client must not send or never receives; fields of these types go too.
+// NotifyTxnStatus crashes TiKV's CDC service. Admin is never sent, and would pull in raft_cmdpb.
 var trimmed = []string{
 	".cdcpb.ChangeDataRequest.NotifyTxnStatus",
 	".cdcpb.Event.Admin",
