@@ -10,7 +10,7 @@ import { EMPTY } from "../src/bytes/concat.ts";
 import { KeyMap } from "../src/bytes/key_map.ts";
 import { ROOT_CODING } from "../src/codec/coding.ts";
 import { checkScanOptions } from "../src/plan/scan_options.ts";
-import type { Session } from "../src/plan/session.ts";
+import type { Session } from "../src/plan/dispatch.ts";
 import type { Region } from "../src/region/cache/region.ts";
 import { type RegionRequest, RegionSender } from "../src/region/send.ts";
 import * as COMMANDS from "../src/rpc/commands/descriptors.ts";

@@ -20,7 +20,7 @@ import { sendToKey } from "../plan/dispatch.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import { hasLock } from "../txn/snapshot/snapshot_checksum.ts";
 import type { TxnLayers } from "./txn_layers.ts";
-import { admittedSession } from "../plan/session.ts";
+import { admittedSession } from "../observe/lifecycle.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 
 export interface FlashbackRegions {

@@ -10,7 +10,7 @@ import { checkCallOptions } from "../config/checks.ts";
 import { sendToKey } from "../plan/dispatch.ts";
 import { assertKeySize } from "../plan/key_size.ts";
 import { serverError } from "../plan/server_error.ts";
-import { runOperation } from "../plan/session.ts";
+import { runOperation } from "../observe/lifecycle.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import type { TxnSession } from "../txn/session.ts";

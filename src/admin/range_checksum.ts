@@ -4,7 +4,7 @@
 import { withJson } from "../bytes/json_form.ts";
 import { type RangeInput, toRange } from "../bytes/key_range.ts";
 import * as schema from "../config/schema.ts";
-import { runOperation, startOfLongCall } from "../plan/session.ts";
+import { runOperation, startOfLongCall } from "../observe/lifecycle.ts";
 import { SnapshotContext } from "../txn/snapshot/snapshot_context.ts";
 import { computeChecksum } from "../txn/snapshot/snapshot_checksum.ts";
 import { checkReadTs, transactionReads } from "../txn/snapshot/snapshot_options.ts";

@@ -12,7 +12,7 @@ import { TikvError, TimeoutError, UnfinishedFlashbackError } from "../errors.ts"
 import * as schema from "../config/schema.ts";
 import { decodeCursor, encodeCursor } from "../plan/cursor.ts";
 import { runSubranges } from "../plan/range_task.ts";
-import { runOperation, startOfLongCall } from "../plan/session.ts";
+import { runOperation, startOfLongCall } from "../observe/lifecycle.ts";
 import { isRegionError } from "../region/failure/region_error.ts";
 import type { Hold, HoldRequest } from "./gc/barriers.ts";
 import { forceResolveRange } from "../txn/locks/lock_scan.ts";

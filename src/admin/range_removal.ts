@@ -11,7 +11,7 @@ import type { PlanStore, StoreTargets } from "../plan/plan.ts";
 import { runSubranges } from "../plan/range_task.ts";
 import { runShards } from "../plan/run.ts";
 import { serverError } from "../plan/server_error.ts";
-import { runOperation, startOfLongCall } from "../plan/session.ts";
+import { runOperation, startOfLongCall } from "../observe/lifecycle.ts";
 import { textErrorOf } from "../region/failure/reply_error.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import type { CallOptions } from "../types.ts";

@@ -10,7 +10,7 @@ import * as schema from "../config/schema.ts";
 import type { PdOperator } from "../pd/metadata/meta.ts";
 import { pdStep } from "../pd/pd_step.ts";
 import { runSubranges } from "../plan/range_task.ts";
-import { admittedSession, runOperation, startOfLongCall } from "../plan/session.ts";
+import { admittedSession, runOperation, startOfLongCall } from "../observe/lifecycle.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 import type { CallOptions, Entry, RegionId } from "../types.ts";
 import { waitForScatter } from "./region_splitter.ts";

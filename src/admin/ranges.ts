@@ -10,7 +10,7 @@ import {
   destroyRange,
   type DestroyRangeOptions,
 } from "./range_removal.ts";
-import type { Session } from "../plan/session.ts";
+import type { Session } from "../plan/dispatch.ts";
 import type { CallOptions } from "../types.ts";
 import type { Pd } from "../pd/client.ts";
 import type { StoreTargets } from "../plan/plan.ts";

@@ -46,7 +46,7 @@ export interface TxnLayers extends TxnCoreLayers {
 
 /** Creates the shared components. `routing` must use transactional key encoding. */
 export function createTxnLayers(
-  { settings, pd, routing, stores, targets, closing, running, turnstile, onUse }: {
+  { settings, pd, routing, stores, targets, closing, running, limiter, onUse }: {
     readonly settings: Settings;
     readonly pd: PdService;
     readonly routing: Routing & { readonly regions: RegionCache };
@@ -54,7 +54,7 @@ export function createTxnLayers(
     readonly targets: StoreTargets;
     readonly closing: AbortSignal;
     readonly running: InFlightCalls;
-    readonly turnstile: BurstLimiter;
+    readonly limiter: BurstLimiter;
     readonly onUse: () => void;
   },
 ): TxnCoreLayers {
@@ -85,7 +85,7 @@ export function createTxnLayers(
       settings,
       closing,
       running,
-      turnstile,
+      limiter,
       onUse,
       oracle: clock,
       background,

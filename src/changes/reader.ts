@@ -5,7 +5,7 @@ import { Deadline } from "../async/time/deadline.ts";
 import type { Permit } from "../async/sync/semaphore.ts";
 import { intersect, type KeyRange } from "../bytes/key_range.ts";
 import { SnapshotTooOldError, TikvError } from "../errors.ts";
-import { anySignal } from "../plan/session.ts";
+import { anySignal } from "../observe/lifecycle.ts";
 import { type CallOptions, MAX_TS, type Timestamp } from "../types.ts";
 import type { HeldHistory, HoldHistoryOptions } from "../admin/gc/history.ts";
 import type { SafePointQuery } from "../admin/gc/safe_point_query.ts";

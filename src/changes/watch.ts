@@ -15,7 +15,7 @@ import type { Codec } from "../codec/codec.ts";
 import { type ByteKeys, type ByteValues, ROOT_CODING, subCoding, type ValueOut } from "../codec/coding.ts";
 import { TikvError } from "../errors.ts";
 import { checkMethods, checkNames, checkSignal, namesOf } from "../config/checks.ts";
-import { anySignal } from "../plan/session.ts";
+import { anySignal } from "../observe/lifecycle.ts";
 import type { Timestamp } from "../types.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
 import type { ReadKind } from "./feed_hub.ts";

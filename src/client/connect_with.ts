@@ -8,7 +8,7 @@ import { nameOf } from "../bytes/utf8.ts";
 import { checkSignal } from "../config/checks.ts";
 import type { ClientOptions } from "../config/client_options.ts";
 import type { Settings } from "../config/settings.ts";
-import { spanFor } from "../plan/session.ts";
+import { spanFor } from "../observe/lifecycle.ts";
 import { checkTransport } from "../rpc/http2/settings_transport.ts";
 import type { TransportMaker } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";

@@ -8,7 +8,7 @@ import type { ClientLayers } from "./layers.ts";
 import { checkHealth, type Health, isServing } from "./health.ts";
 import type { Pd } from "../pd/client.ts";
 import { createPlan, type PlanStart } from "../plan/plan.ts";
-import type { Session } from "../plan/session.ts";
+import type { Session } from "../plan/dispatch.ts";
 import type { Raw } from "../raw/api.ts";
 import { createRaw } from "../raw/raw.ts";
 import type { Command } from "../rpc/commands/table.ts";

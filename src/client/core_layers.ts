@@ -16,10 +16,9 @@ import { parsePdAddresses } from "../pd/connection/address.ts";
 import { openPdCore, type PdCore } from "../pd/service.ts";
 import { runnerOf } from "../pd/runner.ts";
 import { PdService } from "../pd/pd_service.ts";
-import type { RequestSender, Routing } from "../plan/dispatch.ts";
+import type { RequestSender, Routing, Session } from "../plan/dispatch.ts";
 import type { StoreTargets } from "../plan/plan.ts";
 import { namedSender } from "../plan/resource_group.ts";
-import type { Session } from "../plan/session.ts";
 import { createStoreTargets } from "../plan/store_targets.ts";
 import { RegionCache } from "../region/cache/regions.ts";
 import { startRefresh } from "../region/cache/refresher.ts";
@@ -247,8 +246,8 @@ function layersOf(
   const { client, stores, targets: storeTargets } = ofStores;
 
   const closing = new AbortController();
-  const turnstile = new BurstLimiter(settings.environment.clock);
-  const common = { settings, closing: closing.signal, running, turnstile };
+  const limiter = new BurstLimiter(settings.environment.clock);
+  const common = { settings, closing: closing.signal, running, limiter };
 
   let isCold = prefetches;
   const use = (mode: DataMode): void => {

@@ -7,7 +7,7 @@ import type { ClientLayers } from "./layers.ts";
 import { TikvError } from "../errors.ts";
 import { checkCallOptions } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
-import { runOperation } from "../plan/session.ts";
+import { runOperation } from "../observe/lifecycle.ts";
 import { shardRange } from "../plan/shard.ts";
 import type { Liveness } from "../rpc/store/probe.ts";
 import type { CallOptions, StoreId } from "../types.ts";

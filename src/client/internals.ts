@@ -2,7 +2,7 @@
 // Non-public client features for the layers above it (expiry, KV, adapters).
 
 import { type Environment, systemEnvironment } from "../async/time/clock.ts";
-import { admittedSession } from "../plan/session.ts";
+import { admittedSession } from "../observe/lifecycle.ts";
 import type { FeedStart } from "../changes/reader.ts";
 import { Transactions } from "../txn/transactions.ts";
 import type { WriteQueueClient } from "../txn/write_queue.ts";

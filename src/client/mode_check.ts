@@ -3,7 +3,8 @@
 
 import type { Operation } from "../async/operation/operation.ts";
 import { TikvError } from "../errors.ts";
-import { admittedSession, type Session } from "../plan/session.ts";
+import { admittedSession } from "../observe/lifecycle.ts";
+import type { Session } from "../plan/dispatch.ts";
 import { createRaw } from "../raw/raw.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 import type { DataMode, ModeGuard } from "./mode_guard.ts";

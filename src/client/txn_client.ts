@@ -3,7 +3,7 @@
 import type { Operation } from "../async/operation/operation.ts";
 import { CALL_NAMES, checkNames } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
-import { narrowDefaults } from "../plan/session.ts";
+import { narrowDefaults } from "../observe/lifecycle.ts";
 import { openSnapshot, type Snapshot } from "../txn/snapshot/snapshot.ts";
 import type { SnapshotOptions } from "../txn/snapshot/snapshot_options.ts";
 import type { Transaction } from "../txn/transaction/api.ts";

@@ -8,7 +8,7 @@ import type { Codec } from "../codec/codec.ts";
 import { type ByteKeys, ROOT_CODING, subCoding } from "../codec/coding.ts";
 import { checkMethods } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
-import { anySignal } from "../plan/session.ts";
+import { anySignal } from "../observe/lifecycle.ts";
 import { POSITION_OPTION } from "./layout.ts";
 import { followLog, readLog, type StoredLog, trimLog } from "./reader.ts";
 import type {

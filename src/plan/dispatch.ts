@@ -4,6 +4,7 @@
 
 import type { Operation } from "../async/operation/operation.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
+import type { CallEnvironment } from "../observe/lifecycle.ts";
 import type { Region } from "../region/cache/region.ts";
 import { type RegionRequest, type RequestOptions, STALE } from "../region/send.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
@@ -32,6 +33,12 @@ export interface Routing {
   readonly sender: RequestSender;
   /** Maximum concurrent requests of one operation. */
   readonly concurrency: number;
+}
+
+/** The client state for the calls of one data mode. */
+export interface Session extends CallEnvironment {
+  readonly routing: Routing;
+  readonly closing: AbortSignal;
 }
 
 /** Sends a request to the region that contains the key. */

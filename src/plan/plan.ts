@@ -19,7 +19,8 @@ import type { CallOptions } from "../types.ts";
 import { collect, type Merge } from "./merge.ts";
 import { runShards } from "./run.ts";
 import { serverError } from "./server_error.ts";
-import { runOperation, type Session } from "./session.ts";
+import { runOperation } from "../observe/lifecycle.ts";
+import type { Session } from "./dispatch.ts";
 import { batchByCount, shardItems, shardRange } from "./shard.ts";
 
 /** A plan that has a request but no target yet. */

@@ -18,7 +18,8 @@ import * as schema from "../config/schema.ts";
 import type { CallOptions } from "../types.ts";
 import { decodeCursor, encodeCursor } from "./cursor.ts";
 import { runSubranges } from "./range_task.ts";
-import { runOperation, type Session, startOfLongCall } from "./session.ts";
+import { runOperation, startOfLongCall } from "../observe/lifecycle.ts";
+import type { Session } from "./dispatch.ts";
 
 /** The work done by a task, for {@linkcode RangeTask.count}. */
 export interface RangeStats {

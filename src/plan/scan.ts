@@ -1,28 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { CallTimes } from "../async/operation/call_times.ts";
 import { prefetch } from "../async/prefetch.ts";
 import type { Operation } from "../async/operation/operation.ts";
-import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { compareEnds, intersect, isEmptyRange, keyAfter, type KeyRange } from "../bytes/key_range.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import { YOUNG } from "../bytes/young_array.ts";
 import { TikvError } from "../errors.ts";
-import { emitCall } from "../observe/call_events.ts";
-import { noObserver } from "../observe/events.ts";
 import type { Region } from "../region/cache/region.ts";
 import { STALE } from "../region/send.ts";
 import type { Settings } from "../config/settings.ts";
 import type { Entry } from "../types.ts";
-import {
-  anySignal,
-  type InSpan,
-  type OperationStart,
-  type Session,
-  spanFor,
-  startOperation,
-} from "./session.ts";
+import { anySignal, type OperationStart, PublicCall } from "../observe/lifecycle.ts";
+import type { Session } from "./dispatch.ts";
 import type { ScanRequest } from "./scan_request.ts";
 import type { PageTiming } from "./scan_result.ts";
 import type { RegionSource } from "./shard.ts";
@@ -49,13 +39,13 @@ export interface PageCalls {
   readonly pageBytes: number;
   /** Cancels the scan, including the request in flight. */
   readonly signal: AbortSignal | undefined;
-  readonly startOperation: (signal: AbortSignal | undefined) => Operation;
-  readonly inSpan?: InSpan | undefined;
-  readonly running?: InFlightCalls | undefined;
-  readonly onPage?: ((operation: Operation, error: unknown) => void) | undefined;
+  /** Returns the call for the next page, which must honor the signal. */
+  readonly nextCall: (signal: AbortSignal | undefined) => PageCall;
   /** @default {"ahead"} */
   readonly timing?: PageTiming | undefined;
 }
+
+type PageCall = Pick<PublicCall, keyof PublicCall>;
 
 /** Sends one request. Fewer entries than `limit` means that the range is exhausted. */
 export type LoadPage<E> = (
@@ -72,23 +62,14 @@ export function pageCallsOf(
   timing?: PageTiming,
 ): PageCalls {
   const { timeoutMs } = options ?? {};
-  const { running, settings: { observe, slowCallMs, scanPageBytes } } = session;
   return {
     ...YOUNG,
     regions: session.routing.regions,
-    pageBytes: scanPageBytes,
+    pageBytes: session.settings.scanPageBytes,
     timing,
     signal: anySignal(defaults.signal, options?.signal),
-    inSpan: spanFor(session, name),
-    running,
-    startOperation: (signal) => {
-      const timed = slowCallMs === Infinity ? session : { ...session, times: new CallTimes(session.times) };
-      const start = { name, options: { timeoutMs }, defaults: { ...defaults, signal } };
-      return startOperation(timed, start);
-    },
-    onPage: observe === noObserver
-      ? undefined
-      : (operation, error) => emitCall(session.settings, operation, error),
+    nextCall: (signal) =>
+      new PublicCall(session, { name, options: { timeoutMs }, defaults: { ...defaults, signal } }),
   };
 }
 
@@ -98,8 +79,21 @@ export function pageCallsWithin({ routing, settings }: Session, operation: Opera
     regions: routing.regions,
     pageBytes: settings.scanPageBytes,
     signal: undefined,
-    startOperation: () => operation,
+    nextCall: () => stepOf(operation),
     timing: "on-demand",
+  };
+}
+
+/** A page that is a step of an enclosing call, which does the tracking, tracing and events. */
+export function stepOf(operation: Operation): PageCall {
+  const skip = (): undefined => {};
+  return {
+    enter: skip,
+    begin: () => operation,
+    span: skip,
+    fail: (error) => operation.fail(error),
+    leave: skip,
+    emit: skip,
   };
 }
 
@@ -174,29 +168,30 @@ class PageReader<E extends PageEntry> implements Pages<E> {
   }
 
   async #next(): Promise<IteratorResult<readonly E[], void>> {
-    const { inSpan, onPage, running, signal, startOperation } = this.#calls;
+    const { signal, nextCall } = this.#calls;
     while (this.#rest !== undefined && !isEmptyRange(this.#rest) && !this.#isClosed) {
       const rest = this.#rest;
       this.#rest = undefined;
-      const operation = startOperation(signal);
-      const read = (): Promise<readonly E[]> => this.#read(rest, operation);
-      let entries: readonly E[];
+      const call = nextCall(signal);
+      let isClosedEarly = false;
+      this.#isReading = true;
       try {
-        running?.enter();
-        this.#isReading = true;
-        try {
-          entries = await (inSpan === undefined ? read() : inSpan(read));
-        } finally {
-          this.#isReading = false;
-          running?.leave();
-        }
+        // Begin first, so that a rejected page has its operation in the error context.
+        const operation = call.begin();
+        call.enter();
+        const inSpan = call.span();
+        const read = (): Promise<readonly E[]> => this.#read(rest, operation);
+        const entries = await (inSpan === undefined ? read() : inSpan(read));
+        if (entries.length > 0) return { done: false, value: entries };
       } catch (error) {
-        // The consumer exited early, which is not a failure.
-        if (error !== CLOSED_EARLY) onPage?.(operation, error);
-        throw operation.fail(error);
+        isClosedEarly = error === CLOSED_EARLY;
+        throw call.fail(error);
+      } finally {
+        this.#isReading = false;
+        call.leave();
+        // A prefetch that the consumer canceled is not a failed call.
+        if (!isClosedEarly) call.emit();
       }
-      onPage?.(operation, undefined);
-      if (entries.length > 0) return { done: false, value: entries };
     }
     return { done: true, value: undefined };
   }

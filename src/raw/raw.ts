@@ -19,7 +19,7 @@ import {
 import { type Changed, type CountOf, countUp, stepOf } from "../codec/counter.ts";
 import { isVersioned } from "../codec/schema_codec.ts";
 import { checkCallOptions, checkNames, namesOf } from "../config/checks.ts";
-import type { Session } from "../plan/session.ts";
+import type { Session } from "../plan/dispatch.ts";
 import type { CallOptions } from "../types.ts";
 import type { AtomicRaw, CoprocessorReply, CoprocessorRequest, Raw, Swap, SwapResult } from "./api.ts";
 import { ViewEncoder } from "./encode.ts";

@@ -12,7 +12,7 @@ import {
 } from "../codec/coding.ts";
 import { TikvError } from "../errors.ts";
 import { checkCallOptions } from "../config/checks.ts";
-import { anySignal, runCompound } from "../plan/session.ts";
+import { anySignal, runCompound } from "../observe/lifecycle.ts";
 import { TypedReader } from "../plan/typed_reader.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import type { PrefixIn, PutEntry, RawView } from "./api.ts";

@@ -3,7 +3,7 @@
 import type { Background } from "../async/operation/background.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import type { StoreTargets } from "../plan/plan.ts";
-import type { Session } from "../plan/session.ts";
+import type { Session } from "../plan/dispatch.ts";
 import type { Timestamp } from "../types.ts";
 import type { KeyQueue } from "./contention/key_queue.ts";
 import type { Latches } from "./latches.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Operation } from "../async/operation/operation.ts";
-import { admittedSession, runOperation } from "../plan/session.ts";
+import { admittedSession, runOperation } from "../observe/lifecycle.ts";
 import { Instant } from "../async/instant.ts";
 import { YOUNG } from "../bytes/young_array.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";

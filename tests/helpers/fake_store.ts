@@ -5,7 +5,7 @@ import { compareBytes } from "../../src/bytes/compare.ts";
 import { KeyMap } from "../../src/bytes/key_map.ts";
 import { contains } from "../../src/bytes/key_range.ts";
 import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
-import type { Session } from "../../src/plan/session.ts";
+import type { Session } from "../../src/plan/dispatch.ts";
 import type { Raw } from "../../src/raw/api.ts";
 import { createRaw } from "../../src/raw/raw.ts";
 import type { BodyOf } from "../../src/rpc/commands/table.ts";

@@ -11,7 +11,7 @@ import { assertNotBehind, type GcSteps, type PdGcBarrier, type PdGcState } from 
 import type { PdOperationCall } from "../../pd/connection/link.ts";
 import { pdStep } from "../../pd/pd_step.ts";
 import { runSubranges } from "../../plan/range_task.ts";
-import { runOperation, startOfLongCall } from "../../plan/session.ts";
+import { runOperation, startOfLongCall } from "../../observe/lifecycle.ts";
 import { type CallOptions, physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";
 import type { LockClock } from "../../txn/locks/lock_clock.ts";
 import type { TxnSession } from "../../txn/session.ts";

@@ -5,7 +5,7 @@ import { SnapshotTooOldError, TikvError } from "../../errors.ts";
 import { checkCallOptions } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import { checkBarrierName, checkGcTs } from "../../pd/api/gc.ts";
-import { admittedSession, runOperation } from "../../plan/session.ts";
+import { admittedSession, runOperation } from "../../observe/lifecycle.ts";
 import { type CallOptions, MAX_TS, type Timestamp } from "../../types.ts";
 import type { LockClock } from "../../txn/locks/lock_clock.ts";
 import type { TxnSession } from "../../txn/session.ts";

@@ -10,7 +10,7 @@ import { isEmptyRange, type KeyRange, type RangeInput, toRange } from "../../byt
 import { type KeyInput, nameOf } from "../../bytes/utf8.ts";
 import { checkCallOptions } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
-import { runOperation } from "../../plan/session.ts";
+import { runOperation } from "../../observe/lifecycle.ts";
 import { type CallOptions, MAX_TS, type Timestamp } from "../../types.ts";
 import { scanWholeKeys } from "./lock_scan.ts";
 import { toWriteOutcome } from "./txn_status.ts";

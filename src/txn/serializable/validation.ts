@@ -17,6 +17,7 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { compareBytes, countBefore, equalBytes } from "../../bytes/compare.ts";
 import { contains, type KeyRange } from "../../bytes/key_range.ts";
 import { kindOf } from "../../errors.ts";
+import { pageCallsWithin } from "../../plan/scan.ts";
 import { runShards } from "../../plan/run.ts";
 import { SCAN_OPTIONS } from "../../plan/scan_options.ts";
 import { shardRange } from "../../plan/shard.ts";
@@ -134,7 +135,6 @@ class Validator {
   ): Promise<undefined> {
     // One extra row detects a phantom in the same request.
     const limit = rows.length + (except?.size ?? 0) + 1;
-    const { routing, settings } = this.#validation.txn.session;
     const scan = {
       ...SCAN_OPTIONS.read("the validation", {}),
       name: operation.name,
@@ -143,13 +143,7 @@ class Validator {
       batchSize: limit,
       isKeysOnly,
     };
-    const pages = this.#source.scanPages(scan, {
-      regions: routing.regions,
-      pageBytes: settings.scanPageBytes,
-      signal: undefined,
-      timing: "on-demand",
-      startOperation: () => operation,
-    });
+    const pages = this.#source.scanPages(scan, pageCallsWithin(this.#validation.txn.session, operation));
     const conflict = (key: Uint8Array, change: "inserted" | "updated" | "deleted"): Error =>
       readConflictError(this.#validation.txn, { key, range: scanned, change });
     let at = 0;

@@ -20,7 +20,7 @@ import {
 import type { Operation } from "../../async/operation/operation.ts";
 import { CALL_NAMES, checkCallOptions, checkNames } from "../../config/checks.ts";
 import type { ScanResult } from "../../plan/scan_result.ts";
-import { admittedSession, narrowDefaults, runOperation } from "../../plan/session.ts";
+import { admittedSession, narrowDefaults, runOperation } from "../../observe/lifecycle.ts";
 import {
   type ByteSource,
   type ReadNames,

@@ -9,7 +9,7 @@ import { Writer } from "../../bytes/writer.ts";
 import { TikvError } from "../../errors.ts";
 import { runByRegion, runSubranges } from "../../plan/range_task.ts";
 import { requestBounds } from "../../plan/scan.ts";
-import type { Session } from "../../plan/session.ts";
+import type { Session } from "../../plan/dispatch.ts";
 import type { Region } from "../../region/cache/region.ts";
 import { STALE, type Stale } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";

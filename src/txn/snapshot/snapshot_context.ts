@@ -2,7 +2,7 @@
 
 import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
-import type { Session } from "../../plan/session.ts";
+import type { Session } from "../../plan/dispatch.ts";
 import type { RegionRequest, RequestOptions } from "../../region/request.ts";
 import { trafficOf } from "../../region/traffic.ts";
 import { type AttemptRecord, measuredOf } from "../../rpc/attempt_record.ts";

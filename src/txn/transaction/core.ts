@@ -7,7 +7,7 @@ import type { Timer } from "../../async/time/clock.ts";
 import type { IdleDetector } from "../../async/time/idle_detector.ts";
 import { YOUNG } from "../../bytes/young_array.ts";
 import { TikvError } from "../../errors.ts";
-import { anySignal, observeCall, runOperation, spanFor } from "../../plan/session.ts";
+import { anySignal, observeCall, runOperation, spanFor } from "../../observe/lifecycle.ts";
 import type { CallOptions, Timestamp } from "../../types.ts";
 import type { TxnSettings } from "./options.ts";
 import { WriteBuffer } from "../buffer/buffer.ts";

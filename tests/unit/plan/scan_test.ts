@@ -5,8 +5,16 @@ import { test } from "node:test";
 import { compareBytes } from "../../../src/bytes/compare.ts";
 import { contains, type KeyRange } from "../../../src/bytes/key_range.ts";
 import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
+import { resolveSettings } from "../../../src/config/settings.ts";
 import { TikvError } from "../../../src/errors.ts";
-import { type LoadPage, type PageCalls, type PageRequest, scanPages } from "../../../src/plan/scan.ts";
+import { PublicCall } from "../../../src/observe/lifecycle.ts";
+import {
+  type LoadPage,
+  type PageCalls,
+  type PageRequest,
+  scanPages,
+  stepOf,
+} from "../../../src/plan/scan.ts";
 import { checkScanOptions } from "../../../src/plan/scan_options.ts";
 import type { ScanRequest } from "../../../src/plan/scan_request.ts";
 import { mapEach, ScanResult } from "../../../src/plan/scan_result.ts";
@@ -69,11 +77,13 @@ function tableOf(
       pageBytes: 1024 * 1024,
       regions,
       signal: undefined,
-      startOperation: (signal) =>
-        new Operation("scan", {
-          deadline: Deadline.after(clock, 1_000, signal),
-          environment: { clock, random: new SeededRandom(1) },
-        }),
+      nextCall: (signal) =>
+        stepOf(
+          new Operation("scan", {
+            deadline: Deadline.after(clock, 1_000, signal),
+            environment: { clock, random: new SeededRandom(1) },
+          }),
+        ),
       ...options,
     });
   };
@@ -219,9 +229,15 @@ test("a page that is refused in another Worker request is reported, with its ope
   };
   const table = tableOf({ keys: keysOf(1) });
   const reported: unknown[] = [];
-  const pages = table.scan({ running, onPage: (_, error) => reported.push(error) });
+  const settings = resolveSettings({
+    observe: (event) => event.type === "call" && reported.push(event.error),
+  });
+  const start = { name: "scan", options: undefined, defaults: {} };
+  const pages = table.scan({
+    nextCall: () => new PublicCall({ settings, running, isAdmitted: true }, start),
+  });
   await assert.rejects(drain(pages), (error) => TikvError.is(error) && error.context.operation === "scan");
-  assert.deepEqual([reported, running.size, table.requests], [[refusal], 0, []]);
+  assert.deepEqual([reported, running.size, table.requests], [["misuse"], 0, []]);
 });
 
 test("an abort ends the scan with the caller's reason, also when the next page is there", async () => {

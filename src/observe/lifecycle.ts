@@ -1,0 +1,296 @@
+// SPDX-License-Identifier: Apache-2.0
+// The lifecycle of a public call, shared by store calls, scan pages and PD calls: admit it, create its operation, run
+// it in a span, add context to its error, and emit its events.
+
+import { CallTimes } from "../async/operation/call_times.ts";
+import { withCallerFrames } from "../async/operation/caller_frames.ts";
+import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
+import { Operation } from "../async/operation/operation.ts";
+import type { Tracing } from "../async/operation/tracing.ts";
+import { nativeSignal } from "../async/own_signal.ts";
+import { Deadline } from "../async/time/deadline.ts";
+import type { BurstLimiter } from "../async/turnstile.ts";
+import { checkSignal, checkTimeout } from "../config/checks.ts";
+import type { Settings } from "../config/settings.ts";
+import { type ErrorKind, kindOf, TikvError } from "../errors.ts";
+import type { CallOptions } from "../types.ts";
+import { TRACING_CHANNELS } from "./channels.ts";
+import { noObserver } from "./events.ts";
+
+/** The client state that every public call needs. */
+export interface CallEnvironment {
+  readonly settings: Settings;
+  /** Aborted when the client is closed, with a `closed` error as the reason. */
+  readonly closing?: AbortSignal | undefined;
+  readonly running?: InFlightCalls | undefined;
+  readonly limiter?: BurstLimiter | undefined;
+  /** Its calls belong to work that was already admitted, so they may run while the client drains. */
+  readonly isAdmitted?: boolean | undefined;
+  /** Its calls are steps of another call, and emit no `call` or `slow-call` event. */
+  readonly isInternal?: boolean | undefined;
+  /** Called for every operation; throws if the client's data mode forbids it. */
+  readonly onUse?: (() => void) | undefined;
+  /** The timings of the enclosing call. */
+  readonly times?: CallTimes | undefined;
+  /** Overrides {@linkcode spanFor}. */
+  readonly spanFor?: ((name: string) => InSpan | undefined) | undefined;
+}
+
+/** The name and options of a public call. */
+export interface OperationStart {
+  /** Such as `"raw.get"`. */
+  readonly name: string;
+  readonly options: CallOptions | undefined;
+  /** The view's defaults. Both its signal and the call's apply. */
+  readonly defaults: CallOptions;
+}
+
+/** Runs work in a span. */
+export type InSpan = <T>(work: () => Promise<T>) => Promise<T>;
+
+/** Runs a public call as one operation. */
+export function runOperation<T>(
+  client: CallEnvironment,
+  start: OperationStart,
+  work: (operation: Operation) => Promise<T>,
+): Promise<T> {
+  // Not async, so that `start` does not outlive an `await`: V8 would pretenure the caller's literal.
+  return run(client, new PublicCall(client, start), work);
+}
+
+async function run<T>(
+  { limiter }: CallEnvironment,
+  call: PublicCall,
+  work: (operation: Operation) => Promise<T>,
+): Promise<T> {
+  try {
+    call.enter();
+    const delay = limiter?.enter();
+    if (delay !== undefined) await delay;
+    const operation = call.begin();
+    const inSpan = call.span();
+    return await (inSpan === undefined ? work(operation) : inSpan(() => runTraced(call, operation, work)));
+  } catch (error) {
+    throw withCallerFrames(call.fail(error));
+  } finally {
+    call.leave();
+    call.emit();
+  }
+}
+
+/** Converts the error inside the span, so that the span records what the caller gets. */
+async function runTraced<T>(
+  call: PublicCall,
+  operation: Operation,
+  work: (operation: Operation) => Promise<T>,
+): Promise<T> {
+  try {
+    return await work(operation);
+  } catch (error) {
+    throw withCallerFrames(call.fail(error));
+  }
+}
+
+/**
+ * The steps of one call. They are synchronous, so that a caller with an async function of its own, such as
+ * the page reader of a scan, needs no second one.
+ */
+export class PublicCall {
+  readonly #client: CallEnvironment;
+  readonly #name: string;
+  readonly #options: CallOptions | undefined;
+  readonly #defaults: CallOptions;
+  /** Undefined unless the call emits events. */
+  readonly #startedAt: number | undefined;
+  #operation: Operation | undefined;
+  /** Present if the call may emit `slow-call`. */
+  readonly #times: CallTimes | undefined;
+  #error: ErrorKind | "other" | undefined;
+  #isInFlight = false;
+
+  constructor(client: CallEnvironment, { name, options, defaults }: OperationStart) {
+    this.#client = client;
+    this.#name = name;
+    this.#options = options;
+    this.#defaults = defaults;
+    const { observe, slowCallMs, environment } = client.settings;
+    if (observe === noObserver || client.isInternal === true) return;
+    this.#startedAt = environment.clock.now();
+    if (slowCallMs !== Infinity) this.#times = new CallTimes(client.times);
+  }
+
+  /** Counts the call as in flight. Throws if the client is closing. */
+  enter(): void {
+    enter(this.#client, this.#name);
+    this.#isInFlight = true;
+  }
+
+  /** Creates the operation; see {@linkcode begin}. */
+  begin(): Operation {
+    const start = { name: this.#name, options: this.#options, defaults: this.#defaults };
+    this.#times?.addStep("turn", this.#elapsedMs());
+    return this.#operation = begin(this.#client, start, this.#times);
+  }
+
+  /** Returns the span wrapper of the call, if it is traced. */
+  span(): InSpan | undefined {
+    const client = this.#client;
+    return client.spanFor === undefined ? spanFor(client, this.#name) : client.spanFor(this.#name);
+  }
+
+  /** Records the failure and returns the error for the caller. Only the first call converts the error. */
+  fail(error: unknown): unknown {
+    if (this.#error !== undefined) return error;
+    const failure = this.#operation === undefined ? error : this.#operation.fail(error);
+    this.#error = kindOf(failure);
+    return failure;
+  }
+
+  leave(): void {
+    if (this.#isInFlight) this.#client.running?.leave();
+  }
+
+  /** Emits `call`, and `slow-call` if it applies. */
+  emit(): void {
+    if (this.#startedAt === undefined) return;
+    const { observe, slowCallMs } = this.#client.settings;
+    const operation = this.#name;
+    const durationMs = this.#elapsedMs();
+    const error = this.#error;
+    observe({ type: "call", operation, durationMs, error });
+    if (this.#times === undefined) return;
+    this.#times.addWaits(this.#operation?.causes ?? []);
+    if (durationMs <= slowCallMs) return;
+    const { requests, waits, steps } = this.#times;
+    observe({ type: "slow-call", operation, durationMs, error, requests, waits, steps });
+  }
+
+  #elapsedMs(): number {
+    return this.#client.settings.environment.clock.now() - (this.#startedAt ?? 0);
+  }
+}
+
+/** Counts a call as in flight until `running.leave()`. Returns a promise if the burst limiter delays it. */
+export function admit(client: CallEnvironment, name: string): Promise<void> | undefined {
+  enter(client, name);
+  return client.limiter?.enter();
+}
+
+function enter({ running, isAdmitted }: CallEnvironment, name: string): void {
+  if (isAdmitted !== true) running?.assertOpen(name);
+  running?.enter();
+}
+
+/** Creates an admitted call's operation. Throws if the client is closed, the signal aborted or an option invalid. */
+export function begin(
+  client: CallEnvironment,
+  { name, options, defaults }: OperationStart,
+  times: CallTimes | undefined = client.times,
+): Operation {
+  const { settings, closing } = client;
+  if (closing?.aborted) throw new TikvError("closed", `Cannot run ${name}: the client is closed`);
+  client.onUse?.();
+  let { timeoutMs = settings.timeoutMs, signal } = defaults;
+  if (options !== undefined) {
+    if (options.timeoutMs !== undefined) timeoutMs = checkTimeout("timeoutMs", options.timeoutMs);
+    if (options.signal !== undefined) {
+      checkSignal(options.signal);
+      signal = anySignal(signal, options.signal);
+    }
+  }
+  if (signal?.aborted) throw signal.reason;
+  const { environment, observe: observer, tracer, lockBackoffMs } = settings;
+  const deadline = Deadline.after(environment.clock, timeoutMs, signal);
+  const tracing = tracer?.nested;
+  return new Operation(name, { deadline, environment, observer, closing, times, tracing, lockBackoffMs });
+}
+
+/** Runs a public call that consists of several operations. It is admitted once, and `close()` waits for all of it. */
+export async function runCompound<S extends CallEnvironment, T>(
+  session: S,
+  name: string,
+  work: (session: S) => Promise<T>,
+): Promise<T> {
+  enter(session, name);
+  try {
+    return await work(admittedSession(session));
+  } finally {
+    session.running?.leave();
+  }
+}
+
+/** Returns the session for admitted work, such as a transaction; see {@linkcode CallEnvironment.isAdmitted}. */
+export function admittedSession<S extends CallEnvironment>(session: S): S {
+  return { ...session, isAdmitted: true };
+}
+
+/** Runs the work and emits a `call` event with its duration and outcome. */
+export async function observeCall<T>(
+  { settings }: Pick<CallEnvironment, "settings">,
+  operation: string,
+  work: () => Promise<T>,
+): Promise<T> {
+  const { observe, environment: { clock } } = settings;
+  const startedAt = clock.now();
+  let error: ErrorKind | "other" | undefined;
+  try {
+    return await work();
+  } catch (cause) {
+    error = kindOf(cause);
+    throw cause;
+  } finally {
+    observe({ type: "call", operation, durationMs: clock.now() - startedAt, error });
+  }
+}
+
+/**
+ * Describes a call without the client's default timeout. Closing the client aborts it, even while it waits on
+ * something other than an RPC.
+ */
+export function startOfLongCall(
+  { closing }: Pick<CallEnvironment, "closing">,
+  { name, options, defaults }: OperationStart,
+): OperationStart {
+  const { timeoutMs, signal } = options ?? {};
+  return {
+    name,
+    options: { timeoutMs, signal: anySignal(signal, closing) },
+    defaults: { ...defaults, timeoutMs: defaults.timeoutMs ?? Infinity },
+  };
+}
+
+/** Returns the span wrapper of a call; undefined without a tracer or a diagnostics channel subscriber. */
+export function spanFor({ settings }: Pick<CallEnvironment, "settings">, name: string): InSpan | undefined {
+  const { tracer, keyspace } = settings;
+  const channel = name === "transaction" ? TRACING_CHANNELS.transaction : TRACING_CHANNELS.command;
+  if (!channel.isActive) return tracer === undefined ? undefined : spanOf(tracer, name, keyspace);
+  const message = { operation: name, keyspace };
+  if (tracer === undefined) return (work) => channel.run(message, work);
+  const inSpan = spanOf(tracer, name, keyspace);
+  return (work) => channel.run(message, () => inSpan(work));
+}
+
+/** Returns a wrapper that runs work in the root span of a call. */
+export function spanOf(tracer: Tracing, name: string, keyspace: string | undefined): InSpan {
+  // OpenTelemetry's database conventions. Keys and values never appear.
+  const attributes: Record<string, string> = { "db.system.name": "tikv", "db.operation.name": name };
+  if (keyspace !== undefined) attributes["db.namespace"] = keyspace;
+  const spanName = keyspace === undefined ? name : `${name} ${keyspace}`;
+  return (work) => tracer.run(spanName, { isRoot: true, isClient: true, attributes, work });
+}
+
+/** Merges nested defaults: the inner timeout wins, and both signals apply. */
+export function narrowDefaults(outer: CallOptions, { timeoutMs, signal }: CallOptions): CallOptions {
+  checkSignal(signal);
+  return {
+    timeoutMs: timeoutMs === undefined ? outer.timeoutMs : checkTimeout("timeoutMs", timeoutMs),
+    signal: anySignal(outer.signal, signal),
+  };
+}
+
+/** Combines two optional signals. */
+export function anySignal(a: AbortSignal | undefined, b: AbortSignal | undefined): AbortSignal | undefined {
+  const ownA = nativeSignal(a);
+  const ownB = nativeSignal(b);
+  return ownA === undefined || ownB === undefined ? ownA ?? ownB : AbortSignal.any([ownA, ownB]);
+}
