@@ -224,7 +224,7 @@ function versioned<T>(value: T, { commitTs }: Versioned): VersionedValue<T> {
 /** Runs the reads of a snapshot as public calls, with the defaults of one view. */
 export class SnapshotViewSource implements ByteSource {
   readonly names: ReadNames = NAMES;
-  readonly scanOptions = SNAPSHOT_SCAN;
+  readonly scanOptions: typeof SNAPSHOT_SCAN = SNAPSHOT_SCAN;
   readonly reads: SnapshotReads;
   readonly defaults: CallOptions;
 
