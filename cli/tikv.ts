@@ -18,7 +18,7 @@ const OUTPUT_CLOSED = 141;
 /**
  * Runs one command line and returns its exit code.
  *
- * @param print where results go; messages go to standard error
+ * @param print receives the results; messages go to standard error
  */
 export async function main(args: readonly string[], print: Print = printToConsole): Promise<number> {
   let command = args.includes("playground") ? "playground " : "";

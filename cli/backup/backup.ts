@@ -108,9 +108,7 @@ function withLock(
   });
 }
 
-/**
- * Returns the existing manifest, or creates one. Throws if the existing one is for another cluster or range.
- */
+/** Returns the existing manifest or a new one. Throws if it is for another cluster or range. */
 async function manifestFor(
   client: Client,
   { line, signal, found }: { line: CommandLine; signal: AbortSignal; found: Manifest | undefined },

@@ -136,9 +136,7 @@ export class BackupRun {
     throw new InputError([...faults.map(({ message }) => message), advice].join("\n"));
   }
 
-  /**
-   * Resumes the log at its checkpoint, or starts it at the current time if there is none or GC has passed it.
-   */
+  /** Resumes the log at its checkpoint, or starts it now if there is none or GC has passed it. */
   async #openLog(): Promise<void> {
     const [backup, signal] = [this.#backup, this.#signal];
     const { checkpointTs: fromTs, snapshots } = backup.manifest;
@@ -312,10 +310,7 @@ export class BackupRun {
     return physicalMsOf(checkpointTs) - physicalMsOf(ts) >= this.#settings.snapshotEveryMs;
   }
 
-  /**
-   * Starts the next task. The log must not advance during this call, so that a segment can end at a new
-   * snapshot.
-   */
+  /** Starts the next task. The log must not advance concurrently: a segment must end at each snapshot. */
   async #schedule(): Promise<void> {
     if (this.#task !== undefined) return;
     if (this.#retention.isDue) return this.#start(this.#retention.apply(this.#signal));

@@ -38,9 +38,7 @@ export class BackupBarrier {
     });
   }
 
-  /**
-   * Hands the barrier over to the next run, or releases it. Returns a message with the deadline for resuming.
-   */
+  /** Leaves the barrier for the next run, or releases it. Returns a message on how to resume. */
   async handOver(): Promise<string> {
     const unprotected = "rerun the command to resume before GC passes the end of the log";
     try {

@@ -122,9 +122,7 @@ async function namesIn(directory: string): Promise<ReadonlySet<string>> {
 interface ListingOptions {
   readonly names: ReadonlySet<string>;
   readonly source: BackupSource;
-  /**
-   * The manifest was written in this directory (it is not a copy), so a listed file that is absent was lost.
-   */
+  /** The directory is not a copy, so a listed file that is absent was lost. */
   readonly isOriginal: boolean;
 }
 
@@ -188,9 +186,7 @@ class Listing {
     return isOwn;
   }
 
-  /**
-   * In the original directory a missing file is a fault. In a copy it only shortens the restorable window.
-   */
+  /** A missing file is a fault in the original directory; in a copy it only shortens the window. */
   #present(all: Pick<Manifest, "snapshots" | "logs">): Pick<Manifest, "snapshots" | "logs"> {
     const { names, isOriginal } = this.#options;
     const missing = filesOf(all).map(({ name }) => name).filter((name) => !names.has(name));
@@ -224,10 +220,7 @@ function snapshotOf({ file, header }: SegmentScan): SnapshotFile[] {
   return [{ ...file, entries: parts.reduce((sum, { entries }) => sum + entries, 0), ts, parts, isChecked }];
 }
 
-/**
- * A sealed segment covers the interval in its name, even if damaged. The tail ends at its last intact
- * checkpoint.
- */
+/** A sealed segment covers its named interval even if damaged; the tail, only its intact checkpoints. */
 function logOf({ file, header, checkpoint }: SegmentScan): LogFile[] {
   if (header?.type !== "log") return [];
   const { fromTs } = header;

@@ -168,9 +168,7 @@ function sizeFault(path: string, size: number, { bytes }: BackupFile): FileFault
   return new FileFault(path, `is damaged: it has ${size} bytes, expected ${bytes}`);
 }
 
-/**
- * Finds a verified chain that restores `ts`, falling back to older snapshots. Also returns the faults found.
- */
+/** Finds a verified chain for `ts`, falling back to older snapshots. Also returns the faults found. */
 export async function intactChain(
   backup: Backup,
   ts: Timestamp,

@@ -67,10 +67,7 @@ function processExists(pid: number): boolean {
   }
 }
 
-/**
- * Polls for a change of the file's mtime. Does not compare it with the local clock, which may differ from the
- * holder's.
- */
+/** Polls for an mtime change. The local clock is not compared, since the holder's may differ. */
 async function hasHeartbeat(path: string, signal: AbortSignal): Promise<boolean> {
   const touchedAt = (): Promise<number | undefined> =>
     stat(path).then(({ mtimeMs }) => mtimeMs, () => undefined);

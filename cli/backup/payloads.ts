@@ -123,10 +123,7 @@ function viewOf(bytes: Uint8Array): DataView {
 /** The uncompressed size at which a frame of entries is written. */
 export const BLOCK_BYTES: number = 1 << 18;
 
-/**
- * Encodes the value of a log entry: the commit timestamp (8 bytes), then 1 and the value for a put, or 0 for
- * a delete.
- */
+/** Encodes a log value: the 8-byte commit timestamp, then 1 and the value for a put, or 0 for a delete. */
 export function logRecord(commitTs: bigint, value: Uint8Array | undefined): Uint8Array {
   const record = new Uint8Array(RECORD_HEADER_BYTES + (value?.length ?? 0));
   for (let at = 7, rest = commitTs; at >= 0; at--, rest >>= 8n) record[at] = Number(rest & 0xffn);
@@ -148,9 +145,7 @@ export function logValueOf(record: Uint8Array): Uint8Array | undefined {
 /** The format version that is written. */
 export const FORMAT_VERSION = 2;
 
-/**
- * Serializes as compact format 2 JSON: timestamps and the cluster ID are decimal strings, and keys are hex.
- */
+/** Compact format 2 JSON: timestamps and the cluster ID are decimal strings, and keys are hex. */
 export function storedText(value: object): string {
   return JSON.stringify(value, function (this: Record<string, unknown>, name, converted: unknown): unknown {
     // Read the original field, because `Buffer.toJSON()` has already run.

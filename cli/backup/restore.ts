@@ -240,10 +240,7 @@ class RestoreRun {
     return entries;
   }
 
-  /**
-   * Throws unless the target is a subset of the restored state. Resuming only adds entries, so it cannot lose
-   * data.
-   */
+  /** Throws unless the target is a subset of the restored state, so that resuming only adds entries. */
   async #assertPartial(): Promise<void> {
     const differences = await compareEntries(this.#expected("inspected"), this.#actual());
     differences.delete("missing");
@@ -280,10 +277,7 @@ class RestoreRun {
     }
   }
 
-  /**
-   * Yields the writes that the target needs. They are copies, because a sparse batch of views would retain
-   * many pages.
-   */
+  /** Yields the missing writes as copies, because a sparse batch of views would retain many pages. */
   async *#differences(): AsyncGenerator<readonly Write[], void, undefined> {
     const { line } = this.#options;
     for await (const pairs of joinEntries(this.#expected("restored"), this.#actual())) {

@@ -10,9 +10,7 @@ import { filesOf, type Gap } from "./manifest.ts";
 import { isFormat1 } from "./names.ts";
 import { retrying } from "./retrying.ts";
 
-/**
- * Detects range deletions, and a source cluster or backup directory that was reverted to an earlier state.
- */
+/** Detects range deletions, and a source cluster or backup directory reverted to an earlier state. */
 export class SourceMonitor {
   readonly #client: Client;
   readonly #backup: BackupDirectory;

@@ -59,10 +59,7 @@ export function holesOf(
   );
 }
 
-/**
- * The parts of the windows that no matching snapshot has confirmed. They may lack writes that bypassed the
- * log.
- */
+/** The intervals that no matching snapshot has confirmed. They may lack writes that bypassed the log. */
 export function unconfirmedOf(
   { snapshots, gaps }: Omit<Files, "logs">,
   windows: readonly Window[],

@@ -33,9 +33,7 @@ import type { ClientWork } from "../client/connect.ts";
 import { rm, writeFile } from "node:fs/promises";
 import { hex, parseHex } from "../../src/bytes/hex.ts";
 
-/**
- * Copies a snapshot, catches up, compares both sides, then applies changes until Ctrl-C (unless `--once`).
- */
+/** Copies a snapshot, catches up, compares both sides, then follows the source unless `--once`. */
 export function copy(line: CommandLine): ClientWork {
   const to = textOf(line, "to");
   if (to === undefined) {
@@ -63,9 +61,7 @@ export function copy(line: CommandLine): ClientWork {
   };
 }
 
-/**
- * The cluster ID and keyspace ID. Part of the state file and the barrier name, so the format must not change.
- */
+/** The cluster and keyspace IDs. The format is fixed: it is part of the state file and barrier name. */
 function clusterLabelOf({ clusterId, pd }: Client): string {
   const { keyspaceId } = pd.gcSteps.scope;
   return keyspaceId === NULL_KEYSPACE_ID ? `${clusterId}` : `${clusterId} keyspace ${keyspaceId}`;
@@ -180,10 +176,7 @@ class Copy {
     return await this.#follow(signal);
   }
 
-  /**
-   * Opens a trial feed, so that an unsupported range or TiKV version fails before anything is deleted or
-   * written.
-   */
+  /** Opens a trial feed, so that an unsupported range or TiKV version fails before any write. */
   async #assertFollowable(signal: AbortSignal): Promise<void> {
     const { source, range } = this.#options;
     const timeout = AbortSignal.timeout(PROBE_MS);
@@ -236,9 +229,7 @@ class Copy {
     await this.#save(true);
   }
 
-  /**
-   * Applies changes in commit order, batching source transactions, and compares both sides once caught up.
-   */
+  /** Applies batches of source transactions in commit order, and compares both sides once caught up. */
   async #follow(signal: AbortSignal): Promise<number> {
     const { source, target, range, line } = this.#options;
     const state = this.#state;

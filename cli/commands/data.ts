@@ -59,10 +59,7 @@ function valueInJson(
   return encoding === "text" && tryDecodeUtf8(value) === undefined ? { text, encoding: "escaped" } : { text };
 }
 
-/**
- * Formats a single value: verbatim if it is text, even multi-line, but escaped if it has terminal control
- * characters.
- */
+/** Formats a single value: text verbatim, even multi-line, unless it has terminal control characters. */
 function showValue(value: Uint8Array, encoding: Encoding): string {
   // A pipe gets `--values utf8` unchanged.
   const isGuarded = encoding === "text" || (encoding === "utf8" && process.stdout.isTTY === true);

@@ -56,10 +56,7 @@ async function ttlClientOf(client: Client, line: CommandLine): Promise<Client | 
   return await connect(pdAddressesOf(line), { ...options, apiVersion: "v1ttl", dataMode: "raw" });
 }
 
-/**
- * RawScan returns no TTL, so this sends RawGetKeyTTL per key. Entries that expired or were deleted since the
- * scan are omitted.
- */
+/** RawScan returns no TTL, so this sends RawGetKeyTTL per key. Keys deleted since the scan are omitted. */
 async function linesWithTtl(raw: Raw, page: readonly Entry[], encodings: Encodings): Promise<DumpLine[]> {
   const lines: DumpLine[] = [];
   for (let at = 0; at < page.length; at += TTL_READS) {

@@ -78,10 +78,7 @@ function ageOf({ lockVersion }: LockInfo, now: Timestamp): number {
   return Math.max(0, physicalMsOf(now) - physicalMsOf(lockVersion as Timestamp));
 }
 
-/**
- * Prints the locks of a key and their transaction status, without side effects. Returns whether the key is
- * locked.
- */
+/** Prints the locks of a key and their status, read-only. Returns whether the key is locked. */
 async function explain(
   client: Client,
   { line, print }: { readonly line: CommandLine; readonly print: Print },
@@ -92,7 +89,7 @@ async function explain(
   for await (const lock of eachLock(client, { start: key, end: keyAfter(key) })) {
     isLocked = true;
     const kind = KINDS.get(lock.lockType);
-    const { state, says } = await stateOf(client, lock);
+    const { state, description } = await stateOf(client, lock);
     const startTs = lock.lockVersion;
     const name = kind?.name ?? `type ${lock.lockType}`;
     const ageMs = ageOf(lock, await client.pd.timestamp());
@@ -103,10 +100,10 @@ async function explain(
     }
     await print([
       `key          ${showBytes(key, line.keys)}`,
-      `lock         ${name}${kind === undefined ? "" : `: ${kind.says}`}`,
+      `lock         ${name}${kind === undefined ? "" : `: ${kind.description}`}`,
       `transaction  ${startTs}, began ${showTimestamp(startTs)}, ${showDuration(ageMs)} ago`,
       `primary key  ${showBytes(lock.primaryLock, line.keys)}`,
-      `state        ${says}`,
+      `state        ${description}`,
     ].join("\n"));
   }
   if (isLocked) return true;
@@ -117,7 +114,7 @@ async function explain(
 
 interface LockState {
   readonly state: "lives" | "left behind" | "committed" | "rolled back";
-  readonly says: string;
+  readonly description: string;
 }
 
 /**
@@ -135,13 +132,13 @@ async function stateOf(client: Client, lock: LockInfo): Promise<LockState> {
     const { versions } = await client.keyHistory(primary);
     const record = versions.find(({ startTs }) => startTs === lock.lockVersion);
     if (record?.commitTs !== undefined) {
-      const says = `committed at ${record.commitTs}: the next reader or writer resolves the lock`;
-      return { state: "committed", says };
+      const description = `committed at ${record.commitTs}: the next reader or writer resolves the lock`;
+      return { state: "committed", description };
     }
     if (record !== undefined) {
       return {
         state: "rolled back",
-        says: "rolled back: the next reader or writer resolves the lock",
+        description: "rolled back: the next reader or writer resolves the lock",
       };
     }
   }
@@ -151,11 +148,11 @@ async function stateOf(client: Client, lock: LockInfo): Promise<LockState> {
   return leftMs > 0
     ? {
       state: "lives",
-      says: `lives: the lock TTL expires in ${showDuration(leftMs)} unless a heartbeat extends it`,
+      description: `lives: the lock TTL expires in ${showDuration(leftMs)} unless a heartbeat extends it`,
     }
     : {
       state: "left behind",
-      says: "left behind: its TTL has expired; the next reader or writer resolves it",
+      description: "left behind: its TTL has expired; the next reader or writer resolves it",
     };
 }
 
@@ -185,10 +182,10 @@ async function resolve(client: Client, line: CommandLine, print: Print): Promise
   return left === 0 ? 0 : 1;
 }
 
-const KINDS: ReadonlyMap<Op, { readonly name: string; readonly says: string }> = new Map([
-  [Op.Put, { name: "put", says: "a value is about to be written" }],
-  [Op.Del, { name: "delete", says: "the key is about to be removed" }],
-  [Op.Lock, { name: "lock", says: "blocks other writers until the commit" }],
-  [Op.PessimisticLock, { name: "pessimistic", says: "blocks other writers; no value is written yet" }],
-  [Op.SharedLock, { name: "shared", says: "blocks all writers; other shared locks are allowed" }],
+const KINDS: ReadonlyMap<Op, { readonly name: string; readonly description: string }> = new Map([
+  [Op.Put, { name: "put", description: "a value is about to be written" }],
+  [Op.Del, { name: "delete", description: "the key is about to be removed" }],
+  [Op.Lock, { name: "lock", description: "blocks other writers until the commit" }],
+  [Op.PessimisticLock, { name: "pessimistic", description: "blocks other writers; no value is written yet" }],
+  [Op.SharedLock, { name: "shared", description: "blocks all writers; other shared locks are allowed" }],
 ]);

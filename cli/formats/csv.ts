@@ -99,9 +99,7 @@ export function rowAt(
   return { cells, next: Math.min(length, at + (isCr && text.charCodeAt(at + 1) === LF ? 2 : 1)) };
 }
 
-/**
- * Unescapes doubled quotes. On a long cell, `replaceAll()` would allocate for each of millions of matches.
- */
+/** Unescapes doubled quotes. On a long cell, `replaceAll()` would allocate for millions of matches. */
 function unquoted(cell: string): string {
   if (cell.length < 1 << 16) return cell.replaceAll('""', '"');
   const bytes = Buffer.from(cell);

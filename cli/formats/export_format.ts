@@ -70,10 +70,7 @@ export function exportFormatOf(line: CommandLine, path: string): ExportFormat {
   );
 }
 
-/**
- * Returns an encoder of entry pages. It keeps no state between pages, so a resumed export can append to the
- * file.
- */
+/** Returns a page encoder. It is stateless, so a resumed export can append to the file. */
 export function entryWriter(
   form: ExportFormat,
   encodings: Encodings,
@@ -128,10 +125,7 @@ function cellOf(bytes: Uint8Array): string {
   return /[",;\s]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
 }
 
-/**
- * Encodes the binary format. Per entry: the length of the prefix shared with the previous key, the key
- * suffix, and the value.
- */
+/** The binary format. Per entry: the prefix length shared with the previous key, key suffix, and value. */
 export function encodeBinary(entries: readonly Entry[]): Uint8Array {
   const writer = new Writer(1 << 18);
   let before: Uint8Array = new Uint8Array(0);

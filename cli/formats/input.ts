@@ -71,8 +71,6 @@ export async function sourceOf(path: string): Promise<InputSource> {
 /**
  * Decodes bytes to chunks of text, without the BOM. `encoding` is a WHATWG encoding label, used unless there
  * is a BOM; the default is UTF-8 or detected UTF-16.
- *
- * @param encoding a name of the Encoding Standard; default: what the bytes are marked with, else UTF-8
  */
 export async function* decodeText(
   input: AsyncIterable<Uint8Array>,

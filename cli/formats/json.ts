@@ -154,11 +154,9 @@ function endOfObject(text: string, open: number): number | undefined {
   return undefined;
 }
 
-// Locates and describes JSON syntax errors. The messages of `JSON.parse()` differ between runtimes, and two
-// of them give no position.
-
 /**
- * The first syntax error of a JSON text; undefined if it is valid.
+ * Finds the first JSON syntax error, if any. The messages of `JSON.parse()` differ between runtimes, and two of
+ * them give no position.
  *
  * @param onMember receives the source of the name and of the value of each top-level member
  */

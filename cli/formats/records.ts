@@ -31,7 +31,7 @@ export type RecordParser<T> = (text: string, isLast: boolean, records: ParsedRec
 
 /** A record and its position. */
 export interface Located<T> {
-  readonly place: TextPosition;
+  readonly position: TextPosition;
   readonly record: T;
 }
 
@@ -79,7 +79,7 @@ export async function* recordsOf<T>(
         fault = error;
       }
       const lines = new LineCounter(text, start);
-      yield records.map(({ offset, record }) => ({ place: lines.positionOf(offset), record }));
+      yield records.map(({ offset, record }) => ({ position: lines.positionOf(offset), record }));
       if (fault !== undefined) throw locateError(text, fault, start);
       start = lines.positionOf(end);
       text = text.slice(end);
@@ -117,9 +117,7 @@ export function positionIn(text: string, offset: number): TextPosition {
   return new LineCounter(text, { line: 1, column: 1 }).positionOf(offset);
 }
 
-/**
- * Converts a syntax error in a text that begins at `start` to an {@linkcode InputError} with its position.
- */
+/** Adds the position to a syntax error. `start` is the position of the first character of `text`. */
 export function locateError(
   text: string,
   fault: ParseError,

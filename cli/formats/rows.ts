@@ -51,7 +51,7 @@ export async function* rowsOf(
     const { start, isWhole } = await startOf(pieces);
     if ((hints.format ?? FORMATS[source.extension] ?? formatIn(start)) === "json") {
       for await (const objects of recordsOf(joined(start, pieces), jsonParser())) {
-        yield objects.map(({ place, record }) => new ObjectRow(place, record));
+        yield objects.map(({ position, record }) => new ObjectRow(position, record));
       }
     } else if (start.trim() !== "" || !isWhole) {
       const form = detectLayout(start, isWhole, hints);
@@ -62,11 +62,11 @@ export async function* rowsOf(
       const parser = csvParser({ ...form, skipsBom: filter !== undefined });
       for await (const records of recordsOf(text, parser, positionIn(start, form.dataAt))) {
         // Spreadsheets export formerly used rows as bare separators.
-        yield records.filter(({ place, record }) =>
+        yield records.filter(({ position, record }) =>
           (hints.keepsEmptyRows === true || record.some((cell) => cell !== "")) &&
-          (filter?.keeps(place, record) ?? true)
+          (filter?.keeps(position, record) ?? true)
         )
-          .map(({ place, record }) => new TableRow(place, table.fitted(place, record), table));
+          .map(({ position, record }) => new TableRow(position, table.fitted(position, record), table));
       }
       filter?.end();
     }
@@ -120,8 +120,8 @@ class ObjectRow implements FileRow {
   readonly isObject = true;
   readonly #object: JsonObject;
 
-  constructor(place: TextPosition, object: JsonObject) {
-    this.position = place;
+  constructor(position: TextPosition, object: JsonObject) {
+    this.position = position;
     this.#object = object;
   }
 
@@ -240,7 +240,7 @@ class Table {
   }
 
   /** Drops extra empty cells. Throws if the number of cells then differs from the header's. */
-  fitted(place: TextPosition, cells: readonly string[]): readonly string[] {
+  fitted(position: TextPosition, cells: readonly string[]): readonly string[] {
     const { length } = this.#names;
     if (cells.length === length) return cells;
     if (cells.length > length && cells.slice(length).every((cell) => cell === "")) {
@@ -250,7 +250,7 @@ class Table {
     const advice = cells.length > length ? "; a string with a separator in it needs quotes" : "";
     throw new InputError(
       `found ${cells.length} cells${fence}, expected ${length} as the columns${advice}`,
-      place,
+      position,
     );
   }
 
@@ -268,8 +268,8 @@ class TableRow implements FileRow {
   readonly #cells: readonly string[];
   readonly #table: Table;
 
-  constructor(place: TextPosition, cells: readonly string[], table: Table) {
-    this.position = place;
+  constructor(position: TextPosition, cells: readonly string[], table: Table) {
+    this.position = position;
     this.#cells = cells;
     this.#table = table;
   }

@@ -38,8 +38,6 @@ export interface TableLayout extends CsvDialect {
  * Searches the first rows, because exports put titles above a table, and tries each separator instead of
  * guessing by frequency. Throws if another line is equally likely to be the header. `isWhole` means that
  * `start` is the entire file.
- *
- * @param isWhole whether nothing comes behind the start
  */
 export function detectLayout(start: string, isWhole: boolean, hints: TableHints): TableLayout {
   // Excel's `sep=` directive, which it does not display.
@@ -193,9 +191,9 @@ function headless(
   const even = splitting.filter((one) => new Set(widths(one)).size === 1);
   // With a separator that gives uneven rows, reading reports the first row that does not fit.
   const [only = widestOf(candidates), other] = even.length > 0 ? even : splitting;
-  const place = { line: only.rows[0]?.line ?? 1, column: 1 };
+  const position = { line: only.rows[0]?.line ?? 1, column: 1 };
   if (other !== undefined) {
-    throw new InputError("the rows contain more than one separator: choose one with --separator", place);
+    throw new InputError("the rows contain more than one separator: choose one with --separator", position);
   }
   const count = only.rows[0]?.cells.length ?? 0;
   if (!columns.every((name) => /^[1-9]\d*$/.test(name) && Number(name) <= count)) {
@@ -203,7 +201,7 @@ function headless(
       `found ${count} columns, expected column ${
         columns.join(" and ")
       }: without a header they are called 1, 2, 3`,
-      place,
+      position,
     );
   }
   return { ...only.form, names: Array.from({ length: count }, (_, at) => String(at + 1)) };

@@ -22,19 +22,13 @@ export class Hang extends Error {}
 export interface StoreCrash {
   /** The ID of the store that crashed. */
   readonly storeId: bigint;
-  /**
-   * The RPC that caused the crash, such as `UnsafeDestroyRange`. A batched command has the name of its unary
-   * RPC.
-   */
+  /** The RPC that caused it, such as `UnsafeDestroyRange`. A batched command has its unary RPC's name. */
   readonly method: string;
   /** The panic message that TiKV would log. */
   readonly reason: string;
 }
 
-/**
- * What a store does when a request crashes it: stay down, restart immediately, or, unlike TiKV, only reject
- * the request.
- */
+/** A store's reaction to a crash: stay down, restart, or (unlike TiKV) only reject the request. */
 export type CrashAction = "stop" | "restart" | "refuse";
 
 /** Thrown to reject a request with a region error (`errorpb.Error`). */
@@ -43,7 +37,7 @@ export class RaftStoreError extends Error {
 
   constructor(error: RegionErrorInit) {
     super(error.message ?? "region error");
-    this.name = "RegionRefusal";
+    this.name = "RaftStoreError";
     this.error = create(ErrorSchema, error);
   }
 }

@@ -91,11 +91,7 @@ export class Faults {
   readonly #random: Random;
   readonly #rules: Rule[] = [];
 
-  /**
-   * Creates an empty rule set. `random` is used by rules with a `probability`.
-   *
-   * @param random decides for rules with a probability
-   */
+  /** Creates an empty rule set. `random` is used by rules with a `probability`. */
   constructor(random: Random) {
     this.#random = random;
   }

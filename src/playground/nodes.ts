@@ -132,7 +132,7 @@ export class Nodes {
   async stopAll(): Promise<void> {
     const all = [...this.#services.values(), ...this.#members, ...this.#stores.values()];
     await Promise.all(all.map((node) => node.stop()));
-    for (const release of this.#environment.givesBack.splice(0)) release();
+    for (const release of this.#environment.portReleases.splice(0)) release();
   }
 
   #urlOf({ address }: Node): string {
@@ -165,7 +165,7 @@ export interface NodeEnvironment {
   readonly clock: Clock;
   readonly ports: PlaygroundPorts | undefined;
   /** Callbacks that release the reserved ports, including those of removed nodes. */
-  readonly givesBack: (() => void)[];
+  readonly portReleases: (() => void)[];
   /** Wraps the service of each node. */
   readonly guard: (service: Service) => Service;
 }
@@ -178,9 +178,7 @@ export interface NodeOptions {
   readonly takesHttp1?: boolean | undefined;
 }
 
-/**
- * One emulated process, such as a PD member or a store. It listens in memory, and optionally on a TCP port.
- */
+/** An emulated PD or store process. It listens in memory, and optionally on a TCP port. */
 export class Node {
   readonly #environment: NodeEnvironment;
   readonly #service: Service;
@@ -200,10 +198,7 @@ export class Node {
     return this.#address;
   }
 
-  /**
-   * The advertised `host:port` of the status server; empty without ports, or with TLS, which it does not
-   * support.
-   */
+  /** The status server's advertised `host:port`; empty without ports or with TLS, which it lacks. */
   get statusAddress(): string {
     return this.#statusAddress;
   }
@@ -212,12 +207,7 @@ export class Node {
     return this.#listeners.length > 0;
   }
 
-  /**
-   * Starts serving. `memoryName` is the address if there are no TCP ports; port 0 picks a free one.
-   *
-   * @param memoryName the address when there are no ports
-   * @param port 0 takes a free one
-   */
+  /** Starts serving. `memoryName` is the address if there are no TCP ports; port 0 picks a free one. */
   async start(memoryName: string, port: number): Promise<void> {
     const { network, ports, clock } = this.#environment;
     if (ports === undefined) {
@@ -266,7 +256,7 @@ export class Node {
       const { listenAndHold } = await import("../server/held_ports.ts");
       const held = await listenAndHold(listen);
       listener = held.listener;
-      this.#environment.givesBack.push(held.release);
+      this.#environment.portReleases.push(held.release);
     } else {
       listener = await listen(port);
     }

@@ -51,7 +51,7 @@ export class Playground implements AsyncDisposable {
       network: this.#network,
       clock: plan.environment.clock,
       ports: plan.ports,
-      givesBack: [],
+      portReleases: [],
       guard: (service: Service) => persistence?.guard(service) ?? service,
     };
     this.#nodes = new Nodes(this.#cluster, environment);
@@ -118,9 +118,7 @@ export class Playground implements AsyncDisposable {
     return this.#cluster.counts;
   }
 
-  /**
-   * Returns the options for an in-process client. They use the in-memory network, even if TCP ports are open.
-   */
+  /** Returns the options for an in-process client, which uses the in-memory network even with `ports`. */
   connectOptions(): PlaygroundConnectOptions {
     return {
       pd: this.pdAddresses,

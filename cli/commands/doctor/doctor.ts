@@ -231,10 +231,7 @@ class Diagnosis {
     }
   }
 
-  /**
-   * Resolves and dials an address as the client would, records the result, and returns whether it is
-   * reachable.
-   */
+  /** Resolves and dials an address as the client would, and records whether it is reachable. */
   async #probe(what: string, says: string): Promise<boolean> {
     const unreachable = await this.#checkReachable(what, says);
     const dialled = this.#dialledFor(says);

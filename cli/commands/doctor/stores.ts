@@ -25,9 +25,7 @@ export interface StoreDetails {
   readonly reserveBytes?: number | undefined;
 }
 
-/**
- * Returns the store state as PD computes it from heartbeats, independent of the store's and the local clock.
- */
+/** The store state that PD derives from heartbeats, independent of the store's and the local clock. */
 export async function stateNameOf(pd: Pd, id: bigint): Promise<string | undefined> {
   try {
     const page = await pd.http("GET", `/pd/api/v1/store/${id}`) as { store?: { state_name?: string } } | null;
@@ -91,9 +89,7 @@ interface Condition extends Omit<StoreFinding, "what"> {
   readonly when: (store: PdStore, details: StoreDetails) => boolean;
 }
 
-/**
- * Reads `storage.reserve-space`, which PD does not have, from the store's status port; undefined on failure.
- */
+/** Reads `storage.reserve-space` from the store's status port; undefined on failure. */
 export async function reserveBytesOf(
   address: string,
   tls: ConnectOptions["tls"],

@@ -122,9 +122,7 @@ export type Decoding = "text" | "escaped";
 export interface EncodingOptions {
   readonly keys?: NamedEncoding | undefined;
   readonly values?: NamedEncoding | undefined;
-  /**
-   * The command that wrote the file; `other` if column or format options are given, which a dump never needs.
-   */
+  /** The command that wrote the file; `other` if there are column or format options, unlike for a dump. */
   readonly origin?: "dump" | "export" | "other" | undefined;
 }
 

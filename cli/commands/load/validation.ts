@@ -131,7 +131,7 @@ export class SeenKeys {
   #slots = new Int32Array(3 * 1_024);
   #count = 0;
 
-  /** @param capacity keys after this many are looked up, but not remembered */
+  /** Keys beyond `capacity` are looked up, but not stored. */
   constructor(capacity: number) {
     this.#capacity = capacity;
   }

@@ -91,8 +91,8 @@ function jsonOf(span: RecordedSpan, rootStartedAt: number): Record<string, unkno
     tookMs: endOf(span) - startedAt,
     hasFailed,
     attributes,
-    marks: events.map((mark) => ({ name: mark.name, atMs: mark.at - rootStartedAt })),
-    parts: children.map((part) => jsonOf(part, rootStartedAt)),
+    marks: events.map(({ name, at }) => ({ name, atMs: at - rootStartedAt })),
+    parts: children.map((child) => jsonOf(child, rootStartedAt)),
     ...startedAt === rootStartedAt ? { spentMs: Object.fromEntries(latencyBreakdown(span)) } : {},
   };
 }

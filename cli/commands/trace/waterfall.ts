@@ -25,7 +25,7 @@ interface Row {
 
 function rowsOf(span: RecordedSpan, depth: number): Row[] {
   const children = [...span.children].sort((a, b) => a.startedAt - b.startedAt);
-  return [{ span, depth }, ...children.flatMap((part) => rowsOf(part, depth + 1))];
+  return [{ span, depth }, ...children.flatMap((child) => rowsOf(child, depth + 1))];
 }
 
 /** The server, region and error of a span. */
@@ -128,7 +128,7 @@ interface NestedSpan {
 }
 
 function withDepth(span: RecordedSpan, depth: number): NestedSpan[] {
-  return [{ span, depth }, ...span.children.flatMap((part) => withDepth(part, depth + 1))];
+  return [{ span, depth }, ...span.children.flatMap((child) => withDepth(child, depth + 1))];
 }
 
 function categoryOf(span: RecordedSpan, at: number): LatencyCategory {
@@ -141,7 +141,7 @@ function categoryOf(span: RecordedSpan, at: number): LatencyCategory {
   const sentAt = sentAtOf(span);
   if (sentAt === undefined || at < sentAt) return "queue";
   // Without the store's own timing, network and store time cannot be separated.
-  return children.some((part) => part.name === "tikv.RPC") ? "network" : "store and network";
+  return children.some((child) => child.name === "tikv.RPC") ? "network" : "store and network";
 }
 
 const CATEGORY_BY_SPAN: Readonly<Partial<Record<string, LatencyCategory>>> = {

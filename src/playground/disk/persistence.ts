@@ -80,10 +80,7 @@ export class Persistence {
     return isNew ? undefined : stored.stores;
   }
 
-  /**
-   * Starts serving. No file is modified before this call, so an earlier startup failure leaves the directory
-   * unchanged.
-   */
+  /** Starts serving. No file is modified earlier, so a failed startup leaves the directory unchanged. */
   start(): void {
     this.#attempt(() => {
       this.#directory.claim();
@@ -229,10 +226,7 @@ function newPlan(options: PlaygroundOptions): PlaygroundPlan {
   return planOf({ ...options, clusterId });
 }
 
-/**
- * Resolves the options for an existing directory. Omitted options take the stored value; others must equal
- * it.
- */
+/** Resolves the options for an existing directory: any that are given must equal the stored ones. */
 function resumedPlan(options: PlaygroundOptions, stored: Identity): PlaygroundPlan {
   const requested = { ...options, apiVersion: checkApiVersion(options.apiVersion) };
   for (const [name, label] of Object.entries(LABELS) as [keyof Identity, string][]) {

@@ -22,9 +22,7 @@ export interface DownstreamOptions extends RowFilter {
   readonly send: (events: readonly EventInit[]) => void;
 }
 
-/**
- * The subscription of one request ID to one region (`Downstream` in TiKV's `components/cdc/src/delegate.rs`).
- */
+/** One request's subscription to one region (`Downstream` in TiKV's `components/cdc/src/delegate.rs`). */
 export class Downstream {
   readonly options: DownstreamOptions;
   /** The incremental scan has finished, so resolved timestamps may be sent. */
@@ -115,10 +113,7 @@ export class Conn {
     return isAtLeast(this.#version, [5, 3, 0]);
   }
 
-  /**
-   * Whether the client accepts batched `ResolvedTs` messages. A multiplexed stream gets resolved timestamps
-   * in no other form.
-   */
+  /** Whether the client accepts batched `ResolvedTs`, the only form that a multiplexed stream gets. */
   get supportsBatchResolvedTs(): boolean {
     return isAtLeast(this.#version, [4, 0, 8]);
   }

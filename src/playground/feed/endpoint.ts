@@ -75,7 +75,7 @@ class CdcEndpoint {
     this.#watch();
     const close = (): void => {
       if (!this.#connections.delete(connection)) return;
-      for (const subscription of connection.all()) this.#end(connection, subscription, undefined);
+      for (const downstream of connection.all()) this.#end(connection, downstream, undefined);
       if (this.#connections.size === 0) this.#endWatching?.();
     };
     stream.call.signal.addEventListener("abort", close, { once: true });
@@ -112,7 +112,7 @@ class CdcEndpoint {
     const { cluster, storeId } = this.#host;
     const { regionId, requestId, checkpointTs, filterLoop: filtersLoop, header } = request;
     const isRaw = request.kvApi === ChangeDataRequest_KvAPI.RawKV;
-    const subscription = new Downstream({
+    const downstream = new Downstream({
       isRaw,
       requestId,
       regionId,
@@ -122,20 +122,20 @@ class CdcEndpoint {
     });
     const current = cluster.clusterId;
     if (connection.validatesClusterId && header?.clusterId !== current) {
-      return subscription.end({ clusterIdMismatch: { current, request: header?.clusterId ?? 0n } });
+      return downstream.end({ clusterIdMismatch: { current, request: header?.clusterId ?? 0n } });
     }
     const isKnownApi = !isRaw && request.kvApi === ChangeDataRequest_KvAPI.TiDB ||
       isRaw && cluster.rules.version === "v2";
     if (!isKnownApi) {
-      return subscription.end({ compatibility: { requiredVersion: "6.2.0" } });
+      return downstream.end({ compatibility: { requiredVersion: "6.2.0" } });
     }
     if (this.#shouldInject(cluster.feedFaults.busy)) {
-      return subscription.end({ serverIsBusy: { reason: "too many pending incremental scans" } });
+      return downstream.end({ serverIsBusy: { reason: "too many pending incremental scans" } });
     }
     const region = cluster.regions.byId(regionId);
     const peer = region === undefined ? undefined : peerOn(region, storeId);
-    if (region === undefined || peer === undefined) return subscription.end(notFound(regionId));
-    if (!connection.add(subscription)) return subscription.end({ duplicateRequest: { regionId } });
+    if (region === undefined || peer === undefined) return downstream.end(notFound(regionId));
+    if (!connection.add(downstream)) return downstream.end({ duplicateRequest: { regionId } });
     try {
       const context = create(ContextSchema, {
         regionId,
@@ -145,56 +145,53 @@ class CdcEndpoint {
       checkRegion(cluster, storeId, context, { isWrite: false });
     } catch (error) {
       if (!(error instanceof RaftStoreError)) throw error;
-      return this.#end(connection, subscription, feedErrorOf(error, regionId));
+      return this.#end(connection, downstream, feedErrorOf(error, regionId));
     }
     cluster.mvcc.syncMaxTs(storeId, region);
     if (!this.#trackers.has(regionId)) {
       this.#trackers.set(regionId, new LockTracker(cluster.mvcc.cfs, region));
     }
-    const range = clampToRegion(region, subscription.options.range);
+    const range = clampToRegion(region, downstream.options.range);
     // A raw incremental scan covers the whole region, regardless of the requested range (`initializer.rs`).
     const rows = isRaw
       ? cluster.rawLog.after(region, checkpointTs).map(rawRow)
       : scanRows(cluster.mvcc.cfs, range, checkpointTs);
-    this.#scan(subscription, rows);
+    this.#scan(downstream, rows);
   }
 
   /** Sends the incremental scan immediately, or in pieces spread over `scanMs`. */
-  #scan(subscription: Downstream, rows: readonly FeedRow[]): void {
+  #scan(downstream: Downstream, rows: readonly FeedRow[]): void {
     const { cluster } = this.#host;
     const { scanMs = 0 } = cluster.feedFaults;
     if (scanMs === 0) {
-      subscription.sendRows(rows, { isScan: true });
-      return subscription.initialize();
+      downstream.sendRows(rows, { isScan: true });
+      return downstream.initialize();
     }
     const size = Math.ceil(rows.length / SLOW_SCAN_PIECES);
     for (let piece = 1; piece <= SLOW_SCAN_PIECES; piece++) {
       cluster.after(scanMs * piece / SLOW_SCAN_PIECES, () => {
-        subscription.sendRows(rows.slice((piece - 1) * size, piece * size), { isScan: true });
-        if (piece === SLOW_SCAN_PIECES) subscription.initialize();
+        downstream.sendRows(rows.slice((piece - 1) * size, piece * size), { isScan: true });
+        if (piece === SLOW_SCAN_PIECES) downstream.initialize();
       });
     }
   }
 
   #deregister(connection: Conn, { requestId, regionId }: ChangeDataRequest): void {
-    for (const subscription of connection.all()) {
-      const { options } = subscription;
+    for (const downstream of connection.all()) {
+      const { options } = downstream;
       if (options.requestId !== requestId || (regionId !== 0n && options.regionId !== regionId)) continue;
-      this.#end(connection, subscription, notFound(options.regionId));
+      this.#end(connection, downstream, notFound(options.regionId));
     }
   }
 
-  #end(connection: Conn, subscription: Downstream, error: FeedErrorInit | undefined): void {
-    const { regionId } = subscription.options;
-    connection.remove(subscription);
+  #end(connection: Conn, downstream: Downstream, error: FeedErrorInit | undefined): void {
+    const { regionId } = downstream.options;
+    connection.remove(downstream);
     if (this.#downstreamsOf(regionId).length === 0) this.#trackers.delete(regionId);
-    subscription.end(error);
+    downstream.end(error);
   }
 
-  /**
-   * While a connection is open, observes writes and region changes, and advances the resolved timestamp
-   * periodically.
-   */
+  /** Observes writes and region changes and advances resolved timestamps, while a connection is open. */
   #watch(): void {
     if (this.#endWatching !== undefined) return;
     const { cluster } = this.#host;
@@ -223,7 +220,7 @@ class CdcEndpoint {
   #onWrite({ region, changes: applied, isOnePc }: AppliedWrite): void {
     const changes = applied.filter((change) => !isUnseenRawKey(change));
     if (!isOnePc) this.#trackers.get(region.id)?.apply(changes);
-    const found = this.#downstreamsOf(region.id).filter(({ subscription }) => !subscription.options.isRaw);
+    const found = this.#downstreamsOf(region.id).filter(({ downstream }) => !downstream.options.isRaw);
     if (found.length === 0) return;
     // `sink_put` treats a key that starts with `r` as raw in every API version, and then fails to decode it.
     if (changes.some(({ key }) => key[0] === RAW_MODE)) {
@@ -231,27 +228,24 @@ class CdcEndpoint {
     }
     const { cluster } = this.#host;
     const rows = liveRows(cluster.mvcc.cfs, changes, isOnePc);
-    for (const { subscription } of found) {
-      subscription.sendRows(rows);
+    for (const { downstream } of found) {
+      downstream.sendRows(rows);
       const repeated = rows.filter(({ row }) =>
         row.type === Event_LogType.PREWRITE && this.#shouldInject(cluster.feedFaults.repeats)
       );
-      subscription.sendRows(
+      downstream.sendRows(
         repeated.map(({ key, row }) => ({ key, row: { ...row, value: EMPTY } })),
       );
     }
   }
 
-  /**
-   * On API V1, CDC parses a raw write as transactional, and takes the last 8 bytes of its key for a
-   * timestamp.
-   */
+  /** On API V1, CDC parses a raw write as transactional, with the key's last 8 bytes as its timestamp. */
   #onRawWrite(region: Region, changes: readonly RawChange[]): void {
     const found = this.#downstreamsOf(region.id);
     if (found.length === 0) return;
     if (this.#host.cluster.rules.version === "v2") {
-      for (const { subscription } of found) {
-        if (subscription.options.isRaw) subscription.sendRows(changes.map(rawRow));
+      for (const { downstream } of found) {
+        if (downstream.options.isRaw) downstream.sendRows(changes.map(rawRow));
       }
       return;
     }
@@ -279,15 +273,15 @@ class CdcEndpoint {
   }
 
   #failRegion(regionId: bigint, error: FeedErrorInit): void {
-    for (const { connection, subscription } of this.#downstreamsOf(regionId)) {
-      this.#end(connection, subscription, error);
+    for (const { connection, downstream } of this.#downstreamsOf(regionId)) {
+      this.#end(connection, downstream, error);
     }
   }
 
-  #downstreamsOf(regionId: bigint): { connection: Conn; subscription: Downstream }[] {
+  #downstreamsOf(regionId: bigint): { connection: Conn; downstream: Downstream }[] {
     return [...this.#connections].flatMap((connection) =>
       connection.all().filter(({ options }) => options.regionId === regionId)
-        .map((subscription) => ({ connection, subscription }))
+        .map((downstream) => ({ connection, downstream }))
     );
   }
 
@@ -302,19 +296,19 @@ class CdcEndpoint {
     cluster.mvcc.raiseMaxTs(storeId, now);
     for (const connection of this.#connections) {
       const ofRequest = new Map<bigint, Downstream[]>();
-      for (const subscription of connection.all()) {
-        const { regionId, requestId, range } = subscription.options;
+      for (const downstream of connection.all()) {
+        const { regionId, requestId, range } = downstream.options;
         if (this.#shouldInject(cluster.feedFaults.congestions)) {
-          this.#end(connection, subscription, { congested: { regionId } });
+          this.#end(connection, downstream, { congested: { regionId } });
           continue;
         }
-        if (this.#shouldInject(cluster.feedFaults.freezes)) subscription.isFrozen = true;
+        if (this.#shouldInject(cluster.feedFaults.freezes)) downstream.isFrozen = true;
         const region = cluster.regions.byId(regionId);
-        if (region === undefined || !subscription.isInitialized || subscription.isFrozen) continue;
+        if (region === undefined || !downstream.isInitialized || downstream.isFrozen) continue;
         const resolved = this.#trackers.get(regionId)?.resolve(range, now) ?? now;
-        if (resolved > subscription.resolvedTs) subscription.resolvedTs = resolved;
+        if (resolved > downstream.resolvedTs) downstream.resolvedTs = resolved;
         const group = connection.isMultiplexed ? requestId : 0n;
-        ofRequest.set(group, [...ofRequest.get(group) ?? [], subscription]);
+        ofRequest.set(group, [...ofRequest.get(group) ?? [], downstream]);
       }
       for (const [requestId, downstreams] of ofRequest) {
         this.#emitResolvedTs(connection, requestId, downstreams);
@@ -322,9 +316,7 @@ class CdcEndpoint {
     }
   }
 
-  /**
-   * Sends resolved timestamps in groups of growing size, slowest regions first. Each group gets its minimum.
-   */
+  /** Sends the minimum resolved timestamp per group of regions: slowest first, in growing groups. */
   #emitResolvedTs(connection: Conn, requestId: bigint, downstreams: Downstream[]): void {
     downstreams.sort((a, b) => (a.resolvedTs < b.resolvedTs ? -1 : 1));
     for (let from = 0, size = FIRST_GROUP; from < downstreams.length; from += size, size *= GROUP_GROWTH) {
@@ -341,10 +333,7 @@ class CdcEndpoint {
   }
 }
 
-/**
- * CDC ignores CF deletes, and decodes the write record of an `r` key as raw data if its last byte is valid
- * raw flags.
- */
+/** CDC ignores CF deletes, and parses an `r` key's write record as raw if it ends in valid raw flags. */
 function isUnseenRawKey(change: AppliedWrite["changes"][number]): boolean {
   if (change.key[0] !== RAW_MODE) return false;
   if (change.column === "lock") return change.lock === undefined;
@@ -361,9 +350,7 @@ function observedRange({ startKey, endKey }: ChangeDataRequest): SortedRange {
   }
 }
 
-/**
- * CDC reports only NotLeader and EpochNotMatch; any other error becomes RegionNotFound (`into_error_event`).
- */
+/** CDC reports any error but NotLeader and EpochNotMatch as RegionNotFound (`into_error_event`). */
 function feedErrorOf({ error }: RaftStoreError, regionId: bigint): FeedErrorInit {
   if (error.notLeader !== undefined) return { notLeader: error.notLeader };
   if (error.epochNotMatch !== undefined) return { epochNotMatch: error.epochNotMatch };

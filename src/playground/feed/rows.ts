@@ -29,10 +29,7 @@ export interface RowFilter {
   readonly filtersLoop: boolean;
 }
 
-/**
- * Whether a row passes the filter. Imports and DDL reorganizations, marked above the low 8 bits of
- * `txn_source`, never do.
- */
+/** Also drops the rows of imports and DDL reorganizations, marked above the low 8 bits of `txn_source`. */
 export function passesFilter({ range, filtersLoop }: RowFilter, { key, row }: FeedRow): boolean {
   const source = row.txnSource ?? 0n;
   if (source >> 8n !== 0n || (filtersLoop && source !== 0n)) return false;

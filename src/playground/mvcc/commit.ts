@@ -36,9 +36,6 @@ export function resolveKeys(txn: MvccTxn, keys: readonly Uint8Array[], commitTs:
 /**
  * ResolveLock: resolves every lock of the given transactions in a range. `txnStatus` maps start to commit
  * timestamps, where 0 rolls back. Returns the transactions that had a key committed.
- *
- * @param txnStatus commit timestamps by start timestamp; 0 rolls back
- * @returns the transactions of which it committed something
  */
 export function resolveRange(
   txn: MvccTxn,
@@ -88,9 +85,7 @@ function commitKey(txn: MvccTxn, key: Uint8Array, commitTs: bigint, role: Commit
   txn.putSharedLocks(key, rest, commitTs);
 }
 
-/**
- * Without the lock, a commit succeeds only if the key is already committed. Otherwise throws TxnLockNotFound.
- */
+/** Without the lock, a commit fails with TxnLockNotFound unless the key is already committed. */
 function checkCommitted(txn: MvccTxn, key: Uint8Array, commitTs: bigint, role: CommitRole): void {
   const { startTs, cfs } = txn;
   const record = commitRecordOf(cfs, key, startTs);

@@ -14,10 +14,7 @@ export interface WaitEdge {
 
 /** The cycle that a new edge would close. */
 export interface Deadlock {
-  /**
-   * `deadlock_key_hash`: the hash of the key that the cycle waits for in the requesting transaction. Clients
-   * compare it with their own keys.
-   */
+  /** `deadlock_key_hash`: the requester's key that the cycle waits for. Clients match it against theirs. */
   readonly keyHash: bigint;
   readonly waitChain: readonly WaitForEntryInit[];
 }

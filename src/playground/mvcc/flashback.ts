@@ -55,10 +55,7 @@ export function prepareFlashback(txn: MvccTxn, { range, version, startTs }: Flas
   );
 }
 
-/**
- * Rewrites the old version of every key that has changed since. Returns false if the flashback was not
- * prepared.
- */
+/** Rewrites the old version of every changed key. Returns false if the flashback was not prepared. */
 export function finishFlashback(
   txn: MvccTxn,
   { range, version, startTs }: FlashbackRequest,

@@ -8,8 +8,6 @@ import type { ColumnFamilies, Modify } from "./column_families.ts";
  * MVCC GC (`actions/gc.rs`): for each key, removes everything older than the newest put or delete at or
  * before the safe point, and that version too if it is a delete. Locks must be resolved first. Returns the
  * number of versions removed.
- *
- * @returns how many versions were removed
  */
 export function collectGarbage(cfs: ColumnFamilies, range: SortedRange, safePoint: bigint): number {
   const changes: Modify[] = [];

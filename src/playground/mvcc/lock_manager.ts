@@ -13,9 +13,7 @@ import { type LockInfoInit, MvccError, type WaitForEntryInit } from "./mvcc_erro
 import type { ReleasedLock } from "./mvcc_txn.ts";
 import type { LockKey, LockParameters, LockResult } from "./pessimistic_lock.ts";
 
-/**
- * `pessimistic-txn.wait-for-lock-timeout`: the maximum wait of one request, and the TTL of wait-for edges.
- */
+/** `pessimistic-txn.wait-for-lock-timeout`: the maximum wait, and the TTL of wait-for edges. */
 export const WAIT_FOR_LOCK_TIMEOUT_MS = 1_000;
 
 /** `pessimistic-txn.wake-up-delay-duration`. */
@@ -23,10 +21,7 @@ const WAKE_UP_DELAY_MS = 20;
 
 export interface LockManagerOptions {
   readonly clock: Clock;
-  /**
-   * Identifies the deadlock detector (the leader of the first region) and its term. While it is undefined,
-   * deadlocks are not detected.
-   */
+  /** The deadlock detector (the first region's leader) and its term; undefined disables detection. */
   readonly detector: () => string | undefined;
 }
 

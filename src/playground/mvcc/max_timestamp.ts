@@ -14,10 +14,7 @@ export interface MaxTsUpdate {
 /** Throws if a store must reject the update. */
 export type CheckMaxTs = (update: MaxTsUpdate) => void;
 
-/**
- * The max_ts of a store: the largest timestamp that it has read at. Async commit and 1PC must commit above
- * it.
- */
+/** The largest timestamp that a store has read at. Async commit and 1PC must commit above it. */
 export class MaxTimestamp {
   readonly #check: CheckMaxTs;
   #value = 0n;

@@ -42,11 +42,7 @@ export class MvccTxn {
   #newLocks: LockInfoInit[] = [];
   #released: ReleasedLock[] = [];
 
-  /**
-   * With `isExact`, the command's timestamps get no drift allowance ahead of PD.
-   *
-   * @param isExact its timestamps must not be ahead of PD at all
-   */
+  /** With `isExact`, the command's timestamps get no drift allowance ahead of PD. */
   constructor(cfs: ColumnFamilies, maxTs: MaxTimestamp, startTs: bigint, isExact: boolean) {
     this.cfs = cfs;
     this.maxTs = maxTs;

@@ -33,10 +33,7 @@ export interface LockParameters {
   readonly returnsValues: boolean;
   readonly checksExistence: boolean;
   readonly locksOnlyIfExists: boolean;
-  /**
-   * `allow_lock_with_conflict` (fair locking): locks a key even if it was written after `forUpdateTs`, and
-   * reports the conflict.
-   */
+  /** Fair locking: locks a key even if it was written after `forUpdateTs`, and reports the conflict. */
   readonly allowsConflict: boolean;
   /** The transaction has no lock yet, so it cannot be part of a deadlock. */
   readonly isFirstLock: boolean;
@@ -64,9 +61,7 @@ export type LockOutcome =
   | { readonly kind: "locked"; readonly results: readonly LockResult[] }
   /** Another transaction holds one of the keys. Nothing was locked. */
   | { readonly kind: "blocked"; readonly key: LockKey; readonly lock: LockInfoInit }
-  /**
-   * The key's shared locks were marked shrink-only. That change must be written, and the client must retry.
-   */
+  /** The key's shared locks were marked shrink-only. That must be written, and the client must retry. */
   | { readonly kind: "shrunk"; readonly lock: LockInfoInit };
 
 /** Locks all keys, or none. */
@@ -289,10 +284,7 @@ export function rollbackPessimisticRange(txn: MvccTxn, range: SortedRange, forUp
   rollbackPessimistic(txn, keys, forUpdateTs);
 }
 
-/**
- * Drops the pessimistic locks of a range, as a leader crash does: TiKV keeps them only in memory. Their
- * transactions detect the loss at prewrite.
- */
+/** Drops a range's pessimistic locks, as a leader crash does: TiKV keeps them only in memory. */
 export function losePessimisticLocks(cfs: ColumnFamilies, range: SortedRange): void {
   const keys = [...cfs.locks.ascending(range)].flatMap(({ key, value }) =>
     !isShared(value) && value.kind === "pessimistic" ? [key] : []

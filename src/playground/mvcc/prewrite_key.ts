@@ -43,11 +43,7 @@ type LockStatus =
 
 const NONE: LockStatus = { kind: "none" };
 
-/**
- * Checks the key and buffers its lock. Returns min_commit_ts for async commit or 1PC, otherwise 0.
- *
- * @returns the smallest timestamp to commit at; 0 when that is not for the store to say
- */
+/** Checks the key and buffers its lock. Returns min_commit_ts for async commit or 1PC, otherwise 0. */
 export function prewriteKey(context: PrewriteContext, mutation: PrewriteMutation): bigint {
   const { txn, props, generation } = context;
   const { op, key } = mutation;
@@ -148,10 +144,7 @@ function checkOwnLock(
 /** The key was already written by the same or a later flush generation, so this flush skips it. */
 export class GenerationOutOfOrder extends Error {}
 
-/**
- * Checks for write conflicts and constraint violations (`check_for_newer_version`). Returns the newest
- * version.
- */
+/** Checks for write conflicts and constraint violations. Returns the newest version. */
 function checkForNewerVersion(
   { txn, props }: PrewriteContext,
   mutation: PrewriteMutation,

@@ -36,9 +36,6 @@ export interface ScanRequest {
 /**
  * Reads one key. With `needsCommitTs`, even a lock in `committed_locks` blocks the read, because a lock has
  * no commit timestamp.
- *
- * @param needsCommitTs a lock of a committed transaction then stands in the way, since the timestamp
- * is not in it
  */
 export function readKey(
   cfs: ColumnFamilies,
@@ -87,10 +84,7 @@ export function readFlushed(cfs: ColumnFamilies, key: Uint8Array, startTs: bigin
   );
 }
 
-/**
- * Returns the lock if its value must be read (`committed_locks`), or undefined if it can be ignored. Throws
- * if it blocks the read.
- */
+/** Returns a lock whose value must be read (`committed_locks`). Throws if the lock blocks the read. */
 function lockToReadThrough(
   key: Uint8Array,
   record: LockRecord,
@@ -162,10 +156,7 @@ function* mergedKeys(
   }
 }
 
-/**
- * Locks of transactions that started at or before `maxTs`, in key order. Each shared lock counts
- * towards the limit; 0 is no limit.
- */
+/** The locks with a start timestamp up to `maxTs`. Each shared lock counts toward `limit`; 0 is no limit. */
 export function scanLocks(
   cfs: ColumnFamilies,
   range: SortedRange,

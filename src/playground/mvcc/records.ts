@@ -80,14 +80,9 @@ export interface Write {
   readonly kind: WriteKind;
   readonly startTs: bigint;
   readonly shortValue: Uint8Array | undefined;
-  /**
-   * The record also stands for the rollback of the transaction whose start timestamp equals its commit
-   * timestamp.
-   */
+  /** Also records the rollback of the transaction that started at this record's commit timestamp. */
   readonly hasOverlappedRollback: boolean;
-  /**
-   * The commit timestamp of the next version when the overlapped rollback was written; 0 if there was none.
-   */
+  /** The next version's commit timestamp when the overlapped rollback was written; 0 if there was none. */
   readonly gcFence: bigint | undefined;
   readonly lastChange: LastChange | undefined;
   readonly txnSource: bigint;
@@ -156,10 +151,7 @@ export function writeOfLock(lock: Lock): Write {
   });
 }
 
-/**
- * Whether the GC fence allows the record to be the latest version at `readTs`
- * (`check_gc_fence_as_latest_version`).
- */
+/** Whether the GC fence allows the record to be the latest version at `readTs`. */
 export function isBeforeGcFence({ gcFence }: Write, readTs: bigint): boolean {
   return gcFence === undefined || gcFence === 0n || gcFence > readTs;
 }

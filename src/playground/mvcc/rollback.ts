@@ -22,10 +22,7 @@ export type MissingLockStatus =
 /** The action if a key has neither a lock nor a write record of the transaction. */
 export type MissingLockAction = "rollback" | "protected-rollback" | "error";
 
-/**
- * Removes the lock and writes a rollback record. The caller must have checked that the lock is the
- * transaction's.
- */
+/** Removes the lock, which must be the transaction's, and writes a rollback record. */
 export function rollbackLock(txn: MvccTxn, key: Uint8Array, lock: Lock, collapses: boolean): void {
   const record = commitRecordOf(txn.cfs, key, txn.startTs);
   assertNotCommitted(record, key, txn.startTs);
@@ -56,11 +53,7 @@ export function rollbackSharedLock(
   txn.putSharedLocks(key, withoutSharedLock(shared, txn.startTs));
 }
 
-/**
- * Rolls back the transaction on a key, with or without its lock. A `currentTs` of 0 skips the TTL check.
- *
- * @param currentTs 0 to do it even before the lock has expired
- */
+/** Rolls back the transaction on a key, with or without its lock. A `currentTs` of 0 skips the TTL check. */
 export function cleanup(txn: MvccTxn, key: Uint8Array, currentTs: bigint, isProtected: boolean): void {
   const { startTs } = txn;
   const record = txn.lock(key);
@@ -87,10 +80,7 @@ function checkExpired(key: Uint8Array, lock: Lock, record: Lock | SharedLocks, c
   throw new MvccError({ kind: "locked", lock: lockInfoOf(key, record) });
 }
 
-/**
- * Determines the status from the write CF, and applies `action` if there is no record
- * (`check_txn_status_missing_lock`).
- */
+/** Determines the status from the write CF, and applies `action` if there is no record. */
 export function checkTxnStatusMissingLock(
   txn: MvccTxn,
   key: Uint8Array,

@@ -36,10 +36,7 @@ export interface StatusRequest {
   readonly verifiesPrimary: boolean;
 }
 
-/**
- * Returns the status of the transaction `txn.startTs` from its primary key, and rolls it back if its lock has
- * expired.
- */
+/** Returns the status of `txn.startTs` from its primary key, and rolls it back if its lock has expired. */
 export function checkTxnStatus(txn: MvccTxn, key: Uint8Array, request: StatusRequest): TxnStatus {
   const { currentTs, callerStartTs } = request;
   for (const ts of [txn.startTs, currentTs, callerStartTs]) txn.raiseMaxTs(ts, "check_txn_status");

@@ -78,10 +78,7 @@ export function lastChangeAfter(cfs: ColumnFamilies, key: Uint8Array, version: V
   return { kind: "exists", ts: found.commitTs, versions: BigInt(between.length) + 1n };
 }
 
-/**
- * Throws AlreadyExist if `shouldNotExist` and the key exists as of its newest version
- * (`check_data_constraint`).
- */
+/** Throws AlreadyExist if `shouldNotExist` and the key exists as of its newest version. */
 export function checkDataConstraint(
   cfs: ColumnFamilies,
   key: Uint8Array,

@@ -94,10 +94,7 @@ export function pdUnary<I extends DescMessage, O extends DescMessage>(
   });
 }
 
-/**
- * Registers a bidirectional stream with one response per request. Each request is counted and subject to
- * faults.
- */
+/** Registers a stream with one response per request. Each request is counted and subject to faults. */
 export function pdStream<I extends DescMessage, O extends DescMessage>(
   table: ServiceTable,
   scope: PdScope,
@@ -178,10 +175,7 @@ export function checkCluster(cluster: Cluster, header: { readonly clusterId: big
   );
 }
 
-/**
- * Returns the forwarding target, if the call has one. It must be the leader (`validatePDForwardedHost` in
- * PD's `server/forward.go`).
- */
+/** The forwarding target, if any. It must be the leader (`validatePDForwardedHost` in PD's `forward.go`). */
 export function forwardedTo({ cluster }: PdScope, call: ServerCall): MemberState | undefined {
   const host = call.metadata[FORWARDED_HOST];
   if (host === undefined || host === "") return undefined;

@@ -128,10 +128,7 @@ function checkService({ cluster, member }: PdScope, isWrite: boolean): void {
   throw new GrpcStatusError(GRPC.FAILED_PRECONDITION, "resource group metadata writes must be handled by PD");
 }
 
-/**
- * In microservice mode, PD proxies everything but writes to the resource manager
- * (`server/resource_group_proxy_service.go`).
- */
+/** In microservice mode, PD proxies all but writes (`server/resource_group_proxy_service.go`). */
 function checkPd({ cluster: { services } }: PdScope, isWrite: boolean): void {
   const isSeparate = services.servers.some(({ kind }) => kind === "resource_manager");
   if (isWrite || !isSeparate || services.resourceManager !== undefined) return;

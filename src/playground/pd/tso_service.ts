@@ -138,10 +138,7 @@ export function orderedResponder<T>(
   };
 }
 
-/**
- * The keyspace group that serves the request's keyspace, whichever group ID the request names. Throws if this
- * server is not a member.
- */
+/** The group of the request's keyspace, ignoring its group ID. Throws unless this server is a member. */
 function groupFor({ cluster, member }: PdScope, header: RequestHeader | undefined): GroupWithOracle {
   const { services } = cluster;
   const { keyspace, keyspaceGroupId: requestedGroupId = 0 } = header ?? {};

@@ -20,9 +20,7 @@ export interface ResponseSink {
   misaddress(message: Message): void;
   /** Ends the whole call with a status. */
   end(status: ServerStatus): void;
-  /**
-   * Fails a command inside the store. A unary call ends with the status; a batched command gets no response.
-   */
+  /** Fails a command internally: a unary call ends with the status, a batched one gets no response. */
   fail(status: ServerStatus): void;
   /** Drops the connection. */
   cut(): void;

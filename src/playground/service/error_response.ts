@@ -16,9 +16,7 @@ export function errorResponse(output: DescMessage, error: unknown): Message {
   throw error;
 }
 
-/**
- * Builds a response with the message in `error`, or in a single pair if the response type has no such field.
- */
+/** Builds a response with the message in `error` or, if there is no such field, in a single pair. */
 export function stringErrorResponse(output: DescMessage, message: string, debug: string = message): Message {
   const field = output.fields.find(({ name }) => name === "error");
   if (field?.fieldKind === "scalar") return build(output, { error: message });

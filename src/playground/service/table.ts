@@ -20,7 +20,7 @@ export class GrpcStatusError extends Error {
 
   constructor(code: number, message: string) {
     super(message);
-    this.name = "CallStatus";
+    this.name = "GrpcStatusError";
     this.code = code;
   }
 }

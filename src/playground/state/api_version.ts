@@ -9,10 +9,7 @@ import type { ColumnFamily } from "./raw_engine.ts";
 /** The API version of the stores: `storage.api-version` and `storage.enable-ttl` of TiKV. */
 export type ApiVersionName = "v1" | "v1ttl" | "v2";
 
-/**
- * A `storage::Error` of TiKV. `message` goes into a response's `error` field, and `debug` into a pair's
- * `abort`.
- */
+/** TiKV's `storage::Error`. `message` goes into a response's `error`, and `debug` into a pair's `abort`. */
 export class StorageError extends Error {
   readonly debug: string;
 

@@ -404,10 +404,7 @@ export class Cluster {
     return keyspacePrefix(mode, id);
   }
 
-  /**
-   * Creates a keyspace. PD does so on any API version, but only V2 keys have a keyspace prefix, so only there
-   * are regions split.
-   */
+  /** Creates a keyspace, on any API version. Only V2 keys have its prefix, so only V2 splits regions. */
   addKeyspace(name: string, options: Parameters<Keyspaces["create"]>[1]): Keyspace {
     const keyspace = this.keyspaces.create(name, options);
     if (this.rules.version === "v2") this.splitKeyspace(keyspace.id);

@@ -30,9 +30,7 @@ export class Flows {
     this.#clock = clock;
   }
 
-  /**
-   * Records a request and its response, and returns their kind and size. Reads are recognized by RPC name.
-   */
+  /** Records a request and returns its kind and size. Reads are recognized by RPC name. */
   record(
     method: string,
     regionId: bigint,

@@ -30,17 +30,14 @@ export interface TxnSafePointAdvance {
 export class GcError extends Error {
   constructor(message: string) {
     super(message);
-    this.name = "GcRefusal";
+    this.name = "GcError";
   }
 }
 
 /** The keyspace ID that means "no keyspace". */
 export const NULL_KEYSPACE = 0xffff_ffff;
 
-/**
- * The service ID under which older versions stored the transaction safe point. It is reserved, so no barrier
- * may use it.
- */
+/** The service ID of the transaction safe point in older versions. No barrier may use it. */
 export const GC_WORKER_ID = "gc_worker";
 
 /** An infinite TTL. */
@@ -64,10 +61,7 @@ export class GcStates {
     this.#clock = clock;
   }
 
-  /**
-   * The state of a keyspace. As in PD, expired barriers remain until the transaction safe point is next
-   * advanced.
-   */
+  /** As in PD, a state keeps its expired barriers until the transaction safe point is next advanced. */
   of(keyspaceId: number): GcState {
     let state = this.states.get(keyspaceId);
     if (state === undefined) {

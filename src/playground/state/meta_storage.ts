@@ -93,8 +93,6 @@ export class MetaStorage {
   /**
    * Watches a range, first replaying the events since `fromRevision` unless it is 0. Returns a function that
    * cancels the watch.
-   *
-   * @returns ends the watch
    */
   watch(range: SortedRange, fromRevision: bigint, watcher: Watcher): () => void {
     const missed = fromRevision === 0n

@@ -86,10 +86,7 @@ export class Oracle {
     this.#stalledUntil = this.#clock.now() + ms;
   }
 
-  /**
-   * Shifts the physical part. A negative jump makes timestamps regress, which PD never does; it tests that
-   * clients detect this.
-   */
+  /** Shifts the physical part. Unlike in PD it can regress, to test that clients detect this. */
   jump(ms: number): void {
     this.#offsetMs += BigInt(ms);
     if (ms < 0) {

@@ -73,11 +73,7 @@ export class RawEngine {
     return stored.expiresAt === undefined ? 0n : stored.expiresAt - this.#nowSeconds();
   }
 
-  /**
-   * A `ttlSeconds` of 0 means no TTL.
-   *
-   * @param ttlSeconds 0 for a pair that never expires
-   */
+  /** A `ttlSeconds` of 0 means no TTL. */
   put(family: ColumnFamily, pair: RawPair, ttlSeconds: bigint): void {
     // Copy: requests are decoded as views of network buffers, which may be reused.
     this.families[family].set(pair.key.slice(), {
@@ -127,11 +123,7 @@ export class RawEngine {
     return { previous, hasSwapped: true };
   }
 
-  /**
-   * The XOR of the CRC-64 of each key and value. TiKV checksums user keys, which `decodeKey` returns.
-   *
-   * @param decodeKey turns a stored key into the one that clients know, which is what TiKV counts
-   */
+  /** The XOR of the CRC-64 of each key and value. TiKV checksums user keys, which `decodeKey` returns. */
   checksum(range: SortedRange, decodeKey: (key: Uint8Array) => Uint8Array): RawChecksum {
     let checksum = 0n;
     let pairs = 0n;

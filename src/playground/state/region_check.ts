@@ -66,12 +66,7 @@ export function checkRegion(
   return region;
 }
 
-/**
- * Throws KeyNotInRegion if the key is outside the region. `stored` returns the form of the key that the error
- * reports.
- *
- * @param stored the key as it would be kept, which is how it is told
- */
+/** Throws KeyNotInRegion, reporting the key as `stored` returns it, if it is outside the region. */
 export function checkKeyInRegion(
   region: Region,
   key: Uint8Array,
@@ -84,8 +79,6 @@ export function checkKeyInRegion(
  * Rejects a point read outside the region. TiKV detects it only in the snapshot, so it is a string instead of
  * a region error (`get_value_cf_opt` in `components/raftstore/src/store/region_snapshot.rs`). `wrap` adds the
  * error types of the calling layers.
- *
- * @param wrap puts the error into those of the layers that it comes through
  */
 export function checkReadInRegion(
   region: Region,

@@ -68,12 +68,7 @@ export class RegionMap {
   /** The same cache, grouped by store. */
   #onStores: ReadonlyMap<bigint, readonly Region[]> | undefined;
 
-  /**
-   * Starts with one region that covers all keys and has a voter on each store. `allocate` returns the
-   * cluster's next ID.
-   *
-   * @param allocate gives the next free id of the cluster
-   */
+  /** Starts with one region that has a voter on each store. `allocate` returns the cluster's next ID. */
   constructor(allocate: () => bigint, storeIds: readonly bigint[]) {
     this.#allocate = allocate;
     const id = allocate();
@@ -119,8 +114,6 @@ export class RegionMap {
    *
    * As with TiKV's default `right-derive-when-split`, the rightmost region keeps the ID. Every region gets
    * the old version plus the number of split keys, and its leader is on the old leader's store.
-   *
-   * @returns the parts in key order
    */
   split(id: bigint, keys: readonly Uint8Array[]): readonly Region[] {
     const region = this.#require(id);

@@ -166,9 +166,7 @@ export class Services {
     this.#elect(this.#groupOfId(groupId), undefined);
   }
 
-  /**
-   * Moves keyspaces to a new group, whose TSO continues after that of their old groups. Returns the group ID.
-   */
+  /** Moves keyspaces to a new group, whose TSO continues after their old ones. Returns its ID. */
   split(keyspaces: readonly number[]): number {
     const id = this.#nextGroup++;
     const oracle = new Oracle(this.#options.clock);

@@ -84,9 +84,7 @@ export function isForOtherCluster({ clusterId }: Cluster, request: Message): boo
   return wanted !== 0n && wanted !== clusterId;
 }
 
-/**
- * Rejects a read with ServerIsBusy if the store's estimated wait exceeds the request's `busy_threshold_ms`.
- */
+/** Rejects a read with ServerIsBusy if the estimated wait exceeds its `busy_threshold_ms`. */
 export function checkBusy(
   { cluster, storeId }: StoreScope,
   { usesReadPool }: StoreCommand,

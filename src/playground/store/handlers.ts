@@ -138,10 +138,7 @@ function hostOf(scope: StoreScope, processes: StoreProcesses): BatchHost {
   };
 }
 
-/**
- * Applies `crashAction` after a panic. Returns the status that fails the call, or undefined if only the
- * request is rejected.
- */
+/** Applies `crashAction`. Returns the call's status, or undefined if only the request is rejected. */
 function crash(
   { cluster, storeId }: StoreScope,
   processes: StoreProcesses,

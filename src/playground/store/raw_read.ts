@@ -147,10 +147,7 @@ interface ScanShape {
   readonly isReverse: boolean;
 }
 
-/**
- * On API V2 a get seeks to the newest version, and the seek fails with KeyNotInRegion. On V1 the error is
- * only a string.
- */
+/** On API V2 a get is a seek, which fails with KeyNotInRegion. On V1 the error is only a string. */
 export function checkRawReadInRegion({ version }: ApiRules, region: Region, key: Uint8Array): void {
   if (version === "v2") checkKeyInRegion(region, key);
   else checkReadInRegion(region, key);

@@ -224,10 +224,7 @@ function remove(
   }
 }
 
-/**
- * An empty request is rejected. An empty atomic request panics, because the scheduler requires a key to
- * latch.
- */
+/** Rejects an empty request. An atomic one panics, because the scheduler requires a key to latch. */
 function assertPairs({ length }: { readonly length: number }, isAtomic: boolean): void {
   if (length > 0) return;
   if (isAtomic) throw new Panic("write lock is expected for command kv::command::atomic_store");

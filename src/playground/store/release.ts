@@ -12,9 +12,7 @@ export function lacksCommand(scope: StoreScope, { method }: StoreCommand): boole
   return releaseOf(scope) < (FIRST_RELEASE[method.name] ?? 0);
 }
 
-/**
- * Whether the request has an enum value that the release lacks, which makes the whole message fail to decode.
- */
+/** Whether the request has an enum value that the release lacks, so that decoding the message fails. */
 export function isUndecodable(scope: StoreScope, request: Message): boolean {
   const { mutations } = request as { readonly mutations?: readonly { readonly op: Op }[] };
   return mutations !== undefined && lacksFeaturesOf856(scope) &&

@@ -85,9 +85,7 @@ export interface ReadOptions extends MaxTsUpdate {
   readonly isAllowedInFlashback?: boolean | undefined;
 }
 
-/**
- * Checks the region for a read, and updates max_ts so that the snapshot is repeatable (`prepare_snap_ctx`).
- */
+/** Checks the region for a read, and updates max_ts to make the snapshot repeatable (`prepare_snap_ctx`). */
 export function openForRead(
   scope: StoreScope,
   context: Context | undefined,
@@ -126,9 +124,7 @@ export function openForWrite(
   return { ...scope, region, context };
 }
 
-/**
- * Rejects a key outside the region with the error of the lock CF read, which every keyed command does first.
- */
+/** Rejects a key outside the region as TiKV's lock CF read does, which every keyed command starts with. */
 export function checkTxnReadInRegion(region: Region, key: Uint8Array): void {
   checkReadInRegion(region, key, (debug) => `Txn(Error(Mvcc(Error(${debug}))))`);
 }
@@ -198,10 +194,7 @@ export function assertKeys(command: string, { length }: { readonly length: numbe
   if (length === 0) throw new Panic(`write lock is expected for command kv::command::${command}`);
 }
 
-/**
- * Whether the timestamps of a lock-resolution request get no drift allowance ahead of PD. Only TiDB's
- * requests get one.
- */
+/** In lock resolution, only TiDB's timestamps get a drift allowance ahead of PD. */
 export function needsExactTs(context: Context | undefined): boolean {
   return context?.requestOrigin !== RequestOrigin.RequestOriginTiDB;
 }
@@ -216,10 +209,7 @@ export function checkFlashback({ cluster }: StoreScope, region: Region, readTs: 
   });
 }
 
-/**
- * A follower rejects a stale read above its safe timestamp with DataIsNotReady. The leader serves it as a
- * normal read.
- */
+/** A follower rejects a stale read above its safe timestamp. The leader serves it as a normal read. */
 function checkResolved({ cluster, storeId }: StoreScope, region: Region, ts: bigint): void {
   if (region.leader?.storeId === storeId) return;
   const safeTs = safeTsOf(cluster, region, storeId);

@@ -27,7 +27,7 @@ export interface ApiRequest {
   json(): unknown;
 }
 
-/** Returns the JSON response body, or throws an {@linkcode HttpError}. */
+/** Returns the JSON response body, or throws an {@linkcode PdApiError}. */
 export type ApiHandler = (request: ApiRequest, cluster: Cluster) => unknown;
 
 /** Handlers by method and path, such as `"GET /pd/api/v1/store/{id}"`. */
