@@ -143,7 +143,7 @@ export class ChangeFeed {
     const limit = this.#buffer.pressure > 1 / 2 ? 1 : MAX_SCANS;
     let nextAt = Infinity;
     for (const span of this.#frontier.all()) {
-      if (span.state !== "free") continue;
+      if (span.state !== "idle") continue;
       if (span.notBefore > now) nextAt = Math.min(nextAt, span.notBefore);
       else if (this.#scanning.size < limit) void this.#subscribe(span);
     }
@@ -152,7 +152,7 @@ export class ChangeFeed {
   }
 
   async #subscribe(span: KeySpan): Promise<void> {
-    span.state = "busy";
+    span.state = "locating";
     this.#scanning.add(span);
     try {
       const { regions } = this.#parts;
@@ -194,7 +194,7 @@ export class ChangeFeed {
       checkpointTs: span.ts,
       requestId: this.#requestId,
       // Only timeouts extend the timeout; other errors do not indicate a slow scan.
-      patience: 2 ** Math.min(span.timeouts, MAX_TIMEOUT_DOUBLINGS),
+      timeoutScale: 2 ** Math.min(span.timeouts, MAX_TIMEOUT_DOUBLINGS),
       onChanges: (changes) => this.#onChanges(changes, region),
       onScanned: () => {
         this.#scanning.delete(span);
@@ -234,18 +234,18 @@ export class ChangeFeed {
 
   #onFailure(span: KeySpan, region: Region, failure: FeedFailure): void {
     if (this.#failure !== undefined) return;
-    if (failure.kind === "refused") return this.close(failure.error);
+    if (failure.kind === "fatal") return this.close(failure.error);
     const { regions } = this.#parts;
-    if (failure.kind === "changed") regions.invalidate(region, "epoch-not-match");
-    if (failure.kind === "moved") {
+    if (failure.kind === "stale-region") regions.invalidate(region, "epoch-not-match");
+    if (failure.kind === "not-leader") {
       const index = failure.leader === undefined ? -1 : region.indexOfPeer(failure.leader);
       if (index >= 0) regions.updateLeader(region, index);
       else regions.invalidate(region, "no-leader");
     }
-    if (failure.kind === "silent") span.timeouts++;
+    if (failure.kind === "timeout") span.timeouts++;
     // Reset the backoff: a frequently interrupted region must resubscribe before the store's next resolved
     // timestamp.
-    if (failure.kind === "changed" && !this.#scanning.has(span)) span.failures = 0;
+    if (failure.kind === "stale-region" && !this.#scanning.has(span)) span.failures = 0;
     this.#retryLater(span, failure.cause, failure.kind === "busy" ? failure.waitMs : 0);
   }
 
@@ -253,7 +253,7 @@ export class ChangeFeed {
   #retryLater(span: KeySpan, cause: string, minWaitMs: number = 0): void {
     const stepMs = Math.min(MIN_BACKOFF_MS * 2 ** span.failures, MAX_BACKOFF_MS) / 2;
     this.#unsubscribe(span);
-    span.state = "free";
+    span.state = "idle";
     span.lastError = cause;
     span.failures++;
     span.notBefore = this.#hub.timers.next(stepMs, Math.max(stepMs, minWaitMs));
@@ -356,7 +356,7 @@ export class ChangeFeed {
   #parkAtHorizon(span: KeySpan): void {
     if (this.#horizon === undefined || span.ts < this.#horizon) return;
     span.ts = this.#horizon;
-    if (span.state !== "busy") this.#park(span);
+    if (span.state !== "locating") this.#park(span);
   }
 
   #resumeIfDrained(): void {
@@ -369,14 +369,14 @@ export class ChangeFeed {
 
   #suspend(state: "paused" | "abandoned"): void {
     this.#state = state;
-    for (const span of this.#frontier.all()) if (span.state !== "busy") this.#park(span);
+    for (const span of this.#frontier.all()) if (span.state !== "locating") this.#park(span);
   }
 
   #resume(): void {
     this.#state = "running";
     this.#horizon = undefined;
     for (const span of this.#frontier.all()) {
-      if (span.state === "parked") span.state = "free";
+      if (span.state === "parked") span.state = "idle";
       span.advancedAt = this.#now;
     }
     this.#subscribeAll();

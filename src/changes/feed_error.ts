@@ -14,39 +14,39 @@ import type { Timestamp } from "../types.ts";
 export type FeedFailure =
   /** NotLeader, with the new leader if the store reports it. */
   | {
-    readonly kind: "moved";
+    readonly kind: "not-leader";
     readonly cause: string;
     readonly leader: { readonly id: bigint; readonly storeId: bigint } | undefined;
   }
   /** The cached region is stale and must be reloaded. */
-  | { readonly kind: "changed"; readonly cause: string }
+  | { readonly kind: "stale-region"; readonly cause: string }
   /** The client ended the subscription because it made no progress. */
-  | { readonly kind: "silent"; readonly cause: string }
+  | { readonly kind: "timeout"; readonly cause: string }
   /** A transient failure: retry after a backoff. */
   | { readonly kind: "busy"; readonly cause: string; readonly waitMs: number }
   /** Not retryable. */
-  | { readonly kind: "refused"; readonly error: TikvError };
+  | { readonly kind: "fatal"; readonly error: TikvError };
 
 /** Classifies a `cdcpb.Error`. */
 export function failureOf(error: FeedError): FeedFailure {
   if (error.notLeader !== undefined) {
-    return { kind: "moved", cause: "NotLeader", leader: error.notLeader.leader };
+    return { kind: "not-leader", cause: "NotLeader", leader: error.notLeader.leader };
   }
   if (error.clusterIdMismatch !== undefined) {
     const { current, request } = error.clusterIdMismatch;
     const message =
       `Cluster ID mismatch in the change feed: the store belongs to cluster ${current}, expected ${request}`;
-    return { kind: "refused", error: new TikvError("cluster-mismatch", message) };
+    return { kind: "fatal", error: new TikvError("cluster-mismatch", message) };
   }
   if (error.compatibility !== undefined) {
     const { requiredVersion } = error.compatibility;
     const message =
       `The store has no change feed for this data mode: it requires version "${requiredVersion}"`;
-    return { kind: "refused", error: new TikvError("unsupported", message) };
+    return { kind: "fatal", error: new TikvError("unsupported", message) };
   }
   // TiKV also reports internal errors as RegionNotFound.
-  if (error.regionNotFound !== undefined) return { kind: "changed", cause: "RegionNotFound" };
-  if (error.epochNotMatch !== undefined) return { kind: "changed", cause: "EpochNotMatch" };
+  if (error.regionNotFound !== undefined) return { kind: "stale-region", cause: "RegionNotFound" };
+  if (error.epochNotMatch !== undefined) return { kind: "stale-region", cause: "EpochNotMatch" };
   if (error.serverIsBusy !== undefined) {
     const { reason, backoffMs } = error.serverIsBusy;
     return { kind: "busy", cause: `ServerIsBusy (${reason})`, waitMs: Number(backoffMs) };
@@ -60,11 +60,14 @@ export function failureOf(error: FeedError): FeedFailure {
 /** Classifies the gRPC status of a closed stream. */
 export function failureOfStatus({ code, message }: WireStatus, address: string): FeedFailure {
   if (code !== GRPC.UNIMPLEMENTED) {
-    return { kind: "changed", cause: `the stream to ${address} ended with gRPC status ${code} (${message})` };
+    return {
+      kind: "stale-region",
+      cause: `the stream to ${address} ended with gRPC status ${code} (${message})`,
+    };
   }
   const detail = `The store at ${address} does not implement EventFeedV2 ("${message}")`;
   return {
-    kind: "refused",
+    kind: "fatal",
     error: new TikvError("unsupported", `${detail}: ${requirement(CHANGE_FEEDS)}`),
   };
 }

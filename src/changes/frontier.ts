@@ -12,7 +12,7 @@ import type { RegionSubscription } from "./region_feed.ts";
  * - `active`: subscribed.
  * - `parked`: suspended until the buffer has room.
  */
-export type SpanState = "free" | "busy" | "active" | "parked";
+export type SpanState = "idle" | "locating" | "active" | "parked";
 
 /** A key range of a feed, with its resolved timestamp. */
 export class KeySpan {
@@ -20,7 +20,7 @@ export class KeySpan {
   end: Uint8Array;
   /** All changes up to this timestamp have been received. */
   ts: bigint;
-  state: SpanState = "free";
+  state: SpanState = "idle";
   /** Failures since it last advanced. */
   failures = 0;
   /** How many of those were timeouts. */
@@ -72,7 +72,7 @@ export class Frontier {
     this.#cutAt(index, region.end);
     for (;;) {
       const next = this.#all[index + 1];
-      const isNext = next !== undefined && next.state === "free" && equalBytes(span.end, next.start);
+      const isNext = next !== undefined && next.state === "idle" && equalBytes(span.end, next.start);
       if (!isNext || span.end.length === 0 || compareEnds(span.end, region.end) >= 0) return;
       this.#cutAt(index + 1, region.end);
       span.end = next.end;

@@ -26,7 +26,7 @@ import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { scanWholeKeys } from "../txn/locks/lock_scan.ts";
 import { keyErrorOf } from "../txn/locks/key_error.ts";
 
-/** A reader of a part of a region. No callback runs during `subscribe()`, or after `onFailure` or `leave()`. */
+/** A reader of a part of a region. No callback runs during `subscribe()`, or after `onFailure` or `cancel()`. */
 export interface Subscriber {
   readonly range: KeyRange;
   /** Receives every change committed after this, possibly more than once. */
@@ -34,7 +34,7 @@ export interface Subscriber {
   /** Stores batch the resolved timestamps of regions that are registered under one ID. */
   readonly requestId: bigint;
   /** A multiplier of the timeouts for an unresponsive store. */
-  readonly patience: number;
+  readonly timeoutScale: number;
   onChanges(changes: readonly RowChange[]): void;
   /** The incremental scan has finished. Precedes `onResolved`. */
   onScanned(): void;
@@ -69,7 +69,7 @@ interface Member extends KeyRange {
 interface Registration {
   readonly members: Set<Member>;
   readonly matcher: RowMatcher;
-  readonly patience: number;
+  readonly timeoutScale: number;
   readonly cancel: () => void;
   receivedAt: number;
 }
@@ -128,7 +128,7 @@ export class RegionFeed {
     if (covers(subscriber.range, region)) this.#initialMember = member;
     const request = member === this.#initialMember
       ? subscriber
-      : { range: region, checkpointTs: NO_HISTORY, patience: subscriber.patience };
+      : { range: region, checkpointTs: NO_HISTORY, timeoutScale: subscriber.timeoutScale };
     this.#live = this.#register(this.#members, request);
     this.#checkLater();
   }
@@ -149,17 +149,17 @@ export class RegionFeed {
         members.add(member);
         this.#waiting.delete(member);
       }
-      const { patience } = first.subscriber;
-      this.#backfills.add(this.#register(members, { range: { start, end }, checkpointTs, patience }));
+      const { timeoutScale } = first.subscriber;
+      this.#backfills.add(this.#register(members, { range: { start, end }, checkpointTs, timeoutScale }));
     }
   }
 
   #register(
     members: Set<Member>,
-    request: Pick<Subscriber, "range" | "checkpointTs" | "patience"> & { readonly requestId?: bigint },
+    request: Pick<Subscriber, "range" | "checkpointTs" | "timeoutScale"> & { readonly requestId?: bigint },
   ): Registration {
     const { streams, keys, stores, session } = this.#parts;
-    const { range, checkpointTs, patience, requestId = streams.nextRequestId() } = request;
+    const { range, checkpointTs, timeoutScale, requestId = streams.nextRequestId() } = request;
     const { id: regionId, version, confVer } = this.#options.region;
     const { address } = this.#store;
     const isLive = members === this.#members;
@@ -209,11 +209,17 @@ export class RegionFeed {
         this.#fail(this.#members, failureOfStatus(status, address));
       },
     });
-    const leave = (): void => {
+    const cancel = (): void => {
       deregister();
       matcher.close();
     };
-    const registration: Registration = { members, matcher, patience, cancel: leave, receivedAt: this.#now };
+    const registration: Registration = {
+      members,
+      matcher,
+      timeoutScale,
+      cancel,
+      receivedAt: this.#now,
+    };
     return registration;
   }
 
@@ -301,11 +307,11 @@ export class RegionFeed {
       this.#checkLater();
       for (const registration of [this.#live, ...this.#backfills]) {
         if (registration === undefined) continue;
-        const { members, receivedAt, patience } = registration;
+        const { members, receivedAt, timeoutScale } = registration;
         const isStalled = registration === this.#live &&
-          this.#blocker === undefined && this.#now - this.#advancedAt > STALL_TIMEOUT_MS * patience;
-        if (isStalled || this.#now - receivedAt > SILENCE_TIMEOUT_MS * patience) {
-          this.#fail(members, { kind: "silent", cause: "the subscription timed out without progress" });
+          this.#blocker === undefined && this.#now - this.#advancedAt > STALL_TIMEOUT_MS * timeoutScale;
+        if (isStalled || this.#now - receivedAt > SILENCE_TIMEOUT_MS * timeoutScale) {
+          this.#fail(members, { kind: "timeout", cause: "the subscription timed out without progress" });
         }
       }
     });
@@ -390,7 +396,7 @@ async function clearLocksIn(
       vanished.delete(key);
       if ((lockType === Op.Put || lockType === Op.Del) && lockVersion < oldest) oldest = lockVersion;
     }
-    if (found.locks.length > 0) await locks.breakLocks(found.locks, { startTs: 0n }, operation);
+    if (found.locks.length > 0) await locks.resolveLocks(found.locks, { startTs: 0n }, operation);
     rest = found.rest;
   }
   // The tracker drops a lock only on a write record (`pop_lock` in `delegate.rs`), and an unprotected rollback

@@ -44,7 +44,7 @@ export interface WriteLockResolver {
    * Resolves the locks of finished or expired transactions.
    * @returns milliseconds until the first live lock expires; 0 to retry immediately
    */
-  breakLocks(
+  resolveLocks(
     locks: readonly LockInfo[],
     caller: LockCaller,
     operation: Operation,

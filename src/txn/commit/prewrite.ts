@@ -33,41 +33,41 @@ import { type CommitMutation, type CommitRun, sizeOfMutation } from "./run.ts";
  */
 export async function prewriteAll(run: CommitRun, operation: Operation): Promise<void> {
   const { session } = run.options.txn;
-  const whole = operation.fork({ isolatesUndetermined: true });
+  const child = operation.fork({ isolatesUndetermined: true });
   try {
-    await preSplit(run, whole);
+    await preSplit(run, child);
     const { mutations } = run.options;
     const isLarge = mutations.length > LAZY_BATCHING_KEYS && run.sizeBytes > run.limits.batchBytes;
     const batches = isLarge
       ? new LazyBatches(run)
-      : await buildBatches(run, { mutations, origin: undefined }, whole);
-    await runShards(batches, (batch, child) => prewriteBatch(run, batch, child), {
-      operation: whole,
+      : await buildBatches(run, { mutations, origin: undefined }, child);
+    await runShards(batches, (batch, shard) => prewriteBatch(run, batch, shard), {
+      operation: child,
       concurrency: session.routing.concurrency,
     });
   } catch (error) {
     if (run.undeterminedError !== undefined) throw run.undeterminedError;
     // A key that failed its assertion has no lock, so the transaction cannot have committed.
     const { assertionError } = run;
-    if (assertionError !== undefined) throw isUndeterminedError(error, whole) ? assertionError : error;
+    if (assertionError !== undefined) throw isUndeterminedError(error, child) ? assertionError : error;
     // Nor can it have committed if some key was never sent.
-    if (whole.isUndetermined && run.isDecidedByPrewrite && run.unsentKeys === 0) {
+    if (child.isUndetermined && run.isDecidedByPrewrite && run.unsentKeys === 0) {
       // The 1PC request is no longer in flight, so CheckTxnStatus gives the final outcome.
-      if (run.triesOnePc && whole.uncertainty === "decided" && !operation.deadline.isExpired()) {
+      if (run.triesOnePc && child.uncertainty === "decided" && !operation.deadline.isExpired()) {
         run.onePcCommitTs = await queryOnePcCommitTs(run, operation);
         if (run.onePcCommitTs !== 0n) return;
         throw error;
       }
       throw run.markUndetermined(error, operation);
     }
-    if (!isUndeterminedError(error, whole)) throw error;
+    if (!isUndeterminedError(error, child)) throw error;
     const { startTs } = run.options.txn;
     throw new TxnAbortedError("Transaction aborted: a store could not confirm a prewrite", {
       startTs,
       cause: error,
     });
   } finally {
-    operation.join(whole);
+    operation.join(child);
   }
   if (run.assertionError !== undefined) throw run.assertionError;
 }
@@ -85,7 +85,7 @@ async function buildBatches(
   operation: Operation,
 ): Promise<PrewriteBatch[]> {
   const { regions } = run.options.txn.session.routing;
-  const groups = await shardItems(mutations, { regions, operation, keyOf: ({ key }) => key, cut: whole });
+  const groups = await shardItems(mutations, { regions, operation, keyOf: ({ key }) => key, cut: unsplit });
   if (origin === undefined) run.regions = groups.length;
   const batches = groups.flatMap(({ region, items }) => {
     const chunks = batchByBytes(items, sizerOf(run), run.limits.batchBytes);
@@ -98,7 +98,7 @@ async function buildBatches(
       txnSize,
       isSent: origin?.isSent ?? false,
       isRetry: origin?.isRetry ?? false,
-      doubt: operation.uncertainty,
+      uncertainty: operation.uncertainty,
     }));
   });
   if (batches.length > 1 && run.triesOnePc) {
@@ -145,7 +145,7 @@ class LazyBatches implements ShardSource<PrewriteBatch> {
         txnSize: MAX_TXN_SIZE,
         isSent: false,
         isRetry: false,
-        doubt: undefined,
+        uncertainty: undefined,
       }));
     }
     const { txn, mutations, primary } = run.options;
@@ -169,7 +169,7 @@ async function prewriteBatch(
   operation: Operation,
 ): Promise<PrewriteBatch[] | undefined> {
   const { txn: { locks, startTs, context }, lockInserts } = run.options;
-  if (batch.doubt !== undefined) operation.markUndetermined(batch.doubt);
+  if (batch.uncertainty !== undefined) operation.markUndetermined(batch.uncertainty);
   let watch: LockWatch | undefined;
   let holderTs: bigint | undefined;
   try {
@@ -189,8 +189,8 @@ async function prewriteBatch(
       const { failure, assertion, locks: found, isFinal, isUnapplied } = classifyKeyErrors(run, reply.errors);
       const { pastUncertainty } = operation;
       // An earlier attempt that is still in flight may not hit this error, unless the error is permanent.
-      const isOver = pastUncertainty === "open" ? isFinal : isUnapplied;
-      if (pastUncertainty !== undefined && !isOver) operation.markUndetermined(pastUncertainty);
+      const isRuledOut = pastUncertainty === "open" ? isFinal : isUnapplied;
+      if (pastUncertainty !== undefined && !isRuledOut) operation.markUndetermined(pastUncertainty);
       if (failure !== undefined) throw failure;
       if (assertion !== undefined) run.assertionError ??= assertion;
       const [blocker] = found;
@@ -204,7 +204,7 @@ async function prewriteBatch(
         run.blockedBatches++;
       }
       watch.update(found);
-      const waitMs = await locks.breakLocks(found, { startTs, context, releasesRegion: true }, operation);
+      const waitMs = await locks.resolveLocks(found, { startTs, context, releasesRegion: true }, operation);
       if (waitMs > 0) {
         // If this is the only batch, the transaction has no prewrite lock that blocks others.
         const hasOtherBatches = batch.mutations.length < run.options.mutations.length;
@@ -324,7 +324,7 @@ function hasPrimary(run: CommitRun, { mutations }: PrewriteBatch): boolean {
 /** Above this number of keys, batches are built lazily. */
 const LAZY_BATCHING_KEYS = 1_024;
 
-function whole<T>(items: readonly T[]): readonly (readonly T[])[] {
+function unsplit<T>(items: readonly T[]): readonly (readonly T[])[] {
   return [items];
 }
 
@@ -351,7 +351,7 @@ export interface PrewriteBatch {
   /** An earlier attempt may have been applied. */
   isRetry: boolean;
   /** Inherited from an earlier attempt that may have committed the transaction. */
-  readonly doubt: Uncertainty | undefined;
+  readonly uncertainty: Uncertainty | undefined;
 }
 
 /** Builds a PrewriteRequest. In async commit, the primary's batch lists all secondaries. */

@@ -34,8 +34,8 @@ export function classifyKeyErrors(run: CommitRun, errors: readonly KeyError[]): 
     if (error.locked === undefined) {
       const failure = failureOf(run, error);
       if (failure.kind !== "assertion-failed") {
-        const isSettled = isPermanent(run, error);
-        return { failure, assertion, locks, isFinal: isSettled, isUnapplied: isSettled };
+        const isFinal = isPermanent(run, error);
+        return { failure, assertion, locks, isFinal, isUnapplied: isFinal };
       }
       assertion ??= failure;
       continue;
@@ -49,9 +49,9 @@ export function classifyKeyErrors(run: CommitRun, errors: readonly KeyError[]): 
       locks.push(lock);
     }
   }
-  const isSettled = locks.length === 0;
-  const isRefuted = isSettled || locks.some(({ key }) => locksKey(run, key));
-  return { failure: undefined, assertion, locks, isFinal: isSettled, isUnapplied: isRefuted };
+  const isFinal = locks.length === 0;
+  const isUnapplied = isFinal || locks.some(({ key }) => locksKey(run, key));
+  return { failure: undefined, assertion, locks, isFinal, isUnapplied };
 }
 
 function failureOf(run: CommitRun, error: KeyError): TikvError {

@@ -15,7 +15,7 @@ export type LockCase =
   | "mismatch, prewritten"
   | "alive"
   | "alive, async commit, expired"
-  | "over, pessimistic"
+  | "finished, pessimistic"
   | "released, prewritten"
   | "committed"
   | "rolled-back";
@@ -34,8 +34,8 @@ export type LockCase =
 export type LockStep =
   | "wait"
   | "wait-own"
-  | "ask-again"
-  | "ask-to-roll-back"
+  | "poll"
+  | "roll-back-missing"
   | "recover"
   | "resolve"
   | "release"
@@ -43,16 +43,16 @@ export type LockStep =
 
 export const LOCK_STEPS = {
   // Batches are prewritten concurrently, so a missing primary is rolled back only after the TTL.
-  "missing, expired": "ask-to-roll-back",
+  "missing, expired": "roll-back-missing",
   "missing, pessimistic": "wait-own",
-  "missing, prewritten": "ask-again",
+  "missing, prewritten": "poll",
   // A pessimistic transaction may have changed its primary since it acquired this lock.
   "mismatch, pessimistic": "release",
   "mismatch, prewritten": "fail",
   "alive": "wait",
   "alive, async commit, expired": "recover",
   // A pessimistic lock carries no write, so it is removed whatever the outcome.
-  "over, pessimistic": "release",
+  "finished, pessimistic": "release",
   // TiKV returns this status only for `resolving_pessimistic_lock`; it does not justify a rollback.
   "released, prewritten": "fail",
   "committed": "resolve",
@@ -81,10 +81,10 @@ export function classifyLock(lock: LockInfo, response: PrimaryStatus, conditions
       return isRecoverable && conditions.isPrimaryExpired ? "alive, async commit, expired" : "alive";
     }
     case "released":
-      return isPessimistic ? "over, pessimistic" : "released, prewritten";
+      return isPessimistic ? "finished, pessimistic" : "released, prewritten";
     case "committed":
     case "rolled-back":
-      return isPessimistic ? "over, pessimistic" : response.state;
+      return isPessimistic ? "finished, pessimistic" : response.state;
   }
 }
 

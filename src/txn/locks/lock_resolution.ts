@@ -164,7 +164,7 @@ export class LockResolution {
         case "resolve":
         case "release":
           return { step, status, waitMs: 0, isFresh: true, allKeys: [] };
-        case "ask-again":
+        case "poll":
           if (
             this.#options.limitWait !== undefined ||
             (this.#options.isRepeated === true && ++polls > MAX_POLLS)
@@ -175,7 +175,7 @@ export class LockResolution {
             maxMs: Math.max(1, ownMs),
           });
           break;
-        case "ask-to-roll-back":
+        case "roll-back-missing":
           if (rollsBackIfMissing) throw unknownStatusError(lock, lockCase);
           rollsBackIfMissing = true;
           break;

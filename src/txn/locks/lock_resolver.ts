@@ -96,7 +96,7 @@ export class LockResolver {
   /**
    * {@linkcode LockResolver.resolve} for writers. Returns the milliseconds to wait; 0 to retry immediately.
    */
-  async breakLocks(
+  async resolveLocks(
     locks: readonly LockInfo[],
     caller: LockCaller,
     operation: Operation,
@@ -119,7 +119,7 @@ export class LockResolver {
    * Resolves locks regardless of TTL, for GC: no transaction before the safe point may remain undecided.
    * Returns false if the region has changed and must be rescanned.
    */
-  async endAll(
+  async forceResolve(
     locks: readonly LockInfo[],
     region: Region,
     { operation, context }: { readonly operation: Operation; readonly context?: ContextFields | undefined },

@@ -70,7 +70,7 @@ export interface LateLocksParts {
   /** Whether the transaction has since acquired the lock through another request. */
   readonly isHeld: (key: Uint8Array) => boolean;
   /** Whether the running lock call has requested the key. */
-  readonly isAsked: (key: Uint8Array) => boolean;
+  readonly isRequested: (key: Uint8Array) => boolean;
   /** Resolves when no lock call is running. */
   readonly settled: () => Promise<void>;
 }
@@ -202,12 +202,12 @@ export class LateLocks {
     { keys, forUpdateTs }: Required<PessimisticRollback>,
     operation: Operation,
   ): Promise<void> {
-    const { isHeld, isAsked, settled } = this.#parts;
+    const { isHeld, isRequested, settled } = this.#parts;
     let rest = keys;
     while (rest.length > 0) {
-      const free = rest.filter((key) => !isHeld(key) && !isAsked(key));
+      const free = rest.filter((key) => !isHeld(key) && !isRequested(key));
       await this.releases.start({ keys: free, forUpdateTs }, operation);
-      rest = rest.filter(isAsked);
+      rest = rest.filter(isRequested);
       // Recheck the requested keys once the running call has succeeded or failed.
       if (rest.length > 0) await settled();
     }
@@ -266,10 +266,10 @@ export async function releaseLocks(
   try {
     await sendKeys(txn, keys, {
       operation: child,
-      send: async ({ region, items }, ofPart) => {
+      send: async ({ region, items }, batchOperation) => {
         const body = { startVersion: txn.startTs, forUpdateTs, keys: [...items] };
         const request = sender.request(COMMANDS.KVPessimisticRollback, body, { context: txn.context });
-        const reply = await sender.send(region, request, ofPart);
+        const reply = await sender.send(region, request, batchOperation);
         if (reply === STALE) return STALE;
         const [error] = reply.errors;
         if (error !== undefined) throw writeErrorOf(error, { txn, method: "KVPessimisticRollback" });

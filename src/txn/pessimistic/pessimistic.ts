@@ -54,7 +54,7 @@ export class PessimisticLocks {
       ...YOUNG,
       txn,
       isHeld: (key) => this.#held.has(key) || this.#fair?.has(key) === true,
-      isAsked: (key) => this.#requested.has(key),
+      isRequested: (key) => this.#requested.has(key),
       settled: () => this.settled(),
     });
     this.#heartbeat = heartbeat;

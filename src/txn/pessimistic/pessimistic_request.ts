@@ -346,7 +346,7 @@ async function handleKeyErrors(
   for (const { lockVersion } of idle) blockers.startTs.add(lockVersion);
   blockers.blocker = locks[0];
   blockers.watch.update(locks);
-  const aliveMs = idle.length === 0 ? undefined : await txn.locks.breakLocks(
+  const aliveMs = idle.length === 0 ? undefined : await txn.locks.resolveLocks(
     idle,
     { startTs: 0n, context: txn.context, releasesRegion: true, resolvesRegion },
     operation,

@@ -103,7 +103,7 @@ async function flushBatch(
       watch ??= txn.locks.waits.watch(txn.startTs);
       watch.update(locks);
       const { startTs, context } = txn;
-      const waitMs = await txn.locks.breakLocks(locks, { startTs, context }, operation);
+      const waitMs = await txn.locks.resolveLocks(locks, { startTs, context }, operation);
       const [blocker] = locks;
       if (waitMs > 0 && blocker !== undefined) {
         // TiKV does not detect deadlocks between flushes, so the wait is bounded.

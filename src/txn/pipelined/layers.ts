@@ -90,16 +90,16 @@ export interface MergedPage {
 }
 
 /**
- * Merges up to `most` entries, stopping when a layer needs to load a page. For equal keys, the first layer
+ * Merges up to `maxEntries` entries, stopping when a layer needs to load a page. For equal keys, the first layer
  * wins.
  */
 export function mergeLayers(
   layers: readonly Layer[],
-  { most, isKeysOnly }: { readonly most: number; readonly isKeysOnly: boolean },
+  { maxEntries, isKeysOnly }: { readonly maxEntries: number; readonly isKeysOnly: boolean },
 ): MergedPage {
   const entries: Entry[] = [];
   let lastKey: Uint8Array | undefined;
-  while (entries.length < most && layers.every(({ isReady }) => isReady)) {
+  while (entries.length < maxEntries && layers.every(({ isReady }) => isReady)) {
     const top = lowestOf(layers);
     if (top === undefined) return { entries, lastKey: undefined };
     const { key, value } = top;

@@ -78,7 +78,7 @@ export class PipelinedSource implements SnapshotSource {
         const writes = pipeline.writes.map((buffer) => new WritesLayer(buffer, rest as KeyRange));
         const layers = flushed === undefined ? [...writes, below] : [...writes, flushed, below];
         const { entries, lastKey } = mergeLayers(layers, {
-          most: Math.min(remaining, PAGE_KEYS),
+          maxEntries: Math.min(remaining, PAGE_KEYS),
           isKeysOnly,
         });
         remaining -= entries.length;

@@ -36,10 +36,10 @@ export function measuredLocks(
   const { clock } = session.settings.environment;
   return {
     waits: locks.waits,
-    breakLocks: async (found, caller, operation) => {
+    resolveLocks: async (found, caller, operation) => {
       const startedAt = clock.now();
       try {
-        return await locks.breakLocks(found, caller, operation);
+        return await locks.resolveLocks(found, caller, operation);
       } finally {
         details.addLocks(found.length, clock.now() - startedAt);
       }

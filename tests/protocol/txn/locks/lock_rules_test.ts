@@ -232,7 +232,7 @@ test("[TXN-168] [T-23] collection asks at the end of time and has rollbacks left
     lockOf("e", pessimistic),
   ];
   assert.equal(
-    await world.clock.run(world.locks.endAll(locks, region, { operation: world.operation() })),
+    await world.clock.run(world.locks.forceResolve(locks, region, { operation: world.operation() })),
     true,
   );
   const sent = world.regions.sent.map(({ method, body }) => ({
@@ -288,7 +288,7 @@ test("[TXN-168] [TXN-165] collection recovers async commits, and forces those th
     });
     const region = await world.regions.locate(bytes("s"));
     const lock = lockOf("s", { useAsyncCommit });
-    await world.clock.run(world.locks.endAll([lock], region, { operation: world.operation() }));
+    await world.clock.run(world.locks.forceResolve([lock], region, { operation: world.operation() }));
     const { txnInfos } = world.regions.sent.at(-1)?.body as BodyOf<"KvResolveLock">;
     assert.deepEqual(txnInfos?.map(({ status }) => status), [useAsyncCommit ? LOCK_TS + 5n : 0n]);
   }
@@ -299,10 +299,12 @@ test("[TXN-168] collection tells when the region has changed, and fails where a 
   const moved = scene(({ method }) => method === "KvCheckTxnStatus" ? COMMITTED : STALE);
   const region = await moved.regions.locate(bytes("s"));
   const operation = moved.operation();
-  assert.equal(await moved.clock.run(moved.locks.endAll([lockOf("s")], region, { operation })), false);
+  assert.equal(await moved.clock.run(moved.locks.forceResolve([lockOf("s")], region, { operation })), false);
   const stubborn = scene(() => ({ ...NOTHING, lockTtl: 9n, commitVersion: 0n, action: Action.NoAction }));
   await assert.rejects(
-    stubborn.clock.run(stubborn.locks.endAll([lockOf("s")], region, { operation: stubborn.operation() })),
+    stubborn.clock.run(
+      stubborn.locks.forceResolve([lockOf("s")], region, { operation: stubborn.operation() }),
+    ),
     hasKind("protocol"),
   );
 });
@@ -326,7 +328,7 @@ test("[T-34] [TXN-168] the wrapper of shared locks is never asked about, its loc
     );
     const region = await world.regions.locate(bytes("s"));
     const operation = world.operation();
-    if (isCollection) await world.clock.run(world.locks.endAll([wrapper], region, { operation }));
+    if (isCollection) await world.clock.run(world.locks.forceResolve([wrapper], region, { operation }));
     else await world.clock.run(world.locks.resolve([wrapper], WRITE, operation));
     const of = (method: string): Record<string, unknown>[] =>
       world.regions.sent.filter((one) => one.method === method).map(({ body }) =>

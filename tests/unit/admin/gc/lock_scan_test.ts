@@ -40,12 +40,12 @@ async function run(
   const keysOf = (locks: readonly LockInfo[]): string[] => locks.map(({ key }) => utf8Decode(key));
   let pages = 0;
   const locks = {
-    endAll: (found: readonly LockInfo[]) => {
+    forceResolve: (found: readonly LockInfo[]) => {
       if (isChanged(++pages)) return Promise.resolve(false);
       seen.ended.push(...keysOf(found));
       return Promise.resolve(true);
     },
-    breakLocks: (found: readonly LockInfo[]) => {
+    resolveLocks: (found: readonly LockInfo[]) => {
       seen.awaited.push(...keysOf(found));
       return Promise.resolve(0);
     },

@@ -50,10 +50,10 @@ const FRESH: CaseConditions = { isLockExpired: false, isPrimaryExpired: false, i
 
 test("[TXN-160] [TXN-162] [TXN-163] every row of the decision table leads to its step", () => {
   const rows: [LockInfo, PrimaryStatus, Partial<CaseConditions>, LockStep][] = [
-    [PUT, { state: "missing" }, {}, "ask-again"],
+    [PUT, { state: "missing" }, {}, "poll"],
     [PESSIMISTIC, { state: "missing" }, {}, "wait-own"],
-    [PUT, { state: "missing" }, { isLockExpired: true }, "ask-to-roll-back"],
-    [PESSIMISTIC, { state: "missing" }, { isLockExpired: true }, "ask-to-roll-back"],
+    [PUT, { state: "missing" }, { isLockExpired: true }, "roll-back-missing"],
+    [PESSIMISTIC, { state: "missing" }, { isLockExpired: true }, "roll-back-missing"],
     [PESSIMISTIC, { state: "mismatch" }, {}, "release"],
     [SHARED, { state: "mismatch" }, {}, "release"],
     [PUT, { state: "mismatch" }, {}, "fail"],
@@ -79,7 +79,7 @@ test("[TXN-160] [TXN-162] [TXN-163] every row of the decision table leads to its
 
 test("[T-24] a primary that has nothing of a transaction is rolled back after the lock's time only", () => {
   for (const one of [PUT, PESSIMISTIC]) {
-    assert.notEqual(LOCK_STEPS[classifyLock(one, { state: "missing" }, FRESH)], "ask-to-roll-back");
+    assert.notEqual(LOCK_STEPS[classifyLock(one, { state: "missing" }, FRESH)], "roll-back-missing");
   }
 });
 

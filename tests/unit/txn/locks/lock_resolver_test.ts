@@ -257,7 +257,7 @@ test("[TXN-170] endOf() waits for a live transaction, and rolls back one that it
   assert.equal((await world.prewrite(["n"], { startTs: never })).length, 1);
 });
 
-test("[TXN-168] [T-66] endAll() ends live transactions for garbage collection, pessimistic locks apart", async () => {
+test("[TXN-168] [T-66] forceResolve() ends live transactions for garbage collection, pessimistic locks apart", async () => {
   await using world = await SnapshotWorld.start();
   const [two, async_, pess] = [await world.ts(), await world.ts(), await world.ts()];
   await world.prewrite(["a", "b"], { startTs: two, ttlMs: 60_000n });
@@ -270,7 +270,10 @@ test("[TXN-168] [T-66] endAll() ends live transactions for garbage collection, p
     lockOf("d", "c", { lockVersion: async_, useAsyncCommit: true }),
     lockOf("e", "e", { lockVersion: pess, lockType: Op.PessimisticLock, lockForUpdateTs: pess }),
   ];
-  assert.equal(await world.run(world.locks.endAll(locks, region, { operation: world.operation() })), true);
+  assert.equal(
+    await world.run(world.locks.forceResolve(locks, region, { operation: world.operation() })),
+    true,
+  );
   assert.deepEqual(await world.lockedKeys(), []);
   assert.deepEqual([await read(world, "a"), await read(world, "c"), await read(world, "d")], [
     undefined,
@@ -292,9 +295,9 @@ test("[TXN-161] what became of a transaction is not taken for that of another wi
     const operation = world.operation();
     if (isCollection) {
       const region = await world.run(world.session.routing.regions.locate(utf8Encode("a"), operation));
-      assert.equal(await world.run(world.locks.endAll(locks, region, { operation })), true);
+      assert.equal(await world.run(world.locks.forceResolve(locks, region, { operation })), true);
     } else {
-      for (const lock of locks) await world.run(world.locks.breakLocks([lock], { startTs: 0n }, operation));
+      for (const lock of locks) await world.run(world.locks.resolveLocks([lock], { startTs: 0n }, operation));
     }
     assert.deepEqual(await world.lockedKeys(), []);
     assert.deepEqual([await read(world, "b"), await read(world, "d")], ["b!", undefined]);
