@@ -29,7 +29,7 @@ async function sendGets(
     },
   };
   const limits = { lanes: 1, maxBatchSize: 128, maxInFlight: 128, maxQueuedBytes: 1e6, maxMessageBytes: 1e7 };
-  const owner = { onAnswers: () => {}, onBatch: () => {}, onSettled: () => {} };
+  const owner = { onResponses: () => {}, onBatch: () => {}, onSettled: () => {} };
   const lanes = new BatchLanes(
     { address: "store", transport: transport as never, clock },
     limits,
