@@ -331,9 +331,6 @@ function valueOf(stored: Uint8Array | undefined): Uint8Array | undefined {
   return stored?.subarray(MARK.length);
 }
 
-// Earlier releases ignored the `prefix` of a Level database and stored its entries under the default prefix. Nothing
-// records which database wrote an entry, so each one gets a copy of all that it could read. The originals stay.
-
 /**
  * Committed with each page, so a migration resumes after a crash and several processes can run it
  * concurrently.
@@ -344,7 +341,10 @@ interface Progress {
   readonly isDone: boolean;
 }
 
-/** Copies the entries of earlier releases to `prefix`, once. */
+/**
+ * Earlier releases ignored `prefix` and stored all entries under the default prefix. Nothing records which database
+ * wrote an entry, so each database copies all of them, once. The originals are kept.
+ */
 async function migrateIgnoredPrefix(client: Client, prefix: string): Promise<void> {
   let progress: Progress;
   const options = { mode: "pessimistic", maxAttempts: Infinity, isolation: "snapshot" } as const;
@@ -393,9 +393,9 @@ async function isEmpty(view: Transaction): Promise<boolean> {
   return (await view.scanKeys({}, { limit: 1 }).toArray()).length === 0;
 }
 
-export const DEFAULT_PREFIX = "level/";
+const DEFAULT_PREFIX = "level/";
 /** The first byte of every value, because transactions reject empty values. Readers of all releases skip it. */
-export const MARK: Uint8Array = Uint8Array.of(2);
+const MARK = Uint8Array.of(2);
 /** The first byte in releases that ignored `prefix`. */
 const LEGACY_MARK = 1;
 const NOTHING_TO_DO: Progress = { copied: 0, isDone: true };

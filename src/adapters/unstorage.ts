@@ -162,11 +162,11 @@ function textOf(value: unknown): string | null {
   return typeof value === "object" ? value as string | null : String(value);
 }
 
-export type KeyEvent = "update" | "remove";
+type KeyEvent = "update" | "remove";
 type WatchCallback = (event: KeyEvent, key: string) => unknown;
 
 /** Reports changes under a prefix: local ones immediately, others through the change feed. */
-export class KeyWatch {
+class KeyWatch {
   readonly #client: Client;
   readonly #prefix: string;
   readonly #callback: WatchCallback;

@@ -11,7 +11,7 @@
  *   follow.
  * - The index has a key for each entry that expires: `indexPrefix`, a byte from 0 to 15, the time in 8 bytes
  *   as above, rounded up to 30 seconds, and the entry's key without `prefix`. Its value is one byte, 1. The
- *   byte in front is the sum of those of the own key, modulo 16, which avoids a write hotspot.
+ *   shard byte is the sum of the bytes of that key, modulo 16, which avoids a write hotspot.
  * - A key of the index may be left over from an earlier value. A sweeper checks the entry itself.
  *
  * @example Sessions that expire after half an hour

@@ -122,10 +122,10 @@ export class ExpiringSource implements ByteSource {
   }
 }
 
-// Lists and counts keys without transferring all values. The expiry time is part of the value, but only entries with a due
-// index key can have expired, so only their values are read.
-
-/** Returns the encoded keys with a prefix that have not expired at the snapshot's timestamp. */
+/**
+ * Returns the encoded keys with a prefix that have not expired at the snapshot's timestamp. The expiry time is part of
+ * the value, but only entries with a due index key can have expired, so only their values are read.
+ */
 export async function liveKeys(
   layout: AnyLayout,
   snapshot: ExpiringViews,
@@ -142,7 +142,7 @@ export async function liveKeys(
   return keys.filter((key) => !expired.has(key));
 }
 
-export interface ExpiryQuery {
+interface ExpiryQuery {
   readonly range: KeyRange;
   readonly nowMs: number;
   readonly options?: CallOptions | undefined;

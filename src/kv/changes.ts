@@ -85,8 +85,6 @@ async function readState(
   return { state, ttlMs };
 }
 
-export { retrying, type Task };
-
 /** Keeps a change feed open until the signal aborts. Ends early if there is no feed: the caller then polls. */
 export async function followFeed(task: Task, follow: () => Promise<void>): Promise<void> {
   try {

@@ -136,7 +136,7 @@ function describe(value: unknown): string {
 }
 
 /** The range of a selector. */
-export interface Selection {
+interface Selection {
   readonly start: Uint8Array;
   readonly end: Uint8Array;
   /** The prefix that all its keys share, which cursors omit. */

@@ -10,7 +10,8 @@ import { type ClientInternals, internalsOf } from "../client/internals.ts";
 import { physicalMsOf } from "../types.ts";
 import { Pause } from "../async/time/pause.ts";
 import { type Lease, LEASE_MS, type LeaseAction, type Poll } from "./queue.ts";
-import { followFeed, retrying, type Task } from "./changes.ts";
+import { retrying, type Task } from "../client/retrying.ts";
+import { followFeed } from "./changes.ts";
 import type { KvStore } from "./store.ts";
 
 /** Delivers the messages of a database to a handler, at least once each. */

@@ -84,7 +84,7 @@ export interface KvEnqueueOptions {
   delay?: number | undefined;
   /** Keys that the message is written to if delivery fails. */
   keysIfUndelivered?: KvKey[] | undefined;
-  /** Up to five retry delays in milliseconds. @default {[100, 1000, 5000, 30000, 60000]} */
+  /** Up to ten retry delays in milliseconds. @default {[100, 1000, 5000, 30000, 60000]} */
   backoffSchedule?: number[] | undefined;
 }
 

@@ -45,12 +45,12 @@ export interface KvServer extends AsyncDisposable {
  *
  * const client = await connect("http://127.0.0.1:2379");
  * const server = await serveKv(client, { port: 0, accessToken: "a-long-secret" });
- * const answer = await fetch(server.url, {
+ * const response = await fetch(server.url, {
  *   method: "POST",
  *   headers: { "authorization": "Bearer a-long-secret", "content-type": "application/json" },
  *   body: JSON.stringify({ supportedVersions: [2, 3] }),
  * });
- * assert.equal((await answer.json()).version, 3);
+ * assert.equal((await response.json()).version, 3);
  * await server.close();
  * await client.close();
  * ```

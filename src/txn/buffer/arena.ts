@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+// Flat storage of the write buffer: byte arenas, and one row of five 32-bit integers per entry.
 
 import { copyInto } from "../../bytes/concat.ts";
 import { youngArray } from "../../bytes/young_array.ts";
@@ -209,11 +210,11 @@ export class KeyList {
 }
 
 /** Integers per row. Column 0 is the key's arena address. */
-export const ROW_LENGTH = 5;
+const ROW_LENGTH = 5;
 /** Column 1 holds the key length in its low 16 bits and the flags in its high 16 bits. */
-export const KEY_LENGTH = 1;
-export const KEY_LENGTH_MASK = 0xffff;
-export const FLAGS_SHIFT = 16;
+const KEY_LENGTH = 1;
+const KEY_LENGTH_MASK = 0xffff;
+const FLAGS_SHIFT = 16;
 
 /** Sentinel value length: the entry is lock-only or absent. */
 export const NO_VALUE = 0;

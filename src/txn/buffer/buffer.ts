@@ -1,4 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
+// The write buffer allocates no objects per key. Each key has an integer entry ID, starting at 1:
+// - `arena.ts` stores key and value bytes, and one row of integers per ID.
+// - `key_index.ts` maps keys to IDs and sorts them on demand.
+// - `buffer_store.ts` combines the two and compacts garbage.
+// - `undo_log.ts` records previous states for stages (statements) and checkpoints (savepoints).
 
 import { EMPTY } from "../../bytes/concat.ts";
 import { ALL_KEYS, type KeyRange } from "../../bytes/key_range.ts";

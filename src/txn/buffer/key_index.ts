@@ -93,7 +93,7 @@ export class KeyIndex {
  * Keys inserted in sorted order are not hashed until the first out-of-order insert or lookup. They are then
  * hashed incrementally to avoid a long pause, and the remainder is binary-searched.
  */
-export class KeyHashTable {
+class KeyHashTable {
   readonly #keys: KeyList;
   // Each slot is a (hash, ID) pair, with ID 0 if free. Collisions use linear probing. The slot index is the
   // hash's high bits, so rehashing into a larger table writes sequentially.
@@ -123,9 +123,9 @@ export class KeyHashTable {
   }
 
   /** The insertion order, if all keys were inserted sorted. */
-  get order(): "rising" | "falling" | undefined {
+  get order(): "ascending" | "descending" | undefined {
     if (this.#ordered < this.#keys.count) return undefined;
-    return this.#isAscending ? "rising" : "falling";
+    return this.#isAscending ? "ascending" : "descending";
   }
 
   /** Returns a key's ID, or 0. */
@@ -273,7 +273,7 @@ function hashOf(key: Uint8Array): number {
 export type IndexPosition = number;
 
 /** Key IDs in key order, updated lazily on each seek. Chunks keep an insert between two iterations cheap. */
-export class KeyOrder {
+class KeyOrder {
   readonly #keys: KeyList;
   readonly #table: KeyHashTable;
   #chunks: Int32Array[] = [];
@@ -379,7 +379,7 @@ export class KeyOrder {
     for (let i = 0; i < ids.length; i++) ids[i] = i + 1;
     const { order } = this.#table;
     if (order === undefined) sortKeys(this.#keys, ids);
-    else if (order === "falling") ids.reverse();
+    else if (order === "descending") ids.reverse();
     // Chunks are numbered from 1.
     this.#chunks = [NO_IDS];
     this.#sizes = [0];

@@ -167,9 +167,6 @@ export class UndoLog {
   /**
    * Remaps entry IDs after compaction; marks are unaffected. `ids` maps old IDs to new ones, and `move`
    * relocates a record's value.
-   *
-   * @param ids the new number by the old one
-   * @param move gives a value that a record has a new address
    */
   remapIds(ids: Int32Array, move: (states: EntryStates, id: number) => void): void {
     const newest: number[] = [];

@@ -362,15 +362,15 @@ function poolSum(a: PoolStats, b: PoolStats): PoolStats {
   return { ...sumOf(a, b), maxQueueMs: Math.max(a.maxQueueMs, b.maxQueueMs) };
 }
 
-function formatList(texts: readonly string[]): string {
+export function formatList(texts: readonly string[]): string {
   return texts.length === 0 ? "none" : texts.join(", ");
 }
 
-function formatMs(ms: number): string {
+export function formatMs(ms: number): string {
   return `${Math.round(ms * 10) / 10} ms`;
 }
 
-function sumOf<T extends { readonly [N in keyof T]: number | bigint }>(a: T, b: T): T {
+export function sumOf<T extends { readonly [N in keyof T]: number | bigint }>(a: T, b: T): T {
   const sum: Record<string, number | bigint> = {};
   for (const name of Object.keys(a) as (keyof T & string)[]) {
     const [x, y]: [number | bigint, number | bigint] = [a[name], b[name]];

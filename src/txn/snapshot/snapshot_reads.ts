@@ -1,4 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+// A snapshot read checks the cache, verifies that its timestamp is not in the future, and sends the request. If it
+// encounters locks, it resolves them and retries. The GC safe point is checked last, before the result is cached,
+// because GC may have removed versions during the read.
 
 import { isPromise } from "../../async/is_promise.ts";
 import type { Operation } from "../../async/operation/operation.ts";
@@ -61,10 +64,10 @@ export class SnapshotReads extends SnapshotContext {
     operation: Operation,
     { needsCommitTs = false }: ReadHints = {},
   ): Promise<Versioned | undefined> {
-    const known = this.cache?.get(key, needsCommitTs);
-    if (known !== undefined) {
+    const cached = this.cache?.get(key, needsCommitTs);
+    if (cached !== undefined) {
       this.settings.details?.addCacheHits(1);
-      return known.value === undefined ? undefined : { value: known.value, commitTs: known.commitTs };
+      return cached.value === undefined ? undefined : { value: cached.value, commitTs: cached.commitTs };
     }
     const { safePoint } = this.parts;
     try {
@@ -97,9 +100,9 @@ export class SnapshotReads extends SnapshotContext {
       const key = keys[index] as Uint8Array;
       if (pace.isExpired()) await pace.next();
       if (!found.add(key, undefined)) continue;
-      const known = cache?.get(key, needsCommitTs);
-      if (known === undefined) rest.push(key);
-      else if (known.value !== undefined) found.set(key, { value: known.value, commitTs: known.commitTs });
+      const cached = cache?.get(key, needsCommitTs);
+      if (cached === undefined) rest.push(key);
+      else if (cached.value !== undefined) found.set(key, { value: cached.value, commitTs: cached.commitTs });
     }
     const { details } = this.settings;
     details?.addCacheHits(found.size - rest.length);

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+// Timestamp selection for stale reads: fixed staleness (`staleMs`) and bounded staleness (`maxStaleMs`).
 
 import type { Background } from "../../async/operation/background.ts";
 import type { Environment } from "../../async/time/clock.ts";
@@ -68,10 +69,10 @@ export class StaleTime {
   #prefetch(): void {
     if (this.#isPrefetching) return;
     const { clock, background, environment, observe } = this.#options;
-    this.#isPrefetching = background.start(NAME, async (signal) => {
+    this.#isPrefetching = background.start(PREFETCH_TASK, async (signal) => {
       const deadline = Deadline.after(environment.clock, PREFETCH_TIMEOUT_MS, signal);
       try {
-        await clock.timestamp(new Operation(NAME, { deadline, environment, observer: observe }));
+        await clock.timestamp(new Operation(PREFETCH_TASK, { deadline, environment, observer: observe }));
       } catch (error) {
         if (signal.aborted) return;
         const message = "Failed to prefetch a timestamp; the next stale read may wait for one";
@@ -219,5 +220,5 @@ const MAX_AGE_MS = 10_000;
 /** The timeout of a refresh. Stores that miss it are excluded. */
 const REFRESH_TIMEOUT_MS = 2_000;
 
-const NAME = "txn.staleTime";
+const PREFETCH_TASK = "txn.staleTime";
 const PREFETCH_TIMEOUT_MS = 10_000;

@@ -1,5 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // The byte-level transaction: write buffer, locks and lifecycle. `view.ts` wraps it in the public API.
+//
+//   active -> committing -> committed | undetermined
+//   active | committing -> rolling-back -> rolled-back
+//
+// - Commit starts only when no call is in flight, and no call starts once the state has left `active`.
+// - An undetermined transaction is never rolled back directly, because its primary may be committed.
+// - Once the committer has started, it cleans up the prewritten keys; until then this class releases the locks.
 
 import { onAborted } from "../../async/sync/abort.ts";
 import type { Operation } from "../../async/operation/operation.ts";
@@ -166,8 +173,6 @@ export class TransactionCore implements TransactionData {
    * Rolls back a pipelined transaction that has flushed if `handle`, which every view references, is
    * garbage-collected. Otherwise the heartbeat would keep its locks alive for a day. Pessimistic locks are
    * kept, because holding them may be the transaction's whole purpose.
-   *
-   * @param handle what everybody has who can end it
    */
   endAfter(handle: object): void {
     const { pipeline, txn: { startTs, session } } = this;
@@ -472,7 +477,7 @@ export interface TrackedCall {
   /** The name used in errors, such as `"txn.get"`. */
   readonly name: string;
   /** Whether it runs a user callback, which cannot be cancelled. */
-  readonly isUsers?: boolean | undefined;
+  readonly isUser?: boolean | undefined;
   /** The names of its nested calls. */
   readonly parts?: readonly string[] | undefined;
 }
@@ -485,7 +490,7 @@ interface RunningCall extends TrackedCall {
  * Tracks a transaction's in-flight calls, so that commit can reject while one is pending and none becomes an
  * unhandled rejection when the transaction ends.
  */
-export class TransactionCalls {
+class TransactionCalls {
   readonly #running = new Set<RunningCall>();
 
   get isIdle(): boolean {
@@ -517,7 +522,7 @@ export class TransactionCalls {
 
   /** Waits for the in-flight calls, except those that run user callbacks. */
   async settled(): Promise<void> {
-    const ends = Array.from(this.#running, ({ promise, isUsers }) => isUsers === true ? undefined : promise);
+    const ends = Array.from(this.#running, ({ promise, isUser }) => isUser === true ? undefined : promise);
     await Promise.allSettled(ends);
   }
 

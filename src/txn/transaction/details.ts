@@ -7,7 +7,14 @@ import type { RetryCause } from "../../errors.ts";
 import type { TrafficStats } from "../../region/traffic.ts";
 import type { DetailedReply } from "../../rpc/commands/bodies.ts";
 import { execDetailsOf, type MeasuredReply } from "../../rpc/commands/exec_details.ts";
-import { ReadDetails, type TimeStats, type UnitStats } from "../snapshot/read_details.ts";
+import {
+  formatList,
+  formatMs,
+  ReadDetails,
+  sumOf,
+  type TimeStats,
+  type UnitStats,
+} from "../snapshot/read_details.ts";
 
 /** Statistics of one type of transactional request. */
 export interface WriteStats {
@@ -180,7 +187,7 @@ export class TransactionDetails {
       if (counters.slowest.ms >= own.slowest.ms) own.slowest = counters.slowest;
     }
     for (const [step, { count, totalMs }] of other.#steps) this.#addStep(step, count, totalMs);
-    this.#writeTime = writeSum(this.#writeTime, other.#writeTime);
+    this.#writeTime = sumOf(this.#writeTime, other.#writeTime);
     this.#attempts += other.#attempts;
     this.#writtenKeys += other.#writtenKeys;
     this.#writtenBytes += other.#writtenBytes;
@@ -281,7 +288,7 @@ export class TransactionDetails {
       const details = reply && execDetailsOf(reply);
       if (details === undefined) return;
       this.#writes.addReply(name, { attempts: 1, durationMs: ms, reply });
-      this.#writeTime = writeSum(this.#writeTime, writeTimeOf(details));
+      this.#writeTime = sumOf(this.#writeTime, writeTimeOf(details));
     };
   }
 
@@ -335,29 +342,6 @@ function writeTimeOf({ writeDetail: detail }: ExecDetailsV2): WriteTime {
     applyWaitMs: Number(detail.applyMutexLockNanos + detail.applyWriteLeaderWaitNanos) / NS_PER_MS,
     applyWriteMs: Number(detail.applyWriteWalNanos + detail.applyWriteMemtableNanos) / NS_PER_MS,
   };
-}
-
-function writeSum(a: WriteTime, b: WriteTime): WriteTime {
-  return {
-    latchMs: a.latchMs + b.latchMs,
-    lockWaitMs: a.lockWaitMs + b.lockWaitMs,
-    processMs: a.processMs + b.processMs,
-    throttleMs: a.throttleMs + b.throttleMs,
-    logMs: a.logMs + b.logMs,
-    applyMs: a.applyMs + b.applyMs,
-    logWaitMs: a.logWaitMs + b.logWaitMs,
-    logSyncMs: a.logSyncMs + b.logSyncMs,
-    applyWaitMs: a.applyWaitMs + b.applyWaitMs,
-    applyWriteMs: a.applyWriteMs + b.applyWriteMs,
-  };
-}
-
-function formatList(texts: readonly string[]): string {
-  return texts.length === 0 ? "none" : texts.join(", ");
-}
-
-function formatMs(ms: number): string {
-  return `${Math.round(ms * 10) / 10} ms`;
 }
 
 const NO_WRITE_TIME: WriteTime = {

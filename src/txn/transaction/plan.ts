@@ -146,7 +146,7 @@ function filteredKeys(data: TransactionData): KeySet | undefined {
 
 /**
  * Pessimistically locks the keys of lazy inserts that another transaction has locked, so that the wait is
- * queued and deadlocks are detected. For such keys TiKV tells a pessimistic prewrite to resolve the lock even
+ * queued and deadlocks are detected. For such keys TiKV makes a pessimistic prewrite resolve the lock even
  * if its owner is alive, which is meant for keys that are never locked directly.
  */
 async function lockLazyInserts(
@@ -335,17 +335,17 @@ function fitsAsyncCommit({ txn }: TransactionData, mutations: readonly CommitMut
   return keyBytes <= asyncMaxKeyBytes && largestBytes + Math.max(MIN_LOCK_BYTES, lockBytes) <= maxEntryBytes;
 }
 
-// Completes the keys of stamped writes with a deadline: a timestamp that the commit timestamp cannot exceed. No key
-// with a deadline at or below a snapshot's timestamp can therefore appear after that snapshot.
-//
-// Every protocol enforces the deadline (TiKV v8.5.7):
-// - In 1PC and async commit it is the prewrite's `max_commit_ts`. A store that would choose a later timestamp writes
-//   a two-phase lock instead (`async_commit_timestamps` in `actions/prewrite.rs`).
-// - Recovery of an async commit uses the largest `min_commit_ts` of its locks. Each passed that check, and readers do
-//   not push it (`actions/check_txn_status.rs`). If one lock fell back, only the owner can commit.
-// - In two phases the owner checks each commit timestamp, including the new one after a reader's push.
-
 /**
+ * Completes the keys of stamped writes with a deadline: a timestamp that the commit timestamp cannot exceed. No key
+ * with a deadline at or below a snapshot's timestamp can therefore appear after that snapshot.
+ *
+ * Every protocol enforces the deadline (TiKV v8.5.7):
+ * - In 1PC and async commit it is the prewrite's `max_commit_ts`. A store that would choose a later timestamp writes
+ *   a two-phase lock instead (`async_commit_timestamps` in `actions/prewrite.rs`).
+ * - Recovery of an async commit uses the largest `min_commit_ts` of its locks. Each passed that check, and readers do
+ *   not push it (`actions/check_txn_status.rs`). If one lock fell back, only the owner can commit.
+ * - In two phases the owner checks each commit timestamp, including the new one after a reader's push.
+ *
  * Takes the stamp and returns the mutations of the stamped writes. Must follow all reads and pessimistic locks of the
  * transaction, so that its stamp is above that of every transaction it depends on.
  */

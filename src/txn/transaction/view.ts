@@ -60,8 +60,6 @@ import {
 /**
  * Creates the root view of a transaction. Every view references `handle`, so it is reachable while the
  * transaction can still be ended.
- *
- * @param handle lives as long as anybody can end the transaction
  */
 export function createTransactionView(core: TransactionCore, handle: object = {}): Transaction {
   return new TransactionView<ByteKeys, ByteValues>(core, {
@@ -299,7 +297,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     options?: StatementOptions,
   ): Promise<T> {
     // Tracked like any call, so that it must finish before commit.
-    const call = { name: "txn.statement", isUsers: true };
+    const call = { name: "txn.statement", isUser: true };
     const [core, coding, isUnvalidated] = [this.#core, this.#coding, this.#isUnvalidated];
     return core.call(call, async () => {
       if (typeof body !== "function") throw new TypeError("Cannot run the statement: expected a function");
@@ -383,7 +381,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   ): Promise<ValueOut<V> | undefined> {
     const [core, coding] = [this.#core, this.#coding];
     // The callback cannot be cancelled, so rollback must not wait for this call.
-    return core.call({ name, isUsers: true }, async () => {
+    return core.call({ name, isUser: true }, async () => {
       checkCallOptions(options, UPDATE_NAMES);
       if (typeof change !== "function") {
         throw new TypeError(`Cannot use ${nameOf(change)} as the update callback: expected a function`);
@@ -430,7 +428,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
 
   [COMPOSED]<T>(call: ComposedCall, work: () => Promise<T>): Promise<T> {
     // Rollback waits for the nested calls individually.
-    return this.#core.call({ ...call, isUsers: true }, work);
+    return this.#core.call({ ...call, isUser: true }, work);
   }
 
   async #lock(
