@@ -132,7 +132,7 @@ function descriptorOf<I, O>(given: Command<I, O>): Descriptor<I, O> {
 interface PlanShard<O> {
   /** Absent for a range whose regions have not been looked up yet. */
   readonly send?: ((operation: Operation) => Promise<O | typeof STALE>) | undefined;
-  again(operation: Operation): Promise<readonly PlanShard<O>[]>;
+  reshard(operation: Operation): Promise<readonly PlanShard<O>[]>;
 }
 
 type Target<O> = (operation: Operation) => Promise<readonly PlanShard<O>[]>;
@@ -188,7 +188,7 @@ class PlanBuilder<O, A> implements Plan<O, A> {
     let result = merge.initial();
     await runOperation(session, { name: `plan.${command.name}`, options, defaults }, async (operation) => {
       await runShards(await target(operation), async (shard, child) => {
-        if (shard.send === undefined) return await shard.again(child);
+        if (shard.send === undefined) return await shard.reshard(child);
         const reply = await shard.send(child).catch((error: unknown) => {
           throw child.deadline.isAbortReason(error) ? error : withHint(command, error);
         });
@@ -200,7 +200,7 @@ class PlanBuilder<O, A> implements Plan<O, A> {
           result = merge.step(result, own);
           return undefined;
         }
-        if (isRetried) return await shard.again(child);
+        if (isRetried) return await shard.reshard(child);
         throw new TikvError(
           "region-unavailable",
           `Cannot send ${command.name}: its region has split or moved, ` +
@@ -235,7 +235,7 @@ function regionsTarget<I, O>(
         ? undefined
         : (operation) =>
           sender.send(region, sender.request(command, mergeBody(bodyOf(copyTree(shard)))), operation),
-      again: (operation) => shardsOf(shard, operation),
+      reshard: (operation) => shardsOf(shard, operation),
     }));
   };
   return (operation) => shardsOf(range, operation);
@@ -254,7 +254,7 @@ function keysTarget<I, O>(
   const shardOf = (region: Region, items: readonly Uint8Array[]): PlanShard<O> => ({
     send: (operation) =>
       sender.send(region, sender.request(command, mergeBody(bodyOf(copyTree(items)))), operation),
-    again: (operation) => shardsOf(items, operation),
+    reshard: (operation) => shardsOf(items, operation),
   });
   const shardsOf = async (of: readonly Uint8Array[], operation: Operation): Promise<PlanShard<O>[]> => {
     const cut = (items: readonly Uint8Array[]) => batchByCount(items, KEYS_PER_REQUEST);
@@ -269,7 +269,7 @@ function storesTarget<I, O>({ stores }: PlanContext, request: StoreRequest<I, O>
     const list = await stores.list(operation);
     return list.map((store) => ({
       send: (operation) => stores.send(store, request, operation),
-      again: () => Promise.resolve([]),
+      reshard: () => Promise.resolve([]),
     }));
   };
 }

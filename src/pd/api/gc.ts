@@ -5,6 +5,7 @@
 import * as compact from "../../../gen/compact.ts";
 import type { GCState } from "../../../gen/pdpb_pb.ts";
 import { nameOf } from "../../bytes/utf8.ts";
+import { NULL_KEYSPACE_ID } from "../../codec/keyspace.ts";
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
 import { assertValidTs } from "../../config/checks.ts";
 import { GC_STATES } from "../../rpc/capabilities.ts";
@@ -472,8 +473,6 @@ function readBarrier({ barrierId, barrierTs, ttlSeconds }: ServiceSafePoint): Pd
   };
 }
 
-/** Selects the shared GC state. */
-const NULL_KEYSPACE_ID = 0xffff_ffff;
 /** The GC state shared by all keyspaces without keyspace-level GC. */
 export const SHARED_SCOPE: GcScope = { keyspaceId: NULL_KEYSPACE_ID };
 const MAX_KEYSPACE_ID = 0xff_ffff;

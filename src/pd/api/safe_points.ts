@@ -3,7 +3,7 @@
 import * as compact from "../../../gen/compact.ts";
 import type { Timestamp } from "../../types.ts";
 import { loadSafePoints } from "../announced_safe_point.ts";
-import { SHARED_SCOPE } from "./gc.ts";
+import { NULL_KEYSPACE_ID } from "../../codec/keyspace.ts";
 import { isUnimplemented } from "../errors.ts";
 import type { PdCall, PdLink } from "../connection/link.ts";
 
@@ -39,9 +39,9 @@ export class SnapshotBounds {
         const request = { header, keyspaceScope, excludeGcBarriers: true };
         const { gcState } = await this.#link.call(compact.PD_GetGCState, request, call);
         const own = { ts: (gcState?.txnSafePoint ?? 0n) as Timestamp, isCollecting: false };
-        if (!gcState?.isKeyspaceLevelGc || keyspaceId === SHARED_SCOPE.keyspaceId) return own;
+        if (!gcState?.isKeyspaceLevelGc || keyspaceId === NULL_KEYSPACE_ID) return own;
         // TiKV applies the shared safe point to every keyspace.
-        const shared = await this.txnSafePoint(SHARED_SCOPE.keyspaceId, call);
+        const shared = await this.txnSafePoint(NULL_KEYSPACE_ID, call);
         return shared.ts > own.ts ? shared : own;
       } catch (error) {
         if (!isUnimplemented(error)) throw error;
