@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { maxValueLength } from "../../src/plan/entry_size.ts";
-import { maxKeyLength } from "../../src/plan/key_size.ts";
+import { maxKeyLength, maxValueLength } from "../../src/plan/key_size.ts";
 import { resolveSettings } from "../../src/config/settings.ts";
 import { type CommandLine, connectOptionsOf } from "../args/options.ts";
 

@@ -9,7 +9,7 @@ import * as schema from "../config/schema.ts";
 import { sendRange } from "../plan/dispatch.ts";
 import type { PlanStore, StoreTargets } from "../plan/plan.ts";
 import { runSubranges } from "../plan/range_task.ts";
-import { runShards } from "../plan/run.ts";
+import { runShards } from "../plan/shard.ts";
 import { serverError } from "../plan/server_error.ts";
 import { runOperation, startOfLongCall } from "../observe/lifecycle.ts";
 import { textErrorOf } from "../region/failure/reply_error.ts";

@@ -8,7 +8,7 @@ import { compareBytes } from "../bytes/compare.ts";
 import { checkNames, checkNumber, namesOf } from "../config/checks.ts";
 import * as schema from "../config/schema.ts";
 import type { PdOperator } from "../pd/metadata/meta.ts";
-import { pdStep } from "../pd/pd_step.ts";
+import { pdStep } from "../pd/runner.ts";
 import { runSubranges } from "../plan/range_task.ts";
 import { admittedSession, runOperation, startOfLongCall } from "../observe/lifecycle.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";

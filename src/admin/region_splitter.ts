@@ -4,7 +4,7 @@ import type { Operation } from "../async/operation/operation.ts";
 import { TikvError } from "../errors.ts";
 import type { PdOperator } from "../pd/metadata/meta.ts";
 import { runnerOf } from "../pd/runner.ts";
-import type { PdService } from "../pd/pd_service.ts";
+import type { PdService } from "../pd/service.ts";
 import { splitAndScatter } from "../pd/metadata/split.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
 import type { RegionSplitter } from "../txn/session.ts";

@@ -3,10 +3,10 @@
 import { Background } from "../async/operation/background.ts";
 import type { Deadline } from "../async/time/deadline.ts";
 import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
-import type { BurstLimiter } from "../async/turnstile.ts";
+import type { BurstLimiter } from "../async/time/time_slice.ts";
 import type { GcSteps } from "../pd/api/gc.ts";
 import type { PdMeta } from "../pd/metadata/meta.ts";
-import type { PdService } from "../pd/pd_service.ts";
+import type { PdService } from "../pd/service.ts";
 import type { Routing } from "../plan/dispatch.ts";
 import type { RegionCache } from "../region/cache/regions.ts";
 import type { StoreTargets } from "../plan/plan.ts";

@@ -2,8 +2,7 @@
 // Async context (`AsyncLocalStorage`) propagation. Tracers use it to find the parent span, and applications
 // for request-scoped state.
 
-import { HAS_REQUEST_SCOPES } from "./request_scope.ts";
-import { runtimeModule } from "./runtime.ts";
+import { HAS_REQUEST_SCOPES, runtimeModule } from "./runtime.ts";
 
 /** Runs a function in a captured async context. */
 export type ContextRunner = <T>(work: () => T) => T;

@@ -7,3 +7,51 @@ export function runtimeModule<T>(name: string): Partial<T> | undefined {
   };
   return runtime.process?.getBuiltinModule?.(name);
 }
+
+// In Cloudflare Workers, sockets and timers belong to the request that created them and stop when it ends. A call
+// from another request could be sent and then never see its response. A Durable Object is one such scope.
+
+const { WebSocketPair } = globalThis as { readonly WebSocketPair?: new () => { 0: { readyState: number } } };
+
+/** Whether the runtime confines I/O to the request that started it. */
+export const HAS_REQUEST_SCOPES: boolean = WebSocketPair !== undefined;
+
+/** Returns a test for "still in the request that called this function"; undefined in other runtimes. */
+export function requestScope(): (() => boolean) | undefined {
+  if (WebSocketPair === undefined) return undefined;
+  // There is no API for the current request, but any use of an I/O object throws outside its own.
+  const probe = new WebSocketPair()[0];
+  return () => {
+    try {
+      return probe.readyState >= 0;
+    } catch {
+      return false;
+    }
+  };
+}
+
+/** Keeps the process alive, without a timer or a socket, until the returned function is called. */
+export function keepProcessAlive(): () => void {
+  if (HAS_REQUEST_SCOPES || typeof MessageChannel === "undefined") return () => {};
+  const { port1, port2 } = new MessageChannel();
+  port1.onmessage = () => {};
+  return () => {
+    port1.close();
+    port2.close();
+  };
+}
+
+/**
+ * Whether `await` would wait for the value. `instanceof Promise` misses the promises of other realms and of
+ * libraries, and those of all async functions once a library has replaced the global.
+ */
+export function isPromise(value: unknown): value is Promise<unknown> {
+  return typeof (value as { readonly then?: unknown } | null | undefined)?.then === "function";
+}
+
+/** A default size in bytes, from MiB. In Cloudflare Workers, all requests of an isolate share 128 MB. */
+export function memoryDefault(
+  { usual, inWorkers }: { readonly usual: number; readonly inWorkers: number },
+): number {
+  return (HAS_REQUEST_SCOPES ? inWorkers : usual) * 1024 * 1024;
+}

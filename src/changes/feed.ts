@@ -8,7 +8,7 @@ import { intersect, type KeyRange } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
 import type { Region } from "../region/cache/region.ts";
 import { MAX_TS, type Timestamp } from "../types.ts";
-import { HAS_REQUEST_SCOPES } from "../async/request_scope.ts";
+import { HAS_REQUEST_SCOPES } from "../async/runtime.ts";
 import { type BufferOptions, ChangeBuffer, type FeedItem } from "./change_buffer.ts";
 import {
   crashesOnFeeds,

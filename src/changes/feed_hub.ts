@@ -6,7 +6,7 @@ import { sendToKey } from "../plan/dispatch.ts";
 import type { Region } from "../region/cache/region.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { keyErrorOf } from "../txn/locks/key_error.ts";
-import { memoryDefault } from "../config/memory_defaults.ts";
+import { memoryDefault } from "../async/runtime.ts";
 import { AlignedTimers } from "./aligned_timers.ts";
 import { feedOperation, type FeedParts } from "./feed_parts.ts";
 import { RegionFeed, type RegionSubscription, type Subscriber } from "./region_feed.ts";

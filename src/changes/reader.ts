@@ -9,7 +9,7 @@ import { anySignal } from "../observe/lifecycle.ts";
 import { type CallOptions, MAX_TS, type Timestamp } from "../types.ts";
 import type { HeldHistory, HoldHistoryOptions } from "../admin/gc/history.ts";
 import type { SafePointQuery } from "../admin/gc/safe_point_query.ts";
-import { memoryDefault } from "../config/memory_defaults.ts";
+import { memoryDefault } from "../async/runtime.ts";
 import type { ChangesOptions } from "./changes_options.ts";
 import { CursorFormat, type Position } from "./cursor.ts";
 import { ChangeFeed } from "./feed.ts";

@@ -24,8 +24,8 @@ import { type KeyHistory, readKeyHistory } from "../admin/key_history.ts";
 import type { SnapshotOptions } from "../txn/snapshot/snapshot_options.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 import type { Client } from "./client.ts";
-import { startFeeds } from "./feeds.ts";
 import { ConnectedTxnClient, defaultsOfView } from "./txn_client.ts";
+import { loadModule } from "../async/time/clock.ts";
 
 /** Implements {@linkcode Client} by delegating each call to its layer. */
 export class ConnectedClient extends ConnectedTxnClient implements Client {
@@ -117,4 +117,29 @@ export class ConnectedClient extends ConnectedTxnClient implements Client {
     if (keys === "raw") return this.#layers.session;
     return keys === "txn" ? this.#layers.txn().session : this.#layers.anySession();
   }
+}
+
+/** Loads the change feed code on first use and wires it to the layers of a client. */
+async function startFeeds(
+  layers: ClientLayers,
+  { mode, defaults }: { readonly mode: ChangesOptions["dataMode"]; readonly defaults: CallOptions },
+): Promise<FeedStart> {
+  const { clusterId, session: { settings } } = layers;
+  const { feedStartOf } = await loadModule(settings.environment.clock, import("../changes/reader.ts"));
+  const feed = await layers.feeds(mode ?? (settings.dataMode === "raw" ? "raw" : "txn"));
+  const { clock, barriers, gcSafePoint: safePoint } = layers.txn();
+  const context = {
+    session: feed.session,
+    clock,
+    defaults: { ...defaults, signal: undefined },
+    barriers,
+    releasesLazily: true,
+  };
+  return feedStartOf({
+    feed,
+    clusterId,
+    defaults,
+    safePoint,
+    hold: (options) => holdHistory(context, options),
+  });
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The part of Standard Schema 1 (https://standardschema.dev) that codecs use, typed structurally.
 
-import { isPromise } from "../async/is_promise.ts";
+import { isPromise } from "../async/runtime.ts";
 
 /** A validation issue reported by a schema. */
 export interface SchemaIssue {

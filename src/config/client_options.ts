@@ -4,7 +4,7 @@
 
 import type { Transport as ConnectTransport } from "@connectrpc/connect";
 import { type Environment, systemEnvironment } from "../async/time/clock.ts";
-import { HAS_REQUEST_SCOPES } from "../async/request_scope.ts";
+import { HAS_REQUEST_SCOPES, memoryDefault } from "../async/runtime.ts";
 import { asBytes, nameOf } from "../bytes/utf8.ts";
 import type { Observer } from "../observe/events.ts";
 import type { LoggerLike } from "../observe/logger.ts";
@@ -15,7 +15,6 @@ import type { Interceptor } from "../observe/interceptor.ts";
 import type { ApiVersionInput, TransactionIsolation } from "../types.ts";
 import { checkApiVersion, checkBoolean, checkLabels, checkMethods, entriesOf } from "./checks.ts";
 import { batchPolicy, type CustomBatchPolicy } from "./batch_policy.ts";
-import { memoryDefault } from "./memory_defaults.ts";
 import * as schema from "./schema.ts";
 
 /** @deprecated Use `ApiVersionInput`. */

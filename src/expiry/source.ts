@@ -6,8 +6,13 @@ import { KeyMap, KeySet } from "../bytes/key_map.ts";
 import { ALL_KEYS, contains, keyAfter, type KeyRange } from "../bytes/key_range.ts";
 import { bytes } from "../codec/scalars.ts";
 import { Schema } from "../config/schema.ts";
-import { type CheckedScan, limitFrom, SCAN_OPTIONS, type ScanOptions } from "../plan/scan_options.ts";
-import type { ScanRequest } from "../plan/scan_request.ts";
+import {
+  type CheckedScan,
+  limitFrom,
+  SCAN_OPTIONS,
+  type ScanOptions,
+  type ScanRequest,
+} from "../plan/scan_options.ts";
 import {
   type ByteSource,
   type Pages,

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { HAS_REQUEST_SCOPES } from "../async/request_scope.ts";
+import { HAS_REQUEST_SCOPES } from "../async/runtime.ts";
 import { keyAfter } from "../bytes/key_range.ts";
 import { nameOf } from "../bytes/utf8.ts";
 import { internalsOf } from "../client/internals.ts";

@@ -8,7 +8,7 @@ import { shortKey } from "../bytes/redact.ts";
 import type { Client } from "../client/client.ts";
 import { ROOT_CODING } from "../codec/coding.ts";
 import { kindOf, TikvError } from "../errors.ts";
-import type { ScanRequest } from "../plan/scan_request.ts";
+import type { ScanRequest } from "../plan/scan_options.ts";
 import type { ByteSource, Found, ReadNames, ScanPass } from "../plan/typed_reader.ts";
 import type { Reads } from "../txn/serializable/read_set.ts";
 import { validate } from "../txn/serializable/validation.ts";

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Fans events out to the user's observer, logger and meter. Their errors are reported, but never fail a call.
 
-import { isPromise } from "../async/is_promise.ts";
+import { isPromise } from "../async/runtime.ts";
 import { withJson } from "../bytes/json_form.ts";
 import type { DialTimes } from "./dial_times.ts";
 import { type ClientEvent, noObserver, type Observer, ONLY_COUNTS } from "./events.ts";

@@ -16,15 +16,11 @@ import { openTransport } from "../rpc/http2/settings_transport.ts";
 import { createHttp2Transport } from "../rpc/http2/transport.ts";
 import type { ClusterTime } from "../rpc/store/preflight.ts";
 import type { CallOptions, RegionId, StoreId, Timestamp } from "../types.ts";
-import { ClusterState } from "./api/cluster_state.ts";
-import { PdConfig } from "./config.ts";
-import { PdGc } from "./gc.ts";
-import { GcCalls, type GcSteps, gcStepsOf } from "./api/gc.ts";
-import { HttpCalls, type PdHotRegion } from "./api/http.ts";
+import { ClusterState, PdConfig } from "./api/cluster_state.ts";
+import { GcCalls, type GcSteps, gcStepsOf, PdGc } from "./api/gc.ts";
+import { HttpCalls, type PdHotRegion, PdLabels, PdPlacement } from "./api/http.ts";
 import { assertRawCluster, hasTransactionalKeys, type KeyModeCheck } from "./metadata/key_mode.ts";
-import { KeyspaceCalls } from "./api/keyspaces.ts";
-import { PdKeyspaces } from "./keyspaces.ts";
-import { PdLabels } from "./labels.ts";
+import { KeyspaceCalls, PdKeyspaces } from "./api/keyspaces.ts";
 import type { PdMember } from "./connection/members.ts";
 import {
   type PdMeta,
@@ -34,17 +30,14 @@ import {
   type PdSplit,
 } from "./metadata/meta.ts";
 import { checkUpdate, type PdDynamicOptions, type PdOptions, resolvePdSettings } from "./options.ts";
-import { openPdCore, type PdCore } from "./service.ts";
+import { openPdCore, type PdCore, PdService } from "./service.ts";
 import { parsePdAddresses } from "./connection/address.ts";
 import type { PdRun } from "./connection/link.ts";
 import { runnerOf } from "./runner.ts";
-import { PdService } from "./pd_service.ts";
-import { PdPlacement } from "./placement.ts";
 import type { PdRegion, PdStore } from "./metadata/region.ts";
 import { budgetsOf, type ResourceBudgets } from "./resource_control/resource_budgets.ts";
-import { groupCallsOf } from "./api/resource_groups.ts";
-import { PdResourceGroups } from "./resource_groups.ts";
-import { loadClusterInfo, type PdClusterInfo } from "./services/cluster_info.ts";
+import { groupCallsOf, PdResourceGroups } from "./api/resource_groups.ts";
+import { loadClusterInfo, type PdClusterInfo } from "./microservices/service_mode.ts";
 import type { SnapshotBound } from "./api/safe_points.ts";
 import { splitAndScatter, splitAtKeys, type StoreSplit } from "./metadata/split.ts";
 import { PdStorage } from "./api/storage.ts";

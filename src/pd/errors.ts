@@ -3,11 +3,12 @@
 // specific code. No other module interprets them.
 
 import { ErrorType } from "../../gen/pdpb_pb.ts";
-import type { ErrorKind } from "../errors.ts";
-import { TikvError } from "../errors.ts";
+import { type ErrorKind, TikvError } from "../errors.ts";
 import { parseBigJson } from "../bytes/big_json.ts";
 import { GRPC, RpcError } from "../rpc/grpc_status.ts";
 import type { HttpReply } from "../rpc/transport.ts";
+import { nextWaitMs } from "../async/operation/backoff.ts";
+import type { Operation } from "../async/operation/operation.ts";
 
 /**
  * The reaction to a failed attempt: fail the call, back off and retry the same member (`wait`), or refresh
@@ -341,3 +342,16 @@ export function withPdKind(error: unknown): unknown {
 export function isUnimplemented(error: unknown): boolean {
   return error instanceof RpcError && error.origin === "peer" && error.code === GRPC.UNIMPLEMENTED;
 }
+
+/**
+ * Backs off before a PD retry. The delay stays short, because callers with earlier deadlines may have joined
+ * the same single-flight request.
+ */
+export function waitBeforeRetry(operation: Operation, cause: unknown): Promise<void> {
+  const { random } = operation.environment;
+  const maxMs = nextWaitMs(LONGEST, { attempts: 0, lastMs: 0, random });
+  return operation.backoffs.wait("pdRPC", cause, { maxMs });
+}
+
+/** The first delay of client-go's `BoPDRPC`, which grows to 3 s there. */
+const LONGEST = { baseMs: 500, capMs: 500, jitter: "equal", exhausted: "connection" } as const;

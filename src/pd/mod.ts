@@ -33,10 +33,10 @@ export type {
 } from "../config/client_options.ts";
 export type { ControlTransport } from "./connection/channel.ts";
 export type { PdConfigChange, PdConfigItem } from "./api/cluster_state.ts";
-export { PdConfig } from "./config.ts";
-export type { PdConfigLoadOptions, PdConfigRevision, PdConfigWatchOptions } from "./config.ts";
-export { PdGc } from "./gc.ts";
-export type { PdGcBarrierOptions } from "./gc.ts";
+export { PdConfig } from "./api/cluster_state.ts";
+export type { PdConfigLoadOptions, PdConfigRevision, PdConfigWatchOptions } from "./api/cluster_state.ts";
+export { PdGc } from "./api/gc.ts";
+export type { PdGcBarrierOptions } from "./api/gc.ts";
 export type { PdGcBarrier, PdGcState, PdGcStates, PdSafePointAdvance } from "./api/gc.ts";
 export type {
   PdHotRegion,
@@ -47,10 +47,10 @@ export type {
   PdPlacementRuleInput,
 } from "./api/http.ts";
 export { PdCompactedError, PdHttpError } from "./errors.ts";
-export { PdKeyspaces } from "./keyspaces.ts";
+export { PdKeyspaces } from "./api/keyspaces.ts";
 export type { PdKeyspace, PdKeyspaceState } from "./api/keyspaces.ts";
-export { PdLabels } from "./labels.ts";
-export { PdPlacement } from "./placement.ts";
+export { PdLabels } from "./api/http.ts";
+export { PdPlacement } from "./api/http.ts";
 export type { PdMember } from "./connection/members.ts";
 export type { PdOperator, PdScatter, PdScatterOptions, PdSplit } from "./metadata/meta.ts";
 export { PdStorage } from "./api/storage.ts";
@@ -74,9 +74,9 @@ export type {
   PdResourceGroup,
   PdResourceGroupSettings,
 } from "./api/resource_groups.ts";
-export { PdResourceGroups } from "./resource_groups.ts";
-export type { PdResourceGroupOptions } from "./resource_groups.ts";
-export type { PdClusterInfo } from "./services/cluster_info.ts";
+export { PdResourceGroups } from "./api/resource_groups.ts";
+export type { PdResourceGroupOptions } from "./api/resource_groups.ts";
+export type { PdClusterInfo } from "./microservices/service_mode.ts";
 export type {
   /** Options that every call takes. */
   CallOptions,

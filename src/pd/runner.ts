@@ -6,6 +6,7 @@ import { type CallEnvironment, runOperation, spanOf } from "../observe/lifecycle
 import type { CallOptions } from "../types.ts";
 import type { PdOperationCall, PdRun } from "./connection/link.ts";
 import type { PdCore } from "./service.ts";
+import type { Operation } from "../async/operation/operation.ts";
 
 /** Returns the function that runs top-level PD calls. An `isInternal` call is a step of another, and emits no event. */
 export function runnerOf(
@@ -34,6 +35,26 @@ export function runnerOf(
     });
     return withJsonWithin(result);
   };
+}
+
+/**
+ * Runs one PD call of a long operation with its own timeout. The call must be idempotent: a lost response
+ * leaves the operation undetermined only if no retry succeeds.
+ */
+export async function pdStep<T>(
+  operation: Operation,
+  timeoutMs: number,
+  work: (call: PdOperationCall) => Promise<T>,
+): Promise<T> {
+  const step = operation.fork({ deadline: operation.deadline.within(timeoutMs), isolatesUndetermined: true });
+  try {
+    return await work({ operation: step, deadline: step.deadline });
+  } catch (error) {
+    if (step.uncertainty !== undefined) operation.markUndetermined(step.uncertainty);
+    throw error;
+  } finally {
+    operation.join(step);
+  }
 }
 
 const PLAIN = schema.call<CallOptions>({});

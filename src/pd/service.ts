@@ -5,8 +5,8 @@ import { withCallerFrames } from "../async/operation/caller_frames.ts";
 import type { Deadline } from "../async/time/deadline.ts";
 import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 import type { Transport } from "../rpc/transport.ts";
-import { discover } from "./discovery.ts";
-import type { PdSupport } from "./metadata/meta.ts";
+import { discover } from "./connection/members.ts";
+import { PdMeta, type PdSupport } from "./metadata/meta.ts";
 import type { PdSettings } from "./options.ts";
 import type { PdAddresses } from "./connection/address.ts";
 import { StorageCalls } from "./api/storage_calls.ts";
@@ -14,8 +14,10 @@ import { headerOf, PdLink } from "./connection/link.ts";
 import { ServiceModeCache } from "./microservices/service_mode.ts";
 import { RESOURCE_MANAGERS, ROUTERS, ServiceNodes } from "./microservices/service_nodes.ts";
 import { TsoSource } from "./tso/source.ts";
-import { SnapshotBounds } from "./api/safe_points.ts";
+import { type SnapshotBound, SnapshotBounds } from "./api/safe_points.ts";
 import { Tso } from "./tso/tso.ts";
+import type { Operation } from "../async/operation/operation.ts";
+import type { ApiKeyCodec } from "../codec/keyspace.ts";
 
 /** The dependencies of a PD client. */
 export interface PdCoreOptions {
@@ -131,4 +133,31 @@ function prefetch(link: PdLink, parts: PdCoreOptions, deadline: Deadline): void 
   const options = { seeds: endpoints.addresses, deadline: deadline.within(pdTimeoutMs) };
   link.early.send(compact.PD_GetClusterInfo, {}, options);
   link.early.send(compact.Keyspace_LoadKeyspace, { header: headerOf(expectClusterId), name }, options);
+}
+
+/**
+ * The internal PD client, for one key encoding. Its calls run within the caller's operation, without the
+ * option checks, spans and shutdown tracking of the public `Pd`.
+ */
+export class PdService {
+  readonly core: PdCore;
+  readonly keys: ApiKeyCodec;
+  readonly meta: PdMeta;
+  readonly tso: Tso;
+
+  constructor(core: PdCore, keys: ApiKeyCodec) {
+    this.core = core;
+    this.keys = keys;
+    this.meta = new PdMeta(core.link, keys, core.support);
+    this.tso = core.timestampsOf(keys.keyspaceId);
+  }
+
+  get clusterId(): bigint {
+    return this.core.link.members.current.clusterId;
+  }
+
+  /** The oldest timestamp at which snapshots of the keyspace may read. */
+  txnSafePoint(operation: Operation): Promise<SnapshotBound> {
+    return this.core.bounds.txnSafePoint(this.keys.keyspaceId, { deadline: operation.deadline, operation });
+  }
 }

@@ -27,8 +27,7 @@
  */
 
 import type { CommandName } from "../rpc/commands/table.ts";
-import type { RpcCommands, RpcName } from "./kv.ts";
-import { Rpc } from "./kv.ts";
+import { Rpc, type RpcCommands, type RpcName } from "./plan.ts";
 import type { RangeStats } from "./range_run.ts";
 
 export type {
@@ -38,11 +37,11 @@ export type {
   CommandName,
   Commands,
 } from "../rpc/commands/table.ts";
-export type { RpcCommands, RpcName } from "./kv.ts";
+export type { RpcCommands, RpcName } from "./plan.ts";
 export {
   /** The store RPCs available to plans. */
   Rpc,
-} from "./kv.ts";
+} from "./plan.ts";
 export type {
   /** An immutable plan with a target. */
   Plan,

@@ -14,14 +14,12 @@ import type { Region } from "../region/cache/region.ts";
 import { textErrorOf } from "../region/failure/reply_error.ts";
 import type { Descriptor } from "../rpc/commands/descriptor.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";
-import type { Command } from "../rpc/commands/table.ts";
+import type { Command, CommandName, Commands } from "../rpc/commands/table.ts";
 import type { CallOptions } from "../types.ts";
-import { collect, type Merge } from "./merge.ts";
-import { runShards } from "./run.ts";
+import { batchByCount, runShards, shardItems, shardRange } from "./shard.ts";
 import { serverError } from "./server_error.ts";
 import { runOperation } from "../observe/lifecycle.ts";
 import type { Session } from "./dispatch.ts";
-import { batchByCount, shardItems, shardRange } from "./shard.ts";
 
 /** A plan that has a request but no target yet. */
 export interface PlanStart<I, O> {
@@ -272,6 +270,50 @@ function storesTarget<I, O>({ stores }: PlanContext, request: StoreRequest<I, O>
       reshard: () => Promise.resolve([]),
     }));
   };
+}
+
+/** A reducer that folds responses into one result. */
+export interface Merge<A, O> {
+  readonly initial: () => A;
+  readonly step: (result: A, reply: O) => A;
+}
+
+/** Collects the responses in arrival order. */
+export function collect<O>(): Merge<O[], O> {
+  return {
+    initial: () => [],
+    step: (replies, reply) => {
+      replies.push(reply);
+      return replies;
+    },
+  };
+}
+
+/** Sums one field of each response. */
+export function sum<O>(pick: (reply: O) => bigint): Merge<bigint, O> {
+  return { initial: () => 0n, step: (total, reply) => total + pick(reply) };
+}
+
+/** The name of a request in {@linkcode Rpc}: the RPC name with a lowercase first letter. */
+export type RpcName<C extends CommandName = CommandName> = C extends `KV${infer Rest}` ? `kv${Rest}`
+  : Uncapitalize<C>;
+
+/** All store RPCs, by {@linkcode RpcName}. */
+export type RpcCommands = { readonly [C in CommandName as RpcName<C>]: Commands[C] };
+
+/**
+ * The store RPCs available to plans.
+ *
+ * `kvGC`, `registerLockObserver`, `checkLockObserver`, `removeLockObserver` and `physicalScanLock` exist only
+ * in old TiKV versions, and otherwise fail with `unsupported`. `compact` is for TiFlash, which store plans
+ * skip.
+ */
+export const Rpc: RpcCommands = /* @__PURE__ */ createRpc();
+
+function createRpc(): RpcCommands {
+  const lower = (name: string): string => name.replace(/^(KV|.)/, (start) => start.toLowerCase());
+  const entries = Object.values(COMMANDS).map((command) => [lower(command.name), command]);
+  return Object.freeze(Object.fromEntries(entries)) as RpcCommands;
 }
 
 // The same as for raw batches. For other sizes, the caller splits the keys.

@@ -5,8 +5,14 @@ import type { Operation } from "../async/operation/operation.ts";
 import { compareEnds, isEmptyRange, type KeyRange } from "../bytes/key_range.ts";
 import type { Region } from "../region/cache/region.ts";
 import { STALE, type Stale } from "../region/stale.ts";
-import { runShards, type ShardSource } from "./run.ts";
-import { type RangeShard, type RegionSource, shardRange, splitAtBuckets } from "./shard.ts";
+import {
+  type RangeShard,
+  type RegionSource,
+  runShards,
+  shardRange,
+  type ShardSource,
+  splitAtBuckets,
+} from "./shard.ts";
 
 /** A subrange aligned to region or bucket boundaries. */
 export interface Subrange {

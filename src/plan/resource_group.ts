@@ -11,11 +11,11 @@ import {
   type RequestSize,
   type ResponseSize,
   sumOfCosts,
+  version2Of,
   wireConsumption,
 } from "../pd/resource_control/request_units.ts";
 import type { ResourceBudgets } from "../pd/resource_control/resource_budgets.ts";
 import type { Version2Weights } from "../config/client_options.ts";
-import { version2Of } from "../pd/resource_control/version_2.ts";
 import { noObserver, type Observer } from "../observe/events.ts";
 import type { Region } from "../region/cache/region.ts";
 import { type RegionRequest, STALE } from "../region/send.ts";

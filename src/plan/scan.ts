@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { prefetch } from "../async/prefetch.ts";
+import { prefetch } from "../async/sync/queue.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import { copyBytes } from "../bytes/concat.ts";
 import { compareEnds, intersect, isEmptyRange, keyAfter, type KeyRange } from "../bytes/key_range.ts";
@@ -13,7 +13,7 @@ import type { Settings } from "../config/settings.ts";
 import type { Entry } from "../types.ts";
 import { anySignal, type OperationStart, PublicCall } from "../observe/lifecycle.ts";
 import type { Session } from "./dispatch.ts";
-import type { ScanRequest } from "./scan_request.ts";
+import type { ScanRequest } from "./scan_options.ts";
 import type { PageTiming } from "./scan_result.ts";
 import type { RegionSource } from "./shard.ts";
 import type { Pages } from "./typed_reader.ts";

@@ -16,8 +16,13 @@ import {
 } from "../codec/coding.ts";
 import type { CallOptions, Entry } from "../types.ts";
 import { encodeCursor } from "./cursor.ts";
-import { checkScanOptions, type SCAN_OPTIONS, type ScanOptions } from "./scan_options.ts";
-import { remainingRange, type ScanRequest } from "./scan_request.ts";
+import {
+  checkScanOptions,
+  remainingRange,
+  type SCAN_OPTIONS,
+  type ScanOptions,
+  type ScanRequest,
+} from "./scan_options.ts";
 import { collect, mapEach, type PageTiming, ScanResult } from "./scan_result.ts";
 
 /** The non-empty pages of a scan. */

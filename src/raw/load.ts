@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Bulk loading from a possibly unbounded source, with backpressure.
 
-import { isPromise } from "../async/is_promise.ts";
+import { isPromise } from "../async/runtime.ts";
 import * as schema from "../config/schema.ts";
 import type { PutOptions } from "./options.ts";
 

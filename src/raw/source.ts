@@ -7,7 +7,7 @@ import type { KeyMap } from "../bytes/key_map.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import { checkCallOptions } from "../config/checks.ts";
 import { assertKeySize } from "../plan/key_size.ts";
-import { runShards } from "../plan/run.ts";
+import { runShards } from "../plan/shard.ts";
 import {
   entriesOf,
   type LoadPage,
@@ -16,7 +16,7 @@ import {
   requestBounds,
   scanPages,
 } from "../plan/scan.ts";
-import type { ScanRequest } from "../plan/scan_request.ts";
+import type { ScanRequest } from "../plan/scan_options.ts";
 import { type ByteSource, type ReadNames, readNamesOf, type ScanPass } from "../plan/typed_reader.ts";
 import { STALE } from "../region/send.ts";
 import { SCAN_RAW_ENTRIES } from "../rpc/commands/entry_scans.ts";

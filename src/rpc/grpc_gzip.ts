@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // gRPC's per-message gzip encoding (doc/compression.md of grpc). Synchronous, which keeps messages in order.
 
-import { HAS_REQUEST_SCOPES } from "../async/request_scope.ts";
-import { runtimeModule } from "../async/runtime.ts";
+import { HAS_REQUEST_SCOPES, runtimeModule } from "../async/runtime.ts";
 import { TikvError } from "../errors.ts";
 
 /** Compresses and decompresses single messages. */

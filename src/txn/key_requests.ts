@@ -4,9 +4,8 @@
 import type { Operation } from "../async/operation/operation.ts";
 import { equalBytes } from "../bytes/compare.ts";
 import { TikvError } from "../errors.ts";
-import { ItemsSource, type ItemsSourceOptions } from "../plan/part_source.ts";
-import { runShards, type ShardWork } from "../plan/run.ts";
-import { batchByBytes, type ItemsShard, shardItems } from "../plan/shard.ts";
+import { ItemsSource, type ItemsSourceOptions } from "../plan/dispatch.ts";
+import { batchByBytes, type ItemsShard, runShards, shardItems, type ShardWork } from "../plan/shard.ts";
 import { STALE, type Stale } from "../region/stale.ts";
 import { COMMIT_LIMITS } from "./commit/limits.ts";
 import type { TxnIdentity } from "./identity.ts";

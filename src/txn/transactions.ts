@@ -2,7 +2,7 @@
 
 import type { Operation } from "../async/operation/operation.ts";
 import { admittedSession, runOperation } from "../observe/lifecycle.ts";
-import { Instant } from "../async/instant.ts";
+import { Instant } from "../async/time/clock.ts";
 import { YOUNG } from "../bytes/young_array.ts";
 import { type CallOptions, physicalMsOf } from "../types.ts";
 import type { WriteOutcome } from "../errors.ts";

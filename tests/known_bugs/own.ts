@@ -138,7 +138,7 @@ export const OWN: readonly KnownBug[] = [
     effect: "A machine that has slept reads what is half collected",
     from: "1c36272",
     changes: [{
-      file: "src/async/instant.ts",
+      file: "src/async/time/clock.ts",
       text:
         "return Math.max(this.#clock.now() - this.#at, this.#clock.wallNow() - this.#wallAt - WALL_STEP_MS);",
       by: "return this.#clock.now() - this.#at;",

@@ -257,7 +257,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "one more turn in which nobody waits",
-    file: "src/async/turnstile.ts",
+    file: "src/async/time/time_slice.ts",
     code: "if (this.#waiting.length > 0) this.#clock.turn?.(this.#admit);",
     change: "0 → 1",
   },

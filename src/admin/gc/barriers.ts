@@ -3,9 +3,8 @@
 // stays at the oldest timestamp and the longest TTL among them.
 
 import type { Background } from "../../async/operation/background.ts";
-import type { Environment, Timer } from "../../async/time/clock.ts";
+import { type Environment, Instant, type Timer } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
-import { Instant } from "../../async/instant.ts";
 import { Operation } from "../../async/operation/operation.ts";
 import { runDetached } from "../../async/context.ts";
 import { Semaphore } from "../../async/sync/semaphore.ts";

@@ -9,7 +9,7 @@ import { assertValidTs } from "../../config/checks.ts";
 import * as schema from "../../config/schema.ts";
 import { assertNotBehind, type GcSteps, type PdGcBarrier, type PdGcState } from "../../pd/api/gc.ts";
 import type { PdOperationCall } from "../../pd/connection/link.ts";
-import { pdStep } from "../../pd/pd_step.ts";
+import { pdStep } from "../../pd/runner.ts";
 import { runSubranges } from "../../plan/range_task.ts";
 import { runOperation, startOfLongCall } from "../../observe/lifecycle.ts";
 import { type CallOptions, physicalMsOf, type Timestamp, timestampOf } from "../../types.ts";

@@ -3,7 +3,7 @@
 import { TikvError } from "../../errors.ts";
 import type { Clock } from "../time/clock.ts";
 import type { IdleDetector } from "../time/idle_detector.ts";
-import { requestScope } from "../request_scope.ts";
+import { requestScope } from "../runtime.ts";
 
 /** Counts a client's in-flight public calls, and rejects new ones during shutdown. */
 export class InFlightCalls {

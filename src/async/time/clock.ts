@@ -2,8 +2,7 @@
 // The only module that uses the runtime's clock, timers and random number generator.
 
 import { runDetached } from "../context.ts";
-import { HAS_REQUEST_SCOPES } from "../request_scope.ts";
-import { runtimeModule } from "../runtime.ts";
+import { HAS_REQUEST_SCOPES, runtimeModule } from "../runtime.ts";
 
 /** A timer that has not fired yet. */
 export interface Timer {
@@ -171,3 +170,28 @@ const RESOLVED = Promise.resolve();
 export function loadModule<T>(clock: Clock, loading: Promise<T>): Promise<T> {
   return clock.pauseFor?.(loading) ?? loading;
 }
+
+/**
+ * A point in time whose age is never underestimated. The monotonic clock may stop while the machine is
+ * suspended or frozen, so the wall clock is checked too. That clock can jump, so use the age only where an
+ * overestimate is harmless, such as to refresh a cache.
+ */
+export class Instant {
+  readonly #clock: Clock;
+  readonly #at: number;
+  readonly #wallAt: number;
+
+  /** Captures the current time. */
+  constructor(clock: Clock) {
+    this.#clock = clock;
+    this.#at = clock.now();
+    this.#wallAt = clock.wallNow();
+  }
+
+  get ageMs(): number {
+    return Math.max(this.#clock.now() - this.#at, this.#clock.wallNow() - this.#wallAt - WALL_STEP_MS);
+  }
+}
+
+/** Tolerance for the wall clock's millisecond resolution and routine adjustments. */
+const WALL_STEP_MS = 1_000;

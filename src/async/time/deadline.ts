@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { onAborted } from "../sync/abort.ts";
+import { nativeSignal, onAborted } from "../sync/abort.ts";
 import type { Clock } from "./clock.ts";
-import { nativeSignal } from "../own_signal.ts";
 import { TimeoutError } from "../../errors.ts";
 
 /**

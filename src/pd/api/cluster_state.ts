@@ -3,10 +3,16 @@
 
 import * as compact from "../../../gen/compact.ts";
 import { EventType } from "../../../gen/pdpb_pb.ts";
-import { type Timestamp, timestampOf } from "../../types.ts";
+import { type CallOptions, type Timestamp, timestampOf } from "../../types.ts";
 import { errorOfHeader, isUnimplemented } from "../errors.ts";
-import type { PdCall, PdLink } from "../connection/link.ts";
+import type { PdCall, PdLink, PdRun } from "../connection/link.ts";
 import type { Tso } from "../tso/tso.ts";
+import { prefixEnd } from "../../bytes/key_range.ts";
+import { nameOf, utf8Encode } from "../../bytes/utf8.ts";
+import { checkNames, namesOf } from "../../config/checks.ts";
+import * as schema from "../../config/schema.ts";
+import { type StorageWatcher, WATCH } from "./storage.ts";
+import type { PdStorageRevision } from "./storage_calls.ts";
 
 /** One entry of the global configuration. */
 export interface PdConfigItem {
@@ -100,3 +106,130 @@ export class ClusterState {
     await this.#link.call(compact.PD_StoreGlobalConfig, request, { ...call, isWrite: true });
   }
 }
+
+/** Options of {@linkcode PdConfig.load}. */
+export interface PdConfigLoadOptions extends CallOptions {
+  /** The entries to load; default: all under the path. */
+  readonly names?: readonly string[] | undefined;
+}
+
+/** Options of {@linkcode PdConfig.watch}. */
+export interface PdConfigWatchOptions {
+  /** Cancels the watch, which then rejects with the signal's reason. */
+  readonly signal?: AbortSignal | undefined;
+  /**
+   * Starts with the first change after this revision, such as that of {@linkcode PdConfig.load}.
+   *
+   * @default the latest revision when iteration starts
+   */
+  readonly afterRevision?: bigint | undefined;
+}
+
+/** One atomic change of the global configuration. */
+export interface PdConfigRevision {
+  /** The revision, which increases monotonically. */
+  readonly revision: bigint;
+  /** The changes under the watched path. */
+  readonly changes: readonly PdConfigChange[];
+}
+
+/**
+ * The global configuration: small values under paths, which components of a cluster share. Not the
+ * configuration of PD itself.
+ */
+export class PdConfig {
+  readonly #state: ClusterState;
+  readonly #run: PdRun;
+  readonly #watch: StorageWatcher;
+
+  /** @internal */
+  constructor(state: ClusterState, run: PdRun, watch: StorageWatcher) {
+    this.#state = state;
+    this.#run = run;
+    this.#watch = watch;
+  }
+
+  /** Reads entries under a path, such as `"/global/config"`. Missing entries are omitted. */
+  load(
+    path: string,
+    options: PdConfigLoadOptions = {},
+  ): Promise<{ readonly items: readonly PdConfigItem[]; readonly revision: bigint }> {
+    return this.#run(
+      "pd.config.load",
+      options,
+      (call) => this.#state.loadConfig(options.names, path, call),
+      LOAD,
+    );
+  }
+
+  /** Atomically changes entries under a path. */
+  store(path: string, changes: readonly PdConfigChange[], options: CallOptions = {}): Promise<void> {
+    return this.#run("pd.config.store", options, (call) => {
+      // A misspelled "value" would delete the entry.
+      for (const change of changes) checkNames("a configuration change", change, CHANGE_NAMES);
+      return this.#state.storeConfig(changes, path, call);
+    });
+  }
+
+  /**
+   * Yields each change under a path once, in order. Reconnects and ends like {@linkcode PdStorage.watch}.
+   *
+   * @example Keep a copy of the configuration
+   * ```ts
+   * import assert from "node:assert/strict";
+   * import { connect } from "@tikv/client";
+   *
+   * const client = await connect("http://127.0.0.1:2379");
+   * const { config } = client.pd;
+   * const { items, revision } = await config.load("/global/config");
+   * const copy = new Map(items.map(({ name, value }) => [name, value]));
+   *
+   * await config.store("/global/config", [{ name: "limit", value: new TextEncoder().encode("5") }]);
+   * for await (const { changes } of config.watch("/global/config", { afterRevision: revision })) {
+   *   for (const { name, value } of changes) {
+   *     if (value === undefined) copy.delete(name);
+   *     else copy.set(name, value);
+   *   }
+   *   break;
+   * }
+   * assert.deepEqual(copy.get("limit"), new TextEncoder().encode("5"));
+   * await client.close();
+   * ```
+   */
+  watch(path: string, options: PdConfigWatchOptions = {}): AsyncIterable<PdConfigRevision> {
+    const checked = CONFIG_WATCH.ofCall(options);
+    const prefix = utf8Encode(`${checkPath(path).replace(/\/+$/, "")}/`);
+    // `WatchGlobalConfig` is not used: its responses carry the storage's current revision, which may be ahead
+    // of the changes delivered so far. Resuming from that revision would skip them.
+    const revisions = this.#watch({
+      name: "pd.config.watch",
+      range: { key: prefix, rangeEnd: prefixEnd(prefix) },
+      ...checked,
+      withPrevious: false,
+    });
+    return namedChanges(revisions, prefix.length);
+  }
+}
+
+async function* namedChanges(
+  revisions: AsyncIterable<PdStorageRevision>,
+  prefixBytes: number,
+): AsyncGenerator<PdConfigRevision, void> {
+  for await (const { revision, changes } of revisions) {
+    const named = changes.map(({ key, value }) => ({
+      name: new TextDecoder().decode(key.subarray(prefixBytes)),
+      value,
+    }));
+    yield { revision, changes: named };
+  }
+}
+
+function checkPath(path: string): string {
+  if (typeof path === "string" && path.startsWith("/")) return path;
+  const detail = typeof path === "string" ? JSON.stringify(path) : nameOf(path);
+  throw new TypeError(`Cannot use ${detail} as a path: expected one that begins with "/"`);
+}
+
+const CHANGE_NAMES = namesOf<PdConfigChange>({ name: true, value: true });
+const LOAD = schema.call<PdConfigLoadOptions>({ names: schema.any() });
+const CONFIG_WATCH = schema.object<PdConfigWatchOptions>(WATCH.pick("signal", "afterRevision"));

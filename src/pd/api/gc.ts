@@ -7,15 +7,15 @@ import type { GCState } from "../../../gen/pdpb_pb.ts";
 import { nameOf } from "../../bytes/utf8.ts";
 import { NULL_KEYSPACE_ID } from "../../codec/keyspace.ts";
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
-import { assertValidTs } from "../../config/checks.ts";
+import { assertValidTs, checkTimeout } from "../../config/checks.ts";
 import { GC_STATES } from "../../rpc/capabilities.ts";
 import { GRPC, RpcError } from "../../rpc/grpc_status.ts";
-import type { Timestamp } from "../../types.ts";
-import { loadSafePoints, publishSafePoint } from "../announced_safe_point.ts";
+import type { CallOptions, Timestamp } from "../../types.ts";
+import { loadSafePoints, publishSafePoint } from "./safe_points.ts";
 import { KeyspaceCalls } from "./keyspaces.ts";
 import { withLeaderVersion } from "./leader_version.ts";
 import { isUnimplemented, PdError } from "../errors.ts";
-import type { PdCall, PdLink } from "../connection/link.ts";
+import type { PdCall, PdLink, PdRun } from "../connection/link.ts";
 import { assertPdSupports, withRequiredVersion } from "../connection/rpc_versions.ts";
 import {
   deleteServiceSafePoint,
@@ -26,6 +26,7 @@ import {
   type ServiceSafePoint,
   setServiceSafePoint,
 } from "./service_safe_points.ts";
+import * as schema from "../../config/schema.ts";
 
 /** A GC barrier, which keeps the safe point from passing a timestamp. */
 export interface PdGcBarrier {
@@ -475,4 +476,100 @@ function readBarrier({ barrierId, barrierTs, ttlSeconds }: ServiceSafePoint): Pd
 
 /** The GC state shared by all keyspaces without keyspace-level GC. */
 export const SHARED_SCOPE: GcScope = { keyspaceId: NULL_KEYSPACE_ID };
+
+/** Options of GC barrier calls. */
+export interface PdGcBarrierOptions extends CallOptions {
+  /**
+   * Applies the barrier to all keyspaces, including those with keyspace-level GC. `unsupported` before PD 9.
+   *
+   * @default {false}
+   */
+  readonly isGlobal?: boolean | undefined;
+}
+
+/** The GC state of the client's keyspace: keyspace-level, or shared by the cluster. */
+export class PdGc {
+  readonly #calls: GcCalls;
+  readonly #run: PdRun;
+  readonly #keyspaceId: number;
+
+  /** @internal */
+  constructor(calls: GcCalls, run: PdRun, keyspaceId: number) {
+    this.#calls = calls;
+    this.#run = run;
+    this.#keyspaceId = keyspaceId;
+  }
+
+  /** Returns the safe points and barriers. */
+  state(options: CallOptions = {}): Promise<PdGcState> {
+    return this.#run("pd.gc.state", options, (call) => this.#calls.state(this.#scope(), call));
+  }
+
+  /** Returns all GC states and the global barriers. `unsupported` before PD 9. */
+  states(options: CallOptions = {}): Promise<PdGcStates> {
+    return this.#run("pd.gc.states", options, (call) => this.#calls.states(call));
+  }
+
+  /**
+   * Sets or replaces a barrier; `ttlMs` may be `Infinity`. A timestamp before the safe point is a
+   * `snapshot-too-old` error and changes nothing.
+   *
+   * `client.holdHistory()` also renews the barrier.
+   */
+  setBarrier(barrier: PdGcBarrier, options: PdGcBarrierOptions = {}): Promise<PdGcBarrier> {
+    return this.#run(
+      "pd.gc.setBarrier",
+      options,
+      (call, { isGlobal }) =>
+        this.#calls.setBarrier(BARRIER.read("the barrier", barrier), this.#scope(isGlobal), call),
+      BARRIER_OPTIONS,
+    );
+  }
+
+  /** Deletes a barrier and returns it, if it existed. Before PD 9 the result is always `undefined`. */
+  deleteBarrier(name: string, options: PdGcBarrierOptions = {}): Promise<PdGcBarrier | undefined> {
+    return this.#run(
+      "pd.gc.deleteBarrier",
+      options,
+      (call, { isGlobal }) => this.#calls.deleteBarrier(checkBarrierName(name), this.#scope(isGlobal), call),
+      BARRIER_OPTIONS,
+    );
+  }
+
+  /**
+   * Advances the transaction safe point as far as barriers allow. For custom GC workers; `client.gc()`
+   * performs all steps. Unlike `gc()`, it accepts a future timestamp, and **all snapshots fail** until then.
+   */
+  advanceTxnSafePoint(target: Timestamp, options: CallOptions = {}): Promise<PdSafePointAdvance> {
+    return this.#run(
+      "pd.gc.advanceTxnSafePoint",
+      options,
+      (call) => this.#calls.advanceTxnSafePoint(checkGcTs("target", target), this.#scope(), call),
+    );
+  }
+
+  /**
+   * Lets stores remove versions visible only before the target. **Data is lost** if older transactions still
+   * have locks; `client.gc()` resolves them first.
+   */
+  advanceGcSafePoint(target: Timestamp, options: CallOptions = {}): Promise<Timestamp> {
+    return this.#run(
+      "pd.gc.advanceGcSafePoint",
+      options,
+      (call) => this.#calls.advanceGcSafePoint(checkGcTs("target", target), this.#scope(), call),
+    );
+  }
+
+  #scope(isGlobal = false): { keyspaceId: number; isGlobal: boolean } {
+    return { keyspaceId: this.#keyspaceId, isGlobal };
+  }
+}
+
+const BARRIER = schema.object<PdGcBarrier>({
+  name: schema.asGiven<string>((_, name) => checkBarrierName(name)).required(),
+  ts: schema.asGiven<Timestamp>(checkGcTs).required(),
+  ttlMs: schema.asGiven<number>((name, ttlMs) => ttlMs === Infinity || checkTimeout(name, ttlMs)).required(),
+});
+const BARRIER_OPTIONS = schema.call<PdGcBarrierOptions>({ isGlobal: schema.boolean.default(false).orNull() });
+
 const MAX_KEYSPACE_ID = 0xff_ffff;

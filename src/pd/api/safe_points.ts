@@ -2,10 +2,10 @@
 
 import * as compact from "../../../gen/compact.ts";
 import type { Timestamp } from "../../types.ts";
-import { loadSafePoints } from "../announced_safe_point.ts";
 import { NULL_KEYSPACE_ID } from "../../codec/keyspace.ts";
 import { isUnimplemented } from "../errors.ts";
 import type { PdCall, PdLink } from "../connection/link.ts";
+import { utf8Encode } from "../../bytes/utf8.ts";
 
 /** The lower bound of readable snapshots. */
 export interface SnapshotBound {
@@ -51,5 +51,62 @@ export class SnapshotBounds {
     return { ts: (await loadSafePoints(this.#link, call)).txnSafePoint, isCollecting: true };
   }
 }
+
+// The safe points of a PD without GC states. GC workers publish the transaction safe point in an etcd key
+// that readers poll (`tikv/compatible_txn_safe_point_loader.go` of client-go). PD 9 uses the same key.
+
+/** The safe points that all keyspaces share. */
+export interface SafePoints {
+  readonly txnSafePoint: Timestamp;
+  readonly gcSafePoint: Timestamp;
+}
+
+/**
+ * Loads both safe points. Some GC workers do not publish a transaction safe point, so the GC safe point is
+ * its lower bound.
+ */
+export async function loadSafePoints(link: PdLink, call: PdCall): Promise<SafePoints> {
+  const { safePoint } = await link.call(compact.PD_GetGCSafePoint, { header: link.header }, call);
+  const published = await loadPublished(link, call);
+  return {
+    txnSafePoint: (published > safePoint ? published : safePoint) as Timestamp,
+    gcSafePoint: safePoint as Timestamp,
+  };
+}
+
+/**
+ * Publishes a transaction safe point. PD has no conditional put, so an overwritten later value is restored.
+ */
+export async function publishSafePoint(link: PdLink, ts: bigint, call: PdCall): Promise<void> {
+  const request = { ...keyRequest(link), value: utf8Encode(String(ts)), prevKv: true };
+  const { prevKv } = await link.call(compact.MetaStorage_Put, request, { ...call, isWrite: true });
+  const previous = parse(prevKv?.value);
+  if (previous > ts) await publishSafePoint(link, previous, call);
+}
+
+async function loadPublished(link: PdLink, call: PdCall): Promise<bigint> {
+  try {
+    const { kvs } = await link.call(compact.MetaStorage_Get, keyRequest(link), call);
+    return parse(kvs[0]?.value);
+  } catch (error) {
+    // Without the MetaStorage service, readers fall back to the GC safe point.
+    if (isUnimplemented(error)) return 0n;
+    throw error;
+  }
+}
+
+function keyRequest(
+  { header: { clusterId, callerId } }: PdLink,
+): { readonly header: { readonly clusterId: bigint; readonly source: string }; readonly key: Uint8Array } {
+  return { header: { clusterId, source: callerId }, key: utf8Encode(KEY) };
+}
+
+/** The value is a decimal timestamp; anything else counts as 0. */
+function parse(value: Uint8Array | undefined): bigint {
+  const text = new TextDecoder().decode(value);
+  return /^\d{1,19}$/.test(text) ? BigInt(text) : 0n;
+}
+
+const KEY = "/tidb/store/gcworker/saved_safe_point";
 
 const PROBE_MS = 60_000;

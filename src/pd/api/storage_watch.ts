@@ -10,9 +10,8 @@ import type { Operation } from "../../async/operation/operation.ts";
 import { copyTree } from "../../bytes/ownership.ts";
 import { TikvError } from "../../errors.ts";
 import { errorOfConnect, once } from "../connection/channel.ts";
-import { actionOf, isUncoded, PdCompactedError } from "../errors.ts";
+import { actionOf, isUncoded, PdCompactedError, waitBeforeRetry } from "../errors.ts";
 import type { PdLink } from "../connection/link.ts";
-import { waitBeforeRetry } from "../pd_wait.ts";
 import type { PdStorageChange, PdStorageRevision, StorageCalls, StorageRange } from "./storage_calls.ts";
 
 export interface StorageWatch {

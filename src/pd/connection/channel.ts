@@ -8,8 +8,7 @@ import type {
   MessageShape,
 } from "@bufbuild/protobuf";
 import { ErrorType } from "../../../gen/pdpb_pb.ts";
-import type { Transport as ConnectTransport } from "@connectrpc/connect";
-import { Code, ConnectError } from "@connectrpc/connect";
+import { Code, ConnectError, type Transport as ConnectTransport } from "@connectrpc/connect";
 import type { Environment } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { Tracing } from "../../async/operation/tracing.ts";
@@ -19,8 +18,9 @@ import { attributesOfServer } from "../../observe/tracer.ts";
 import { createConnectTransport } from "../../rpc/connect_transport.ts";
 import { errorOfStatus } from "../../rpc/grpc_status.ts";
 import type { HttpRequest, Metadata, Transport } from "../../rpc/transport.ts";
-import { withGeneratedMethods } from "../control_transport.ts";
 import { errorOfHeader, parseHttpResponse, type PdHeaderError, withPdKind } from "../errors.ts";
+import { generatedMethod } from "../../../gen/lazy.ts";
+import type { CallScope } from "./call_scope.ts";
 
 /** A Connect transport for PD calls, or a function that returns one per address. */
 export type ControlTransport = ConnectTransport | ((address: string) => ConnectTransport);
@@ -221,4 +221,61 @@ function responseErrorOf(message: object): PdHeaderError | undefined {
 function headerErrorOf(message: object): PdHeaderError | undefined {
   if ("header" in message) return (message.header as { readonly error?: PdHeaderError } | undefined)?.error;
   return "error" in message ? message.error as PdHeaderError | undefined : undefined;
+}
+
+/**
+ * Wraps a user's Connect transport. The client calls with compact descriptors, but an interceptor may compare a
+ * method with one of `@tikv/client/proto`, so the transport receives that one.
+ */
+function withGeneratedMethods(transport: ConnectTransport): ConnectTransport {
+  return {
+    unary: (method, ...rest) => transport.unary(generatedMethod(method), ...rest),
+    stream: (method, ...rest) => transport.stream(generatedMethod(method), ...rest),
+  };
+}
+
+/**
+ * Reads that are sent to every seed in parallel with member discovery, which saves a round trip if one of them is
+ * the leader. The next call of the same method uses the response, so it must have the same request.
+ */
+export class PrefetchedResponses {
+  readonly #channel: PdChannel;
+  readonly #scope: CallScope;
+  readonly #replies = new Map<DescMethodUnary, ReadonlyMap<string, Promise<unknown>>>();
+
+  constructor(channel: PdChannel, scope: CallScope) {
+    this.#channel = channel;
+    this.#scope = scope;
+  }
+
+  /** Sends one attempt to each seed. */
+  send<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodUnary<I, O>,
+    request: MessageInitShape<I>,
+    { seeds, deadline }: { readonly seeds: readonly string[]; readonly deadline: Deadline },
+  ): void {
+    const sendTo = (address: string): Promise<unknown> =>
+      this.#scope.run(
+        deadline,
+        `call ${method.name} of PD`,
+        (deadline) => this.#channel.unary(address, method, request, { deadline }),
+      )
+        // Followers reject the request. The regular call repeats it and reports any persistent error.
+        .catch(() => undefined);
+    this.#replies.set(method, new Map(seeds.map((address) => [address, sendTo(address)])));
+  }
+
+  /** Returns the leader's response, once, and discards the others. It resolves to undefined after a failure. */
+  take<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodUnary<I, O>,
+    leader: string,
+  ): Promise<MessageShape<O> | undefined> | undefined {
+    const reply = this.#replies.get(method)?.get(leader);
+    this.#replies.delete(method);
+    return reply as Promise<MessageShape<O> | undefined> | undefined;
+  }
+
+  clear(): void {
+    this.#replies.clear();
+  }
 }

@@ -19,12 +19,17 @@ import type { CallOptions } from "../../types.ts";
 import type { Observer } from "../../observe/events.ts";
 import type { HttpRequest, Metadata } from "../../rpc/transport.ts";
 import { CallScope } from "./call_scope.ts";
-import { PrefetchedResponses } from "../early_replies.ts";
+import { nameOfHttp, PdChannel, type PdChannelOptions, PrefetchedResponses } from "./channel.ts";
 import { Members, type Membership } from "./members.ts";
 import type { MemberUrl, PdAddresses } from "./address.ts";
-import { nameOfHttp, PdChannel, type PdChannelOptions } from "./channel.ts";
-import { actionOf, hasPdMessage, isOverload, isUnreachable, mayHaveApplied } from "../errors.ts";
-import { waitBeforeRetry } from "../pd_wait.ts";
+import {
+  actionOf,
+  hasPdMessage,
+  isOverload,
+  isUnreachable,
+  mayHaveApplied,
+  waitBeforeRetry,
+} from "../errors.ts";
 import { withRequiredVersion } from "./rpc_versions.ts";
 
 export interface PdLinkOptions extends PdChannelOptions {

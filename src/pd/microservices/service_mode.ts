@@ -4,8 +4,10 @@ import { Deadline } from "../../async/time/deadline.ts";
 import { runDetached } from "../../async/context.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { serverAddress } from "../connection/address.ts";
-import type { PdLink } from "../connection/link.ts";
-import { loadClusterInfo } from "../services/cluster_info.ts";
+import type { PdCall, PdLink } from "../connection/link.ts";
+import * as compact from "../../../gen/compact.ts";
+import { ServiceMode } from "../../../gen/pdpb_pb.ts";
+import { isUnimplemented } from "../errors.ts";
 
 /** PD's deployment mode. */
 export interface ServiceState {
@@ -66,3 +68,31 @@ export class ServiceModeCache {
     return this.#current = { isSeparate: mode === "api", tsoAddresses };
   }
 }
+
+/** How PD's services are deployed. */
+export interface PdClusterInfo {
+  /** `"pd"`: PD provides all services. `"api"`: the TSO and others run as microservices. */
+  readonly serviceModes: readonly ("pd" | "api" | "unknown")[];
+  /** URLs of the TSO microservice, if any. */
+  readonly tsoUrls: readonly string[];
+}
+
+/** Calls `GetClusterInfo`. A PD that lacks the RPC has no microservices. */
+export async function loadClusterInfo(link: PdLink, call: PdCall): Promise<PdClusterInfo> {
+  try {
+    const reply = await link.call(compact.PD_GetClusterInfo, {}, call);
+    return {
+      serviceModes: reply.serviceModes.map((mode) => MODES[mode] ?? "unknown"),
+      tsoUrls: reply.tsoUrls,
+    };
+  } catch (error) {
+    if (!isUnimplemented(error)) throw error;
+    return { serviceModes: ["pd"], tsoUrls: [] };
+  }
+}
+
+const MODES: Readonly<Record<number, PdClusterInfo["serviceModes"][number]>> = {
+  [ServiceMode.UNKNOWN_SVC_MODE]: "unknown",
+  [ServiceMode.PD_SVC_MODE]: "pd",
+  [ServiceMode.API_SVC_MODE]: "api",
+};

@@ -4,6 +4,8 @@
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ConsumptionSchema } from "../../../gen/resource_manager_pb.ts";
+import type { ExecDetailsV2 } from "../../../gen/kvrpcpb_pb.ts";
+import type { Version2Weights } from "../../config/client_options.ts";
 
 /** Consumption in request units (RUs). */
 export interface RequestUnits {
@@ -173,6 +175,31 @@ export const DEFAULT_WEIGHTS: UnitWeights = {
   writeByte: 1 / 1024,
   cpuMs: 1 / 3,
 };
+
+/**
+ * Returns a request's cost in version 2 RUs, weighted from the store's counters (`config/ruv2.go` of
+ * client-go); 0 without counters. PD records them, but throttling uses version 1.
+ */
+export function version2Of(
+  { ruV2: counted }: Pick<ExecDetailsV2, "ruV2">,
+  weights: Version2Weights,
+  { isWrite }: { readonly isWrite: boolean },
+): number {
+  if (counted === undefined) return 0;
+  let rows = 0;
+  for (const [name, count] of Object.entries(counted.executorInputs ?? {})) {
+    if (name.startsWith("tikvCoprocessorExecutorWorkTotal")) rows += Number(count);
+  }
+  const units = Number(counted.kvEngineCacheMiss) * weights.cacheMiss +
+    rows * weights.row +
+    Number(counted.coprocessorExecutorIterations) * weights.round +
+    Number(counted.coprocessorResponseBytes) * weights.answerByte +
+    Number(counted.raftstoreStoreWriteTriggerWbBytes) * weights.writeByte +
+    Number(counted.storageProcessedKeysBatchGet) * weights.batchKey +
+    Number(counted.storageProcessedKeysGet) * weights.key +
+    (Number(counted.writeRpcCount) + (isWrite ? 1 : 0)) * weights.write;
+  return units * weights.scale;
+}
 
 /** The average share of the per-batch cost that one request pays. */
 const BATCH_SHARE = 0.7;

@@ -5,12 +5,16 @@ import { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
 import type { PdLink } from "../connection/link.ts";
-import { groupCallsOf, type PdResourceGroup, type ResourceGroupCalls } from "../api/resource_groups.ts";
+import {
+  acquireTokens,
+  groupCallsOf,
+  type PdResourceGroup,
+  type ResourceGroupCalls,
+} from "../api/resource_groups.ts";
 import type { ServiceNodes } from "../microservices/service_nodes.ts";
-import { acquireTokens } from "./acquire_tokens.ts";
 import { type BudgetReport, GroupBudget, PERIOD_MS } from "./group_budget.ts";
 import { DEFAULT_WEIGHTS, type UnitWeights, weightsOf, wireConsumption } from "./request_units.ts";
-import type { PdService } from "../pd_service.ts";
+import type { PdService } from "../service.ts";
 
 export interface BudgetsOptions {
   readonly link: PdLink;

@@ -1,24 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { DescMessage, DescMethodUnary, MessageShape } from "@bufbuild/protobuf";
-import { create } from "@bufbuild/protobuf";
-import type { KeyspaceIDValue, ResourceGroup } from "../../../gen/resource_manager_pb.ts";
+import { create, type DescMessage, type DescMethodUnary, type MessageShape } from "@bufbuild/protobuf";
 import {
   DeleteResourceGroupResponseSchema,
   GetResourceGroupResponseSchema,
+  type KeyspaceIDValue,
   ListResourceGroupsResponseSchema,
   PutResourceGroupResponseSchema,
+  type ResourceGroup,
   ResourceGroupSchema,
   ResourceManager,
   TokenBucketsResponseSchema,
 } from "../../../gen/resource_manager_pb.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
-import type { ServiceTable } from "../service/table.ts";
-import { GrpcStatusError } from "../service/table.ts";
+import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
 import { NULL_KEYSPACE } from "../state/gc_states.ts";
 import { ResourceGroupError } from "../state/resource_groups.ts";
-import type { PdScope } from "./call.ts";
-import { pdStream, pdUnary } from "./call.ts";
+import { type PdScope, pdStream, pdUnary } from "./call.ts";
 
 /** Registers the ResourceManager service on a PD member or, with `isService`, on a microservice server. */
 export function addResourceManagerMethods(

@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Executes a call or a batched command under the fault injection rules.
 
-import type { DescMessage, Message, MessageInitShape } from "@bufbuild/protobuf";
-import { create } from "@bufbuild/protobuf";
-import { isPromise } from "../../async/is_promise.ts";
+import { create, type DescMessage, type Message, type MessageInitShape } from "@bufbuild/protobuf";
+import { isPromise } from "../../async/runtime.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerStatus } from "../../rpc/server.ts";
 import type { Cluster } from "../state/cluster.ts";

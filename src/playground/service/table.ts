@@ -1,16 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 // Builds a `Service` from handlers for generated gRPC methods.
 
-import type {
-  DescMessage,
-  DescMethodBiDiStreaming,
-  DescMethodServerStreaming,
-  DescMethodUnary,
-  Message,
-  MessageShape,
+import {
+  type DescMessage,
+  type DescMethodBiDiStreaming,
+  type DescMethodServerStreaming,
+  type DescMethodUnary,
+  fromBinary,
+  type Message,
+  type MessageShape,
+  toBinary,
 } from "@bufbuild/protobuf";
-import { fromBinary, toBinary } from "@bufbuild/protobuf";
-import { isPromise } from "../../async/is_promise.ts";
+import { isPromise } from "../../async/runtime.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerCall, ServerHandlers, ServerStatus, Service } from "../../rpc/server.ts";
 

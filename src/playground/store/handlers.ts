@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { type Message, toBinary } from "@bufbuild/protobuf";
-import { isPromise } from "../../async/is_promise.ts";
+import { isPromise } from "../../async/runtime.ts";
 import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { Service } from "../../rpc/server.ts";

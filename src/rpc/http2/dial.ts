@@ -8,7 +8,7 @@
 
 import type { ClientHttp2Session, SecureClientSessionOptions } from "node:http2";
 import type { Socket } from "node:net";
-import { isPromise } from "../../async/is_promise.ts";
+import { isPromise } from "../../async/runtime.ts";
 import type { DialTarget } from "../../config/client_options.ts";
 import { TikvError } from "../../errors.ts";
 import { builtin, missingBuiltin } from "./builtin.ts";

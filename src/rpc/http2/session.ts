@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { isPromise } from "../../async/is_promise.ts";
+import { isPromise } from "../../async/runtime.ts";
 import { type Clock, microtask, type Timer } from "../../async/time/clock.ts";
 import type { ConnectionId, Metadata } from "../transport.ts";
 import { ConnectionLost } from "./connection_lost.ts";

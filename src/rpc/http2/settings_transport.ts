@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { IdleDetector } from "../../async/time/idle_detector.ts";
-import { keepProcessAlive } from "../../async/process_hold.ts";
+import { keepProcessAlive } from "../../async/runtime.ts";
 import { TikvError } from "../../errors.ts";
 import { TRACING_CHANNELS } from "../../observe/channels.ts";
 import { attributesOfServer } from "../../observe/tracer.ts";

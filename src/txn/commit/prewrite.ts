@@ -6,10 +6,8 @@ import { Assertion, Op, PrewriteRequest_PessimisticAction } from "../../../gen/k
 import type { Operation, Uncertainty } from "../../async/operation/operation.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { TikvError, TxnAbortedError } from "../../errors.ts";
-import { sendToKey } from "../../plan/dispatch.ts";
-import { ItemsSource } from "../../plan/part_source.ts";
-import { runShards, type ShardSource } from "../../plan/run.ts";
-import { batchByBytes, shardItems } from "../../plan/shard.ts";
+import { ItemsSource, sendToKey } from "../../plan/dispatch.ts";
+import { batchByBytes, runShards, shardItems, type ShardSource } from "../../plan/shard.ts";
 import type { Region } from "../../region/cache/region.ts";
 import { STALE, type Stale } from "../../region/stale.ts";
 import type {

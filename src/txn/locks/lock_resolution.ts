@@ -5,7 +5,7 @@
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
-import { runShards } from "../../plan/run.ts";
+import { runShards } from "../../plan/shard.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import { isPessimisticLock, isPrimaryLock, type LockGroup } from "./lock.ts";
 import { type CleanRegions, type LockCalls, type ResolvedTxn, statusQueryOf } from "./lock_calls.ts";

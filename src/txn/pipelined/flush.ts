@@ -8,13 +8,14 @@ import { EMPTY } from "../../bytes/concat.ts";
 import type { KeyMap } from "../../bytes/key_map.ts";
 import { KeyExistsError, TxnAbortedError } from "../../errors.ts";
 import { type RequestSender, sendToKey } from "../../plan/dispatch.ts";
-import { runShards, type ShardSource } from "../../plan/run.ts";
 import {
   batchByBytes,
   type ItemsShard,
   type RegionSource,
+  runShards,
   shardItems,
   type ShardItemsOptions,
+  type ShardSource,
 } from "../../plan/shard.ts";
 import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";

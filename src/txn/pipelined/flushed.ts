@@ -6,7 +6,7 @@ import { copyBytes, EMPTY } from "../../bytes/concat.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
 import { sendItems } from "../../plan/dispatch.ts";
 import { type PageCalls, type PageRequest, type PartialPage, scanPages } from "../../plan/scan.ts";
-import type { ScanRequest } from "../../plan/scan_request.ts";
+import type { ScanRequest } from "../../plan/scan_options.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import { STALE } from "../../region/stale.ts";
 import * as COMMANDS from "../../rpc/commands/descriptors.ts";

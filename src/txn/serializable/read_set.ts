@@ -6,7 +6,7 @@ import { copyBytes } from "../../bytes/concat.ts";
 import { KeyMap, type KeySet } from "../../bytes/key_map.ts";
 import { copyRange, type KeyRange } from "../../bytes/key_range.ts";
 import { TikvError } from "../../errors.ts";
-import type { ScanRequest } from "../../plan/scan_request.ts";
+import type { ScanRequest } from "../../plan/scan_options.ts";
 import type { Entry } from "../../types.ts";
 
 /** The result of reading one key. */

@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Background } from "../../async/operation/background.ts";
-import type { Environment } from "../../async/time/clock.ts";
+import { type Environment, Instant } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
-import { Instant } from "../../async/instant.ts";
 import { Operation } from "../../async/operation/operation.ts";
 import { runDetached } from "../../async/context.ts";
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";

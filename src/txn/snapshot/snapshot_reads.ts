@@ -3,7 +3,7 @@
 // encounters locks, it resolves them and retries. The GC safe point is checked last, before the result is cached,
 // because GC may have removed versions during the read.
 
-import { isPromise } from "../../async/is_promise.ts";
+import { isPromise } from "../../async/runtime.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { TimeSlicer } from "../../async/time/time_slice.ts";
 import { EMPTY } from "../../bytes/concat.ts";

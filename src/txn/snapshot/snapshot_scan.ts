@@ -12,7 +12,7 @@ import {
   requestBounds,
   scanPages,
 } from "../../plan/scan.ts";
-import type { ScanRequest } from "../../plan/scan_request.ts";
+import type { ScanRequest } from "../../plan/scan_options.ts";
 import type { Pages } from "../../plan/typed_reader.ts";
 import { STALE } from "../../region/stale.ts";
 import { type EntriesReply, SCAN_ENTRIES, type ScannedEntry } from "../../rpc/commands/entry_scans.ts";

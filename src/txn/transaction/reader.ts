@@ -8,7 +8,7 @@ import type { Codec, KeyCodec } from "../../codec/codec.ts";
 import { type Coding, subCoding, type ViewCodecs } from "../../codec/coding.ts";
 import { checkCallOptions } from "../../config/checks.ts";
 import { assertKeySize } from "../../plan/key_size.ts";
-import type { ScanRequest } from "../../plan/scan_request.ts";
+import type { ScanRequest } from "../../plan/scan_options.ts";
 import {
   type ByteSource,
   type ReadNames,

@@ -3,7 +3,7 @@
 
 import type { Operation } from "../../async/operation/operation.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
-import { runShards } from "../../plan/run.ts";
+import { runShards } from "../../plan/shard.ts";
 import type { Timestamp } from "../../types.ts";
 import type { BufferView } from "../buffer/buffer_store.ts";
 import type { TxnIdentity } from "../identity.ts";

@@ -7,7 +7,7 @@ import { compareBytes } from "../../bytes/compare.ts";
 import { KeySet } from "../../bytes/key_map.ts";
 import { keyAfter, type KeyRange } from "../../bytes/key_range.ts";
 import { after, pageCallsOf } from "../../plan/scan.ts";
-import type { ScanRequest } from "../../plan/scan_request.ts";
+import type { ScanRequest } from "../../plan/scan_options.ts";
 import { runOperation } from "../../observe/lifecycle.ts";
 import type { Pages, ScanPass } from "../../plan/typed_reader.ts";
 import type { Entry } from "../../types.ts";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { isPromise } from "../../async/is_promise.ts";
+import { isPromise } from "../../async/runtime.ts";
 import { KeyMap, type ReadonlyKeyMap } from "../../bytes/key_map.ts";
 import { type KeyInput, nameOf } from "../../bytes/utf8.ts";
 import { YOUNG } from "../../bytes/young_array.ts";
@@ -22,8 +22,7 @@ import {
 import { checkBoolean, checkCallOptions, checkNames, checkNumber, namesOf } from "../../config/checks.ts";
 import { type Changed, type CountOf, countUp, stepOf } from "../../codec/counter.ts";
 import { isVersioned } from "../../codec/schema_codec.ts";
-import { checkScanOptions } from "../../plan/scan_options.ts";
-import { remainingRange } from "../../plan/scan_request.ts";
+import { checkScanOptions, remainingRange } from "../../plan/scan_options.ts";
 import { TypedReader } from "../../plan/typed_reader.ts";
 import { scanTransaction } from "./scan.ts";
 import { lockFreeKeys, lockKeys, type LockRequest } from "./locks.ts";

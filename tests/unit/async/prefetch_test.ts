@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { prefetch } from "../../../src/async/prefetch.ts";
+import { prefetch } from "../../../src/async/sync/queue.ts";
 
 function source(pages: number, log: string[], failAt = -1): AsyncIterable<number> {
   return (async function* (): AsyncGenerator<number> {

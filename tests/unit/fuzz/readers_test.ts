@@ -25,7 +25,7 @@ import * as codec from "../../../src/codec/mod.ts";
 import { TikvError } from "../../../src/errors.ts";
 import { readAtomicWrite, readSnapshotRead } from "../../../src/kv_connect/messages.ts";
 import { parsePdAddresses } from "../../../src/pd/connection/address.ts";
-import { decodeTsoResponse } from "../../../src/pd/tso_codec.ts";
+import { decodeTsoResponse } from "../../../src/pd/tso/stream.ts";
 import { BatchResponses } from "../../../src/rpc/batch/wire.ts";
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";
 import { encodeFrame, FrameDecoder } from "../../../src/rpc/grpc_frame.ts";

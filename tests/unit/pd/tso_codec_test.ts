@@ -5,7 +5,7 @@ import test from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { TsoRequestSchema, TsoResponseSchema } from "../../../gen/pdpb_pb.ts";
 import * as tsopb from "../../../gen/tsopb_pb.ts";
-import { decodeTsoResponse, encodeServiceTsoRequest, encodeTsoRequest } from "../../../src/pd/tso_codec.ts";
+import { decodeTsoResponse, encodeServiceTsoRequest, encodeTsoRequest } from "../../../src/pd/tso/stream.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { ROOT_CODING } from "../../../src/codec/coding.ts";
 import { decodeCursor, encodeCursor } from "../../../src/plan/cursor.ts";
-import { remainingRange } from "../../../src/plan/scan_request.ts";
+import { remainingRange } from "../../../src/plan/scan_options.ts";
 
 const RANGE = { start: utf8Encode("a"), end: utf8Encode("m") };
 

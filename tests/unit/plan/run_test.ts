@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Operation } from "../../../src/async/operation/operation.ts";
 import { TikvError } from "../../../src/errors.ts";
-import { runShards } from "../../../src/plan/run.ts";
+import { runShards } from "../../../src/plan/shard.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 import { operationOn, untilAborted } from "../../helpers/fake_regions.ts";
 

@@ -15,8 +15,7 @@ import {
   scanPages,
   stepOf,
 } from "../../../src/plan/scan.ts";
-import { checkScanOptions } from "../../../src/plan/scan_options.ts";
-import type { ScanRequest } from "../../../src/plan/scan_request.ts";
+import { checkScanOptions, type ScanRequest } from "../../../src/plan/scan_options.ts";
 import { mapEach, ScanResult } from "../../../src/plan/scan_result.ts";
 import type { Pages } from "../../../src/plan/typed_reader.ts";
 import { STALE } from "../../../src/region/send.ts";
