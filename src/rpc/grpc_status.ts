@@ -77,6 +77,15 @@ export class RpcError extends TikvError {
   }
 }
 
+/** Creates the error for a request that the client rejects before sending it. */
+export function unsentError(
+  kind: ErrorKind,
+  message: string,
+  options: Omit<RpcErrorOptions, "origin" | "isMaybeExecuted">,
+): RpcError {
+  return new RpcError(kind, message, { ...options, origin: "caller", isMaybeExecuted: false });
+}
+
 /** Converts a call's final status to an error. */
 export function errorOfStatus(status: WireStatus, path: string, address: string): RpcError {
   // A plain HTTP path starts with the method, and its query may contain keys.

@@ -21,7 +21,7 @@ import {
 import { AttemptRecord, type RequestPurpose, type RpcEvent } from "../attempt_record.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import * as COMMANDS from "../commands/descriptors.ts";
-import { GRPC, RpcError } from "../grpc_status.ts";
+import { GRPC, RpcError, unsentError } from "../grpc_status.ts";
 import type { Transport } from "../transport.ts";
 import { HungRequests, type PendingRequest } from "./hung_requests.ts";
 import type { Clock } from "../../async/time/clock.ts";
@@ -379,16 +379,11 @@ export class StoreChannel implements LanesOwner {
 
   #tooLarge({ command, context, body }: ChannelRequest): RpcError {
     const size = messageSize(context, body);
-    return new RpcError(
+    return unsentError(
       "too-large",
       `RPC error (${command.name} to ${this.address}): ` +
         `the request has ${size} bytes, the limit is ${this.#shared.maxRequestBytes}`,
-      {
-        code: GRPC.RESOURCE_EXHAUSTED,
-        origin: "caller",
-        isMaybeExecuted: false,
-        context: { method: command.name, address: this.address },
-      },
+      { code: GRPC.RESOURCE_EXHAUSTED, context: { method: command.name, address: this.address } },
     );
   }
 

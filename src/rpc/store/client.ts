@@ -8,7 +8,7 @@ import type { Encoding } from "../../bytes/chunks.ts";
 import { TikvError } from "../../errors.ts";
 import type { DialTimes } from "../../observe/dial_times.ts";
 import { noObserver, type Observer } from "../../observe/events.ts";
-import { GRPC, RpcError } from "../grpc_status.ts";
+import { GRPC, RpcError, unsentError } from "../grpc_status.ts";
 import type { BatchWaitSettings } from "../batch/wait.ts";
 import type { HealthFeedback } from "../batch/wire.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
@@ -422,10 +422,8 @@ function guardError(
   address: string,
 ): RpcError {
   const message = `Cannot send ${name}: ${violation}; otherwise TiKV crashes or hangs`;
-  return new RpcError(quirks.needsTtl ? "unsupported" : "misuse", message, {
+  return unsentError(quirks.needsTtl ? "unsupported" : "misuse", message, {
     code: GRPC.INVALID_ARGUMENT,
-    origin: "caller",
-    isMaybeExecuted: false,
     context: { method: name, address },
   });
 }

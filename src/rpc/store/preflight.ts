@@ -5,7 +5,7 @@
 import type { Deadline } from "../../async/time/deadline.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
 import { physicalMsOf, type Timestamp } from "../../types.ts";
-import { GRPC, RpcError } from "../grpc_status.ts";
+import { GRPC, type RpcError, unsentError } from "../grpc_status.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import * as COMMANDS from "../commands/descriptors.ts";
 import type { ReplyOf } from "../commands/table.ts";
@@ -36,10 +36,8 @@ export async function assertReached(
   deadline: Deadline,
 ): Promise<void> {
   const fail = (kind: ErrorKind, reason: string, cause?: unknown): RpcError =>
-    new RpcError(kind, `Cannot send ${name}: ${reason}`, {
+    unsentError(kind, `Cannot send ${name}: ${reason}`, {
       code: GRPC.INVALID_ARGUMENT,
-      origin: "caller",
-      isMaybeExecuted: false,
       cause,
       context: { method: name, address },
     });
@@ -96,10 +94,8 @@ export class TtlChecks {
 function ttlDisabledError(method: string, address: string, text: string): RpcError {
   const message = `Cannot send ${method}: "apiVersion" is "v1ttl", ` +
     `but the store at ${address} has TTL disabled ("${text}") and would crash; set "storage.enable-ttl" there`;
-  return new RpcError("unsupported", message, {
+  return unsentError("unsupported", message, {
     code: GRPC.FAILED_PRECONDITION,
-    origin: "caller",
-    isMaybeExecuted: false,
     context: { method, address },
   });
 }
@@ -136,10 +132,8 @@ export function versionError(
   if (old === undefined) return undefined;
   const { id, address, version } = old;
   const message = requirement(capability, { node: `store ${id ?? address}`, version });
-  return new RpcError("unsupported", message, {
+  return unsentError("unsupported", message, {
     code: GRPC.UNIMPLEMENTED,
-    origin: "caller",
-    isMaybeExecuted: false,
     context: { method, address, ...id === undefined ? {} : { storeId: id } },
   });
 }
