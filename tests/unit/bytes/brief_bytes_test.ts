@@ -9,7 +9,7 @@ import { utf8Encode } from "../../../src/bytes/utf8.ts";
 
 const PREFIX = Uint8Array.of(0, 0xff, 1);
 
-test("briefBytes() makes a prefix with a text, and what it made stays as it is", () => {
+test("pooledBytes() concatenates a prefix and a string, and never overwrites a result", () => {
   // More than one block of memory has room for.
   const texts = Array.from({ length: 2_000 }, (_, i) => "key/".repeat(i % 60) + i);
   const made = texts.map((text) => pooledBytes(PREFIX, text));
@@ -17,14 +17,14 @@ test("briefBytes() makes a prefix with a text, and what it made stays as it is",
   assert.deepEqual(pooledBytes(new Uint8Array(0), ""), new Uint8Array(0));
 });
 
-test("briefBytes() leaves long texts and those that are not ASCII to others", () => {
+test("pooledBytes() returns undefined for long and non-ASCII strings", () => {
   assert.equal(pooledBytes(PREFIX, "x".repeat(254)), undefined);
   assert.equal(pooledBytes(PREFIX, "x".repeat(253))?.length, 256);
   for (const text of ["ä", "a key with a 🔑", "\ud800"]) assert.equal(pooledBytes(PREFIX, text), undefined);
   assert.deepEqual(pooledBytes(PREFIX, "next"), concatBytes(PREFIX, utf8Encode("next")));
 });
 
-test("briefCopy() copies a Buffer of any length, with and without a prefix", () => {
+test("pooledCopy() copies a Buffer of any length, with and without a prefix", () => {
   for (const prefix of [EMPTY, PREFIX]) {
     for (const length of [0, 1, 12, 13, 32, 33, 2_045, 2_046, 2_048, 2_049]) {
       const content = Uint8Array.from({ length }, (_, i) => i % 255 + 1);

@@ -17,7 +17,7 @@ function contextOf(store: CachedStore): PeerContext {
   return { store, fixed: usual, usual, kind: "plain", maxExecutionMs: 1, bucketsVersion: undefined };
 }
 
-describe("BusyRegions", () => {
+describe("HotRegions", () => {
   it("keeps one context for each store of a region, the latest", () => {
     const [busy, one] = [new HotRegions(), region()];
     const [first, second] = [new CachedStore(1n), new CachedStore(2n)];

@@ -158,7 +158,7 @@ describe("ReplicaSelector", () => {
     assert.equal(shown(selector.next()), "leader 1");
   });
 
-  it("[REG-074] largestOwed() is the wait with the largest base", () => {
+  it("[REG-074] maxPending() returns the pending backoff with the largest base delay", () => {
     const { selector } = setup();
     assert.equal(selector.maxPending(), undefined);
     next(selector).replica.pending = { backoff: "regionScheduling", cause: 1 };
