@@ -84,6 +84,10 @@ export async function planOf(
     mutations.push(mutation);
     stashedError ??= assertionErrorOf(data, mutation);
   }
+  // Stamped writes do not count: their keys are unique, so no other transaction holds a lock on them.
+  const hasLazyInsert = mutations.some(({ key, check }) =>
+    check === "constraint" && !data.locks.held.has(key)
+  );
   const stamped = data.buffer.stamped.length === 0 ? undefined : await stampWrites(data, operation);
   if (stamped !== undefined) {
     for (const mutation of stamped.mutations) mutations.push(mutation);
@@ -103,8 +107,7 @@ export async function planOf(
   // and the lock holder may be such a reader.
   const waitMs = isContended === true ? 0 : validate === undefined ? Infinity : MAX_LOCK_WAIT_MS;
   // Readers block on async commit locks too, so an unbounded wait needs 2PC, whose min_commit_ts they can push.
-  const mayWait = waitMs > 0 && mutations.length > 1 &&
-    mutations.some(({ key, check }) => check === "constraint" && !data.locks.held.has(key));
+  const mayWait = waitMs > 0 && mutations.length > 1 && hasLazyInsert;
   const primary = primaryOf(data, mutations);
   if (data.commitsLocked) data.locks.usePrimary(primary);
   return {
