@@ -1,5 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
-// The changes of a range in the order of their commits, whatever becomes of its regions.
+// The change feed: the committed changes of some key ranges, in commit order, from TiKV's CDC service.
+//
+// A registration for a region first runs an incremental scan from a checkpoint, and then streams live rows and
+// resolved timestamps. A resolved timestamp promises that no commit at or before it will follow. Data flows:
+//
+//   feed_streams.ts    one EventFeedV2 stream per store
+//   region_feed.ts     one live registration per region, shared by all readers, plus their backfills
+//   row_matcher.ts     joins prewrite and commit rows into committed changes
+//   feed.ts            tracks each span's resolved timestamp (`frontier.ts`), and resubscribes after errors
+//   change_buffer.ts   sorts and deduplicates the changes, and groups them into transactions
+//   reader.ts          adds cursors, and holds a GC barrier at the reader's position
+//
+// A span goes from `idle` through `locating` to `active`. A region error or timeout returns it to `idle`, and
+// it resubscribes from its own resolved timestamp after a backoff. It is `parked` while the buffer has no room.
+// The feed as a whole is `running`, `paused` for a slow reader, or `abandoned` in favor of polling.
+//
+// Invariants:
+// - The spans cover the ranges exactly, across region splits and merges. The feed's resolved timestamp is
+//   their minimum, and never decreases.
+// - A change is released only once the feed's resolved timestamp has reached its commitTs. Transactions are
+//   therefore complete within the ranges, and ordered by (commitTs, startTs).
+// - TiKV delivers at least once, and duplicates are dropped. A commit at or before the feed's resolved
+//   timestamp cannot be delivered in order, so it ends the feed with an `OutOfOrderError`.
+// - The streams are always drained. A backlog beyond `maxBytes` spills to disk, or is dropped after a horizon
+//   timestamp and fetched again; no span advances past the horizon until then.
+// - The results of a scan are released only after PD confirms that GC has not passed the scan's checkpoint.
 
 import { onAborted } from "../async/sync/abort.ts";
 import type { Timer } from "../async/time/clock.ts";

@@ -1,4 +1,35 @@
 // SPDX-License-Identifier: Apache-2.0
+// The commit protocol: Percolator's two-phase commit (2PC), with TiKV's async commit and one-phase commit (1PC).
+//
+// A commit prewrites every mutation, which checks it for conflicts and writes a lock that names the primary
+// key. The commit point is the durable event after which the transaction can no longer be rolled back:
+//
+//   protocol  commit point                            commitTs
+//   2PC       Commit of the primary is applied        from PD, after the prewrite
+//   async     the last Prewrite batch is applied      the largest min_commit_ts of the locks
+//   1PC       the only Prewrite request is applied    calculated by TiKV; no lock is written
+//
+// 1PC is disabled if there are several batches. TiKV can decline 1PC or async commit, for example beyond
+// max_commit_ts; the commit then continues as 2PC. A commit ends in one of three states:
+//
+// - Committed. The remaining locks are committed in the background, or by lock resolution if that fails.
+// - Failed: the commit point was not reached and never will be. The locks are rolled back in the background.
+// - Undetermined: a request that could reach the commit point was sent, and its response was lost or was
+//   UndeterminedResult, and no retry settled it. That request is the primary's Commit in 2PC, and a Prewrite in
+//   async commit or 1PC. It may have been applied, or may still be. The caller gets an `UndeterminedError`.
+//
+// A lost Prewrite is not undetermined in 2PC, nor if another key was never sent or failed its assertion. A
+// response to a retry normally settles the lost attempt, since Prewrite and Commit are idempotent. A key error
+// does so only if that attempt cannot succeed either; see `prewrite_errors.ts`.
+//
+// Invariants:
+// - An undetermined transaction is neither rolled back nor retried: a rollback could remove secondaries of a
+//   committed transaction, and a retry could apply it twice. Lock resolution (`locks/lock_resolver.ts`)
+//   decides it, when another transaction encounters a lock or the caller uses `UndeterminedError.resolve()`.
+// - In 2PC the primary is committed before any other batch. A rollback also starts with the primary.
+// - All keys have the same commitTs. Only the primary's Commit may be retried with a later one, after a reader
+//   has pushed its min_commit_ts.
+// - commitTs exceeds startTs, forUpdateTs, and the timestamp of every read of the transaction.
 
 import { CommitRole, type KeyError } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+// The limits of a commit: the sizes of its requests, and the lower bound of its timestamp.
 
 import type { Settings } from "../../config/settings.ts";
 

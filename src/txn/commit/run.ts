@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+// The inputs and the state of one commit, and the mapping from buffered writes to mutations.
 
 import type { AssertionLevel } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";

@@ -132,8 +132,7 @@ export class LockResolution {
       operation.deadline.throwIfExpired("resolve a lock");
       const now = await clock.now(operation, startTs);
       if (startTs > now) return futureLockDecision(lock, now);
-      // TiKV reports TTL 0 for a pessimistic lock that blocks a pessimistic prewrite: it must be resolved
-      // unconditionally.
+      // TiKV reports TTL 0 for a lock that blocks a pessimistic prewrite: it must be resolved unconditionally.
       const isUnconditional = lock.lockTtl === 0n;
       const response = await calls.checkTxnStatus(
         statusQueryOf(lock, {

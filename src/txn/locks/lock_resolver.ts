@@ -1,4 +1,35 @@
 // SPDX-License-Identifier: Apache-2.0
+// Lock resolution: finishing the transaction of another client, whose lock blocks a read or a write.
+//
+// Every lock names its transaction's primary key, which holds the authoritative status. The resolver sends
+// CheckTxnStatus to the primary, once per group of locks, and acts on the result (`lock_decision.ts`):
+//
+// - Committed or rolled back: ResolveLock applies the same outcome to the lock.
+// - Alive: the caller backs off and retries. A reader need not wait if CheckTxnStatus pushed the primary's
+//   min_commit_ts past its read timestamp.
+// - Expired: CheckTxnStatus itself rolls back the primary, atomically, so that a late Commit fails.
+// - Expired async commit: the primary alone cannot decide, so CheckSecondaryLocks checks the other keys. If all
+//   are locked, the transaction is committed at their largest min_commit_ts. If one is committed, so is the
+//   transaction. A key with neither gets a rollback record, which aborts it. If the owner fell back to 2PC,
+//   the primary decides after all (`lock_recovery.ts`).
+// - Missing: the primary's Prewrite may be in flight. The resolver waits until the encountered lock expires,
+//   and then writes a rollback record on the primary, which makes that Prewrite fail.
+//
+// A pessimistic lock carries no data, and the primary that it names may be stale. Once its transaction has
+// finished or expired, or the primary does not match, it is removed with PessimisticRollback.
+//
+// A writer waits until the locks are removed. A reader retries immediately with the transaction in
+// `resolved_locks` (skip the lock) or `committed_locks` (read its value), while they are removed in the
+// background. Small transactions are resolved by key, and large ones by region.
+//
+// Invariants:
+// - A prewritten lock is resolved only to a final status that is already durable in TiKV, so the owner and all
+//   resolvers agree. Only final statuses are cached.
+// - TTLs are measured from startTs in TSO time, never on the local clock (`lock_clock.ts`). Early expiry can
+//   abort a live transaction, but cannot break atomicity.
+// - An unexpired transaction is aborted only by GC or flashback (`forceResolve()`), by its owner, when its lock
+//   is reported with TTL 0, or by `outcomeOf()` if its primary is missing.
+// - All requests are idempotent, so resolution never makes the caller's operation undetermined.
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Background } from "../../async/operation/background.ts";

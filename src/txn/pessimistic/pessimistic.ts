@@ -1,4 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
+// Pessimistic locking: acquiring locks before the commit, so that the prewrite cannot conflict on those keys.
+//
+// PessimisticLock locks a key at a forUpdateTs, and fails with a write conflict if there is a newer version.
+// With fair locking, TiKV instead grants a single-key request in queue order and reports the newer version. A
+// pessimistic lock blocks writers but not readers. The prewrite replaces it with an ordinary lock.
+//
+// A key is in one of these states:
+//
+// - Undetermined: a request was sent, and the key may or may not be locked. If the caller stops waiting,
+//   `LateLocks` awaits the response and releases the lock (`lock_releases.ts`).
+// - Provisional: locked by a statement that may run again (`fair_locking.ts`). A retry reuses the lock.
+//   `doneFair()` makes it held; `cancelFair()`, or a run that does not request it, releases it.
+// - Held: locked until the transaction ends.
+// - Releasing: a PessimisticRollback is in flight. A new request for the key waits for it.
+//
+// Invariants:
+// - Lock calls run one at a time. A failed call releases the locks that it acquired.
+// - The first exclusive lock becomes the primary. Its batch is locked before the others, and its heartbeat
+//   starts immediately, because resolvers treat the locks of a missing or expired primary as orphans.
+// - The primary changes only while no lock is held: after a failed call, or between runs of a statement.
+//   Older locks may then name a stale primary, which resolvers detect with `verify_is_primary`.
+// - A lock can be lost, for example an in-memory lock in a leader failover, or replaced by a late request. The
+//   prewrite therefore verifies each held lock and its for_update_ts.
+// - A pessimistic lock carries no data, so a lost response never makes the transaction's outcome undetermined.
+//   When the transaction ends, every key that may still be locked is released.
 
 import { Deadline } from "../../async/time/deadline.ts";
 import type { Operation } from "../../async/operation/operation.ts";
