@@ -7,7 +7,7 @@ import type { Operation } from "../async/operation/operation.ts";
 import { ALL_KEYS, intersect, type KeyRange } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
 import type { TxnSession } from "../txn/session.ts";
-import { type CallOptions, physicalMsOf, type Timestamp } from "../types.ts";
+import { type CallOptions, physicalMsOf, type Timestamp, timestampOf } from "../types.ts";
 import type { BackupRegistration, BackupRegistry, Deletion } from "./backup_registry.ts";
 
 /** Access to the backup registry, and to the commits that a backup has not logged. */
@@ -87,7 +87,7 @@ class BackupGuard {
       // An abandoned backup never acknowledges deletions, so they all share one key.
       const deletion = this.#deletions.get(name) ?? { id: "any", range: ALL_KEYS, fromTs };
       this.#deletions.set(name, deletion);
-      const untilTs = await this.#now() + (BigInt(leaseMs) << 18n) as Timestamp;
+      const untilTs = await this.#now() + timestampOf(leaseMs) as Timestamp;
       await this.#registry.announce(name, { ...deletion, untilTs }, this.#call());
     }
   }

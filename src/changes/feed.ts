@@ -32,8 +32,8 @@ import type { Operation } from "../async/operation/operation.ts";
 import { intersect, type KeyRange } from "../bytes/key_range.ts";
 import { TikvError } from "../errors.ts";
 import type { Region } from "../region/cache/region.ts";
-import { MAX_TS, type Timestamp } from "../types.ts";
 import { HAS_REQUEST_SCOPES } from "../async/runtime.ts";
+import { MAX_TS, physicalMsOf, type Timestamp, timestampOf } from "../types.ts";
 import { type BufferOptions, ChangeBuffer, type FeedItem } from "./change_buffer.ts";
 import {
   crashesOnFeeds,
@@ -438,7 +438,7 @@ function reportStall(parts: FeedParts, slowest: readonly KeySpan[]): void {
   if (span === undefined) return;
   const { region, subscription, lastError, advancedAt, ts } = span;
   const { clock } = parts.session.settings.environment;
-  const lagMs = Math.max(clock.now() - advancedAt, clock.wallNow() - Number(ts >> 18n));
+  const lagMs = Math.max(clock.now() - advancedAt, clock.wallNow() - physicalMsOf(ts as Timestamp));
   const where = region === undefined
     ? "a region lookup"
     : `region ${region.id} on store ${region.leader.storeId}`;
@@ -463,7 +463,7 @@ const MAX_SCANS = 32;
  * After a leader change, raw changes can arrive this far below the resolved timestamp. TiKV-CDC uses the same
  * margin.
  */
-const RAW_LAG = 3_000n << 18n;
+const RAW_LAG = timestampOf(3_000);
 /** TiCDC's retry backoff (`region_failure_handler.go`). */
 const MIN_BACKOFF_MS = 50;
 const MAX_BACKOFF_MS = 2_000;

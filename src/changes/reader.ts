@@ -6,7 +6,7 @@ import type { Permit } from "../async/sync/semaphore.ts";
 import { intersect, type KeyRange } from "../bytes/key_range.ts";
 import { SnapshotTooOldError, TikvError } from "../errors.ts";
 import { anySignal } from "../observe/lifecycle.ts";
-import { type CallOptions, MAX_TS, type Timestamp } from "../types.ts";
+import { type CallOptions, MAX_TS, type Timestamp, timestampOf } from "../types.ts";
 import type { HeldHistory, HoldHistoryOptions } from "../admin/gc/history.ts";
 import type { SafePointQuery } from "../admin/gc/safe_point_query.ts";
 import { memoryDefault } from "../async/runtime.ts";
@@ -319,7 +319,7 @@ const HISTORY_TTL_MS = 300_000;
  * Raw writes use timestamps that the store has prefetched, which are 3 s old
  * (`causal-ts.alloc-ahead-buffer`), and older under load.
  */
-const RAW_TIMESTAMP_AGE = 10_000n << 18n;
+const RAW_TIMESTAMP_AGE = timestampOf(10_000);
 /** How long `close()` waits for PD. */
 const RELEASE_MS = 1_000;
 const BUFFERED_BYTES = memoryDefault({ usual: 64, inWorkers: 16 });

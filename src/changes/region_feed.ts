@@ -12,7 +12,7 @@ import { compareBytes } from "../bytes/compare.ts";
 import { compareEnds, contains, covers, type KeyRange } from "../bytes/key_range.ts";
 import type { Region } from "../region/cache/region.ts";
 import type { CachedStore } from "../region/cache/store.ts";
-import { MAX_TS } from "../types.ts";
+import { MAX_TS, timestampOf } from "../types.ts";
 import type { AlignedTimers } from "./aligned_timers.ts";
 import { failureOf, failureOfStatus, type FeedFailure, messageOf, RAW_KEYS } from "./feed_error.ts";
 import { feedOperation, type FeedParts } from "./feed_parts.ts";
@@ -422,7 +422,7 @@ const STALE_LOCK = "no lock blocks its resolved timestamp, so TiKV may be tracki
 const NO_HISTORY = 2n ** 63n - 1n;
 /** A store runs 6 scans at a time (`cdc.incremental-scan-concurrency`). */
 const MAX_BACKFILLS = 4;
-const MAX_CHECKPOINT_DISTANCE = 10_000n << 18n;
+const MAX_CHECKPOINT_DISTANCE = timestampOf(10_000);
 const CHECK_MS = 2_000;
 const LOCK_SCAN_MS = 4_000;
 /** Stores send resolved timestamps every second, but a scan may queue for longer. */

@@ -405,7 +405,7 @@ const MAX_AGE_MS = 24 * 3_600_000;
 /** client-go's `CommitSecondaryMaxBackoff`. */
 const SECONDARIES_TIMEOUT_MS = 41_000;
 /** One hour, as a TSO difference. */
-const MAX_COMMIT_TS_PUSH = 3_600_000n << 18n;
+const MAX_COMMIT_TS_PUSH = timestampOf(3_600_000);
 
 const LARGE_KEYS = 10_000;
 const LARGE_BYTES = 4 * 1024 * 1024;

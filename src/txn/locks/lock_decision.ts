@@ -3,6 +3,7 @@
 // transaction's status to the reader's action.
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
+import { physicalMsOf, type Timestamp } from "../../types.ts";
 import { isPessimisticLock, isPrimaryLock } from "./lock.ts";
 import type { PrimaryStatus, TxnStatus } from "./txn_status.ts";
 
@@ -125,5 +126,5 @@ export function resolveModeOf(lock: LockInfo, liteThreshold: number): ResolveMod
  * last millisecond of its TTL.
  */
 export function remainingMs(startTs: bigint, ttlMs: number, now: bigint): number {
-  return Number((startTs >> 18n) - (now >> 18n)) + ttlMs + 1;
+  return physicalMsOf(startTs as Timestamp) - physicalMsOf(now as Timestamp) + ttlMs + 1;
 }
