@@ -89,7 +89,7 @@ export interface FlashbackContext {
   /** The keyspace prefix of stored keys. */
   readonly keyPrefix: Uint8Array;
   /** Identifies the cluster and keyspace, so that a cursor from another one is rejected. */
-  readonly place: string;
+  readonly scopeId: string;
 }
 
 interface FlashbackRun extends FlashbackContext {
@@ -136,7 +136,7 @@ export async function flashbackRange(
 
 /** Implements {@linkcode Ranges.reopen}. */
 export async function reopenRange(
-  { parts, defaults, keyPrefix }: Omit<FlashbackContext, "place">,
+  { parts, defaults, keyPrefix }: Omit<FlashbackContext, "scopeId">,
   input: RangeInput,
   options: ReopenRangeOptions = {},
 ): Promise<ReopenedRange> {
@@ -334,24 +334,24 @@ async function release({ parts: { barriers } }: FlashbackRun, hold: Hold): Promi
   await barriers.cleanUp(hold.name);
 }
 
-type FlashbackScope = Pick<FlashbackRun, "place" | "range" | "to">;
+type FlashbackScope = Pick<FlashbackRun, "scopeId" | "range" | "to">;
 
 function cursorOf(
-  { place, range, to }: FlashbackScope,
+  { scopeId, range, to }: FlashbackScope,
   { id, startTs, commitTs }: Resumable,
 ): string {
   const body = new Uint8Array(CURSOR_BYTES);
   const view = new DataView(body.buffer);
-  for (const [index, part] of [scopeHash(place), to, id, startTs, commitTs].entries()) {
+  for (const [index, part] of [scopeHash(scopeId), to, id, startTs, commitTs].entries()) {
     view.setBigUint64(8 * index, part);
   }
   return encodeCursor({ range, isReverse: false }, body);
 }
 
-function readCursor({ place, range, to }: FlashbackScope, cursor: string): Resumable {
+function readCursor({ scopeId, range, to }: FlashbackScope, cursor: string): Resumable {
   const body = decodeCursor({ range, isReverse: false }, cursor);
   const view = new DataView(body.buffer, body.byteOffset, body.byteLength);
-  if (body.length !== CURSOR_BYTES || view.getBigUint64(0) !== scopeHash(place)) {
+  if (body.length !== CURSOR_BYTES || view.getBigUint64(0) !== scopeHash(scopeId)) {
     throw new RangeError('Invalid "cursor": not from a flashback in this cluster and keyspace');
   }
   const timestampAt = (index: number): Timestamp => view.getBigUint64(8 * index) as Timestamp;
@@ -362,8 +362,8 @@ function readCursor({ place, range, to }: FlashbackScope, cursor: string): Resum
   return { to, id: timestampAt(2), startTs: timestampAt(3), commitTs: timestampAt(4) };
 }
 
-function scopeHash(place: string): bigint {
-  return crc64(utf8Encode(`flashback/${place}`));
+function scopeHash(scopeId: string): bigint {
+  return crc64(utf8Encode(`flashback/${scopeId}`));
 }
 
 /** Each round uses new timestamps. */

@@ -79,10 +79,10 @@ export async function splitRange(
     if (isEmptyRange(range)) {
       return withJsonWithin({ boundaries: [], borders: [], regions: 0, failedRegionIds: [] });
     }
-    const pieces = await sampleRange(context, { range, isBySize: target.regions === undefined }, operation);
+    const segments = await sampleRange(context, { range, isBySize: target.regions === undefined }, operation);
     const cuts = target.regions === undefined
-      ? cutBySize(pieces, target.regionBytes)
-      : cutEvenly(pieces, target.regions);
+      ? cutBySize(segments, target.regionBytes)
+      : cutEvenly(segments, target.regions);
     const inner = cuts.filter((key) => compareBytes(key, range.start) > 0);
     const boundaries = [range.start, ...inner, range.end].filter((key) => key.length > 0);
     const ids = await splitAt(context, boundaries, operation);
@@ -133,7 +133,7 @@ async function sampleRange(
   const { session } = parts;
   const { routing: { regions, concurrency }, settings } = session;
   const layers = { ...parts, session: admittedSession(session) };
-  let found: { readonly start: Uint8Array; pieces: readonly Segment[] }[] = [];
+  let found: { readonly start: Uint8Array; segments: readonly Segment[] }[] = [];
   let size = 0;
   await runSubranges(regions, {
     range,
@@ -147,22 +147,22 @@ async function sampleRange(
         defaults,
         timestamp: (child) => session.oracle.timestamp(child),
       });
-      const pieces = await sampleEntries(
+      const segments = await sampleEntries(
         share.range,
         (part, options) =>
           isBySize ? snapshot.scan(part, options).pages() : snapshot.scanKeys(part, options)
             .mapPages((keys) => keys.map((key) => ({ key, value: key }))).pages(),
         ({ key, value }) => isBySize ? key.length + value.length : 1,
       );
-      found.push({ start: share.range.start, pieces });
-      size += pieces.length;
+      found.push({ start: share.range.start, segments });
+      size += segments.length;
       while (size > MAX_TOTAL_SEGMENTS && size > 2 * found.length) {
-        found = found.map(({ start, pieces }) => ({ start, pieces: joinPairs(pieces) }));
-        size = found.reduce((sum, { pieces }) => sum + pieces.length, 0);
+        found = found.map(({ start, segments }) => ({ start, segments: joinPairs(segments) }));
+        size = found.reduce((sum, { segments }) => sum + segments.length, 0);
       }
     },
   }, operation);
-  return found.sort((a, b) => compareBytes(a.start, b.start)).flatMap(({ pieces }) => pieces);
+  return found.sort((a, b) => compareBytes(a.start, b.start)).flatMap(({ segments }) => segments);
 }
 
 /** Splits regions at the keys, and returns the IDs of the regions that start there. */
@@ -199,10 +199,10 @@ async function scatterRegions(
 }
 
 /** Rejects a size that yields too many regions, which suggests a wrong unit. */
-function cutBySize(pieces: readonly Segment[], regionBytes: number): Uint8Array[] {
-  const bytes = pieces.reduce((sum, { weight }) => sum + weight, 0);
+function cutBySize(segments: readonly Segment[], regionBytes: number): Uint8Array[] {
+  const bytes = segments.reduce((sum, { weight }) => sum + weight, 0);
   const regions = Math.ceil(bytes / regionBytes);
-  if (regions <= MAX_REGIONS) return cutByWeight(pieces, regionBytes);
+  if (regions <= MAX_REGIONS) return cutByWeight(segments, regionBytes);
   throw new RangeError(
     `Cannot split the range: its ${bytes} bytes would make ${regions} regions, expected at most ${MAX_REGIONS}`,
   );
@@ -219,8 +219,6 @@ function checkTarget(into: SplitTarget): SplitTarget {
   }
   return { regionBytes: checkNumber("regionBytes", regionBytes, { min: 1, max: Number.MAX_SAFE_INTEGER }) };
 }
-
-// Samples the data distribution of a range and chooses split keys.
 
 /** A run of adjacent entries: its first key and estimated total weight. */
 export interface Segment {

@@ -221,8 +221,8 @@ export function createRanges(
     `${parts.clusterId}/${apiVersion}/${keyspace}`;
   const flashbackContext = (): FlashbackContext => {
     const txn = parts.txn();
-    const place = scopeIdOf(txn.session);
-    return { parts: txn, defaults, keyPrefix: parts.txnKeyPrefix(), place };
+    const scopeId = scopeIdOf(txn.session);
+    return { parts: txn, defaults, keyPrefix: parts.txnKeyPrefix(), scopeId };
   };
   const unsafeDestroy: Ranges["unsafeDestroy"] = async (range, options) =>
     await destroyRange(

@@ -1,6 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
-// Garbage collection: PD grants a safe point, all transactions from before it are ended, then stores may remove
-// what only snapshots from before it see.
+// MVCC garbage collection. TiKV removes old versions itself, but a client must advance the safe points in PD:
+//
+// - The transaction safe point: transactions and snapshots before it are invalid.
+// - The GC safe point: TiKV may remove any version that is visible only before it.
+//
+// A GC barrier (`barriers.ts`) blocks the transaction safe point until it is deleted or its TTL expires. On a
+// PD without the GC state API, service safe points serve as both barriers and the transaction safe point.
+//
+// One run has four steps:
+//
+// 1. Advance the transaction safe point to the target. PD grants at most the oldest barrier's timestamp.
+// 2. Wait `waitMs`, until clients have refreshed their cached safe point and reject older reads.
+// 3. Resolve all locks with an earlier startTs, regardless of TTL, in every range that the safe point covers.
+// 4. Advance the GC safe point to the granted timestamp.
+//
+// Invariants:
+// - GC safe point <= transaction safe point <= every live barrier. Before PD 9, a concurrent run can overwrite
+//   the transaction safe point with an earlier one; it is then restored, and step 2 is repeated.
+// - Step 3 completes before step 4. Otherwise GC could remove a primary's commit record while a secondary is
+//   still locked, and lock resolution would roll back part of a committed transaction.
+// - The target is never ahead of the TSO.
+// - Every step is idempotent, so concurrent runs are safe, and the next run completes an interrupted one.
+// - TiKV applies the shared safe point to all keyspaces. A run for it therefore resolves locks in all of them,
+//   and respects the barriers of those with keyspace-level GC.
 
 import { withJsonWithin } from "../../bytes/json_form.ts";
 import { ALL_KEYS, type KeyRange } from "../../bytes/key_range.ts";
@@ -232,8 +254,6 @@ async function clearExpiredBarriers(
     for (const result of results) if (result.status === "rejected") throw result.reason;
   }
 }
-
-// The key ranges in which GC must resolve locks before it advances a safe point.
 
 export interface GcSpaceOptions {
   readonly hasKeyspace: boolean;

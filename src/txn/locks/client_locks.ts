@@ -82,8 +82,8 @@ export interface Locks {
    * const txn = await client.begin();
    * txn.put("greeting", "hello");
    * const { commitTs } = await txn.commit();
-   * const fate = await client.locks.outcome({ startTs: txn.startTs, primary: "greeting" });
-   * assert.deepEqual(fate, { state: "committed", commitTs });
+   * const outcome = await client.locks.outcome({ startTs: txn.startTs, primary: "greeting" });
+   * assert.deepEqual(outcome, { state: "committed", commitTs });
    * await client.close();
    * ```
    */
