@@ -56,7 +56,7 @@ async function runExamples(examples: readonly Example[]): Promise<boolean> {
   const options = { ...compilerOptions, noUnusedLocals: false };
   const config = { nodeModulesDir: "none", lock: false, imports: map, compilerOptions: options };
   await writeFile(join(OUT, "deno.json"), JSON.stringify(config));
-  const cases: string[] = ['import { runExample } from "./examples.ts";'];
+  const cases: string[] = ['import { runExample } from "../../tools/docs/examples.ts";'];
   for (const example of examples) {
     const [page = "", line = ""] = example.source.split(/:(?=\d+$)/);
     const file = `./${page}/${example.name ?? `line_${line}.ts`}`;
