@@ -1,31 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
 // Every command of the CLI. After a change, `deno task reference` updates the reference page.
 
+import type { Commands, GLOBAL_OPTIONS } from "./args/command.ts";
+import { completionScript } from "./args/completion.ts";
+import { helpText } from "./args/help.ts";
 import { backup, pruneBackup, rebuildBackup } from "./backup/backup.ts";
 import { backupStatus, listBackup, verifyBackup } from "./backup/inspect.ts";
 import { restore } from "./backup/restore.ts";
+import { checked, connectFor, FAILED, prepared, type Run, withClient, withPd } from "./client/connect.ts";
 import { changes } from "./commands/changes.ts";
 import { regions, stores, tso } from "./commands/cluster.ts";
-import type { Commands, GLOBAL_OPTIONS } from "./args/command.ts";
-import { completionScript } from "./args/completion.ts";
 import { copy } from "./commands/copy.ts";
 import { cas, count, get, put, remove, scan, ttl } from "./commands/data.ts";
 import { doctor } from "./commands/doctor/doctor.ts";
 import { dump } from "./commands/dump.ts";
 import { exportTo } from "./commands/export.ts";
 import { gc } from "./commands/gc.ts";
-import { helpText } from "./args/help.ts";
-import { mvcc } from "./commands/mvcc.ts";
 import { importFrom } from "./commands/import.ts";
 import { importKv } from "./commands/import_kv.ts";
 import { load } from "./commands/load/load.ts";
 import { locks } from "./commands/locks.ts";
+import { mvcc } from "./commands/mvcc.ts";
 import { relay } from "./commands/relay.ts";
 import { serveKvCommand } from "./commands/serve_kv.ts";
 import { scatter, split } from "./commands/split.ts";
 import { top } from "./commands/top.ts";
 import { trace } from "./commands/trace/trace.ts";
-import { checked, connectFor, FAILED, prepared, type Run, withClient, withPd } from "./client/connect.ts";
 
 const RANGE = {
   "prefix KEY": "Keys with this prefix",
@@ -324,7 +324,7 @@ const DECLARED = {
     operands: "KEY…",
     options: {},
     examples: ["mvcc seat/12"],
-    run: prepared(mvcc, "txn"),
+    run: withClient(mvcc, "txn"),
   },
   "gc": {
     summary: "Show GC safe points and barriers, or run GC",

@@ -4,12 +4,12 @@
 import { TikvError } from "../mod.ts";
 import { VERSION } from "../src/version.ts";
 import { UsageError } from "./args/arguments.ts";
+import { parseCommandLine } from "./args/parse.ts";
+import { FAILED } from "./client/connect.ts";
 import { printable } from "./formats/encoding.ts";
 import { InputError } from "./formats/input.ts";
 import { InterruptedError } from "./terminal/interrupt.ts";
 import { OutputClosedError, type Print, printToConsole } from "./terminal/output.ts";
-import { parseCommandLine } from "./args/parse.ts";
-import { FAILED } from "./client/connect.ts";
 
 const UNDETERMINED = 4;
 /** The exit code for SIGPIPE (128 + 13). */

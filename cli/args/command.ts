@@ -2,8 +2,8 @@
 // The types of command declarations, from which parsing, help, shell completion and the reference page
 // derive.
 
-import type { OptionType } from "./arguments.ts";
 import type { Run } from "../client/connect.ts";
+import type { OptionType } from "./arguments.ts";
 
 /**
  * Descriptions by option syntax: `name` is a flag, `name VALUE` takes a value, and `name VALUE…` can be

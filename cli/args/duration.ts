@@ -2,8 +2,8 @@
 // Parses and formats durations and timestamps.
 
 import { physicalMsOf, type Timestamp } from "../../src/types.ts";
-import { UsageError } from "./arguments.ts";
 import type { OptionName } from "../commands.ts";
+import { UsageError } from "./arguments.ts";
 import { type CommandLine, textOf } from "./options.ts";
 
 /** An option such as `90s`, `30m`, `24h` or `7d`, in milliseconds. */

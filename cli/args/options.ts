@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 // Reads typed values, key ranges and `connect()` options from a parsed command line.
 
+import { readFile, stat } from "node:fs/promises";
 import process from "node:process";
 import type { ApiVersion, ConnectOptions, RangeInput } from "../../mod.ts";
-import { splitTikvUrl, type TikvUrl } from "../../src/client/url.ts";
-import { UsageError } from "./arguments.ts";
-import type { OptionName } from "../commands.ts";
-import { createConnectionLog, createWarningLog } from "../terminal/log.ts";
-import { type Encoding, parseBytes, showBytes } from "../formats/encoding.ts";
 import { equalBytes } from "../../src/bytes/compare.ts";
 import { type KeyRange, prefixEnd } from "../../src/bytes/key_range.ts";
-import { readFile, stat } from "node:fs/promises";
+import { splitTikvUrl, type TikvUrl } from "../../src/client/url.ts";
 import { readTlsMaterial, type TlsMaterial, type TlsOptions } from "../../src/rpc/http2/tls.ts";
+import type { OptionName } from "../commands.ts";
+import { type Encoding, parseBytes, showBytes } from "../formats/encoding.ts";
+import { createConnectionLog, createWarningLog } from "../terminal/log.ts";
+import { UsageError } from "./arguments.ts";
 
 /** A parsed command line. */
 export interface CommandLine {
@@ -163,7 +163,7 @@ export type TlsPaths = Readonly<Record<"ca" | "cert" | "key", string | undefined
 async function loadTlsFiles(paths: TlsPaths): Promise<TlsOptions> {
   const first = await readFiles(paths);
   const renewable = { ...paths };
-  for (const name of NAMES) {
+  for (const name of TLS_FILES) {
     const path = paths[name];
     // A pipe, such as `<(vault read …)`, can be read only once.
     if (path !== undefined && !(await stat(path).catch(() => undefined))?.isFile()) {
@@ -175,7 +175,7 @@ async function loadTlsFiles(paths: TlsPaths): Promise<TlsOptions> {
   const reload = async (): Promise<TlsMaterial> => {
     try {
       const next = { ...first, ...await readFiles(renewable) };
-      if (NAMES.some((name) => next[name] !== current[name])) readTlsMaterial(next);
+      if (TLS_FILES.some((name) => next[name] !== current[name])) readTlsMaterial(next);
       current = next;
     } catch (error) {
       warn(`keeping the previous certificates: ${error instanceof Error ? error.message : error}`);
@@ -193,18 +193,18 @@ async function loadTlsFiles(paths: TlsPaths): Promise<TlsOptions> {
 
 async function readFiles(paths: TlsPaths): Promise<Partial<Record<keyof TlsPaths, string>>> {
   const texts: Partial<Record<keyof TlsPaths, string>> = {};
-  for (const name of NAMES) {
+  for (const name of TLS_FILES) {
     const path = paths[name];
-    if (path === undefined) continue;
-    try {
-      texts[name] = await readFile(path, "utf8");
-    } catch (cause) {
-      throw new UsageError(
-        `--tls-${name}: cannot read "${path}": ${cause instanceof Error ? cause.message : cause}`,
-      );
-    }
+    if (path !== undefined) texts[name] = await readOptionFile(`tls-${name}`, path);
   }
   return texts;
 }
 
-const NAMES = ["ca", "cert", "key"] as const;
+/** Reads the file that an option names, or throws a {@linkcode UsageError}. */
+export function readOptionFile(name: OptionName, path: string): Promise<string> {
+  return readFile(path, "utf8").catch((cause: Error) => {
+    throw new UsageError(`--${name}: cannot read "${path}": ${cause.message}`);
+  });
+}
+
+const TLS_FILES = ["ca", "cert", "key"] as const;

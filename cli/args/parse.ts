@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // Matches arguments against the declared commands.
 
-import { type Arguments, parseArguments, suggestion, UsageError } from "./arguments.ts";
-import { type Command, GLOBAL_OPTIONS, optionsIn } from "./command.ts";
+import type { Run } from "../client/connect.ts";
 import { COMMANDS } from "../commands.ts";
 import { type Encoding, ENCODINGS, quoted } from "../formats/encoding.ts";
+import { type Arguments, parseArguments, suggestion, UsageError } from "./arguments.ts";
+import { type Command, GLOBAL_OPTIONS, optionsIn } from "./command.ts";
 import { type CommandLine, numberOf } from "./options.ts";
-import type { Run } from "../client/connect.ts";
 
 /** Parses and validates the arguments, or throws a {@linkcode UsageError}. */
 export function parseCommandLine(args: readonly string[]): CommandLine & { readonly run: Run } {

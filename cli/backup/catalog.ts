@@ -7,8 +7,8 @@ import { join } from "node:path";
 import type { Timestamp } from "../../mod.ts";
 import { UsageError } from "../args/arguments.ts";
 import { showTimestamp } from "../args/duration.ts";
-import { InputError } from "../formats/input.ts";
 import type { CommandLine } from "../args/options.ts";
+import { InputError } from "../formats/input.ts";
 import { gapsAfter, mergeNotes } from "./gaps.ts";
 import {
   type Backup,

@@ -3,12 +3,12 @@
 
 import { physicalMsOf } from "../../mod.ts";
 import { durationOf, showTimestamp } from "../args/duration.ts";
+import { type CommandLine, showRange } from "../args/options.ts";
 import { printable } from "../formats/encoding.ts";
 import { showScope } from "../formats/export_manifest.ts";
-import { type CommandLine, showRange } from "../args/options.ts";
+import { warn } from "../terminal/log.ts";
 import { json, type Print, table } from "../terminal/output.ts";
 import { megabytes } from "../terminal/progress.ts";
-import { warn } from "../terminal/log.ts";
 import { type Catalog, directoryOf, readBackup } from "./catalog.ts";
 import { faultsOf, sizeFaultsOf } from "./files.ts";
 import { gapsAfter, showGap, UNCONFIRMED } from "./gaps.ts";

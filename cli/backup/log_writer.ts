@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // Changes are appended to the tail. Renaming seals it as an immutable segment, which needs no disk space.
 
-import { renameDurably } from "../transfer/files.ts";
 import { truncate } from "node:fs/promises";
 import { join } from "node:path";
 import type { Entry, Timestamp } from "../../mod.ts";
+import { renameDurably } from "../transfer/files.ts";
 import type { Write } from "../transfer/txn_write.ts";
 import type { BackupDirectory } from "./directory.ts";
+import type { LogFile, Notes } from "./manifest.ts";
+import { logName, TAIL } from "./names.ts";
 import {
   BLOCK_BYTES,
   checkpointPayload,
@@ -16,8 +18,6 @@ import {
   logRecord,
   recentNotes,
 } from "./payloads.ts";
-import type { LogFile, Notes } from "./manifest.ts";
-import { logName, TAIL } from "./names.ts";
 import { SegmentWriter } from "./segment.ts";
 import { scanSegment } from "./segment_scan.ts";
 

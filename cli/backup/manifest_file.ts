@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 // `manifest.json` in both format versions. It is specified in docs/backup-format.md.
 
-import { replaceFile } from "../transfer/files.ts";
 import { createHash } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { parseHex } from "../../src/bytes/hex.ts";
+import { replaceFile } from "../transfer/files.ts";
 import { type Backup, filesOf, type Gap, type Manifest } from "./manifest.ts";
 import { MANIFEST, parseName, TAIL } from "./names.ts";
 import { FORMAT_VERSION, parseStored, storedText, tooNew } from "./payloads.ts";

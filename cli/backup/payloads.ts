@@ -4,12 +4,12 @@
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import type { Entry, Timestamp } from "../../mod.ts";
 import { concatBytes, EMPTY } from "../../src/bytes/concat.ts";
+import { hex, parseHex } from "../../src/bytes/hex.ts";
 import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
 import { encodeBinary } from "../formats/export_format.ts";
 import { InputError } from "../formats/input.ts";
 import type { BackupFile, BackupSource, Manifest, Notes } from "./manifest.ts";
 import type { SegmentReader } from "./segment.ts";
-import { hex, parseHex } from "../../src/bytes/hex.ts";
 
 /** The type of a segment, with its type-specific header fields. */
 export type Content =

@@ -2,16 +2,16 @@
 // Resolves `--until` to a timestamp and selects the files that restore it.
 
 import { physicalMsOf, type Timestamp, timestampOf } from "../../mod.ts";
+import { UsageError } from "../args/arguments.ts";
 import { parseDuration, showTimestamp } from "../args/duration.ts";
 import { InputError } from "../formats/input.ts";
 import { warn } from "../terminal/log.ts";
 import type { Catalog } from "./catalog.ts";
-import { gapsAfter, showGap } from "./gaps.ts";
 import { intactChain } from "./files.ts";
+import { gapsAfter, showGap } from "./gaps.ts";
 import type { Backup, Manifest } from "./manifest.ts";
 import { MANIFEST, TAIL } from "./names.ts";
 import { type Chain, chainTo, type Faults, intactPart, latestTs, showWindows, windowsOf } from "./windows.ts";
-import { UsageError } from "../args/arguments.ts";
 
 /** A timestamp that the listing of a backup covers. */
 export interface RestorePoint {

@@ -1,19 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { type Entry, KeyMap } from "../../mod.ts";
-import { contains, covers, type KeyRange } from "../../src/bytes/key_range.ts";
-import { joinEntries, type Pages } from "../transfer/compare.ts";
-import { Status } from "../terminal/progress.ts";
-import { spillDirectory } from "../transfer/files.ts";
-import { readEntries } from "./files.ts";
-import { commitTsOf, logValueOf } from "./payloads.ts";
-import { type Backup, dataFilesOf } from "./manifest.ts";
-import type { Chain } from "./windows.ts";
 import { systemRandom } from "../../src/async/time/clock.ts";
 import { compareBytes } from "../../src/bytes/compare.ts";
 import { copyBytes } from "../../src/bytes/concat.ts";
+import { contains, covers, type KeyRange } from "../../src/bytes/key_range.ts";
 import { SpillFile } from "../../src/changes/spilled_changes.ts";
 import { decodeBinary, encodeBinary } from "../formats/export_format.ts";
+import { Status } from "../terminal/progress.ts";
+import { joinEntries, type Pages } from "../transfer/compare.ts";
+import { spillDirectory } from "../transfer/files.ts";
+import { readEntries } from "./files.ts";
+import { type Backup, dataFilesOf } from "./manifest.ts";
+import { commitTsOf, logValueOf } from "./payloads.ts";
+import type { Chain } from "./windows.ts";
 
 export interface StateOptions {
   readonly chain: Chain;

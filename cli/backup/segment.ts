@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The container of every format 2 file: a header and checksummed frames. It is specified in docs/backup-format.md.
 
-import { renameDurably, writeAt } from "../transfer/files.ts";
 import { createHash } from "node:crypto";
 import { type FileHandle, open, rm, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
@@ -9,6 +8,7 @@ import { equalBytes } from "../../src/bytes/compare.ts";
 import { concatBytes } from "../../src/bytes/concat.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
 import { InputError } from "../formats/input.ts";
+import { renameDurably, writeAt } from "../transfer/files.ts";
 
 /** One verified frame. */
 export interface Frame {

@@ -1,25 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
 // A snapshot is written as numbered parts, and resumes after the last complete one. A final file lists them.
 
-import { chunksOf } from "../transfer/txn_write.ts";
 import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import type { Client, Entry, Timestamp } from "../../mod.ts";
 import { contains, keyAfter } from "../../src/bytes/key_range.ts";
 import { InterruptedError } from "../terminal/interrupt.ts";
+import { warn } from "../terminal/log.ts";
 import { megabytes, Status } from "../terminal/progress.ts";
+import { compareEntries, type Pages, showDifferences } from "../transfer/compare.ts";
+import { chunksOf } from "../transfer/txn_write.ts";
 import type { BackupDirectory } from "./directory.ts";
+import { intactChain, readEntries } from "./files.ts";
+import { gapsAfter } from "./gaps.ts";
 import { type Backup, type BackupFile, bytesOf, type Gap, type SnapshotFile } from "./manifest.ts";
 import { partName, snapshotName } from "./names.ts";
 import { BLOCK_BYTES, entriesPayload, headerPayload, jsonPayload } from "./payloads.ts";
+import { RestoredState } from "./restored_state.ts";
 import { retrying } from "./retrying.ts";
 import { SegmentWriter } from "./segment.ts";
 import { scanSegment } from "./segment_scan.ts";
-import { setTimeout as delay } from "node:timers/promises";
-import { compareEntries, type Pages, showDifferences } from "../transfer/compare.ts";
-import { warn } from "../terminal/log.ts";
-import { intactChain, readEntries } from "./files.ts";
-import { gapsAfter } from "./gaps.ts";
-import { RestoredState } from "./restored_state.ts";
 
 export interface SnapshotWriterOptions {
   readonly client: Client;

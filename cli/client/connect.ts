@@ -2,10 +2,10 @@
 // Connects for a command, and closes the connection afterwards.
 
 import { type Client, connect, type ConnectOptions } from "../../mod.ts";
-import { checkDataMode } from "./data_mode.ts";
 import { Pd, v1Codec, v2Codec } from "../../src/pd/mod.ts";
 import { type CommandLine, connectOptionsOf, keyspaceOf, pdAddressesOf, rangeOf } from "../args/options.ts";
 import type { Print } from "../terminal/output.ts";
+import { checkDataMode } from "./data_mode.ts";
 
 /** The part of a command that needs a client. Returns the exit code. */
 export type ClientWork = (client: Client, print: Print) => Promise<number>;
@@ -58,8 +58,9 @@ export function checked(
 /** A command that needs a client. */
 export function withClient(
   command: (client: Client, line: CommandLine, print: Print) => Promise<number>,
+  mode?: "txn",
 ): Run {
-  return prepared((line) => (client, print) => command(client, line, print));
+  return prepared((line) => (client, print) => command(client, line, print), mode);
 }
 
 /** A command that needs only PD. */

@@ -8,9 +8,6 @@
 import { type Client, connect, type Entry, type RangeInput, TikvError } from "../../mod.ts";
 import { toRange } from "../../src/bytes/key_range.ts";
 import { UsageError } from "../args/arguments.ts";
-import { DataProbe, isMvccKey, QUICK, THOROUGH, TIMESTAMP_BYTES } from "./data_probe.ts";
-import { quoted, showBytes } from "../formats/encoding.ts";
-import { InputError } from "../formats/input.ts";
 import {
   type CommandLine,
   connectOptionsOf,
@@ -19,7 +16,10 @@ import {
   pdAddressesOf,
   textOf,
 } from "../args/options.ts";
+import { quoted, showBytes } from "../formats/encoding.ts";
+import { InputError } from "../formats/input.ts";
 import { warn } from "../terminal/log.ts";
+import { DataProbe, isMvccKey, QUICK, THOROUGH, TIMESTAMP_BYTES } from "./data_probe.ts";
 
 /** The kind of access that a command needs. */
 export type Access =

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { maxKeyLength, maxValueLength } from "../../src/plan/key_size.ts";
 import { resolveSettings } from "../../src/config/settings.ts";
+import { maxKeyLength, maxValueLength } from "../../src/plan/key_size.ts";
 import { type CommandLine, connectOptionsOf } from "../args/options.ts";
 
 export interface SizeLimits {

@@ -3,13 +3,13 @@
 
 import { type Client, type Timestamp, timestampOf } from "../../mod.ts";
 import { UsageError } from "../args/arguments.ts";
-import { encodeField, type Encodings } from "../formats/export_format.ts";
 import { parseDuration } from "../args/duration.ts";
-import { withInterrupt } from "../terminal/interrupt.ts";
 import { type CommandLine, numberOf, rangeOf, textOf } from "../args/options.ts";
+import type { ClientWork } from "../client/connect.ts";
+import { encodeField, type Encodings } from "../formats/export_format.ts";
+import { withInterrupt } from "../terminal/interrupt.ts";
 import { json } from "../terminal/output.ts";
 import { spillDirectory } from "../transfer/files.ts";
-import type { ClientWork } from "../client/connect.ts";
 
 /** Prints the transactions of a range until Ctrl-C or `--limit`. */
 export function changes(line: CommandLine): ClientWork {

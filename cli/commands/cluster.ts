@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 // `tikv regions`, `stores` and `tso`. They use only PD, so they work while the stores are down.
 
-import { logicalOf, physicalMsOf } from "../../src/types.ts";
+import type { RegionId } from "../../mod.ts";
+import { intersect, toRange } from "../../src/bytes/key_range.ts";
 import type { Pd, PdHotRegion, PdRegion } from "../../src/pd/mod.ts";
+import { logicalOf, physicalMsOf } from "../../src/types.ts";
 import { type CommandLine, numberOf, rangeOf } from "../args/options.ts";
 import { showBytes } from "../formats/encoding.ts";
 import { json, type Print, table } from "../terminal/output.ts";
-import type { RegionId } from "../../mod.ts";
-import { intersect, toRange } from "../../src/bytes/key_range.ts";
 
 const REGION_LIMIT = 100;
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // `tikv copy`: replicates a transactional range to another cluster or keyspace.
 
+import { rm, writeFile } from "node:fs/promises";
 import {
   type Client,
   connect,
@@ -11,27 +12,26 @@ import {
   type Timestamp,
 } from "../../mod.ts";
 import { crc64 } from "../../src/bytes/crc64.ts";
+import { hex, parseHex } from "../../src/bytes/hex.ts";
 import { contains, type KeyRange, toRange } from "../../src/bytes/key_range.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
 import { splitTikvUrl } from "../../src/client/url.ts";
 import { NULL_KEYSPACE_ID } from "../../src/codec/keyspace.ts";
 import { UsageError } from "../args/arguments.ts";
-import { addToChecksum } from "../formats/export_manifest.ts";
-import { compareEntries, type Pages, showDifferences } from "../transfer/compare.ts";
-import { assertTransactionalRange, checkDataMode } from "../client/data_mode.ts";
 import { durationOf, showDuration, showTimestamp } from "../args/duration.ts";
+import { type CommandLine, connectOptionsOf, rangeOf, textOf } from "../args/options.ts";
+import type { ClientWork } from "../client/connect.ts";
+import { assertTransactionalRange, checkDataMode } from "../client/data_mode.ts";
 import { showBytes } from "../formats/encoding.ts";
-import { heldScan } from "../transfer/held_scan.ts";
+import { addToChecksum } from "../formats/export_manifest.ts";
 import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
-import { type CommandLine, connectOptionsOf, rangeOf, textOf } from "../args/options.ts";
 import { json, type Print } from "../terminal/output.ts";
 import { Status } from "../terminal/progress.ts";
+import { compareEntries, type Pages, showDifferences } from "../transfer/compare.ts";
 import { readIfExists, replaceFile, spillDirectory } from "../transfer/files.ts";
+import { heldScan } from "../transfer/held_scan.ts";
 import { chunksOf, commitWrites } from "../transfer/txn_write.ts";
-import type { ClientWork } from "../client/connect.ts";
-import { rm, writeFile } from "node:fs/promises";
-import { hex, parseHex } from "../../src/bytes/hex.ts";
 
 /** Copies a snapshot, catches up, compares both sides, then follows the source unless `--once`. */
 export function copy(line: CommandLine): ClientWork {

@@ -6,7 +6,10 @@ import { type Client, type PutOptions, type RangeInput, TikvError } from "../../
 import { joinBytes } from "../../src/bytes/concat.ts";
 import { keyAfter } from "../../src/bytes/key_range.ts";
 import { UsageError } from "../args/arguments.ts";
+import { type CommandLine, numberOf, rangeOf, textOf } from "../args/options.ts";
 import { assertSafeValue, checkDataMode, otherModeHint, writeOf } from "../client/data_mode.ts";
+import { rawOf, storeOf } from "../client/data_store.ts";
+import { limitsOf } from "../client/limits.ts";
 import {
   type Encoding,
   parseBytes,
@@ -15,10 +18,7 @@ import {
   showInLine,
   tryDecodeUtf8,
 } from "../formats/encoding.ts";
-import { limitsOf } from "../client/limits.ts";
-import { type CommandLine, numberOf, rangeOf, textOf } from "../args/options.ts";
 import { json, type Print, table } from "../terminal/output.ts";
-import { rawOf, storeOf } from "../client/data_store.ts";
 
 /** 0 for success; 1 if a key is not found or a comparison fails. */
 export type ExitCode = 0 | 1;

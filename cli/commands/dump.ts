@@ -3,8 +3,6 @@
 
 import { type Client, connect, type Entry, type RangeInput, type Raw } from "../../mod.ts";
 import { UsageError } from "../args/arguments.ts";
-import { type DumpLine, dumpLine, type Encodings } from "../formats/export_format.ts";
-import { heldScan } from "../transfer/held_scan.ts";
 import {
   type CommandLine,
   connectOptionsOf,
@@ -13,9 +11,11 @@ import {
   pdAddressesOf,
   rangeOf,
 } from "../args/options.ts";
-import { json, type Print } from "../terminal/output.ts";
 import { areMvccKeys, otherModeHint } from "../client/data_mode.ts";
 import { rawOf, storeOf, supportsTtl, timestampOf } from "../client/data_store.ts";
+import { type DumpLine, dumpLine, type Encodings } from "../formats/export_format.ts";
+import { json, type Print } from "../terminal/output.ts";
+import { heldScan } from "../transfer/held_scan.ts";
 
 /**
  * Prints a range, stopping if the output pipe closes. Throws if the range has only data of the other mode,

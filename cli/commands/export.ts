@@ -2,15 +2,19 @@
 // `tikv txn export`: writes a snapshot to a file. An interrupted export can resume, because a GC barrier
 // holds its timestamp and `FILE.info` records its progress.
 
-import { writeAt } from "../transfer/files.ts";
 import { createHash, type Hash } from "node:crypto";
+import { createReadStream } from "node:fs";
 import { type FileHandle, open, rm, stat } from "node:fs/promises";
 import { resolve } from "node:path";
 import { type Client, type HeldHistory, keyAfter, SnapshotTooOldError } from "../../mod.ts";
-import { type KeyRange, toRange } from "../../src/bytes/key_range.ts";
 import { hex } from "../../src/bytes/hex.ts";
+import { type KeyRange, toRange } from "../../src/bytes/key_range.ts";
 import { UsageError } from "../args/arguments.ts";
 import { showTimestamp } from "../args/duration.ts";
+import { type CommandLine, rangeOf } from "../args/options.ts";
+import type { ClientWork } from "../client/connect.ts";
+import { hasRawData } from "../client/data_mode.ts";
+import { timestampOf } from "../client/data_store.ts";
 import { entryWriter, exportFormatOf, exportPathOf, headerOf } from "../formats/export_format.ts";
 import {
   addToChecksum,
@@ -24,13 +28,9 @@ import {
 } from "../formats/export_manifest.ts";
 import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
-import { type CommandLine, rangeOf } from "../args/options.ts";
-import { hasRawData } from "../client/data_mode.ts";
 import { json, type Print } from "../terminal/output.ts";
 import { megabytes, Status } from "../terminal/progress.ts";
-import { timestampOf } from "../client/data_store.ts";
-import type { ClientWork } from "../client/connect.ts";
-import { createReadStream } from "node:fs";
+import { writeAt } from "../transfer/files.ts";
 
 /** The TTL of the GC barrier that an interrupted export leaves for `--resume`. */
 const KEEP_MS = 3_600_000;

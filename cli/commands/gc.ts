@@ -13,16 +13,16 @@ import { type GcSchedule, runGcSchedule } from "../../src/admin/gc/schedule.ts";
 import { systemEnvironment } from "../../src/async/time/clock.ts";
 import type { PdGcBarrier } from "../../src/pd/mod.ts";
 import { UsageError } from "../args/arguments.ts";
-import type { OptionName } from "../commands.ts";
 import { durationOf, showDuration, showTimestamp } from "../args/duration.ts";
+import { type CommandLine, numberOf, textOf } from "../args/options.ts";
+import type { ClientWork } from "../client/connect.ts";
+import { timestampOf } from "../client/data_store.ts";
+import type { OptionName } from "../commands.ts";
 import { printable, showInLine } from "../formats/encoding.ts";
 import { withInterrupt, withShutdown } from "../terminal/interrupt.ts";
-import { type CommandLine, numberOf, textOf } from "../args/options.ts";
+import { warn } from "../terminal/log.ts";
 import { json, type Print, table } from "../terminal/output.ts";
 import { Status } from "../terminal/progress.ts";
-import { timestampOf } from "../client/data_store.ts";
-import { warn } from "../terminal/log.ts";
-import type { ClientWork } from "../client/connect.ts";
 
 /** Shows the safe points and barriers; with `--keep` or `--ts`, runs GC. */
 export function gc(line: CommandLine): ClientWork {

@@ -6,24 +6,24 @@ import { createHash } from "node:crypto";
 import type { Client, RangeInput } from "../../mod.ts";
 import { compareBytes } from "../../src/bytes/compare.ts";
 import { keyAfter } from "../../src/bytes/key_range.ts";
+import { type CommandLine, numberOf, pdAddressesOf } from "../args/options.ts";
+import type { ClientWork } from "../client/connect.ts";
+import { limitsOf, sizeErrorOf } from "../client/limits.ts";
+import { showBytes } from "../formats/encoding.ts";
+import { entriesOf, exportPathOf } from "../formats/export_format.ts";
 import {
   addToChecksum,
   type ExportManifest,
   manifestPathOf,
   readExportManifest,
 } from "../formats/export_manifest.ts";
-import { compareEntries, showDifferences } from "../transfer/compare.ts";
-import { showBytes } from "../formats/encoding.ts";
-import { entriesOf, exportPathOf } from "../formats/export_format.ts";
-import { heldScan } from "../transfer/held_scan.ts";
 import { InputError, type InputSource, sourceOf } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
-import { limitsOf, sizeErrorOf } from "../client/limits.ts";
-import { type CommandLine, numberOf, pdAddressesOf } from "../args/options.ts";
 import { json } from "../terminal/output.ts";
 import { Progress } from "../terminal/progress.ts";
+import { compareEntries, showDifferences } from "../transfer/compare.ts";
+import { heldScan } from "../transfer/held_scan.ts";
 import { commitPages } from "../transfer/txn_write.ts";
-import type { ClientWork } from "../client/connect.ts";
 
 /** Checks the file, and returns the work that writes it. */
 export async function importFrom(line: CommandLine): Promise<ClientWork> {

@@ -2,17 +2,17 @@
 // `tikv import-kv`: imports a Deno KV database from a SQLite file or a KV Connect server.
 
 import process from "node:process";
-import { DEFAULT_PREFIX } from "../../src/kv/kv.ts";
-import type { Mutation } from "../../src/kv/request.ts";
-import { KvStore } from "../../src/kv/store.ts";
-import { UsageError } from "../args/arguments.ts";
-import { InputError } from "../formats/input.ts";
-import type { CommandLine } from "../args/options.ts";
-import type { ClientWork } from "../client/connect.ts";
 import { concatBytes } from "../../src/bytes/concat.ts";
 import { Reader } from "../../src/bytes/reader.ts";
 import { Writer } from "../../src/bytes/writer.ts";
+import { DEFAULT_PREFIX } from "../../src/kv/kv.ts";
+import type { Mutation } from "../../src/kv/request.ts";
 import type { KvData } from "../../src/kv/row.ts";
+import { KvStore } from "../../src/kv/store.ts";
+import { UsageError } from "../args/arguments.ts";
+import type { CommandLine } from "../args/options.ts";
+import type { ClientWork } from "../client/connect.ts";
+import { InputError } from "../formats/input.ts";
 
 export function importKv(line: CommandLine): ClientWork {
   const [source = ""] = line.operands;

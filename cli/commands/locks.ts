@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // `tikv locks`: lists locks, shows the status of their transactions, and resolves them.
 
-import { type Client, keyAfter, physicalMsOf, type RangeInput, type Timestamp } from "../../mod.ts";
 import { type LockInfo, Op } from "../../gen/kvrpcpb_pb.ts";
+import { type Client, keyAfter, physicalMsOf, type RangeInput, type Timestamp } from "../../mod.ts";
 import { UsageError } from "../args/arguments.ts";
 import { showDuration, showTimestamp } from "../args/duration.ts";
-import { parseBytes, showBytes, showInLine } from "../formats/encoding.ts";
 import { type CommandLine, numberOf, rangeOf } from "../args/options.ts";
-import { json, type Print, table } from "../terminal/output.ts";
 import type { ClientWork } from "../client/connect.ts";
+import { parseBytes, showBytes, showInLine } from "../formats/encoding.ts";
+import { json, type Print, table } from "../terminal/output.ts";
 
 const LOCK_LIMIT = 100;
 /** The number of locks per `resolve()` call. */

@@ -2,17 +2,12 @@
 
 import type { Client } from "../../mod.ts";
 import { showTimestamp } from "../args/duration.ts";
-import { parseBytes, showBytes, showInLine } from "../formats/encoding.ts";
 import type { CommandLine } from "../args/options.ts";
+import { parseBytes, showBytes, showInLine } from "../formats/encoding.ts";
 import { json, type Print, table } from "../terminal/output.ts";
-import type { ClientWork } from "../client/connect.ts";
 
 /** `tikv mvcc`: prints the lock and the MVCC versions of each key, newest first. */
-export function mvcc(line: CommandLine): ClientWork {
-  return (client, print) => show(client, line, print);
-}
-
-async function show(client: Client, line: CommandLine, print: Print): Promise<0 | 1> {
+export async function mvcc(client: Client, line: CommandLine, print: Print): Promise<0 | 1> {
   let code: 0 | 1 = 0;
   for (const text of line.operands) {
     const key = parseBytes(text, line.keys);

@@ -1,13 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 // `tikv playground`: an emulated cluster on real ports, for any TiKV client.
 
-import { readFile } from "node:fs/promises";
-import type { ApiVersion, PlaygroundOptions, PlaygroundTls } from "../../src/playground/mod.ts";
-import { Playground } from "../../src/playground/mod.ts";
+import {
+  type ApiVersion,
+  Playground,
+  type PlaygroundOptions,
+  type PlaygroundTls,
+} from "../../src/playground/mod.ts";
 import { suggestion, UsageError } from "../args/arguments.ts";
-import { stopSignal } from "../terminal/interrupt.ts";
+import { type CommandLine, readOptionFile } from "../args/options.ts";
 import type { OptionName } from "../commands.ts";
-import type { CommandLine } from "../args/options.ts";
+import { stopSignal } from "../terminal/interrupt.ts";
 
 const DEFAULT_PD_PORT = 2379;
 
@@ -51,24 +54,14 @@ function oneOf<T extends string>(
   );
 }
 
-async function read(name: string, path: string): Promise<string> {
-  try {
-    return await readFile(path, "utf8");
-  } catch (error) {
-    throw new UsageError(
-      `--${name}: cannot read "${path}": ${error instanceof Error ? error.message : error}`,
-    );
-  }
-}
-
 async function tlsOf(values: Values): Promise<PlaygroundTls | undefined> {
   const { "tls-cert": cert, "tls-key": key, "tls-ca": ca } = values;
   if (cert === undefined && key === undefined && ca === undefined) return undefined;
   if (cert === undefined || key === undefined) throw new UsageError("TLS needs --tls-cert and --tls-key");
   return {
-    cert: await read("tls-cert", cert),
-    key: await read("tls-key", key),
-    ca: ca === undefined ? undefined : await read("tls-ca", ca),
+    cert: await readOptionFile("tls-cert", cert),
+    key: await readOptionFile("tls-key", key),
+    ca: ca === undefined ? undefined : await readOptionFile("tls-ca", ca),
   };
 }
 

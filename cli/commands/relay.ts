@@ -2,21 +2,21 @@
 // `tikv relay`: lets clients of `@tikv/client/edge` reach the cluster over WebSocket.
 
 import process from "node:process";
-import { Pd } from "../../src/pd/mod.ts";
+import type { DialTarget } from "../../mod.ts";
+import { type Clock, systemClock } from "../../src/async/time/clock.ts";
 import { parsePdAddresses, serverAddress } from "../../src/pd/connection/address.ts";
+import { RESOURCE_MANAGERS, ROUTERS } from "../../src/pd/microservices/service_nodes.ts";
+import { Pd } from "../../src/pd/mod.ts";
 import { isRelayToken, RELAY_TOKEN_FORM } from "../../src/rpc/edge/relay_protocol.ts";
+import { parseAddress } from "../../src/rpc/http2/address.ts";
 import { tlsSourceOf } from "../../src/rpc/http2/tls.ts";
 import { listenRelay } from "../../src/server/relay.ts";
 import { UsageError } from "../args/arguments.ts";
-import type { OptionName } from "../commands.ts";
-import { createWarningLog } from "../terminal/log.ts";
-import { stopSignal } from "../terminal/interrupt.ts";
 import { type CommandLine, connectOptionsOf, numberOf, pdAddressesOf, textOf } from "../args/options.ts";
+import type { OptionName } from "../commands.ts";
+import { stopSignal } from "../terminal/interrupt.ts";
+import { createWarningLog } from "../terminal/log.ts";
 import type { Print } from "../terminal/output.ts";
-import type { DialTarget } from "../../mod.ts";
-import { type Clock, systemClock } from "../../src/async/time/clock.ts";
-import { RESOURCE_MANAGERS, ROUTERS } from "../../src/pd/microservices/service_nodes.ts";
-import { parseAddress } from "../../src/rpc/http2/address.ts";
 
 /** Relays until SIGINT or SIGTERM. */
 export async function relay(line: CommandLine, print: Print): Promise<number> {

@@ -5,10 +5,10 @@ import process from "node:process";
 import { isAccessToken, TOKEN_FORM } from "../../src/kv_connect/handler.ts";
 import { serveKv } from "../../src/kv_connect/mod.ts";
 import { UsageError } from "../args/arguments.ts";
-import { collectOnSchedule, gcScheduleOf } from "./gc.ts";
-import { stopSignal } from "../terminal/interrupt.ts";
 import { type CommandLine, numberOf } from "../args/options.ts";
 import type { ClientWork } from "../client/connect.ts";
+import { stopSignal } from "../terminal/interrupt.ts";
+import { collectOnSchedule, gcScheduleOf } from "./gc.ts";
 
 /** Serves until SIGINT or SIGTERM. */
 export function serveKvCommand(line: CommandLine): ClientWork {

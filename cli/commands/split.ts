@@ -4,11 +4,11 @@
 import type { Client, RangeInput, RegionId } from "../../mod.ts";
 import { compareBytes } from "../../src/bytes/compare.ts";
 import { UsageError } from "../args/arguments.ts";
+import { type CommandLine, numberOf, rangeOf } from "../args/options.ts";
+import type { ClientWork } from "../client/connect.ts";
 import { checkDataMode } from "../client/data_mode.ts";
 import { parseBytes, showBytes } from "../formats/encoding.ts";
-import { type CommandLine, numberOf, rangeOf } from "../args/options.ts";
 import { json, type Print } from "../terminal/output.ts";
-import type { ClientWork } from "../client/connect.ts";
 
 /** The number of regions per ScatterRegion request. */
 const SCATTER_BATCH = 256;

@@ -4,13 +4,14 @@
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { physicalMsOf, TikvError } from "../../mod.ts";
-import type { Pd, PdStore, PdStoreReport } from "../../src/pd/mod.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
+import type { Pd, PdStore, PdStoreReport } from "../../src/pd/mod.ts";
 import { showDuration } from "../args/duration.ts";
+import type { CommandLine } from "../args/options.ts";
 import { showInLine } from "../formats/encoding.ts";
 import { InterruptedError, withInterrupt } from "../terminal/interrupt.ts";
-import type { CommandLine } from "../args/options.ts";
 import { json, type Print, table } from "../terminal/output.ts";
+import { megabytes } from "../terminal/progress.ts";
 
 /** Stores send a heartbeat to PD every 10 seconds, so faster redraws would show little new. */
 const REDRAW_MS = 2_000;
@@ -107,8 +108,8 @@ export function frameOf(
         stateOf(store),
         store.report?.regions,
         diskOf(store.report),
-        report && `${megabytes(perSecond(report, report.readBytes))} MB/s`,
-        report && `${megabytes(perSecond(report, report.writtenBytes))} MB/s`,
+        report && `${megabytes(perSecond(report, report.readBytes))}/s`,
+        report && `${megabytes(perSecond(report, report.writtenBytes))}/s`,
         report && `${Math.round(perSecond(report, report.queries))}/s`,
         report?.slowScore,
       ];
@@ -144,10 +145,6 @@ function diskOf(report: PdStoreReport | undefined): string | undefined {
   return `${Math.round(100 * (1 - availableBytes / capacityBytes))} % of ${
     Math.round(capacityBytes / 1e9)
   } GB`;
-}
-
-function megabytes(bytes: number): string {
-  return (bytes / 1e6).toFixed(1);
 }
 
 /** Escapes terminal control characters in names that come from the cluster. */

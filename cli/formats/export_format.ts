@@ -6,10 +6,10 @@ import { concatBytes } from "../../src/bytes/concat.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
 import { Writer } from "../../src/bytes/writer.ts";
 import { UsageError } from "../args/arguments.ts";
-import { type Encoding, type NamedEncoding, parseBytes, showBytes, tryDecodeUtf8 } from "./encoding.ts";
-import { InputError, type InputSource } from "./input.ts";
 import { type CommandLine, textOf } from "../args/options.ts";
 import { json } from "../terminal/output.ts";
+import { type Encoding, type NamedEncoding, parseBytes, showBytes, tryDecodeUtf8 } from "./encoding.ts";
+import { InputError, type InputSource } from "./input.ts";
 import { type FileRow, rowsOf } from "./rows.ts";
 
 /** JSON Lines as in a dump, CSV, or a compact format that only `txn import` reads. */

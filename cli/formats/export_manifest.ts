@@ -2,15 +2,15 @@
 // The manifest of an export, `FILE.info`: its snapshot timestamp, checksums and resume position. The data
 // file holds only entries, so that other programs can read it.
 
-import { type CommandLine, connectOptionsOf, keyspaceOf } from "../args/options.ts";
-import { readIfExists, replaceFile } from "../transfer/files.ts";
 import type { Client, Entry, Timestamp } from "../../mod.ts";
+import { crc64 } from "../../src/bytes/crc64.ts";
 import { hex, parseHex } from "../../src/bytes/hex.ts";
 import type { KeyRange } from "../../src/bytes/key_range.ts";
 import { showTimestamp } from "../args/duration.ts";
+import { type CommandLine, connectOptionsOf, keyspaceOf } from "../args/options.ts";
+import { readIfExists, replaceFile } from "../transfer/files.ts";
 import type { ExportFormat } from "./export_format.ts";
 import { InputError } from "./input.ts";
-import { crc64 } from "../../src/bytes/crc64.ts";
 
 /** The source cluster and keyspace. */
 export interface ClusterScope {

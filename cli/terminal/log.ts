@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { printable } from "../formats/encoding.ts";
 import type { ClientEvent } from "../../mod.ts";
 import { systemClock } from "../../src/async/time/clock.ts";
 import { oncePer } from "../../src/async/time/once_per.ts";
+import { printable } from "../formats/encoding.ts";
 
 /** Prints a warning to standard error. */
 export function warn(message: string): void {

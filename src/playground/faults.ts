@@ -6,8 +6,7 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { ErrorSchema } from "../../gen/errorpb_pb.ts";
 import type { Random } from "../async/time/clock.ts";
 import { equalBytes } from "../bytes/compare.ts";
-import type { KeyInput } from "../bytes/utf8.ts";
-import { toBytes } from "../bytes/utf8.ts";
+import { type KeyInput, toBytes } from "../bytes/utf8.ts";
 import { checkNames, namesOf } from "../config/checks.ts";
 
 /** A region error as a store returns it. */

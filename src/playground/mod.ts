@@ -18,7 +18,7 @@
  * @module
  */
 
-import type { FeedFaults } from "./feed/trouble.ts";
+import type { FeedFaults } from "./feed/faults.ts";
 import type { ApiVersionName } from "./state/api_version.ts";
 
 export { Playground } from "./playground.ts";
@@ -44,7 +44,7 @@ export type {
   FaultTarget,
   RegionErrorInit,
 } from "./faults.ts";
-export type { FeedFaults } from "./feed/trouble.ts";
+export type { FeedFaults } from "./feed/faults.ts";
 export type { ApiVersionName } from "./state/api_version.ts";
 export type {
   CallCounts,

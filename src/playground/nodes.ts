@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Cluster, MemberState } from "./state/cluster.ts";
+import type { Clock } from "../async/time/clock.ts";
+import type { MemoryNetwork } from "../rpc/memory/transport.ts";
+import type { Listener, Service } from "../rpc/server.ts";
+import type { ListenOptions } from "../server/server.ts";
+import type { PlaygroundPorts } from "./options.ts";
 import { microservice, pdService } from "./pd/handlers.ts";
+import type { Cluster, MemberState } from "./state/cluster.ts";
 import { advanceStoreSafeTs } from "./state/replicas.ts";
 import type { ServiceKind, ServiceServer } from "./state/services.ts";
 import { storeService } from "./store/handlers.ts";
-import type { Clock } from "../async/time/clock.ts";
-import type { MemoryNetwork } from "../rpc/memory/transport.ts";
-import type { ListenOptions } from "../server/server.ts";
-import type { Listener, Service } from "../rpc/server.ts";
-import type { PlaygroundPorts } from "./options.ts";
 
 /** The processes of a cluster: PD members by index, stores by ID, and microservices by name. */
 export class Nodes {

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Clock, Environment } from "../async/time/clock.ts";
-import { systemEnvironment } from "../async/time/clock.ts";
+import { type Clock, type Environment, systemEnvironment } from "../async/time/clock.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
 import {
   checkApiVersion,
@@ -15,11 +14,11 @@ import type { MemoryNetwork } from "../rpc/memory/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
 import { SeededRandom } from "../testing/seeded_random.ts";
 import type { ApiVersionInput } from "../types.ts";
+import type { CrashAction, StoreCrash } from "./errors.ts";
 import type { ApiVersionName } from "./state/api_version.ts";
 import type { ClusterLimits, ClusterMode, PlaygroundVersion } from "./state/cluster.ts";
 import type { MaxTsAction } from "./state/max_ts_limit.ts";
 import type { ServiceKind } from "./state/services.ts";
-import type { CrashAction, StoreCrash } from "./errors.ts";
 
 /** The PEM certificates for a playground's TCP ports. */
 export interface PlaygroundTls {

@@ -6,13 +6,11 @@ import { type KeyInput, toBytes } from "../bytes/utf8.ts";
 import { checkNames, namesOf } from "../config/checks.ts";
 import { MemoryNetwork } from "../rpc/memory/transport.ts";
 import type { Service } from "../rpc/server.ts";
-import type { ApiVersionName } from "./state/api_version.ts";
-import { type CallCounts, Cluster, type MemberState, type StoreState } from "./state/cluster.ts";
 import type { Persistence } from "./disk/persistence.ts";
 import type { StoredStore } from "./disk/rows.ts";
+import type { StoreCrash } from "./errors.ts";
 import type { Faults } from "./faults.ts";
-import { checkFeedFaults, type FeedFaults } from "./feed/trouble.ts";
-import { DEFAULT_KEYSPACE, type Keyspace } from "./state/keyspaces.ts";
+import { checkFeedFaults, type FeedFaults } from "./feed/faults.ts";
 import { Nodes } from "./nodes.ts";
 import {
   KEY_OPTION_NAMES,
@@ -22,11 +20,13 @@ import {
   type PlaygroundOptions,
   type PlaygroundPlan,
 } from "./options.ts";
-import type { StoreCrash } from "./errors.ts";
-import type { PeerRole, Region } from "./state/regions.ts";
 import { ServiceControl } from "./services.ts";
-import { isTiFlash } from "./store/tiflash.ts";
+import type { ApiVersionName } from "./state/api_version.ts";
+import { type CallCounts, Cluster, type MemberState, type StoreState } from "./state/cluster.ts";
+import { DEFAULT_KEYSPACE, type Keyspace } from "./state/keyspaces.ts";
+import type { PeerRole, Region } from "./state/regions.ts";
 import { advanceStoreSafeTs, setLag } from "./state/replicas.ts";
+import { isTiFlash } from "./store/tiflash.ts";
 
 /**
  * An in-process emulator of PD and TiKV stores, reachable in memory and on TCP ports. Data is persisted

@@ -1,19 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { compareBytes } from "../bytes/compare.ts";
+import type { KeyRange } from "../bytes/key_range.ts";
 import type { ChangeListener } from "./watched_map.ts";
 
 export interface SortedEntry<V> {
   readonly key: Uint8Array;
   readonly value: V;
-}
-
-/** A half-open key range. */
-export interface SortedRange {
-  /** Inclusive. */
-  readonly start: Uint8Array;
-  /** Exclusive; empty means unbounded. */
-  readonly end: Uint8Array;
 }
 
 /** A chunk is split when it exceeds this size, which keeps inserts cheap. */
@@ -79,7 +72,7 @@ export class SortedMap<V> {
   }
 
   /** Deletes the entries of the range and returns their number. */
-  deleteRange(range: SortedRange): number {
+  deleteRange(range: KeyRange): number {
     const keys: Uint8Array[] = [];
     for (const entry of this.ascending(range)) keys.push(entry.key);
     for (const key of keys) this.delete(key);
@@ -92,7 +85,7 @@ export class SortedMap<V> {
   }
 
   /** Iterates over the range in ascending order. The map must not change during the iteration. */
-  *ascending(range: SortedRange): Generator<SortedEntry<V>, void> {
+  *ascending(range: KeyRange): Generator<SortedEntry<V>, void> {
     const first = this.#chunkIndexOf(range.start);
     for (let chunkIndex = first; chunkIndex < this.#chunks.length; chunkIndex++) {
       const chunk = this.#chunks[chunkIndex] ?? [];
@@ -106,7 +99,7 @@ export class SortedMap<V> {
   }
 
   /** Iterates over the range in descending order. The map must not change during the iteration. */
-  *descending(range: SortedRange): Generator<SortedEntry<V>, void> {
+  *descending(range: KeyRange): Generator<SortedEntry<V>, void> {
     const isBounded = range.end.length > 0;
     const last = isBounded ? this.#chunkIndexOf(range.end) : this.#chunks.length - 1;
     for (let chunkIndex = last; chunkIndex >= 0; chunkIndex--) {

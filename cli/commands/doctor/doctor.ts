@@ -9,13 +9,10 @@ import {
   TikvError,
   type Timestamp,
 } from "../../../mod.ts";
-import { Pd, type PdStore } from "../../../src/pd/mod.ts";
-import { isEncodedBoundary } from "../../../src/pd/metadata/key_mode.ts";
 import { parsePdAddresses } from "../../../src/pd/connection/address.ts";
-import { adviceOf, type CheckContext } from "./advice.ts";
-import { DataProbe, THOROUGH } from "../../client/data_probe.ts";
-import { reserveBytesOf, stateNameOf, storeFindings } from "./stores.ts";
-import { printable, quoted, showBytes } from "../../formats/encoding.ts";
+import { isEncodedBoundary } from "../../../src/pd/metadata/key_mode.ts";
+import { Pd, type PdStore } from "../../../src/pd/mod.ts";
+import { showDuration, showTimestamp } from "../../args/duration.ts";
 import {
   type CommandLine,
   connectOptionsOf,
@@ -24,10 +21,13 @@ import {
   pdAddressesOf,
 } from "../../args/options.ts";
 import { isUnreadable } from "../../client/data_mode.ts";
+import { DataProbe, THOROUGH } from "../../client/data_probe.ts";
+import { printable, quoted, showBytes } from "../../formats/encoding.ts";
 import { json, type Print, table } from "../../terminal/output.ts";
-import { connectErrorOf, hostPortOf, resolves, speaksTls } from "./probe.ts";
-import { showDuration, showTimestamp } from "../../args/duration.ts";
 import { globalBarriersOf } from "../gc.ts";
+import { adviceOf, type CheckContext } from "./advice.ts";
+import { connectErrorOf, hostPortOf, resolves, speaksTls } from "./probe.ts";
+import { reserveBytesOf, stateNameOf, storeFindings } from "./stores.ts";
 
 /** One row of the report. The field names are part of the `--json` output. */
 interface Finding {
@@ -351,19 +351,11 @@ async function show(findings: readonly Finding[], line: CommandLine, print: Prin
   }
 }
 
-/** A row; one with advice is a warning. */
-export interface GcFinding {
-  readonly what: string;
-  readonly says: string;
-  readonly answer: string;
-  readonly advice: string | undefined;
-}
-
 /** Reports the age of the GC safe point, and barriers that block GC or hold old history. */
 async function gcFindings(
   client: Client,
   { isTxn }: { readonly isTxn: boolean },
-): Promise<GcFinding[]> {
+): Promise<Omit<Finding, "dialled" | "isGood">[]> {
   const { txnSafePoint, gcSafePoint, barriers } = await client.pd.safePoints.state();
   const all = [...barriers, ...await globalBarriersOf(client)];
   const nowMs = physicalMsOf(await client.pd.timestamp());

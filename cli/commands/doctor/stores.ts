@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 // The store checks of `tikv doctor`, based on store heartbeats and each store's status port.
 
-import { type ConnectOptions, TikvError } from "../../../mod.ts";
-import type { Pd, PdStore, PdStoreReport } from "../../../src/pd/mod.ts";
 import { Buffer } from "node:buffer";
 import { request as plainRequest } from "node:http";
 import { request as tlsRequest } from "node:https";
+import { type ConnectOptions, TikvError } from "../../../mod.ts";
+import type { Pd, PdStore, PdStoreReport } from "../../../src/pd/mod.ts";
 import { hostPortOf } from "./probe.ts";
 
 /** A report row. A good one with advice is a warning. */

@@ -6,21 +6,21 @@
 import process from "node:process";
 import type { Client } from "../../../mod.ts";
 import { UsageError } from "../../args/arguments.ts";
-import { checkDataMode, writeOf } from "../../client/data_mode.ts";
-import { ENCODINGS, quoted } from "../../formats/encoding.ts";
-import { EscapeDetector, RowMapper, type RowMapping } from "./row_mapper.ts";
-import { InputError, type InputSource, sourceOf, type TextPosition } from "../../formats/input.ts";
-import { INTERRUPTED, withInterrupt } from "../../terminal/interrupt.ts";
-import { limitsOf, type SizeLimits } from "../../client/limits.ts";
-import { Preview, RowValidator } from "./validation.ts";
-import { LineNotes } from "../../formats/non_data.ts";
 import { type CommandLine, numberOf, pdAddressesOf, textOf } from "../../args/options.ts";
+import { checkDataMode, writeOf } from "../../client/data_mode.ts";
+import { type DataStore, type StoredEntry, storeOf, supportsTtl } from "../../client/data_store.ts";
+import { limitsOf, type SizeLimits } from "../../client/limits.ts";
+import { ENCODINGS, quoted } from "../../formats/encoding.ts";
+import { readExportManifest } from "../../formats/export_manifest.ts";
+import { InputError, type InputSource, sourceOf, type TextPosition } from "../../formats/input.ts";
+import { LineNotes } from "../../formats/non_data.ts";
+import { type FileFormat, type FileHints, type FileRow, rowsOf } from "../../formats/rows.ts";
+import type { TableLayout } from "../../formats/table_layout.ts";
+import { INTERRUPTED, withInterrupt } from "../../terminal/interrupt.ts";
 import { json, type Print } from "../../terminal/output.ts";
 import { Progress } from "../../terminal/progress.ts";
-import { type FileFormat, type FileHints, type FileRow, rowsOf } from "../../formats/rows.ts";
-import { type DataStore, type StoredEntry, storeOf, supportsTtl } from "../../client/data_store.ts";
-import type { TableLayout } from "../../formats/table_layout.ts";
-import { readExportManifest } from "../../formats/export_manifest.ts";
+import { EscapeDetector, RowMapper, type RowMapping } from "./row_mapper.ts";
+import { Preview, RowValidator } from "./validation.ts";
 
 /** How much of a stream is validated before its first row is written. */
 const ROWS_AHEAD = 10_000;

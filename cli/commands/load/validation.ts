@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { sizeErrorOf, type SizeLimits } from "../../client/limits.ts";
-import { isHazardousKey, valueHazardOf } from "../../client/data_mode.ts";
-import { showInLine } from "../../formats/encoding.ts";
-import type { EscapeDetector, RowMapper } from "./row_mapper.ts";
-import { InputError, type TextPosition } from "../../formats/input.ts";
 import type { CommandLine } from "../../args/options.ts";
-import { table } from "../../terminal/output.ts";
+import { isHazardousKey, valueHazardOf } from "../../client/data_mode.ts";
+import { sizeErrorOf, type SizeLimits } from "../../client/limits.ts";
+import { showInLine } from "../../formats/encoding.ts";
+import { InputError, type TextPosition } from "../../formats/input.ts";
 import type { FileRow } from "../../formats/rows.ts";
+import { table } from "../../terminal/output.ts";
+import type { EscapeDetector, RowMapper } from "./row_mapper.ts";
 
 /** The number of keys tracked for duplicate detection. */
 const MAX_TRACKED_KEYS = 5_000_000;

@@ -3,11 +3,11 @@
 
 import type { Client, TracerLike } from "../../../mod.ts";
 import { UsageError } from "../../args/arguments.ts";
-import { parseBytes } from "../../formats/encoding.ts";
 import { type CommandLine, numberOf, rangeOf } from "../../args/options.ts";
+import { storeOf } from "../../client/data_store.ts";
+import { parseBytes } from "../../formats/encoding.ts";
 import { json, type Print } from "../../terminal/output.ts";
 import { type RecordedSpan, SpanRecorder } from "./span_recorder.ts";
-import { storeOf } from "../../client/data_store.ts";
 import { endOf, latencyBreakdown, waterfall } from "./waterfall.ts";
 
 /** Performs the read and returns whether it found data. */

@@ -2,19 +2,19 @@
 // Changes are applied in memory and buffered, then appended to the write-ahead log as one atomic record
 // before any server sends its next message. A client therefore never observes state that a crash could lose.
 
+import { systemRandom } from "../../async/time/clock.ts";
 import { Reader } from "../../bytes/reader.ts";
 import { Writer } from "../../bytes/writer.ts";
+import { checkApiVersion } from "../../config/checks.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerCall, ServerStatus, Service } from "../../rpc/server.ts";
 import { DataDirectory } from "../../server/data_directory.ts";
 import { planOf, type PlaygroundOptions, type PlaygroundPlan } from "../options.ts";
 import type { Cluster } from "../state/cluster.ts";
+import { choice, type Codec, struct, U64, UINT } from "./codecs.ts";
 import type { StoredStore } from "./rows.ts";
 import { StoredCluster } from "./stored_cluster.ts";
 import type { Log, Table } from "./table.ts";
-import { systemRandom } from "../../async/time/clock.ts";
-import { checkApiVersion } from "../../config/checks.ts";
-import { choice, type Codec, struct, U64, UINT } from "./codecs.ts";
 
 type Phase =
   | { readonly kind: "starting" | "open" | "closed" }

@@ -2,8 +2,8 @@
 // The stored form of each row type. Any change here, including the order of fields, is a new format version.
 
 import type { KeyspaceState } from "../../../gen/keyspacepb_pb.ts";
-import { isShared, type LastChange, type Lock, type LockRecord, type Write } from "../mvcc/records.ts";
 import type { VersionKey } from "../mvcc/column_families.ts";
+import { isShared, type LastChange, type Lock, type LockRecord, type Write } from "../mvcc/records.ts";
 import type { Buckets, ClusterMode, StoreState } from "../state/cluster.ts";
 import type { GcBarrier, GcState } from "../state/gc_states.ts";
 import type { Keyspace } from "../state/keyspaces.ts";

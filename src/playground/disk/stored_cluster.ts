@@ -2,11 +2,10 @@
 // Maps the persistent state of a cluster to log tables. Faults, lag, statistics and state that real servers
 // keep only in memory are not persisted.
 
-import { EMPTY } from "../../bytes/concat.ts";
-import { prefixEnd } from "../../bytes/key_range.ts";
+import { ALL_KEYS, prefixEnd } from "../../bytes/key_range.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
 import { physicalOf } from "../mvcc/records.ts";
-import { SortedMap, type SortedRange } from "../sorted_map.ts";
+import { SortedMap } from "../sorted_map.ts";
 import type { Cluster } from "../state/cluster.ts";
 import type { GcBarrier } from "../state/gc_states.ts";
 import type { ColumnFamily, StoredRaw } from "../state/raw_engine.ts";
@@ -161,5 +160,3 @@ function* barriersOf({ gc }: Cluster): Iterable<readonly [BarrierKey, GcBarrier]
     for (const [id, barrier] of barriers) yield [{ keyspaceId, id }, barrier];
   }
 }
-
-const ALL_KEYS: SortedRange = { start: EMPTY, end: EMPTY };

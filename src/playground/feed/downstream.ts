@@ -8,8 +8,8 @@ import {
   Event_LogType,
   type EventSchema,
 } from "../../../gen/cdcpb_pb.ts";
-import { type FeedRow, passesFilter, rowBytes, type RowFilter, type RowInit } from "./rows.ts";
 import type { ReplyStream } from "../service/table.ts";
+import { type FeedRow, passesFilter, rowBytes, type RowFilter, type RowInit } from "./rows.ts";
 
 export type EventInit = MessageInitShape<typeof EventSchema>;
 export type FeedErrorInit = MessageInitShape<typeof ErrorSchema>;

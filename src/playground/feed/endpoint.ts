@@ -11,12 +11,15 @@ import {
 } from "../../../gen/cdcpb_pb.ts";
 import { ContextSchema } from "../../../gen/kvrpcpb_pb.ts";
 import { EMPTY } from "../../bytes/concat.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import { decodeBytes } from "../../bytes/memcomparable.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import { Panic, RaftStoreError } from "../errors.ts";
+import type { ColumnFamilies, Modify } from "../mvcc/column_families.ts";
+import { isShared } from "../mvcc/records.ts";
 import { CONNECTION_LOST } from "../service/deliver.ts";
 import type { ReplyStream, RequestSink, ServiceTable } from "../service/table.ts";
-import { SortedMap, type SortedRange } from "../sorted_map.ts";
+import { SortedMap } from "../sorted_map.ts";
 import type { Cluster } from "../state/cluster.ts";
 import type { AppliedWrite } from "../state/observers.ts";
 import type { RawChange } from "../state/raw_log.ts";
@@ -24,8 +27,6 @@ import { checkRegion, peerMessage, regionMessage } from "../state/region_check.t
 import { clampToRegion, peerOn, type Region, type RegionChange } from "../state/regions.ts";
 import { Conn, Downstream, type FeedErrorInit } from "./downstream.ts";
 import { type FeedRow, liveRows, rawRow, scanRows } from "./rows.ts";
-import { isShared } from "../mvcc/records.ts";
-import type { ColumnFamilies, Modify } from "../mvcc/column_families.ts";
 
 export interface CdcHost {
   readonly cluster: Cluster;
@@ -341,7 +342,7 @@ function isUnseenRawKey(change: AppliedWrite["changes"][number]): boolean {
 }
 
 /** The range of a request, or the whole region if a bound does not decode (an empty one does not). */
-function observedRange({ startKey, endKey }: ChangeDataRequest): SortedRange {
+function observedRange({ startKey, endKey }: ChangeDataRequest): KeyRange {
   try {
     for (const key of [startKey, endKey]) decodeBytes(key);
     return { start: startKey.slice(), end: endKey.slice() };
@@ -369,7 +370,7 @@ function notFound(regionId: bigint): FeedErrorInit {
 export class LockTracker {
   readonly #startTs = new SortedMap<bigint>();
 
-  constructor(cfs: ColumnFamilies, region: SortedRange) {
+  constructor(cfs: ColumnFamilies, region: KeyRange) {
     for (const { key, value: lock } of cfs.locks.ascending(region)) {
       this.apply([{ column: "lock", key, lock }]);
     }
@@ -392,7 +393,7 @@ export class LockTracker {
   }
 
   /** The start timestamp of the oldest lock in the range, or `now` if that is earlier. */
-  resolve(range: SortedRange, now: bigint): bigint {
+  resolve(range: KeyRange, now: bigint): bigint {
     let ts = now;
     for (const { value } of this.#startTs.ascending(range)) if (value < ts) ts = value;
     return ts;

@@ -5,13 +5,12 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 import { Event_LogType, Event_Row_OpType, type Event_RowSchema } from "../../../gen/cdcpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
-import { contains } from "../../bytes/key_range.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
+import { contains, type KeyRange } from "../../bytes/key_range.ts";
+import type { ColumnFamilies, Modify } from "../mvcc/column_families.ts";
 import { rawKey } from "../mvcc/lock_info.ts";
 import { isShared, type Lock, type Write } from "../mvcc/records.ts";
-import type { ColumnFamilies, Modify } from "../mvcc/column_families.ts";
 import { latestPut, valueOf } from "../mvcc/versions.ts";
-import type { SortedRange } from "../sorted_map.ts";
 import type { RawChange } from "../state/raw_log.ts";
 
 export type RowInit = MessageInitShape<typeof Event_RowSchema>;
@@ -24,7 +23,7 @@ export interface FeedRow {
 
 /** The filter of a downstream. */
 export interface RowFilter {
-  readonly range: SortedRange;
+  readonly range: KeyRange;
   /** `filter_loop`: drops the rows of transactions with a `txn_source`, such as TiCDC's own writes. */
   readonly filtersLoop: boolean;
 }
@@ -81,7 +80,7 @@ export function liveRows(
 }
 
 /** The incremental scan: locks, and versions committed after `checkpointTs`. Sorted by key, newest first. */
-export function scanRows(cfs: ColumnFamilies, range: SortedRange, checkpointTs: bigint): readonly FeedRow[] {
+export function scanRows(cfs: ColumnFamilies, range: KeyRange, checkpointTs: bigint): readonly FeedRow[] {
   const rows = new KeyMap<FeedRow[]>();
   for (const { key, value: lock } of cfs.locks.ascending(range)) {
     if (isShared(lock) || (lock.kind !== "put" && lock.kind !== "delete")) continue;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { SortedRange } from "../sorted_map.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import { SortedMap } from "../sorted_map.ts";
 import type { ChangeListener } from "../watched_map.ts";
 import type { LockRecord, Version, Write } from "./records.ts";
@@ -68,24 +68,24 @@ export class ColumnFamilies {
   }
 
   /** Iterates over the keys that have versions. The data must not change during the iteration. */
-  *versionedKeys(range: SortedRange, isReverse: boolean = false): Generator<Uint8Array, void> {
+  *versionedKeys(range: KeyRange, isReverse: boolean = false): Generator<Uint8Array, void> {
     const walk = isReverse ? this.#versions.descending(range) : this.#versions.ascending(range);
     for (const { key } of walk) yield key;
   }
 
-  hasVersionsIn(range: SortedRange): boolean {
+  hasVersionsIn(range: KeyRange): boolean {
     return this.versionedKeys(range).next().done !== true;
   }
 
   /** The write CF records in a range. */
-  *writesIn(range: SortedRange): Generator<readonly [VersionKey, Write], void> {
+  *writesIn(range: KeyRange): Generator<readonly [VersionKey, Write], void> {
     for (const { key, value: versions } of this.#versions.ascending(range)) {
       for (const { commitTs, write } of versions) yield [{ key, ts: commitTs }, write];
     }
   }
 
   /** The default CF records in a range. */
-  *valuesIn(range: SortedRange): Generator<readonly [VersionKey, Uint8Array], void> {
+  *valuesIn(range: KeyRange): Generator<readonly [VersionKey, Uint8Array], void> {
     for (const { key, value: values } of this.#values.ascending(range)) {
       for (const [ts, value] of values) yield [{ key, ts }, value];
     }
@@ -100,7 +100,7 @@ export class ColumnFamilies {
   }
 
   /** Deletes all locks, versions and values in the range. */
-  deleteRange(range: SortedRange): void {
+  deleteRange(range: KeyRange): void {
     if (this.onWrite !== undefined) {
       for (const [key] of this.writesIn(range)) {
         this.onWrite(key, undefined);

@@ -2,7 +2,7 @@
 // Commit, BatchRollback and ResolveLock (`actions/commit.rs`, `commands/rollback.rs`,
 // `commands/resolve_lock*.rs`).
 
-import type { SortedRange } from "../sorted_map.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import { isPrimary, mvccInfoOf, rawKey } from "./lock_info.ts";
 import { invalidTso, MvccError } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
@@ -39,7 +39,7 @@ export function resolveKeys(txn: MvccTxn, keys: readonly Uint8Array[], commitTs:
  */
 export function resolveRange(
   txn: MvccTxn,
-  range: SortedRange,
+  range: KeyRange,
   txnStatus: ReadonlyMap<bigint, bigint>,
 ): ReadonlyMap<bigint, bigint> {
   const committed = new Map<bigint, bigint>();

@@ -1,15 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
+// TiKV's transaction layer (`src/storage/txn/`). A command checks its region (`store/txn_access.ts`), reads the
+// column families through an `MvccTxn`, which buffers its writes, and applies them in one step. Commands run
+// synchronously, so there are no latches; only a pessimistic lock request waits (`lock_manager.ts`).
 
 import type { Clock } from "../../async/time/clock.ts";
-import type { SortedRange } from "../sorted_map.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import { WatchedMap } from "../watched_map.ts";
+import { ColumnFamilies } from "./column_families.ts";
 import { collectGarbage } from "./gc.ts";
 import { LockManager } from "./lock_manager.ts";
 import { type CheckMaxTs, MaxTimestamp, type MaxTsUpdate } from "./max_timestamp.ts";
 import { MvccTxn } from "./mvcc_txn.ts";
 import { losePessimisticLocks } from "./pessimistic_lock.ts";
 import { oldestLock } from "./read.ts";
-import { ColumnFamilies } from "./column_families.ts";
 
 export interface MvccEngineOptions {
   readonly clock: Clock;
@@ -101,19 +104,19 @@ export class MvccEngine {
   }
 
   /** The largest timestamp at which any replica can serve a stale read of the range. */
-  resolvedTs(range: SortedRange): bigint {
+  resolvedTs(range: KeyRange): bigint {
     const now = this.#nextTs();
     const oldest = oldestLock(this.cfs, range);
     return oldest === undefined || oldest > now ? now : oldest - 1n;
   }
 
   /** Removes the versions that no snapshot at or after the safe point can read, and returns their number. */
-  collectGarbage(range: SortedRange, safePoint: bigint): number {
+  collectGarbage(range: KeyRange, safePoint: bigint): number {
     return collectGarbage(this.cfs, range, safePoint);
   }
 
   /** Drops the in-memory pessimistic locks of a range, as a leader crash does. */
-  losePessimisticLocks(range: SortedRange): void {
+  losePessimisticLocks(range: KeyRange): void {
     losePessimisticLocks(this.cfs, range);
   }
 

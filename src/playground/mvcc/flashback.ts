@@ -4,18 +4,17 @@
 // and commits that key last.
 
 import { equalBytes } from "../../bytes/compare.ts";
-import type { SortedRange } from "../sorted_map.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import { Panic } from "../errors.ts";
 import { rawKey } from "./lock_info.ts";
 import { invalidTso, MvccError } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
-import type { Write } from "./records.ts";
-import { isShared, lockOf, makeLock, makeWrite, MAX_TS, writeOfLock } from "./records.ts";
+import { isShared, lockOf, makeLock, makeWrite, MAX_TS, type Write, writeOfLock } from "./records.ts";
 import { rollbackLock, rollbackSharedLock } from "./rollback.ts";
 import { latestPut, valueOf } from "./versions.ts";
 
 export interface FlashbackRequest {
-  readonly range: SortedRange;
+  readonly range: KeyRange;
   /** The timestamp to flash back to. */
   readonly version: bigint;
   readonly startTs: bigint;
@@ -95,7 +94,7 @@ function rewriteOldVersion(txn: MvccTxn, key: Uint8Array, version: bigint, start
   return makeWrite({ kind: "put", startTs, shortValue: old.write.shortValue });
 }
 
-function firstChangedKey(txn: MvccTxn, range: SortedRange, version: bigint): Uint8Array | undefined {
+function firstChangedKey(txn: MvccTxn, range: KeyRange, version: bigint): Uint8Array | undefined {
   for (const key of txn.cfs.versionedKeys(range)) {
     const latest = latestChange(txn, key);
     if (latest !== undefined && latest > version) return key;

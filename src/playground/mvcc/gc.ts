@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { SortedRange } from "../sorted_map.ts";
-import type { Write } from "./records.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import type { ColumnFamilies, Modify } from "./column_families.ts";
+import type { Write } from "./records.ts";
 
 /**
  * MVCC GC (`actions/gc.rs`): for each key, removes everything older than the newest put or delete at or
  * before the safe point, and that version too if it is a delete. Locks must be resolved first. Returns the
  * number of versions removed.
  */
-export function collectGarbage(cfs: ColumnFamilies, range: SortedRange, safePoint: bigint): number {
+export function collectGarbage(cfs: ColumnFamilies, range: KeyRange, safePoint: bigint): number {
   const changes: Modify[] = [];
   let count = 0;
   for (const key of cfs.versionedKeys(range)) {

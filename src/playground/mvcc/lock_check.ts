@@ -4,10 +4,8 @@
 
 import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
 import { equalBytes } from "../../bytes/compare.ts";
-import { lockInfoOf, rawKey } from "./lock_info.ts";
-import { MvccError } from "./mvcc_error.ts";
-import type { LockRecord } from "./records.ts";
-import { isShared, MAX_TS } from "./records.ts";
+import { keyIsLocked, rawKey, writeConflict } from "./lock_info.ts";
+import { isShared, type LockRecord, MAX_TS } from "./records.ts";
 
 /** `kvrpcpb.IsolationLevel`. */
 export type Isolation = "snapshot" | "read-committed" | "read-committed-check-ts";
@@ -29,15 +27,8 @@ export function checkTsConflict(key: Uint8Array, record: LockRecord, view: ReadV
   if (record.kind === "lock" || record.kind === "pessimistic") return;
   if (isolation === "read-committed-check-ts") {
     if (bypass.has(record.startTs)) return;
-    throw new MvccError({
-      kind: "write-conflict",
-      startTs: ts,
-      conflictStartTs: record.startTs,
-      conflictCommitTs: 0n,
-      key: rawKey(key),
-      primary: record.primary,
-      reason: WriteConflict_Reason.RcCheckTs,
-    });
+    const other = { startTs: record.startTs, commitTs: 0n };
+    throw writeConflict({ startTs: ts, primary: record.primary }, key, other, WriteConflict_Reason.RcCheckTs);
   }
   if (record.startTs > ts || record.minCommitTs > ts || bypass.has(record.startTs)) return;
   // A read at MAX_TS may ignore a 2PC primary lock, because the transaction has not committed yet. An async
@@ -45,5 +36,5 @@ export function checkTsConflict(key: Uint8Array, record: LockRecord, view: ReadV
   const isUndecidedPrimary = equalBytes(rawKey(key), record.primary) && !record.usesAsyncCommit &&
     !record.usesOnePc;
   if (ts === MAX_TS && isUndecidedPrimary) return;
-  throw new MvccError({ kind: "locked", lock: lockInfoOf(key, record) });
+  throw keyIsLocked(key, record);
 }

@@ -2,14 +2,26 @@
 // Converts locks and versions to `kvrpcpb` messages.
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import type { MvccInfoSchema, MvccLockSchema, MvccWriteSchema } from "../../../gen/kvrpcpb_pb.ts";
-import { Op } from "../../../gen/kvrpcpb_pb.ts";
+import {
+  type MvccInfoSchema,
+  type MvccLockSchema,
+  type MvccWriteSchema,
+  Op,
+  WriteConflict_Reason,
+} from "../../../gen/kvrpcpb_pb.ts";
 import { equalBytes } from "../../bytes/compare.ts";
 import { decodeBytes } from "../../bytes/memcomparable.ts";
-import type { LockInfoInit } from "./mvcc_error.ts";
-import type { LastChange, Lock, LockKind, LockRecord, Version, WriteKind } from "./records.ts";
-import { isShared } from "./records.ts";
 import type { ColumnFamilies } from "./column_families.ts";
+import { type LockInfoInit, MvccError } from "./mvcc_error.ts";
+import {
+  isShared,
+  type LastChange,
+  type Lock,
+  type LockKind,
+  type LockRecord,
+  type Version,
+  type WriteKind,
+} from "./records.ts";
 
 const LOCK_OPS: Readonly<Record<LockKind, Op>> = {
   put: Op.Put,
@@ -44,6 +56,21 @@ export function lockInfoOf(key: Uint8Array, record: LockRecord): LockInfoInit {
     key: raw,
     sharedLockInfos: [...record.locks.values()].map((lock) => ownLockInfo(raw, lock)),
   };
+}
+
+export function keyIsLocked(key: Uint8Array, record: LockRecord): MvccError {
+  return new MvccError({ kind: "locked", lock: lockInfoOf(key, record) });
+}
+
+/** The WriteConflict error for a transaction that conflicts with `other` on an encoded key. */
+export function writeConflict(
+  { startTs, primary }: Pick<Lock, "startTs" | "primary">,
+  key: Uint8Array,
+  other: { readonly startTs: bigint; readonly commitTs: bigint },
+  reason: WriteConflict_Reason = WriteConflict_Reason.PessimisticRetry,
+): MvccError {
+  const conflict = { conflictStartTs: other.startTs, conflictCommitTs: other.commitTs, reason };
+  return new MvccError({ kind: "write-conflict", startTs, primary, key: rawKey(key), ...conflict });
 }
 
 function ownLockInfo(key: Uint8Array, lock: Lock): LockInfoInit {

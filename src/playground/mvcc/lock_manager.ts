@@ -5,10 +5,9 @@
 import type { Clock, Timer } from "../../async/time/clock.ts";
 import { farmFingerprint64 } from "../../bytes/farm_hash.ts";
 import { KeyMap } from "../../bytes/key_map.ts";
-import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { DetectTable, toWaitForEntry, type WaitEdge } from "./deadlock.ts";
-import { rawKey } from "./lock_info.ts";
+import { rawKey, writeConflict } from "./lock_info.ts";
 import { type LockInfoInit, MvccError, type WaitForEntryInit } from "./mvcc_error.ts";
 import type { ReleasedLock } from "./mvcc_txn.ts";
 import type { LockKey, LockParameters, LockResult } from "./pessimistic_lock.ts";
@@ -158,14 +157,9 @@ export class LockManager {
 
   #wakeWithConflict(waiter: Waiter, queue: WaitQueue): void {
     const { params, target } = waiter.request;
-    const error = new MvccError({
-      kind: "write-conflict",
-      startTs: params.startTs,
-      conflictStartTs: queue.conflictStartTs,
-      conflictCommitTs: queue.conflictCommitTs,
-      key: rawKey(target.key),
-      primary: params.primary,
-      reason: WriteConflict_Reason.PessimisticRetry,
+    const error = writeConflict(params, target.key, {
+      startTs: queue.conflictStartTs,
+      commitTs: queue.conflictCommitTs,
     });
     this.#finish(waiter, () => waiter.reject(error));
   }

@@ -4,9 +4,13 @@
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { WaitForEntrySchema } from "../../../gen/deadlock_pb.ts";
-import type { KeyErrorSchema, LockInfoSchema, MvccInfoSchema } from "../../../gen/kvrpcpb_pb.ts";
-import type { Assertion } from "../../../gen/kvrpcpb_pb.ts";
-import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
+import {
+  type Assertion,
+  type KeyErrorSchema,
+  type LockInfoSchema,
+  type MvccInfoSchema,
+  WriteConflict_Reason,
+} from "../../../gen/kvrpcpb_pb.ts";
 
 export type LockInfoInit = MessageInitShape<typeof LockInfoSchema>;
 

@@ -2,11 +2,11 @@
 
 import { KeyMap } from "../../bytes/key_map.ts";
 import { Hang } from "../errors.ts";
-import type { LockInfoInit } from "./mvcc_error.ts";
+import type { ColumnFamilies, Modify } from "./column_families.ts";
 import { lockInfoOf } from "./lock_info.ts";
 import type { MaxTimestamp } from "./max_timestamp.ts";
+import type { LockInfoInit } from "./mvcc_error.ts";
 import type { Lock, LockRecord, SharedLocks, Write } from "./records.ts";
-import type { ColumnFamilies, Modify } from "./column_families.ts";
 
 /** A released lock, whose waiters must be woken. */
 export interface ReleasedLock {

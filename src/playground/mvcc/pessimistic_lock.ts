@@ -2,9 +2,9 @@
 // Acquires and rolls back pessimistic locks (`actions/acquire_pessimistic_lock.rs`,
 // `commands/acquire_pessimistic_lock.rs` and `commands/pessimistic_rollback*.rs`).
 
-import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
-import { checkDataConstraint, lastChangeAfter, latestPut, valueOf } from "./versions.ts";
-import { lockInfoOf, rawKey } from "./lock_info.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
+import type { ColumnFamilies } from "./column_families.ts";
+import { keyIsLocked, lockInfoOf, rawKey, writeConflict } from "./lock_info.ts";
 import { type LockInfoInit, mvccAbort, MvccError, otherAbort } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
 import {
@@ -20,8 +20,7 @@ import {
   withoutSharedLock,
   withSharedLock,
 } from "./records.ts";
-import type { SortedRange } from "../sorted_map.ts";
-import type { ColumnFamilies } from "./column_families.ts";
+import { checkDataConstraint, lastChangeAfter, latestPut, valueOf } from "./versions.ts";
 
 /** The parameters shared by all keys of a request. */
 export interface LockParameters {
@@ -116,12 +115,12 @@ function acquirePessimisticLock(txn: MvccTxn, target: LockKey, params: LockParam
   const record = txn.cfs.lock(key);
   if (record === undefined) return lockFreeKey(txn, target, params, undefined);
   if (!isShared(record)) {
-    if (target.isShared || record.startTs !== startTs) throw locked(key, record);
+    if (target.isShared || record.startTs !== startTs) throw keyIsLocked(key, record);
     return lockOwnKey(txn, target, params, record);
   }
   if (!target.isShared) {
     if (!record.isShrinkOnly) throw new NotInShrinkMode(record);
-    throw locked(key, record);
+    throw keyIsLocked(key, record);
   }
   const own = record.locks.get(startTs);
   if (own !== undefined) {
@@ -131,7 +130,7 @@ function acquirePessimisticLock(txn: MvccTxn, target: LockKey, params: LockParam
     }
     return resultOf(params, undefined, undefined);
   }
-  if (record.isShrinkOnly) throw locked(key, record);
+  if (record.isShrinkOnly) throw keyIsLocked(key, record);
   return lockFreeKey(txn, target, params, record);
 }
 
@@ -157,7 +156,7 @@ function lockFreeKey(
     const { commitTs, write } = newest;
     if (commitTs > forUpdateTs) {
       conflict = { startTs: write.startTs, commitTs };
-      if (!params.allowsConflict) throw conflictError(params, key, conflict);
+      if (!params.allowsConflict) throw writeConflict(params, key, conflict);
       forUpdateTs = commitTs;
     }
     checkRolledBack(txn, key, newest, startTs);
@@ -165,7 +164,7 @@ function lockFreeKey(
       checkDataConstraint(cfs, key, newest, startTs, target.shouldNotExist);
     } catch (error) {
       // Report the conflict instead of AlreadyExist: the client must retry at a newer for_update_ts first.
-      throw conflict === undefined ? error : conflictError(params, key, conflict);
+      throw conflict === undefined ? error : writeConflict(params, key, conflict);
     }
     if (params.returnsValues || params.checksExistence || conflict !== undefined) {
       const put = newestValue(txn, key, newest, startTs);
@@ -179,7 +178,7 @@ function lockFreeKey(
   };
   if (target.isShared) txn.putLock(key, withSharedLock(joined, lock), joined === undefined);
   else if (!params.locksOnlyIfExists || value !== undefined) txn.putLock(key, lock, true);
-  else if (conflict !== undefined) throw conflictError(params, key, conflict);
+  else if (conflict !== undefined) throw writeConflict(params, key, conflict);
   return resultOf(params, conflict?.commitTs, value);
 }
 
@@ -212,7 +211,7 @@ function lockOwnKey(txn: MvccTxn, target: LockKey, params: LockParameters, own: 
       } catch (error) {
         const { commitTs, write } = version;
         if (commitTs <= params.forUpdateTs) throw error;
-        throw conflictError(params, key, { startTs: write.startTs, commitTs });
+        throw writeConflict(params, key, { startTs: write.startTs, commitTs });
       }
       value = valueOf(cfs, key, version.write);
     }
@@ -249,22 +248,6 @@ function resultOf(
   return checksExistence ? { kind: "existence", exists: value !== undefined } : { kind: "empty" };
 }
 
-function locked(key: Uint8Array, record: Lock | SharedLocks): MvccError {
-  return new MvccError({ kind: "locked", lock: lockInfoOf(key, record) });
-}
-
-function conflictError({ startTs, primary }: LockParameters, key: Uint8Array, conflict: Conflict): MvccError {
-  return new MvccError({
-    kind: "write-conflict",
-    startTs,
-    conflictStartTs: conflict.startTs,
-    conflictCommitTs: conflict.commitTs,
-    key: rawKey(key),
-    primary,
-    reason: WriteConflict_Reason.PessimisticRetry,
-  });
-}
-
 /**
  * Releases the transaction's pessimistic locks up to `forUpdateTs`. No rollback record is written, so the
  * transaction may lock the keys again.
@@ -279,13 +262,13 @@ export function rollbackPessimistic(txn: MvccTxn, keys: readonly Uint8Array[], f
 }
 
 /** Like {@linkcode rollbackPessimistic}, for all locks in a range. */
-export function rollbackPessimisticRange(txn: MvccTxn, range: SortedRange, forUpdateTs: bigint): void {
+export function rollbackPessimisticRange(txn: MvccTxn, range: KeyRange, forUpdateTs: bigint): void {
   const keys = [...txn.cfs.locks.ascending(range)].map(({ key }) => key);
   rollbackPessimistic(txn, keys, forUpdateTs);
 }
 
 /** Drops a range's pessimistic locks, as a leader crash does: TiKV keeps them only in memory. */
-export function losePessimisticLocks(cfs: ColumnFamilies, range: SortedRange): void {
+export function losePessimisticLocks(cfs: ColumnFamilies, range: KeyRange): void {
   const keys = [...cfs.locks.ascending(range)].flatMap(({ key, value }) =>
     !isShared(value) && value.kind === "pessimistic" ? [key] : []
   );

@@ -2,8 +2,7 @@
 // Prewrites one key (`src/storage/txn/actions/prewrite.rs`).
 
 import { Assertion, WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
-import { checkDataConstraint, lastChangeAfter, latestPut } from "./versions.ts";
-import { lockInfoOf, rawKey } from "./lock_info.ts";
+import { keyIsLocked, lockInfoOf, rawKey, writeConflict } from "./lock_info.ts";
 import { mvccAbort, MvccError, otherAbort } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
 import {
@@ -18,6 +17,49 @@ import {
   type Version,
   withSharedLock,
 } from "./records.ts";
+import { checkDataConstraint, lastChangeAfter, latestPut } from "./versions.ts";
+
+/** The `Op` of a prewrite mutation. */
+export type PrewriteOp = "put" | "delete" | "lock" | "shared-lock" | "insert" | "check-not-exists";
+
+/** `PrewriteRequest.PessimisticAction`: the check for a key of a pessimistic transaction. */
+export type PessimisticAction = "skip" | "pessimistic-check" | "constraint-check";
+
+/** `kvrpcpb.Assertion`. */
+export type AssertionKind = "none" | "exist" | "not-exist";
+
+export interface PrewriteMutation {
+  readonly op: PrewriteOp;
+  readonly key: Uint8Array;
+  readonly value: Uint8Array | undefined;
+  readonly assertion: AssertionKind;
+  readonly action: PessimisticAction;
+  /** The exact `for_update_ts` that the pessimistic lock must have. */
+  readonly expectedForUpdateTs?: bigint | undefined;
+}
+
+/** The commit protocol. */
+export type CommitKind =
+  | { readonly kind: "2pc" }
+  | { readonly kind: "1pc" | "async"; readonly maxCommitTs: bigint };
+
+export type TransactionKind =
+  | { readonly kind: "optimistic"; readonly skipsConstraintCheck: boolean }
+  | { readonly kind: "pessimistic"; readonly forUpdateTs: bigint };
+
+/** The properties shared by all mutations of a prewrite. */
+export interface PrewriteProperties {
+  readonly startTs: bigint;
+  readonly mode: TransactionKind;
+  readonly commit: CommitKind;
+  readonly primary: Uint8Array;
+  readonly txnSize: bigint;
+  readonly lockTtlMs: bigint;
+  readonly minCommitTs: bigint;
+  readonly isRetry: boolean;
+  readonly assertionLevel: "off" | "fast" | "strict";
+  readonly txnSource: bigint;
+}
 
 export interface PrewriteContext {
   readonly txn: MvccTxn;
@@ -67,7 +109,7 @@ export function prewriteKey(context: PrewriteContext, mutation: PrewriteMutation
     shared = record;
     status = checkOwnLock(context, mutation, draft, sharedLockOf(context, mutation, record));
   } else {
-    if (op === "shared-lock") throw new MvccError({ kind: "locked", lock: lockInfoOf(key, record) });
+    if (op === "shared-lock") throw keyIsLocked(key, record);
     status = checkOwnLock(context, mutation, draft, record);
   }
   if (generation === 0n && status.kind === "locked") return status.minCommitTs;
@@ -100,7 +142,7 @@ function sharedLockOf({ props }: PrewriteContext, { op, key }: PrewriteMutation,
   }
   if (own !== undefined) return own;
   if (op === "shared-lock") throw pessimisticLockNotFound(props, key, "LockMissingAmendFail");
-  throw new MvccError({ kind: "locked", lock: lockInfoOf(key, record) });
+  throw keyIsLocked(key, record);
 }
 
 function checkOwnLock(
@@ -158,15 +200,16 @@ function checkForNewerVersion(
     const version = cfs.seek(key, seekTs);
     if (version === undefined) break;
     const { commitTs, write } = version;
+    const other = { startTs: write.startTs, commitTs };
     if (commitTs === startTs && (write.kind === "rollback" || write.hasOverlappedRollback)) {
-      throw conflict(props, key, version, WriteConflict_Reason.SelfRolledBack);
+      throw writeConflict(props, key, other, WriteConflict_Reason.SelfRolledBack);
     }
     if (seekTs === MAX_TS) draft.lastChange = lastChangeAfter(cfs, key, version);
     if (props.mode.kind === "optimistic") {
-      if (commitTs > startTs) throw conflict(props, key, version, WriteConflict_Reason.Optimistic);
+      if (commitTs > startTs) throw writeConflict(props, key, other, WriteConflict_Reason.Optimistic);
     } else {
       if (mutation.action === "constraint-check" && commitTs > startTs) {
-        throw conflict(props, key, version, WriteConflict_Reason.LazyUniquenessCheck);
+        throw writeConflict(props, key, other, WriteConflict_Reason.LazyUniquenessCheck);
       }
       if (commitTs > props.mode.forUpdateTs) {
         if (write.kind === "rollback") {
@@ -291,23 +334,6 @@ function skipsConstraintCheck({ mode, isRetry }: PrewriteProperties, { action }:
   return action === "skip" && !isRetry;
 }
 
-function conflict(
-  { startTs, primary }: PrewriteProperties,
-  key: Uint8Array,
-  { commitTs, write }: Version,
-  reason: WriteConflict_Reason,
-): MvccError {
-  return new MvccError({
-    kind: "write-conflict",
-    startTs,
-    conflictStartTs: write.startTs,
-    conflictCommitTs: commitTs,
-    key: rawKey(key),
-    primary,
-    reason,
-  });
-}
-
 function pessimisticLockNotFound(
   { startTs }: PrewriteProperties,
   key: Uint8Array,
@@ -353,48 +379,6 @@ function checkAssertion(
     existingStartTs: version?.write.startTs ?? 0n,
     existingCommitTs: version?.commitTs ?? 0n,
   });
-}
-
-/** The `Op` of a prewrite mutation. */
-export type PrewriteOp = "put" | "delete" | "lock" | "shared-lock" | "insert" | "check-not-exists";
-
-/** `PrewriteRequest.PessimisticAction`: the check for a key of a pessimistic transaction. */
-export type PessimisticAction = "skip" | "pessimistic-check" | "constraint-check";
-
-/** `kvrpcpb.Assertion`. */
-export type AssertionKind = "none" | "exist" | "not-exist";
-
-export interface PrewriteMutation {
-  readonly op: PrewriteOp;
-  readonly key: Uint8Array;
-  readonly value: Uint8Array | undefined;
-  readonly assertion: AssertionKind;
-  readonly action: PessimisticAction;
-  /** The exact `for_update_ts` that the pessimistic lock must have. */
-  readonly expectedForUpdateTs?: bigint | undefined;
-}
-
-/** The commit protocol. */
-export type CommitKind =
-  | { readonly kind: "2pc" }
-  | { readonly kind: "1pc" | "async"; readonly maxCommitTs: bigint };
-
-export type TransactionKind =
-  | { readonly kind: "optimistic"; readonly skipsConstraintCheck: boolean }
-  | { readonly kind: "pessimistic"; readonly forUpdateTs: bigint };
-
-/** The properties shared by all mutations of a prewrite. */
-export interface PrewriteProperties {
-  readonly startTs: bigint;
-  readonly mode: TransactionKind;
-  readonly commit: CommitKind;
-  readonly primary: Uint8Array;
-  readonly txnSize: bigint;
-  readonly lockTtlMs: bigint;
-  readonly minCommitTs: bigint;
-  readonly isRetry: boolean;
-  readonly assertionLevel: "off" | "fast" | "strict";
-  readonly txnSource: bigint;
 }
 
 export function isPessimistic({ mode }: PrewriteProperties): boolean {

@@ -4,13 +4,14 @@
 import { WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { concatBytes, EMPTY } from "../../bytes/concat.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import { Panic } from "../errors.ts";
-import type { SortedEntry, SortedRange } from "../sorted_map.ts";
+import type { SortedEntry } from "../sorted_map.ts";
+import type { ColumnFamilies } from "./column_families.ts";
 import { checkTsConflict, type ReadView } from "./lock_check.ts";
 import { lockInfoOf, rawKey } from "./lock_info.ts";
 import { type ErrorInner, type LockInfoInit, MvccError } from "./mvcc_error.ts";
 import { isShared, type Lock, type LockRecord, MAX_TS, type Version } from "./records.ts";
-import type { ColumnFamilies } from "./column_families.ts";
 import { latestPut, valueOf } from "./versions.ts";
 
 export interface ReadValue {
@@ -22,10 +23,10 @@ export interface ReadValue {
 /** A scanned pair, or the error for a locked key. */
 export type ScanItem =
   | { readonly kind: "pair"; readonly key: Uint8Array; readonly value: Uint8Array }
-  | { readonly kind: "fault"; readonly fault: ErrorInner };
+  | { readonly kind: "error"; readonly error: ErrorInner };
 
 export interface ScanRequest {
-  readonly range: SortedRange;
+  readonly range: KeyRange;
   readonly limit: number;
   readonly isReverse: boolean;
   readonly keysOnly: boolean;
@@ -60,7 +61,7 @@ export function scanKeys(cfs: ColumnFamilies, request: ScanRequest, view: ReadVi
       found = through === undefined ? readCommitted(cfs, key, view) : readLock(cfs, key, through);
     } catch (error) {
       if (!(error instanceof MvccError) || error.inner.kind !== "locked") throw error;
-      items.push({ kind: "fault", fault: error.inner });
+      items.push({ kind: "error", error: error.inner });
       if (items.length >= request.limit) break;
       continue;
     }
@@ -133,7 +134,7 @@ function checkNothingNewer(cfs: ColumnFamilies, key: Uint8Array, ts: bigint): vo
 /** Merges the keys of the write and lock CFs in scan order. */
 function* mergedKeys(
   cfs: ColumnFamilies,
-  range: SortedRange,
+  range: KeyRange,
   isReverse: boolean,
 ): Generator<{ readonly key: Uint8Array; readonly value: LockRecord | undefined }, void> {
   const locks = isReverse ? cfs.locks.descending(range) : cfs.locks.ascending(range);
@@ -159,7 +160,7 @@ function* mergedKeys(
 /** The locks with a start timestamp up to `maxTs`. Each shared lock counts toward `limit`; 0 is no limit. */
 export function scanLocks(
   cfs: ColumnFamilies,
-  range: SortedRange,
+  range: KeyRange,
   maxTs: bigint,
   limit: number,
 ): LockInfoInit[] {
@@ -184,7 +185,7 @@ export function scanLocks(
 }
 
 /** The smallest start timestamp among the put and delete locks in the range. */
-export function oldestLock(cfs: ColumnFamilies, range: SortedRange): bigint | undefined {
+export function oldestLock(cfs: ColumnFamilies, range: KeyRange): bigint | undefined {
   let oldest: bigint | undefined;
   const visit = (lock: Lock): void => {
     if (lock.kind === "pessimistic" || lock.kind === "lock") return;

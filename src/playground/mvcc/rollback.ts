@@ -2,13 +2,20 @@
 // Rolls back a transaction on one key (`actions/check_txn_status.rs` and `actions/cleanup.rs`).
 
 import { Panic } from "../errors.ts";
-import { isPrimary, lockInfoOf, rawKey } from "./lock_info.ts";
+import { isPrimary, keyIsLocked, rawKey } from "./lock_info.ts";
 import { MvccError } from "./mvcc_error.ts";
 import type { MvccTxn } from "./mvcc_txn.ts";
-import type { Lock, SharedLocks, Write } from "./records.ts";
-import { isProtectedRollback, isShared, makeRollback, physicalOf, withoutSharedLock } from "./records.ts";
-import type { CommitRecord } from "./versions.ts";
-import { commitRecordOf } from "./versions.ts";
+import {
+  isProtectedRollback,
+  isShared,
+  type Lock,
+  makeRollback,
+  physicalOf,
+  type SharedLocks,
+  withoutSharedLock,
+  type Write,
+} from "./records.ts";
+import { type CommitRecord, commitRecordOf } from "./versions.ts";
 
 /** The status of a transaction on a key where it holds no lock. */
 export type MissingLockStatus =
@@ -77,7 +84,7 @@ export function cleanup(txn: MvccTxn, key: Uint8Array, currentTs: bigint, isProt
 
 function checkExpired(key: Uint8Array, lock: Lock, record: Lock | SharedLocks, currentTs: bigint): void {
   if (currentTs === 0n || physicalOf(lock.startTs) + lock.ttlMs < physicalOf(currentTs)) return;
-  throw new MvccError({ kind: "locked", lock: lockInfoOf(key, record) });
+  throw keyIsLocked(key, record);
 }
 
 /** Determines the status from the write CF, and applies `action` if there is no record. */

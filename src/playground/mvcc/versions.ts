@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // Lookups in the versions of a key (`src/storage/mvcc/reader/reader.rs`).
 
-import { mvccAbort, MvccError } from "./mvcc_error.ts";
-import { isBeforeGcFence, type LastChange, MAX_TS, previousTs, type Version, type Write } from "./records.ts";
 import type { ColumnFamilies } from "./column_families.ts";
 import { rawKey } from "./lock_info.ts";
+import { mvccAbort, MvccError } from "./mvcc_error.ts";
+import { isBeforeGcFence, type LastChange, MAX_TS, previousTs, type Version, type Write } from "./records.ts";
 
 /** The outcome of a transaction on a key according to the write CF. */
 export type CommitRecord =

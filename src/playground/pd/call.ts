@@ -2,22 +2,21 @@
 // Role validation, forwarding, call counting and fault injection for PD RPCs (`validateRoleInRequest` and the
 // middlewares of PD's `server/grpc_service.go`).
 
-import type {
-  DescMessage,
-  DescMethodBiDiStreaming,
-  DescMethodUnary,
-  Message,
-  MessageShape,
+import {
+  type DescMessage,
+  type DescMethodBiDiStreaming,
+  type DescMethodUnary,
+  type Message,
+  type MessageShape,
+  toBinary,
 } from "@bufbuild/protobuf";
-import { toBinary } from "@bufbuild/protobuf";
-import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ErrorType } from "../../../gen/pdpb_pb.ts";
+import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerCall } from "../../rpc/server.ts";
-import type { Cluster, MemberState } from "../state/cluster.ts";
 import type { FaultTarget } from "../faults.ts";
 import { CONNECTION_LOST, CORRUPT, deliver, unarySink } from "../service/deliver.ts";
-import type { ServiceTable } from "../service/table.ts";
-import { GrpcStatusError } from "../service/table.ts";
+import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
+import type { Cluster, MemberState } from "../state/cluster.ts";
 import { keysOf } from "../store/command.ts";
 
 /**

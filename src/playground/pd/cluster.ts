@@ -1,11 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The PD RPCs for members, stores, ID allocation and timestamps.
 
-import type { MessageInitShape } from "@bufbuild/protobuf";
-import { create } from "@bufbuild/protobuf";
-import type { StoreSchema } from "../../../gen/metapb_pb.ts";
-import { NodeState, StoreState as WireStoreState } from "../../../gen/metapb_pb.ts";
-import type { MemberSchema, TsoResponse } from "../../../gen/pdpb_pb.ts";
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
+import { NodeState, type StoreSchema, StoreState as WireStoreState } from "../../../gen/metapb_pb.ts";
 import {
   AllocIDResponseSchema,
   BootstrapResponseSchema,
@@ -19,14 +16,17 @@ import {
   GetStoreResponseSchema,
   IsBootstrappedResponseSchema,
   IsSnapshotRecoveringResponseSchema,
+  type MemberSchema,
   PD,
   ServiceMode,
   SetExternalTimestampResponseSchema,
+  type TsoResponse,
   TsoResponseSchema,
 } from "../../../gen/pdpb_pb.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
+import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
 import type { MemberState, StoreState } from "../state/cluster.ts";
-import type { PdScope } from "./call.ts";
+import { checkCluster, errorHeader, forwardedTo, okHeader, type PdScope, pdStream, pdUnary } from "./call.ts";
 import {
   checkTsoService,
   minTimestamp,
@@ -34,9 +34,6 @@ import {
   TSO_NO_COUNT,
   TSO_NOT_LEADER,
 } from "./tso_service.ts";
-import { checkCluster, errorHeader, forwardedTo, okHeader, pdStream, pdUnary } from "./call.ts";
-import type { ServiceTable } from "../service/table.ts";
-import { GrpcStatusError } from "../service/table.ts";
 
 export function addClusterMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;

@@ -8,8 +8,8 @@ import { Reader } from "../../bytes/reader.ts";
 import { Writer } from "../../bytes/writer.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerCall, Service } from "../../rpc/server.ts";
-import type { Cluster } from "../state/cluster.ts";
 import { statusOf } from "../service/table.ts";
+import type { Cluster } from "../state/cluster.ts";
 
 const LENGTH_DELIMITED = 2;
 const VARINT = 0;

@@ -20,17 +20,18 @@ import {
   UpdateGCSafePointResponseSchema,
   UpdateServiceGCSafePointResponseSchema,
 } from "../../../gen/pdpb_pb.ts";
+import { EMPTY } from "../../bytes/concat.ts";
+import { type KeyRange, prefixEnd } from "../../bytes/key_range.ts";
+import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { toBytes } from "../../bytes/utf8.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
+import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
 import type { Cluster } from "../state/cluster.ts";
 import { FOREVER_SECONDS, GC_WORKER_ID, type GcBarrier, GcError, NULL_KEYSPACE } from "../state/gc_states.ts";
+import { MAX_KEYSPACE_ID } from "../state/keyspaces.ts";
+import { unixSeconds } from "../state/oracle.ts";
 import { loadGcSafePoint, updateGcSafePoint, updateServiceSafePoint } from "../state/service_safe_points.ts";
 import { errorHeader, okHeader, type PdScope, pdUnary } from "./call.ts";
-import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
-import { prefixEnd } from "../../bytes/key_range.ts";
-import { encodeBytes } from "../../bytes/memcomparable.ts";
-import { EMPTY } from "../../bytes/concat.ts";
-import type { SortedRange } from "../sorted_map.ts";
 
 export function addGcMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;
@@ -182,7 +183,7 @@ function addLegacyMethods(table: ServiceTable, scope: PdScope): void {
           header: okHeader(cluster),
           serviceId: new TextEncoder().encode(serviceId),
           // The time until the maximum int64 expiry.
-          TTL: FOREVER_SECONDS - BigInt(Math.floor(cluster.environment.clock.wallNow() / 1000)),
+          TTL: FOREVER_SECONDS - unixSeconds(cluster.environment.clock),
           minSafePoint,
         });
       return withGrpcError(() => {
@@ -235,7 +236,7 @@ function addServiceSafePointMethods(table: ServiceTable, scope: PdScope): void {
       return create(UpdateServiceGCSafePointResponseSchema, {
         header: okHeader(cluster),
         serviceId: toBytes(id),
-        TTL: expiresAt - BigInt(Math.floor(cluster.environment.clock.wallNow() / 1000)),
+        TTL: expiresAt - unixSeconds(cluster.environment.clock),
         minSafePoint: ts,
       });
     },
@@ -257,8 +258,6 @@ function txnSafePointKey(keyspaceId: number): string {
   const root = keyspaceId === NULL_KEYSPACE ? "" : `/keyspaces/tidb/${keyspaceId}`;
   return `${root}/tidb/store/gcworker/saved_safe_point`;
 }
-
-const MAX_KEYSPACE_ID = 0xff_ffff;
 
 /** The keyspace config entry that selects keyspace-level or unified GC. */
 const GC_MANAGEMENT = "gc_management_type";
@@ -324,7 +323,7 @@ function collectKeyspace(cluster: Cluster, keyspaceId: number, safePoint: bigint
   cluster.mvcc.collectGarbage(range, safePoint);
 }
 
-function rangeOf(cluster: Cluster, id: number): SortedRange {
+function rangeOf(cluster: Cluster, id: number): KeyRange {
   const prefix = cluster.keyspacePrefix(id, "txn");
   return { start: encodeBytes(prefix), end: encodeBytes(prefixEnd(prefix)) };
 }

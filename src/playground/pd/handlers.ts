@@ -2,21 +2,21 @@
 
 import type { Service } from "../../rpc/server.ts";
 import { addHealth } from "../service/health.ts";
+import { ServiceTable } from "../service/table.ts";
+import type { ServiceKind } from "../state/services.ts";
+import type { PdScope } from "./call.ts";
 import { addClusterMethods } from "./cluster.ts";
 import { withEtcd } from "./etcd.ts";
 import { addGcMethods } from "./gc.ts";
+import { CLUSTER_ROUTES } from "./http/cluster.ts";
+import { REGION_ROUTES } from "./http/regions.ts";
+import { type ApiRoutes, withHttpApi } from "./http/router.ts";
+import { RULE_ROUTES } from "./http/rules.ts";
+import { SCHEDULE_ROUTES } from "./http/schedule.ts";
 import { addKeyspaceMethods } from "./keyspaces.ts";
 import { addMetaMethods } from "./meta_storage.ts";
 import { addRegionMethods, addRouterMethods } from "./regions.ts";
 import { addResourceManagerMethods } from "./resource_manager.ts";
-import type { PdScope } from "./call.ts";
-import { CLUSTER_ROUTES } from "./http/cluster.ts";
-import { type ApiRoutes, withHttpApi } from "./http/router.ts";
-import { REGION_ROUTES } from "./http/regions.ts";
-import { RULE_ROUTES } from "./http/rules.ts";
-import { SCHEDULE_ROUTES } from "./http/schedule.ts";
-import { ServiceTable } from "../service/table.ts";
-import type { ServiceKind } from "../state/services.ts";
 import { tsoService } from "./tso_service.ts";
 
 /** The gRPC and HTTP services of one PD member. */

@@ -9,9 +9,9 @@ import {
   UpdateKeyspaceStateResponseSchema,
 } from "../../../gen/keyspacepb_pb.ts";
 import { ErrorType } from "../../../gen/pdpb_pb.ts";
+import type { ServiceTable } from "../service/table.ts";
 import type { Keyspace } from "../state/keyspaces.ts";
 import { errorHeader, okHeader, type PdScope, pdUnary } from "./call.ts";
-import type { ServiceTable } from "../service/table.ts";
 
 export function addKeyspaceMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;

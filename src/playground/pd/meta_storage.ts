@@ -26,9 +26,9 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { prefixEnd } from "../../bytes/key_range.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
+import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
 import { type MetaEntry, type MetaEvent, metaRange, type MetaStorage } from "../state/meta_storage.ts";
 import { okHeader, type PdScope, pdUnary } from "./call.ts";
-import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
 
 export function addMetaMethods(table: ServiceTable, scope: PdScope): void {
   const { cluster } = scope;

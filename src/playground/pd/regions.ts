@@ -19,14 +19,13 @@ import {
 } from "../../../gen/pdpb_pb.ts";
 import { Router } from "../../../gen/routerpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
-import { compareEnds } from "../../bytes/key_range.ts";
+import { compareEnds, type KeyRange } from "../../bytes/key_range.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
+import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
 import type { Cluster } from "../state/cluster.ts";
-import { checkCluster, errorHeader, okHeader, type PdRole, type PdScope, pdStream, pdUnary } from "./call.ts";
 import { peerMessage, regionMessage } from "../state/region_check.ts";
 import { indexOfKey, peerOn, type Region, regionsIn } from "../state/regions.ts";
-import { GrpcStatusError, type ServiceTable } from "../service/table.ts";
-import type { SortedRange } from "../sorted_map.ts";
+import { checkCluster, errorHeader, okHeader, type PdRole, type PdScope, pdStream, pdUnary } from "./call.ts";
 
 /** Registers the region lookups of the router microservice, which shares PD's view of the regions. */
 export function addRouterMethods(table: ServiceTable, scope: PdScope): void {
@@ -227,10 +226,10 @@ const DOWN_SECONDS = 600n;
 /** Scans the ranges in key order, after merging overlapping and adjacent ones. */
 function scanRanges(
   regions: readonly Region[],
-  ranges: readonly SortedRange[],
+  ranges: readonly KeyRange[],
   limit: number,
 ): readonly Region[] {
-  const merged: SortedRange[] = [];
+  const merged: KeyRange[] = [];
   for (const range of [...ranges].sort((a, b) => compareBytes(a.start, b.start))) {
     const last = merged.at(-1);
     const touches = last !== undefined && (last.end.length === 0 || compareBytes(last.end, range.start) >= 0);

@@ -3,12 +3,13 @@
 
 import { create, type DescMessage, type Message, type MessageInitShape } from "@bufbuild/protobuf";
 import { isPromise } from "../../async/runtime.ts";
+import { Writer } from "../../bytes/writer.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerStatus } from "../../rpc/server.ts";
-import type { Cluster } from "../state/cluster.ts";
 import type { FaultEffect, FaultTarget } from "../faults.ts";
-import { statusOf } from "./table.ts";
+import type { Cluster } from "../state/cluster.ts";
 import { stringErrorResponse } from "./error_response.ts";
+import { statusOf } from "./table.ts";
 
 /** The destination of a call's response. */
 export interface ResponseSink {
@@ -130,19 +131,9 @@ const PADDING_FIELD = 100_000;
 const LENGTH_DELIMITED = 2;
 
 function padded(reply: Message, bytes: number): Message {
-  const length = bytes < 0x80 ? [bytes] : varint(bytes);
-  const data = new Uint8Array(length.length + bytes);
-  data.set(length);
+  const data = new Writer().bytes(new Uint8Array(bytes)).finish();
   reply.$unknown = [...reply.$unknown ?? [], { no: PADDING_FIELD, wireType: LENGTH_DELIMITED, data }];
   return reply;
-}
-
-function varint(value: number): number[] {
-  const bytes: number[] = [];
-  let rest = value;
-  for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) bytes.push((rest % 0x80) | 0x80);
-  bytes.push(rest);
-  return bytes;
 }
 
 /** The sink of a unary call. */

@@ -3,8 +3,8 @@
 
 import { create, type DescMessage, type Message, type MessageInitShape } from "@bufbuild/protobuf";
 import { GRPC } from "../../rpc/grpc_status.ts";
-import { StorageError } from "../state/api_version.ts";
 import { RaftStoreError } from "../errors.ts";
+import { StorageError } from "../state/api_version.ts";
 import { GrpcStatusError } from "./table.ts";
 
 /** Converts a region or storage error to a response, and rethrows any other error. */

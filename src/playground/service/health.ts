@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { create, toBinary } from "@bufbuild/protobuf";
-import type { HealthCheckResponse } from "../../../gen/grpc/health/v1/health_pb.ts";
 import {
   Health,
+  type HealthCheckResponse,
   HealthCheckResponse_ServingStatus,
   HealthCheckResponseSchema,
 } from "../../../gen/grpc/health/v1/health_pb.ts";

@@ -11,7 +11,6 @@ import {
   type MessageShape,
   toBinary,
 } from "@bufbuild/protobuf";
-import { isPromise } from "../../async/runtime.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerCall, ServerHandlers, ServerStatus, Service } from "../../rpc/server.ts";
 
@@ -52,21 +51,6 @@ type Accept = (call: ServerCall) => ServerHandlers;
 export class ServiceTable {
   readonly #methods = new Map<string, Accept>();
   readonly #names = new Set<string>();
-
-  /** Registers a unary method whose handler returns the response. */
-  unary<I extends DescMessage, O extends DescMessage>(
-    method: DescMethodUnary<I, O>,
-    handler: (request: MessageShape<I>, call: ServerCall) => MessageShape<O> | Promise<MessageShape<O>>,
-  ): void {
-    this.call(method, ({ call, request }) => {
-      // It was decoded with `method.input`, so it has the shape of the method.
-      const proceed = () => handler(request as MessageShape<I>, call);
-      run(call, proceed, (reply) => {
-        call.send(toBinary(method.output, reply));
-        call.end();
-      });
-    });
-  }
 
   /** Registers a unary method whose handler sends the response itself. */
   call(method: DescMethodUnary, handler: (call: UnaryCall) => void): void {
@@ -133,17 +117,6 @@ export class ServiceTable {
   ): void {
     this.#names.add(method.parent.typeName);
     this.#methods.set(`/${method.parent.typeName}/${method.name}`, accept);
-  }
-}
-
-/** Passes the result of `proceed` to `done`, or ends the call with its error. */
-function run<T>(call: ServerCall, proceed: () => T | Promise<T>, done: (value: T) => void): void {
-  try {
-    const value = proceed();
-    if (isPromise(value)) value.then(done).catch((error: unknown) => call.end(statusOf(error)));
-    else done(value);
-  } catch (error) {
-    call.end(statusOf(error));
   }
 }
 

@@ -2,8 +2,8 @@
 // Validates requests against the store's API version and the key prefixes (`check_api_version` and
 // `check_api_version_ranges` in TiKV's `src/storage/mod.rs`), and encodes raw keys for storage.
 
-import { decodeBytes, encodeBytes } from "../../bytes/memcomparable.ts";
 import { hex } from "../../bytes/hex.ts";
+import { decodeBytes, encodeBytes } from "../../bytes/memcomparable.ts";
 import type { ColumnFamily } from "./raw_engine.ts";
 
 /** The API version of the stores: `storage.api-version` and `storage.enable-ttl` of TiKV. */

@@ -5,29 +5,28 @@
 import type { Environment, Timer } from "../../async/time/clock.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
-import { contains, prefixEnd } from "../../bytes/key_range.ts";
+import { contains, type KeyRange, prefixEnd } from "../../bytes/key_range.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
-import { ApiRules, type ApiVersionName } from "./api_version.ts";
+import type { CrashAction, StoreCrash } from "../errors.ts";
 import { Faults } from "../faults.ts";
-import type { FeedFaults } from "../feed/trouble.ts";
+import type { FeedFaults } from "../feed/faults.ts";
+import { MvccEngine } from "../mvcc/engine.ts";
+import { WatchedMap } from "../watched_map.ts";
+import { ApiRules, type ApiVersionName } from "./api_version.ts";
 import { Flows } from "./flows.ts";
 import { GcStates } from "./gc_states.ts";
 import { type Keyspace, Keyspaces } from "./keyspaces.ts";
 import { checkMaxTs, type MaxTsAction, type MaxTsLimit } from "./max_ts_limit.ts";
 import { MetaStorage } from "./meta_storage.ts";
-import { MvccEngine } from "../mvcc/engine.ts";
 import type { WriteObserver } from "./observers.ts";
 import { Oracle } from "./oracle.ts";
-import type { CrashAction, StoreCrash } from "../errors.ts";
 import { RawEngine } from "./raw_engine.ts";
 import { RawLog } from "./raw_log.ts";
 import { byStore, type Region, RegionMap } from "./regions.ts";
 import { ResourceGroups } from "./resource_groups.ts";
 import { Scheduling } from "./scheduling.ts";
 import { Services } from "./services.ts";
-import type { SortedRange } from "../sorted_map.ts";
 import { StoreHeartbeats } from "./store_heartbeats.ts";
-import { WatchedMap } from "../watched_map.ts";
 
 /** The encoding of region boundaries on API V1: plain for raw data, memcomparable for transactions. */
 export type ClusterMode = "raw" | "txn";
@@ -282,7 +281,7 @@ export class Cluster {
   }
 
   /** The raw and transactional keys in a range, encoded like region boundaries. */
-  keysIn(range: SortedRange): Uint8Array[] {
+  keysIn(range: KeyRange): Uint8Array[] {
     return [...this.raw.keysIn(range), ...this.mvcc.cfs.versionedKeys(range)].sort(compareBytes);
   }
 

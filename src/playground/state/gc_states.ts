@@ -2,6 +2,7 @@
 // GC safe points and barriers, following PD's `pkg/gc/gc_state_manager.go`.
 
 import type { Clock } from "../../async/time/clock.ts";
+import { unixSeconds } from "./oracle.ts";
 
 /** Prevents the transaction safe point from advancing past `ts`. */
 export interface GcBarrier {
@@ -78,7 +79,7 @@ export class GcStates {
   /** The remaining TTL of a barrier. */
   ttlSeconds({ expiresAt }: GcBarrier): bigint {
     if (expiresAt === undefined) return FOREVER_SECONDS;
-    const left = expiresAt - this.#now();
+    const left = expiresAt - unixSeconds(this.#clock);
     return left > 0n ? left : 0n;
   }
 
@@ -143,7 +144,7 @@ export class GcStates {
         `trying to set a GC barrier on ts ${ts} which is already behind the txn safe point ${txnSafePoint}`,
       );
     }
-    const expiresAt = ttlSeconds >= FOREVER_SECONDS ? undefined : this.#now() + ttlSeconds;
+    const expiresAt = ttlSeconds >= FOREVER_SECONDS ? undefined : unixSeconds(this.#clock) + ttlSeconds;
     const barrier: GcBarrier = { id, ts, expiresAt };
     this.barriersOf(keyspaceId).set(id, barrier);
     return barrier;
@@ -175,14 +176,10 @@ export class GcStates {
   }
 
   #expire(barriers: Map<string, GcBarrier>): void {
-    const now = this.#now();
+    const now = unixSeconds(this.#clock);
     for (const [id, { expiresAt }] of barriers) {
       if (expiresAt !== undefined && expiresAt <= now) barriers.delete(id);
     }
-  }
-
-  #now(): bigint {
-    return BigInt(Math.floor(this.#clock.wallNow() / 1000));
   }
 }
 

@@ -3,6 +3,7 @@
 import { KeyspaceState } from "../../../gen/keyspacepb_pb.ts";
 import type { Clock } from "../../async/time/clock.ts";
 import { WatchedMap } from "../watched_map.ts";
+import { unixSeconds } from "./oracle.ts";
 
 /** The metadata of a keyspace in PD. */
 export interface Keyspace {
@@ -24,7 +25,7 @@ export interface Keyspace {
 export const DEFAULT_KEYSPACE = "DEFAULT";
 
 /** The largest id that fits in the three bytes of a key prefix. */
-const MAX_KEYSPACE_ID = 0xffffff;
+export const MAX_KEYSPACE_ID = 0xffffff;
 
 /** The allowed state transitions (`stateTransitionTable` in PD's `pkg/keyspace`). */
 const TRANSITIONS: Readonly<Record<KeyspaceState, readonly KeyspaceState[]>> = {
@@ -81,13 +82,13 @@ export class Keyspaces {
     if (keyspace === undefined || id === 0) return undefined;
     if (TRANSITIONS[keyspace.state]?.includes(state) !== true) return undefined;
     if (keyspace.state === state) return keyspace;
-    const changed: Keyspace = { ...keyspace, state, stateChangedAt: this.#now() };
+    const changed: Keyspace = { ...keyspace, state, stateChangedAt: unixSeconds(this.#clock) };
     this.all.set(id, changed);
     return changed;
   }
 
   #add(id: number, name: string, config: Readonly<Record<string, string>>): Keyspace {
-    const now = this.#now();
+    const now = unixSeconds(this.#clock);
     const keyspace: Keyspace = {
       id,
       name,
@@ -98,9 +99,5 @@ export class Keyspaces {
     };
     this.all.set(id, keyspace);
     return keyspace;
-  }
-
-  #now(): bigint {
-    return BigInt(Math.floor(this.#clock.wallNow() / 1000));
   }
 }

@@ -2,9 +2,9 @@
 // Validates request timestamps against PD before they update max_ts. A future timestamp would push every
 // later async commit into the future (TiKV's `components/concurrency_manager/src/lib.rs`).
 
+import { Panic, RaftStoreError } from "../errors.ts";
 import type { MaxTsUpdate } from "../mvcc/max_timestamp.ts";
 import type { Oracle } from "./oracle.ts";
-import { Panic, RaftStoreError } from "../errors.ts";
 
 /** `storage.max-ts.action-on-invalid-update` of TiKV. */
 export type MaxTsAction = "panic" | "error" | "log";

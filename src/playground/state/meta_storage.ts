@@ -2,8 +2,8 @@
 // The part of PD's etcd that clients use: revisioned keys and watches. Leases are not emulated.
 
 import { EMPTY } from "../../bytes/concat.ts";
-import { contains, keyAfter } from "../../bytes/key_range.ts";
-import { SortedMap, type SortedRange } from "../sorted_map.ts";
+import { contains, keyAfter, type KeyRange } from "../../bytes/key_range.ts";
+import { SortedMap } from "../sorted_map.ts";
 import { WatchedMap } from "../watched_map.ts";
 
 /** etcd's `KeyValue`. */
@@ -33,7 +33,7 @@ type Watcher = (events: readonly MetaEvent[]) => void;
 
 export class MetaStorage {
   readonly entries: SortedMap<MetaEntry> = new SortedMap();
-  readonly #watchers = new Map<Watcher, SortedRange>();
+  readonly #watchers = new Map<Watcher, KeyRange>();
   /** The events since the last compaction, numbered from 0. */
   readonly history: WatchedMap<number, MetaEvent> = new WatchedMap();
   #revision = 1n;
@@ -49,7 +49,7 @@ export class MetaStorage {
   }
 
   /** The entries of a range in key order, at the given or current revision. */
-  range(range: SortedRange, revision: bigint = this.#revision): readonly MetaEntry[] {
+  range(range: KeyRange, revision: bigint = this.#revision): readonly MetaEntry[] {
     const entries = revision < this.#revision ? this.#entriesAt(revision) : this.entries;
     return [...entries.ascending(range)].map(({ value }) => value);
   }
@@ -94,7 +94,7 @@ export class MetaStorage {
    * Watches a range, first replaying the events since `fromRevision` unless it is 0. Returns a function that
    * cancels the watch.
    */
-  watch(range: SortedRange, fromRevision: bigint, watcher: Watcher): () => void {
+  watch(range: KeyRange, fromRevision: bigint, watcher: Watcher): () => void {
     const missed = fromRevision === 0n
       ? []
       : [...this.history.values()].filter(({ key, revision }) =>
@@ -134,7 +134,7 @@ export class MetaStorage {
 }
 
 /** Converts etcd's `key` and `range_end` to a range. */
-export function metaRange(key: Uint8Array, rangeEnd: Uint8Array): SortedRange {
+export function metaRange(key: Uint8Array, rangeEnd: Uint8Array): KeyRange {
   if (rangeEnd.length === 0) return { start: key, end: keyAfter(key) };
   // A single zero byte means unbounded.
   return { start: key, end: rangeEnd.length === 1 && rangeEnd[0] === 0 ? EMPTY : rangeEnd };

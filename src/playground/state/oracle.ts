@@ -95,3 +95,7 @@ export class Oracle {
     }
   }
 }
+
+export function unixSeconds(clock: Clock): bigint {
+  return BigInt(Math.floor(clock.wallNow() / 1_000));
+}

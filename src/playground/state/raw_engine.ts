@@ -4,10 +4,11 @@
 
 import type { Clock } from "../../async/time/clock.ts";
 import { equalBytes } from "../../bytes/compare.ts";
-import { crc64 } from "../../bytes/crc64.ts";
 import { concatBytes, EMPTY } from "../../bytes/concat.ts";
-import type { SortedRange } from "../sorted_map.ts";
+import { crc64 } from "../../bytes/crc64.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import { SortedMap } from "../sorted_map.ts";
+import { unixSeconds } from "./oracle.ts";
 
 /** The column families that raw commands may name. */
 export type ColumnFamily = "default" | "lock" | "write";
@@ -18,7 +19,7 @@ export interface RawPair {
 }
 
 export interface RawScan {
-  readonly range: SortedRange;
+  readonly range: KeyRange;
   readonly limit: number;
   readonly isReverse: boolean;
   readonly keysOnly: boolean;
@@ -70,7 +71,7 @@ export class RawEngine {
   ttl(family: ColumnFamily, key: Uint8Array): bigint | undefined {
     const stored = this.#live(family, key);
     if (stored === undefined) return undefined;
-    return stored.expiresAt === undefined ? 0n : stored.expiresAt - this.#nowSeconds();
+    return stored.expiresAt === undefined ? 0n : stored.expiresAt - unixSeconds(this.#clock);
   }
 
   /** A `ttlSeconds` of 0 means no TTL. */
@@ -86,14 +87,14 @@ export class RawEngine {
     this.families[family].delete(key);
   }
 
-  deleteRange(family: ColumnFamily, range: SortedRange): void {
+  deleteRange(family: ColumnFamily, range: KeyRange): void {
     this.families[family].deleteRange(range);
   }
 
   scan(family: ColumnFamily, scan: RawScan): RawPair[] {
     const found: RawPair[] = [];
     if (scan.limit <= 0) return found;
-    const now = this.#nowSeconds();
+    const now = unixSeconds(this.#clock);
     const map = this.families[family];
     for (const { key, value } of scan.isReverse ? map.descending(scan.range) : map.ascending(scan.range)) {
       if (isExpired(value, now)) continue;
@@ -124,11 +125,11 @@ export class RawEngine {
   }
 
   /** The XOR of the CRC-64 of each key and value. TiKV checksums user keys, which `decodeKey` returns. */
-  checksum(range: SortedRange, decodeKey: (key: Uint8Array) => Uint8Array): RawChecksum {
+  checksum(range: KeyRange, decodeKey: (key: Uint8Array) => Uint8Array): RawChecksum {
     let checksum = 0n;
     let pairs = 0n;
     let bytes = 0;
-    const now = this.#nowSeconds();
+    const now = unixSeconds(this.#clock);
     for (const { key, value } of this.families.default.ascending(range)) {
       if (isExpired(value, now)) continue;
       const both = concatBytes(decodeKey(key), value.value);
@@ -140,8 +141,8 @@ export class RawEngine {
   }
 
   /** The unexpired keys of the default CF, in order. */
-  *keysIn(range: SortedRange): Generator<Uint8Array, void> {
-    const now = this.#nowSeconds();
+  *keysIn(range: KeyRange): Generator<Uint8Array, void> {
+    const now = unixSeconds(this.#clock);
     for (const { key, value } of this.families.default.ascending(range)) {
       if (!isExpired(value, now)) yield key;
     }
@@ -149,17 +150,13 @@ export class RawEngine {
 
   #live(family: ColumnFamily, key: Uint8Array): StoredRaw | undefined {
     const stored = this.families[family].get(key);
-    return stored === undefined || isExpired(stored, this.#nowSeconds()) ? undefined : stored;
-  }
-
-  #nowSeconds(): bigint {
-    return BigInt(Math.floor(this.#clock.wallNow() / 1000));
+    return stored === undefined || isExpired(stored, unixSeconds(this.#clock)) ? undefined : stored;
   }
 
   /** TiKV's addition saturates (`ttl_to_expire_ts`), so the largest TTLs never expire. */
   expiryOf(ttlSeconds: bigint): bigint | undefined {
     if (ttlSeconds === 0n) return undefined;
-    const at = this.#nowSeconds() + ttlSeconds;
+    const at = unixSeconds(this.#clock) + ttlSeconds;
     return at > MAX_U64 ? MAX_U64 : at;
   }
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { SortedRange } from "../sorted_map.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import { SortedMap } from "../sorted_map.ts";
 
 /** A raw write, as CDC observes it. */
@@ -24,12 +24,12 @@ export class RawLog {
   }
 
   /** A range deletion removes every version and leaves no tombstone. */
-  deleteRange(range: SortedRange): void {
+  deleteRange(range: KeyRange): void {
     this.latest.deleteRange(range);
   }
 
   /** The latest change of each key in the range, if it is after `ts`. */
-  after(range: SortedRange, ts: bigint): RawChange[] {
+  after(range: KeyRange, ts: bigint): RawChange[] {
     return [...this.latest.ascending(range)].map(({ value }) => value).filter((change) => change.ts > ts);
   }
 }

@@ -6,13 +6,12 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { Context } from "../../../gen/kvrpcpb_pb.ts";
 import { PeerRole, type RegionSchema } from "../../../gen/metapb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
-import { compareEnds, contains } from "../../bytes/key_range.ts";
 import { hex } from "../../bytes/hex.ts";
+import { compareEnds, contains, type KeyRange } from "../../bytes/key_range.ts";
+import { RaftStoreError } from "../errors.ts";
 import { StorageError } from "./api_version.ts";
 import type { Cluster } from "./cluster.ts";
 import { type Peer, peerOn, type Region } from "./regions.ts";
-import type { SortedRange } from "../sorted_map.ts";
-import { RaftStoreError } from "../errors.ts";
 
 export interface RegionAccess {
   readonly isWrite: boolean;
@@ -102,7 +101,7 @@ export function checkSeekInRegion(region: Region, key: Uint8Array): void {
 }
 
 /** Throws KeyNotInRegion if a range to delete extends beyond the region. */
-export function checkRangeInRegion(region: Region, range: SortedRange): void {
+export function checkRangeInRegion(region: Region, range: KeyRange): void {
   checkKeyInRegion(region, range.start);
   if (compareEnds(range.end, region.end) > 0) throw keyNotInRegion(region, range.end);
 }
@@ -132,7 +131,7 @@ export function peerMessage(peer: Peer): { id: bigint; storeId: bigint; role: Pe
   return { id: peer.id, storeId: peer.storeId, role };
 }
 
-function notLeader(region: Region): RaftStoreError {
+export function notLeader(region: Region): RaftStoreError {
   const { leader } = region;
   const shown = leader === undefined ? "None" : `Some(id: ${leader.id} store_id: ${leader.storeId})`;
   return new RaftStoreError({

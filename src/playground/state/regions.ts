@@ -4,8 +4,8 @@
 
 import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
-import { compareEnds, contains } from "../../bytes/key_range.ts";
-import { SortedMap, type SortedRange } from "../sorted_map.ts";
+import { ALL_KEYS, compareEnds, contains, type KeyRange } from "../../bytes/key_range.ts";
+import { SortedMap } from "../sorted_map.ts";
 
 /** The Raft role of a replica. */
 export type PeerRole = "voter" | "learner";
@@ -272,8 +272,6 @@ export class RegionMap {
   }
 }
 
-const ALL_KEYS: SortedRange = { start: EMPTY, end: EMPTY };
-
 /** Groups regions by the stores that host their peers. */
 export function byStore(regions: readonly Region[]): ReadonlyMap<bigint, readonly Region[]> {
   const found = new Map<bigint, Region[]>();
@@ -300,7 +298,7 @@ export function indexOfKey(sorted: readonly Region[], key: Uint8Array): number {
 }
 
 /** The regions that overlap the range. A `limit` of 0 is unlimited. */
-export function regionsIn(sorted: readonly Region[], range: SortedRange, limit: number): readonly Region[] {
+export function regionsIn(sorted: readonly Region[], range: KeyRange, limit: number): readonly Region[] {
   const found: Region[] = [];
   for (let i = indexOfKey(sorted, range.start); i < sorted.length; i++) {
     const region = regionAt(sorted, i);
@@ -312,7 +310,7 @@ export function regionsIn(sorted: readonly Region[], range: SortedRange, limit: 
 }
 
 /** Intersects a range with a region. If they are disjoint, `end` is at or before `start`. */
-export function clampToRegion(region: Region, range: SortedRange): SortedRange {
+export function clampToRegion(region: Region, range: KeyRange): KeyRange {
   return {
     start: compareBytes(range.start, region.start) >= 0 ? range.start : region.start,
     end: compareEnds(range.end, region.end) <= 0 ? range.end : region.end,
@@ -333,7 +331,7 @@ function storesOf(region: Region): string {
   return region.peers.map((peer) => peer.storeId).sort().join();
 }
 
-function sortedUnique(keys: readonly Uint8Array[]): Uint8Array[] {
+export function sortedUnique(keys: readonly Uint8Array[]): Uint8Array[] {
   const sorted = [...keys].sort(compareBytes);
   return sorted.filter((key, index) => index === 0 || compareBytes(key, sorted[index - 1] ?? EMPTY) !== 0);
 }

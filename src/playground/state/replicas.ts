@@ -5,10 +5,11 @@
 
 import type { Context } from "../../../gen/kvrpcpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
-import type { Cluster, StoreState } from "./cluster.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import { RaftStoreError } from "../errors.ts";
+import type { Cluster, StoreState } from "./cluster.ts";
+import { notLeader } from "./region_check.ts";
 import type { Region } from "./regions.ts";
-import type { SortedRange } from "../sorted_map.ts";
 
 export interface ReplicaRead {
   readonly region: Region;
@@ -44,7 +45,7 @@ export function advanceStoreSafeTs(cluster: Cluster, storeId: bigint): void {
 }
 
 /** The minimum safe timestamp of a store's regions that overlap the range; 0 if there are none. */
-export function storeSafeTs(cluster: Cluster, storeId: bigint, range: SortedRange): bigint {
+export function storeSafeTs(cluster: Cluster, storeId: bigint, range: KeyRange): bigint {
   const safe = cluster.regions.on(storeId)
     .filter((region) => overlaps(region, range))
     .map((region) => safeTsOf(cluster, region, storeId));
@@ -104,11 +105,7 @@ async function waitUntilReady(cluster: Cluster, read: ReplicaRead, requestedAt: 
 
 // Without a leader there is no read index, and no leader hint to return.
 function assertLeader(region: Region): void {
-  if (region.leader !== undefined) return;
-  throw new RaftStoreError({
-    message: `peer is not leader for region ${region.id}, leader may None`,
-    notLeader: { regionId: region.id },
-  });
+  if (region.leader === undefined) throw notLeader(region);
 }
 
 /**
@@ -127,7 +124,7 @@ function resolve(cluster: Cluster, region: Region): bigint {
   return known;
 }
 
-function overlaps(region: Region, { start, end }: SortedRange): boolean {
+function overlaps(region: Region, { start, end }: KeyRange): boolean {
   const isBefore = region.end.length > 0 && compareBytes(region.end, start) <= 0;
   return !isBefore && (end.length === 0 || compareBytes(region.start, end) < 0);
 }

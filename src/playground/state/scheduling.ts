@@ -154,7 +154,8 @@ export class Scheduling {
   }
 }
 
-function refill<V>(map: Map<string, V>, entries: readonly (readonly [string, V])[]): void {
+/** Replaces the contents of a map. */
+export function refill<V>(map: Map<string, V>, entries: Iterable<readonly [string, V]>): void {
   map.clear();
   for (const [key, value] of entries) map.set(key, value);
 }

@@ -6,6 +6,7 @@
 import { utf8Encode } from "../../bytes/utf8.ts";
 import type { Cluster } from "./cluster.ts";
 import { FOREVER_SECONDS, GC_WORKER_ID, type GcBarrier, GcError, NULL_KEYSPACE } from "./gc_states.ts";
+import { unixSeconds } from "./oracle.ts";
 
 /** An update of a service safe point. A TTL that is not positive removes it. */
 export interface ServiceUpdate {
@@ -19,7 +20,7 @@ export function updateServiceSafePoint(cluster: Cluster, { id, ts, ttlSeconds }:
   if (ttlSeconds <= 0n) removeServiceSafePoint(cluster, id);
   const minimum = loadMinimum(cluster);
   if (ttlSeconds <= 0n || ts < minimum.ts) return minimum;
-  const now = nowSeconds(cluster);
+  const now = unixSeconds(cluster.environment.clock);
   const expiresAt = FOREVER_SECONDS - now <= ttlSeconds ? undefined : now + ttlSeconds;
   if (id === "") throw new GcError("service id of service safepoint cannot be empty");
   if (id === GC_WORKER_ID && expiresAt !== undefined) {
@@ -69,7 +70,7 @@ export function updateGcSafePoint(cluster: Cluster, target: bigint): bigint {
 /** Deletes the expired service safe points and returns the lowest one; among equals, the first by key. */
 function loadMinimum(cluster: Cluster): GcBarrier {
   const { barriers, txnSafePoint } = cluster.gc.of(NULL_KEYSPACE);
-  const now = nowSeconds(cluster);
+  const now = unixSeconds(cluster.environment.clock);
   for (const [name, { expiresAt = now }] of barriers) if (expiresAt < now) barriers.delete(name);
   const worker: GcBarrier = { id: GC_WORKER_ID, ts: txnSafePoint, expiresAt: undefined };
   const byKey = [...barriers, [GC_WORKER_ID, worker] as const].sort(([a], [b]) => a < b ? -1 : 1);
@@ -94,8 +95,4 @@ function locate(cluster: Cluster, id: string): { readonly path: string; readonly
 
 function gcSafePointPath({ clusterId }: Cluster): string {
   return `/pd/${clusterId}/gc/safe_point`;
-}
-
-function nowSeconds({ environment }: Cluster): bigint {
-  return BigInt(Math.floor(environment.clock.wallNow() / 1000));
 }

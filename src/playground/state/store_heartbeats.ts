@@ -5,6 +5,7 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { StoreStatsSchema } from "../../../gen/pdpb_pb.ts";
 import type { Clock } from "../../async/time/clock.ts";
 import type { FlowKind } from "./flows.ts";
+import { unixSeconds } from "./oracle.ts";
 import type { RegionMap } from "./regions.ts";
 
 /** The store state that a heartbeat reports. */
@@ -64,7 +65,7 @@ export class StoreHeartbeats {
     this.#clock = clock;
     this.#counts = counts;
     this.#regions = regions;
-    this.#startSeconds = this.#nowSeconds();
+    this.#startSeconds = unixSeconds(this.#clock);
   }
 
   /** Records the bytes that a store has read or written. */
@@ -77,7 +78,7 @@ export class StoreHeartbeats {
   /** The latest heartbeat of a store. A stopped store sends no new ones. */
   of(store: Reporter): Heartbeat["stats"] | undefined {
     const last = this.#last.get(store.id);
-    const now = this.#nowSeconds();
+    const now = unixSeconds(this.#clock);
     if (!store.isRunning || (last !== undefined && now - last.atSeconds < HEARTBEAT_SECONDS)) {
       return last?.stats;
     }
@@ -104,10 +105,6 @@ export class StoreHeartbeats {
     };
     this.#last.set(store.id, { atSeconds: now, totals, bytes, stats });
     return stats;
-  }
-
-  #nowSeconds(): bigint {
-    return BigInt(Math.floor(this.#clock.wallNow() / 1_000));
   }
 }
 

@@ -1,21 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 // The BatchCommands stream, which multiplexes requests and responses by request ID.
 
-import type { Message, MessageInitShape } from "@bufbuild/protobuf";
-import { create } from "@bufbuild/protobuf";
-import type { BatchCommandsRequest, BatchCommandsResponse } from "../../../gen/tikvpb_pb.ts";
+import { create, type Message, type MessageInitShape } from "@bufbuild/protobuf";
 import {
   BatchCommandsEmptyResponseSchema,
+  type BatchCommandsRequest,
+  type BatchCommandsResponse,
   BatchCommandsResponse_ResponseSchema,
   BatchCommandsResponseSchema,
 } from "../../../gen/tikvpb_pb.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
-import { CONNECTION_LOST, CORRUPT, deliver, NO_RESPONSE } from "../service/deliver.ts";
-import type { ResponseSink } from "../service/deliver.ts";
+import { CONNECTION_LOST, CORRUPT, deliver, NO_RESPONSE, type ResponseSink } from "../service/deliver.ts";
 import type { ReplyStream, RequestSink } from "../service/table.ts";
 import { healthFeedback } from "./admin.ts";
-import type { StoreCommand, StoreScope } from "./command.ts";
-import { isForOtherCluster } from "./command.ts";
+import { isForOtherCluster, type StoreCommand, type StoreScope } from "./command.ts";
 import { isUndecodable, lacksCommand } from "./release.ts";
 
 /** The store that serves a stream. */

@@ -2,9 +2,9 @@
 
 import type { DescMessage, DescMethodUnary, Message, MessageShape } from "@bufbuild/protobuf";
 import type { Context } from "../../../gen/kvrpcpb_pb.ts";
-import type { Cluster } from "../state/cluster.ts";
-import { StorageError } from "../state/api_version.ts";
 import { RaftStoreError } from "../errors.ts";
+import { StorageError } from "../state/api_version.ts";
+import type { Cluster } from "../state/cluster.ts";
 
 /** The store on which a command runs. */
 export interface StoreScope {

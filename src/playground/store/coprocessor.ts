@@ -9,13 +9,13 @@ import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { startsWith } from "../../bytes/compare.ts";
 import { concatBytes, EMPTY } from "../../bytes/concat.ts";
 import { crc64 } from "../../bytes/crc64.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
 import { Reader } from "../../bytes/reader.ts";
 import { Writer } from "../../bytes/writer.ts";
+import { RaftStoreError } from "../errors.ts";
 import { MvccError } from "../mvcc/mvcc_error.ts";
 import { scanKeys } from "../mvcc/read.ts";
-import { RaftStoreError } from "../errors.ts";
-import type { SortedRange } from "../sorted_map.ts";
 import { readPoolCommand, type StoreCommand, type StoreScope } from "./command.ts";
 import { openForRead, viewOf } from "./txn_access.ts";
 import { scanRange } from "./txn_read.ts";
@@ -41,7 +41,7 @@ function checksum(
   context: Context | undefined,
   { rule, ranges, startTs }: {
     readonly rule: Rule;
-    readonly ranges: readonly SortedRange[];
+    readonly ranges: readonly KeyRange[];
     readonly startTs: bigint;
   },
 ): Response {
@@ -63,7 +63,7 @@ function checksum(
       const range = scanRange(region, encodeBytes(start), encodeBytes(end));
       const all = { range, limit: Infinity, isReverse: false, keysOnly: false, sampleStep: 0 };
       for (const item of scanKeys(scope.cluster.mvcc.cfs, all, viewOf(context, startTs))) {
-        if (item.kind === "fault") throw new MvccError(item.fault);
+        if (item.kind === "error") throw new MvccError(item.error);
         if (!startsWith(item.key, newPrefix)) {
           return create(ResponseSchema, { otherError: `Wrong prefix expect: [${newPrefix.join(", ")}]` });
         }

@@ -1,17 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { type Message, toBinary } from "@bufbuild/protobuf";
-import { isPromise } from "../../async/runtime.ts";
 import { Tikv } from "../../../gen/tikvpb_pb.ts";
+import { isPromise } from "../../async/runtime.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { Service } from "../../rpc/server.ts";
-import type { Cluster, StoreState } from "../state/cluster.ts";
+import { Hang, Panic, type StoreCrash } from "../errors.ts";
 import type { FaultTarget } from "../faults.ts";
 import { addCdcService } from "../feed/endpoint.ts";
-import { addHealth } from "../service/health.ts";
 import { CONNECTION_LOST, deliver, unarySink } from "../service/deliver.ts";
-import { Hang, Panic, type StoreCrash } from "../errors.ts";
+import { errorResponse, stringErrorResponse } from "../service/error_response.ts";
+import { addHealth } from "../service/health.ts";
 import { GrpcStatusError, ServiceTable } from "../service/table.ts";
+import type { Cluster, StoreState } from "../state/cluster.ts";
 import { ADMIN_COMMANDS } from "./admin.ts";
 import { type BatchHost, serveBatch } from "./batch.ts";
 import {
@@ -26,12 +27,11 @@ import { COPROCESSOR } from "./coprocessor.ts";
 import { RAW_READS } from "./raw_read.ts";
 import { RAW_WRITES } from "./raw_write.ts";
 import { asReadByRelease, isUndecodable, lacksCommand } from "./release.ts";
-import { errorResponse, stringErrorResponse } from "../service/error_response.ts";
+import { isTiFlash, tiflashService } from "./tiflash.ts";
 import { TXN_LOCKS } from "./txn_lock.ts";
 import { TXN_RANGES } from "./txn_range.ts";
 import { TXN_READS } from "./txn_read.ts";
 import { TXN_WRITES } from "./txn_write.ts";
-import { isTiFlash, tiflashService } from "./tiflash.ts";
 
 const COMMANDS: readonly StoreCommand[] = [
   ...RAW_READS,

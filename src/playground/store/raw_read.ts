@@ -17,9 +17,9 @@ import {
 import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
-import type { ApiRules, RequestRange } from "../state/api_version.ts";
-import { StorageError } from "../state/api_version.ts";
 import { Panic } from "../errors.ts";
+import { abortOf } from "../service/error_response.ts";
+import { type ApiRules, type RequestRange, StorageError } from "../state/api_version.ts";
 import type { RawPair } from "../state/raw_engine.ts";
 import {
   checkKeyInRegion,
@@ -27,11 +27,8 @@ import {
   checkRegion,
   checkSeekInRegion,
 } from "../state/region_check.ts";
-import type { Region } from "../state/regions.ts";
-import { clampToRegion } from "../state/regions.ts";
-import type { StoreCommand, StoreScope } from "./command.ts";
-import { readPoolCommand, storeCommand } from "./command.ts";
-import { abortOf } from "../service/error_response.ts";
+import { clampToRegion, type Region } from "../state/regions.ts";
+import { readPoolCommand, type StoreCommand, storeCommand, type StoreScope } from "./command.ts";
 
 export const RAW_READS: readonly StoreCommand[] = [
   readPoolCommand(Tikv.method.rawGet, "RawGet", (scope, { context, cf, key }) => {

@@ -14,14 +14,14 @@ import {
 } from "../../../gen/kvrpcpb_pb.ts";
 import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
+import { Panic, RaftStoreError } from "../errors.ts";
 import { StorageError } from "../state/api_version.ts";
 import type { Cluster } from "../state/cluster.ts";
-import { Panic, RaftStoreError } from "../errors.ts";
 import type { ColumnFamily } from "../state/raw_engine.ts";
 import { checkEntrySize, checkKeyInRegion, checkRangeInRegion, checkRegion } from "../state/region_check.ts";
 import type { Region } from "../state/regions.ts";
-import { checkRawReadInRegion } from "./raw_read.ts";
 import { checkKeySizes, type StoreCommand, storeCommand, type StoreScope } from "./command.ts";
+import { checkRawReadInRegion } from "./raw_read.ts";
 
 export const RAW_WRITES: readonly StoreCommand[] = [
   storeCommand(Tikv.method.rawPut, "RawPut", (scope, { context, cf, key, value, ttl, forCas }) => {

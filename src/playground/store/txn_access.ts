@@ -8,26 +8,26 @@ import type {
   MessageInitShape,
   MessageShape,
 } from "@bufbuild/protobuf";
-import { isPromise } from "../../async/runtime.ts";
 import {
   type Context,
   type ExecDetailsV2Schema,
   IsolationLevel,
   RequestOrigin,
 } from "../../../gen/kvrpcpb_pb.ts";
+import { isPromise } from "../../async/runtime.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
-import { StorageError } from "../state/api_version.ts";
+import { Panic, RaftStoreError } from "../errors.ts";
 import type { Isolation, ReadView } from "../mvcc/lock_check.ts";
-import { extractKeyError, type KeyErrorInit, MvccError } from "../mvcc/mvcc_error.ts";
 import type { MaxTsUpdate } from "../mvcc/max_timestamp.ts";
+import { extractKeyError, type KeyErrorInit, MvccError } from "../mvcc/mvcc_error.ts";
 import type { MvccTxn } from "../mvcc/mvcc_txn.ts";
 import { MAX_TS } from "../mvcc/records.ts";
-import { Panic, RaftStoreError } from "../errors.ts";
+import { build } from "../service/error_response.ts";
+import { StorageError } from "../state/api_version.ts";
 import { checkEntrySize, checkReadInRegion, checkRegion } from "../state/region_check.ts";
 import { peerOn, type Region } from "../state/regions.ts";
 import { safeTsOf, waitForReadIndex } from "../state/replicas.ts";
 import { contextOf, type StoreCommand, storeCommand, type StoreScope } from "./command.ts";
-import { build } from "../service/error_response.ts";
 
 /** The store and region of a command that has passed the region checks. */
 export interface RegionScope extends StoreScope {

@@ -22,6 +22,7 @@ import {
 import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
+import { Panic, RaftStoreError } from "../errors.ts";
 import { lockInfoOf } from "../mvcc/lock_info.ts";
 import { type ResumeOutcome, WAIT_FOR_LOCK_TIMEOUT_MS } from "../mvcc/lock_manager.ts";
 import { extractKeyError, type LockInfoInit, MvccError } from "../mvcc/mvcc_error.ts";
@@ -34,7 +35,6 @@ import {
   rollbackPessimisticRange,
 } from "../mvcc/pessimistic_lock.ts";
 import { checkSecondaryLocks, checkTxnStatus, heartBeat, type TxnStatus } from "../mvcc/txn_status.ts";
-import { Panic, RaftStoreError } from "../errors.ts";
 import { checkKeySizes, type StoreCommand, type StoreScope } from "./command.ts";
 import {
   applyWrites,

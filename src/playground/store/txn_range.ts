@@ -12,10 +12,10 @@ import {
 import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
-import { finishFlashback, prepareFlashback } from "../mvcc/flashback.ts";
 import { Panic, RaftStoreError } from "../errors.ts";
-import type { SortedRange } from "../sorted_map.ts";
+import { finishFlashback, prepareFlashback } from "../mvcc/flashback.ts";
 import type { Cluster } from "../state/cluster.ts";
 import { checkRangeInRegion, checkRegion } from "../state/region_check.ts";
 import { clampToRegion } from "../state/regions.ts";
@@ -93,7 +93,7 @@ export const TXN_RANGES: readonly StoreCommand[] = [
 ];
 
 /** TiKV deletes the encoded range from every column family, so on API V1 it deletes raw keys too. */
-function deleteStored({ mvcc, raw }: Cluster, range: SortedRange): void {
+function deleteStored({ mvcc, raw }: Cluster, range: KeyRange): void {
   mvcc.cfs.deleteRange(range);
   for (const family of Object.values(raw.families)) family.deleteRange(range);
 }

@@ -16,16 +16,16 @@ import {
 import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { compareBytes } from "../../bytes/compare.ts";
 import { EMPTY } from "../../bytes/concat.ts";
+import { isEmptyRange, type KeyRange } from "../../bytes/key_range.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
-import { StorageError } from "../state/api_version.ts";
-import { mvccInfoOf, rawKey } from "../mvcc/lock_info.ts";
-import { extractKeyError, MvccError } from "../mvcc/mvcc_error.ts";
-import type { MaxTsUpdate } from "../mvcc/max_timestamp.ts";
-import { readFlushed, readKey, type ScanItem, scanKeys, scanLocks } from "../mvcc/read.ts";
 import type { ColumnFamilies } from "../mvcc/column_families.ts";
+import { mvccInfoOf, rawKey } from "../mvcc/lock_info.ts";
+import type { MaxTsUpdate } from "../mvcc/max_timestamp.ts";
+import { extractKeyError, MvccError } from "../mvcc/mvcc_error.ts";
+import { readFlushed, readKey, type ScanItem, scanKeys, scanLocks } from "../mvcc/read.ts";
+import { StorageError } from "../state/api_version.ts";
 import { checkSeekInRegion } from "../state/region_check.ts";
-import { clampToRegion, type Region } from "../state/regions.ts";
-import type { SortedRange } from "../sorted_map.ts";
+import { clampToRegion, type Region, sortedUnique } from "../state/regions.ts";
 import type { StoreCommand, StoreScope } from "./command.ts";
 import {
   checkTxnKeys,
@@ -115,7 +115,7 @@ export const TXN_READS: readonly StoreCommand[] = [
   readCommand(Tikv.method.kvBufferBatchGet, "BufferBatchGet", {
     tsOf: ({ version }) => version,
     run: (scope, { context, keys, version }) => {
-      const encoded = uniqueSorted(keys.map((key) => encodeBytes(key)));
+      const encoded = sortedUnique(keys.map((key) => encodeBytes(key)));
       checkTxnKeys(scope, "buffer_batch_get", context, encoded);
       const { region } = openForRead(scope, context, readAt(version, "buffer_batch_get"));
       const pairs = encoded.flatMap((key): PairInit[] => {
@@ -168,7 +168,7 @@ export function scanRange(
   region: Region,
   lower: Uint8Array | undefined,
   upper: Uint8Array | undefined,
-): SortedRange {
+): KeyRange {
   const isBefore = lower !== undefined && compareBytes(lower, region.start) < 0;
   const isAfter = upper !== undefined && region.end.length > 0 && compareBytes(upper, region.end) > 0;
   if (isBefore || isAfter) {
@@ -183,12 +183,8 @@ export function scanRange(
   return { start: lower ?? region.start, end: upper ?? region.end };
 }
 
-function isEmptyRange({ start, end }: SortedRange): boolean {
-  return end.length > 0 && compareBytes(start, end) >= 0;
-}
-
 function pairOf(item: ScanItem): PairInit {
-  return item.kind === "pair" ? { key: item.key, value: item.value } : { error: extractKeyError(item.fault) };
+  return item.kind === "pair" ? { key: item.key, value: item.value } : { error: extractKeyError(item.error) };
 }
 
 function pairError(error: unknown): NonNullable<PairInit["error"]> {
@@ -203,11 +199,6 @@ function keyByStartTs(cfs: ColumnFamilies, region: Region, startTs: bigint): Uin
     if (cfs.versions(key).some(({ write }) => write.startTs === startTs)) return key;
   }
   return undefined;
-}
-
-function uniqueSorted(keys: readonly Uint8Array[]): Uint8Array[] {
-  const sorted = [...keys].sort(compareBytes);
-  return sorted.filter((key, index) => index === 0 || compareBytes(key, sorted[index - 1] ?? EMPTY) !== 0);
 }
 
 /** The execution details of a read. With a manual clock the durations are zero. */

@@ -20,6 +20,7 @@ import {
 import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { copyBytes } from "../../bytes/concat.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
+import { Panic } from "../errors.ts";
 import { commitKeys, resolveKeys, resolveRange, rollbackKeys } from "../mvcc/commit.ts";
 import { extractKeyError, MvccError } from "../mvcc/mvcc_error.ts";
 import { flush, prewrite } from "../mvcc/prewrite.ts";
@@ -34,7 +35,6 @@ import type {
 } from "../mvcc/prewrite_key.ts";
 import { nextTs } from "../mvcc/records.ts";
 import { cleanup } from "../mvcc/rollback.ts";
-import { Panic } from "../errors.ts";
 import { checkKeySizes, type StoreCommand, type StoreScope } from "./command.ts";
 import {
   applyWrites,

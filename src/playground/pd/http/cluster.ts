@@ -2,14 +2,14 @@
 // PD's HTTP API for members, stores, configuration, keyspaces, GC safe points and the minimum resolved
 // timestamp.
 
-import { ALL_KEYS } from "../../../bytes/key_range.ts";
 import { KeyspaceState } from "../../../../gen/keyspacepb_pb.ts";
-import { GC_WORKER_ID, NULL_KEYSPACE } from "../../state/gc_states.ts";
+import { ALL_KEYS } from "../../../bytes/key_range.ts";
 import type { Cluster, MemberState, StoreState } from "../../state/cluster.ts";
+import { GC_WORKER_ID, NULL_KEYSPACE } from "../../state/gc_states.ts";
 import { DEFAULT_KEYSPACE, type Keyspace } from "../../state/keyspaces.ts";
 import { storeSafeTs } from "../../state/replicas.ts";
-import { type ApiRoutes, PdApiError } from "./router.ts";
 import { numberOf } from "./regions.ts";
+import { type ApiRoutes, PdApiError } from "./router.ts";
 
 export const CLUSTER_ROUTES: ApiRoutes = {
   "GET /pd/api/v1/members": (_, cluster) => ({

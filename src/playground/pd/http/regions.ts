@@ -5,8 +5,7 @@ import { compareBytes } from "../../../bytes/compare.ts";
 import { hex, parseHex } from "../../../bytes/hex.ts";
 import type { Cluster } from "../../state/cluster.ts";
 import { type Flow, FLOW_MS, type FlowKind } from "../../state/flows.ts";
-import { indexOfKey, peerOn, regionsIn } from "../../state/regions.ts";
-import type { Peer, Region } from "../../state/regions.ts";
+import { indexOfKey, type Peer, peerOn, type Region, regionsIn } from "../../state/regions.ts";
 import { type ApiRoutes, PdApiError } from "./router.ts";
 
 export const REGION_ROUTES: ApiRoutes = {

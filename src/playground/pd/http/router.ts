@@ -1,10 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The router of PD's HTTP API, with leader redirection, call counting and fault injection.
 
-import type { Message } from "@bufbuild/protobuf";
-import { create } from "@bufbuild/protobuf";
-import type { Any } from "@bufbuild/protobuf/wkt";
-import { AnySchema } from "@bufbuild/protobuf/wkt";
+import { create, type Message } from "@bufbuild/protobuf";
+import { type Any, AnySchema } from "@bufbuild/protobuf/wkt";
 import { formatBigJson, parseBigJson } from "../../../bytes/big_json.ts";
 import { EMPTY } from "../../../bytes/concat.ts";
 import { parseHex } from "../../../bytes/hex.ts";

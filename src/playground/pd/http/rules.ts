@@ -2,12 +2,18 @@
 // PD's HTTP API for placement rules, rule groups and region labels.
 
 import { compareBytes } from "../../../bytes/compare.ts";
-import { compareEnds } from "../../../bytes/key_range.ts";
 import { parseHex } from "../../../bytes/hex.ts";
+import { compareEnds } from "../../../bytes/key_range.ts";
 import { decodeBytes } from "../../../bytes/memcomparable.ts";
-import type { LabelRule, PlacementRule, RuleGroup, Scheduling } from "../../state/scheduling.ts";
-import { type ApiRoutes, PdApiError, PlainText } from "./router.ts";
+import {
+  type LabelRule,
+  type PlacementRule,
+  refill,
+  type RuleGroup,
+  type Scheduling,
+} from "../../state/scheduling.ts";
 import { regionOfId } from "./regions.ts";
+import { type ApiRoutes, PdApiError, PlainText } from "./router.ts";
 
 interface Bundle {
   readonly group_id: string;
@@ -165,15 +171,10 @@ function commit(scheduling: Scheduling, change: () => void): void {
     start_key === "" && end_key === "" && role !== "learner"
   );
   if (isCovered || coversAll(scheduling)) return;
-  restore(scheduling.rules, before.rules);
-  restore(scheduling.groups, before.groups);
+  refill(scheduling.rules, before.rules);
+  refill(scheduling.groups, before.groups);
   const reason = 'no rule for range {"", ""}';
   throw new PdApiError(500, `[PD:placement:ErrBuildRuleList]build rule list failed, ${reason}`);
-}
-
-function restore<K, V>(map: Map<K, V>, before: ReadonlyMap<K, V>): void {
-  map.clear();
-  for (const [key, value] of before) map.set(key, value);
 }
 
 /** Whether the voter rules cover the whole key space. */

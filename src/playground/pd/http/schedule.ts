@@ -3,10 +3,9 @@
 
 import { hex, parseHex } from "../../../bytes/hex.ts";
 import type { Cluster } from "../../state/cluster.ts";
-import type { Region } from "../../state/regions.ts";
-import { peerOn } from "../../state/regions.ts";
-import { type ApiRoutes, PdApiError } from "./router.ts";
+import { peerOn, type Region } from "../../state/regions.ts";
 import { isBefore, numberOf, regionOfId } from "./regions.ts";
+import { type ApiRoutes, PdApiError } from "./router.ts";
 
 type Input = Readonly<Record<string, unknown>>;
 
