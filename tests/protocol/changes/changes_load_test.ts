@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What change feeds cost and what they report, in virtual time.
+// Traffic, memory use and stall warnings of change feeds, in virtual time.
 
 import assert from "node:assert/strict";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
@@ -26,7 +26,6 @@ interface Scene {
   /** Messages to PD; requests sent and bytes received on change feed streams. */
   readonly traffic: { pd: number; requests: number; bytes: number };
   put(key: string, value: string): Promise<void>;
-  /** Lets virtual time pass. */
   pass(ms: number): Promise<void>;
 }
 
@@ -67,7 +66,7 @@ async function withScene<T>(options: PlaygroundOptions, work: (scene: Scene) => 
   }
 }
 
-/** Commits transactions of 2 KB, in an order that is not that of their keys. */
+/** Commits `count` transactions of 2 KB each, out of key order. */
 async function writeBacklog({ put }: Scene, count: number): Promise<string[]> {
   const written: string[] = [];
   for (let i = 0; i < count; i++) {
@@ -86,7 +85,7 @@ test("watchers share one barrier, one subscription per region, and their PD requ
         keys.map((key) => started(client.watch([key], { value: codec.utf8 }))),
       );
       await pass(2_000);
-      // A watcher that starts alone has a backfill of its own; afterwards they move together.
+      // Count only steady-state requests: each watcher starts with a separate backfill.
       traffic.requests = 0;
       await cluster.split("k5");
       await pass(2_000);
@@ -104,7 +103,7 @@ test("watchers share one barrier, one subscription per region, and their PD requ
   assert.ok(many.pd <= few.pd * 1.2 && many.requests <= few.requests * 1.2, JSON.stringify({ few, many }));
 });
 
-test("watchers that start together read 128 at a time", async () => {
+test("at most 128 watchers run their initial read concurrently", async () => {
   await withScene({}, async ({ cluster, client, pass }) => {
     cluster.faults.add({ method: "KvBatchGet" }, fault.delay(1_000));
     let count = 0;
@@ -119,7 +118,7 @@ test("watchers that start together read 128 at a time", async () => {
   });
 });
 
-test("readers of one key do not share its bytes", async () => {
+test("watchers of the same key receive separate copies of its value", async () => {
   await withScene({}, async ({ client, put }) => {
     const watches = [await started(client.watch(["a"])), await started(client.watch({ prefix: "a" }))];
     await put("a", "1");
@@ -131,7 +130,7 @@ test("readers of one key do not share its bytes", async () => {
   });
 });
 
-test("a backlog of 100 buffers is fetched once with a spill directory, which stays empty", async () => {
+test("with a spill directory, a backlog of 100 times the buffer size is fetched once and leaves no files", async () => {
   const spillDirectory = mkdtempSync(join(tmpdir(), "spill-"));
   await withScene({ splitKeys: ["a3", "a6"] }, async (scene) => {
     const { client, traffic, warnings } = scene;
@@ -150,7 +149,7 @@ test("a backlog of 100 buffers is fetched once with a spill directory, which sta
   }).finally(() => rmSync(spillDirectory, { recursive: true }));
 });
 
-test("a transaction above the buffer arrives whole, or in parts for a reader that asks for them", async () => {
+test("a transaction larger than the buffer is delivered whole, or in chunks with splitsTransactions", async () => {
   await withScene({ splitKeys: ["a3", "a6"] }, async ({ client }) => {
     const { ts: since } = await client.snapshot();
     await client.transaction((txn) => {
@@ -210,7 +209,7 @@ test("an unusable spill directory fails the feed and leaves no barrier", async (
   });
 });
 
-test("a backlog above the buffer is reported without a spill directory", async () => {
+test("a backlog larger than the buffer emits a warning if there is no spill directory", async () => {
   await withScene({}, async (scene) => {
     const { client, warnings } = scene;
     const { ts: since } = await client.snapshot();
@@ -284,7 +283,7 @@ for (const [cause, stall] of STALLS) {
   });
 }
 
-test("a stale lock is cleared although another program stays subscribed", async () => {
+test("a stale lock is cleared although another subscriber stays registered", async () => {
   await withScene({}, async ({ cluster, client, warnings }) => {
     openFeed(cluster).register("s");
     const feed = await started(client.changes({ prefix: "s" }));

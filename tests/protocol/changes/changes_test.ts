@@ -15,7 +15,7 @@ import { utf8Decode } from "../../../src/bytes/utf8.ts";
 import { fault, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
-// The client loads these when a feed is asked for. That takes real time, in which no virtual time may pass.
+// Preloaded, because a dynamic import takes real time, during which virtual time must not pass.
 import "../../../src/changes/feed_streams.ts";
 import "../../../src/changes/reader.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
@@ -51,7 +51,7 @@ function told({ changes }: ChangeEvent): string {
   return changes.map(({ key, value, oldValue }) => `${text(key)}:${text(oldValue)}>${text(value)}`).join(" ");
 }
 
-/** Reads transactions until there are as many. */
+/** Reads `count` transaction events. */
 async function take(changes: AsyncIterable<ChangeEvent>, count: number): Promise<ChangeEvent[]> {
   const events: ChangeEvent[] = [];
   for await (const event of changes) {
@@ -72,7 +72,7 @@ function write(txn: Transaction, pairs: Readonly<Record<string, string | undefin
   }
 }
 
-test("changes() gives whole transactions in the order of their commits, with old and new values", async () => {
+test("changes() yields whole transactions in commit order, with old and new values", async () => {
   await withScene(async ({ client }) => {
     const { ts } = await client.snapshot();
     await put(client, { a: "1", z: "1" });
@@ -84,7 +84,7 @@ test("changes() gives whole transactions in the order of their commits, with old
   }, { splitKeys: ["b", "m"] });
 });
 
-test("changes() begins now unless it is told otherwise, and a moment has all that was told before", async () => {
+test("changes() starts at the current timestamp by default, and a snapshot at a resolved ts includes all earlier events", async () => {
   await withScene(async ({ client, sleep }) => {
     await put(client, { a: "before" });
     const iterator = client.changes({ prefix: "a" })[Symbol.asyncIterator]();
@@ -101,7 +101,7 @@ test("changes() begins now unless it is told otherwise, and a moment has all tha
   });
 });
 
-test("a cursor goes on behind its event, and only in its own feed", async () => {
+test("a cursor resumes after its event, and is rejected for another range", async () => {
   await withScene(async ({ client }) => {
     const { ts } = await client.snapshot();
     for (const value of ["1", "2", "3"]) await put(client, { a: value });
@@ -117,7 +117,7 @@ test("a cursor goes on behind its event, and only in its own feed", async () => 
   });
 });
 
-test("a start that garbage collection has passed is an error, and history is held while somebody reads", async () => {
+test("a start before the GC safe point is rejected, and an open feed blocks GC", async () => {
   await withScene(async ({ client, sleep }) => {
     const { ts } = await client.snapshot();
     await put(client, { a: "1" });
@@ -137,7 +137,7 @@ test("a start that garbage collection has passed is an error, and history is hel
   });
 });
 
-test("history that was collected while nobody could hold it is an error, and never a gap", async () => {
+test("a feed fails instead of skipping changes if GC ran after its barrier expired", async () => {
   await withScene(async ({ cluster, client, sleep }) => {
     const iterator = client.changes({ prefix: "a" }, { historyTtlMs: 10_000 })[Symbol.asyncIterator]();
     await iterator.next();
@@ -161,7 +161,7 @@ test("history that was collected while nobody could hold it is an error, and nev
   });
 });
 
-test("a reader whose history was lost hears so in its own words", async () => {
+test("a feed whose barrier expired fails with a message that names garbage collection", async () => {
   await withScene(async ({ cluster, client, sleep }) => {
     const iterator = client.changes({ prefix: "a" }, { historyTtlMs: 10_000 })[Symbol.asyncIterator]();
     await iterator.next();
@@ -179,7 +179,7 @@ test("a reader whose history was lost hears so in its own words", async () => {
   });
 });
 
-test("locks of a dead client do not hold changes back for ever", async () => {
+test("a feed resolves the locks of a crashed client", async () => {
   await withScene(async ({ cluster, client }) => {
     const { ts } = await client.snapshot();
     await leaveLock(cluster, ["a", "m"]);
@@ -188,7 +188,7 @@ test("locks of a dead client do not hold changes back for ever", async () => {
   });
 });
 
-test("a region that falls silent is asked again", async () => {
+test("a region that stops sending resolved timestamps is resubscribed", async () => {
   await withScene(async ({ cluster, client, sleep }) => {
     const iterator = client.changes({ end: "p" })[Symbol.asyncIterator]();
     await iterator.next();
@@ -203,7 +203,7 @@ test("a region that falls silent is asked again", async () => {
   }, { splitKeys: ["m"] });
 });
 
-test("a region that was refused often, and then falls silent, is asked again as soon", async () => {
+test("a region that stalls after many ServerIsBusy errors is still resubscribed", async () => {
   await withScene(async ({ cluster, client, sleep }) => {
     const changes = client.changes({ end: "p" });
     const first = changes[Symbol.asyncIterator]();
@@ -218,7 +218,7 @@ test("a region that was refused often, and then falls silent, is asked again as 
   }, { splitKeys: ["m"] });
 });
 
-test("a flashback is told as what it is: a transaction that changes much", async () => {
+test("a flashback is delivered as one transaction", async () => {
   await withScene(async ({ client }) => {
     await put(client, { a: "1", n: "1" });
     const { ts } = await client.snapshot();
@@ -243,7 +243,7 @@ test("a flashback is told as what it is: a transaction that changes much", async
   }, { splitKeys: ["m"] });
 });
 
-test("of what a pipelined transaction writes twice, the last value is told, also when a scan is late", async () => {
+test("a key that a pipelined transaction writes twice has its last value, even if the incremental scan is slow", async () => {
   await withScene(async ({ cluster, client, sleep }) => {
     const { ts } = await client.snapshot();
     let events: Promise<ChangeEvent[]> | undefined;
@@ -252,7 +252,7 @@ test("of what a pipelined transaction writes twice, the last value is told, also
       await sleep(100);
       cluster.setFeedFaults({ scanMs: 4_000 });
       const reading = take(client.changes({ prefix: "a" }, { since: ts }), 1);
-      await sleep(500); // the store has looked at the lock, and tells of it in half a second
+      await sleep(500); // The store has scanned the lock and sends it in 500 ms.
       txn.put("a", "second");
       await sleep(5_000);
       events = reading;
@@ -261,7 +261,7 @@ test("of what a pipelined transaction writes twice, the last value is told, also
   });
 });
 
-test("raw data of API version 2 is followed as well, by its rules", async () => {
+test("changes() follows raw data on API V2 and rejects a raw-only API V1 client", async () => {
   await withScene(async ({ cluster, client, sleep }) => {
     const ts = await client.pd.timestamp();
     await client.raw.batchPut([["a/1", "1"], ["a/2", "1"], ["b", "1"]]);
@@ -295,7 +295,7 @@ test("raw data of API version 2 is followed as well, by its rules", async () => 
   );
 });
 
-test("raw changes have all that is written after the beginning", async () => {
+test("a raw feed includes a write made right after its start timestamp", async () => {
   await withScene(
     async ({ client }) => {
       const since = await client.pd.timestamp();
@@ -313,7 +313,7 @@ test("raw changes have all that is written after the beginning", async () => {
   );
 });
 
-test("own writes can be left out", async () => {
+test("exceptSource filters out transactions with that txnSource", async () => {
   await withScene(async ({ client }) => {
     const { ts } = await client.snapshot();
     await client.transaction((txn) => write(txn, { a: "own" }), { txnSource: 17n });
@@ -326,7 +326,7 @@ test("own writes can be left out", async () => {
   });
 });
 
-test("views have codecs, and keys without the prefix", async () => {
+test("sub() on a feed applies codecs and strips the key prefix", async () => {
   await withScene(async ({ client }) => {
     const { ts } = await client.snapshot();
     const counts = { key: codec.utf8, value: codec.uint64 };
@@ -339,7 +339,7 @@ test("views have codecs, and keys without the prefix", async () => {
   }, { apiVersion: 2, keyspaces: ["other"] });
 });
 
-test("what stores would tell wrong, or not survive, is refused with the reason", async () => {
+test("changes() rejects unsafe ranges, mixed data, invalid options and stores without CDC", async () => {
   await withScene(async ({ client }) => {
     await assert.rejects(take(client.changes(), 1), hasKind("unsupported"));
     await assert.rejects(take(client.changes({ prefix: "row/" }), 1), hasKind("unsupported"));
@@ -359,7 +359,7 @@ test("what stores would tell wrong, or not survive, is refused with the reason",
   });
 });
 
-test("no feed is asked for where the stores have another API version", async () => {
+test("EventFeedV2 is not called if the stores use another API version", async () => {
   for (const apiVersion of [1, 2] as const) {
     const cluster = await Playground.start({ apiVersion, dataMode: "txn" });
     const client = await connect(cluster, {
@@ -373,7 +373,7 @@ test("no feed is asked for where the stores have another API version", async () 
   }
 });
 
-test("a signal and the end of the client end the reading", async () => {
+test("an abort signal or client.close() ends a feed", async () => {
   await withScene(async ({ cluster, client, sleep }) => {
     const controller = new AbortController();
     const reason = new Error("enough");
@@ -392,7 +392,7 @@ test("a signal and the end of the client end the reading", async () => {
   });
 });
 
-test("a reader that is stopped while it begins fails with the reason, and holds no history", async () => {
+test("a feed aborted during startup rejects with the signal's reason and leaves no barrier", async () => {
   await withScene(async ({ cluster, client, sleep }) => {
     cluster.faults.add({ method: "SetGCBarrier" }, fault.delay(200));
     const reason = new Error("enough");
@@ -411,7 +411,7 @@ test("a reader that is stopped while it begins fails with the reason, and holds 
   });
 });
 
-test("a reader that leaves while it begins does not wait for PD either", async () => {
+test("return() during startup does not wait for SetGCBarrier", async () => {
   await withScene(async ({ cluster, client, sleep }) => {
     cluster.faults.add({ method: "SetGCBarrier" }, fault.delay(900));
     const ended: unknown[] = [];
@@ -428,7 +428,7 @@ test("a reader that leaves while it begins does not wait for PD either", async (
   });
 });
 
-test("a watch that is left while it reads what is there reads no further", async () => {
+test("return() on a watch cancels its initial read", async () => {
   await withScene(async ({ cluster, client, sleep }) => {
     await put(client, { a: "1" });
     cluster.faults.add({ method: ["KvScan", "KvBatchGet", "KvGet"] }, fault.delay(900));
@@ -444,7 +444,7 @@ test("a watch that is left while it reads what is there reads no further", async
   });
 });
 
-test("whoever stops reading does not wait for PD to hear of it", async () => {
+test("abort and return() do not block on an unresponsive PD", async () => {
   await withScene(async ({ cluster, client, sleep }) => {
     const controller = new AbortController();
     const changes = client.changes({ prefix: "a" }, { signal: controller.signal, historyTtlMs: 10_000 });
@@ -454,7 +454,7 @@ test("whoever stops reading does not wait for PD to hear of it", async () => {
     const left = other.changes({ prefix: "b" })[Symbol.asyncIterator]();
     await Promise.all([iterator.next(), left.next()]);
     const isAway = cluster.faults.add({ method: ["SetGCBarrier", "DeleteGCBarrier"] }, fault.delay(60_000));
-    for (let i = 0; i < 4; i++) await iterator.next(); // PD is told how far it is, and does not answer
+    for (let i = 0; i < 4; i++) await iterator.next(); // The barrier update to PD now hangs.
     const ended: string[] = [];
     const reading = assert.rejects(async () => {
       for (;;) await iterator.next();
@@ -470,7 +470,7 @@ test("whoever stops reading does not wait for PD to hear of it", async () => {
   });
 });
 
-test("what does not fit into memory is read again, and nothing is lost", async () => {
+test("changes that exceed maxBufferedBytes are fetched again without loss", async () => {
   await withScene(async ({ client }) => {
     const { ts } = await client.snapshot();
     for (let i = 0; i < 40; i++) {
@@ -482,13 +482,13 @@ test("what does not fit into memory is read again, and nothing is lost", async (
   }, { splitKeys: ["b"] });
 });
 
-test("a region that is looked for while memory is short loses nothing", async () => {
+test("no change is lost if the buffer overflows during a region lookup", async () => {
   await withScene(async ({ cluster, client, sleep }) => {
     const iterator = client.changes({ end: "p" }, { maxBufferedBytes: 4_000 })[Symbol.asyncIterator]();
     await iterator.next();
     const storeId = cluster.regionOf("n").leader?.storeId ?? 0n;
     for (let i = 0; i < 2; i++) await put(client, { a: `${i}${"x".repeat(500)}` });
-    await sleep(1_100); // they wait for the reader
+    await sleep(1_100); // Both changes are now buffered.
     const slow = cluster.faults.add({ method: ["GetRegion", "BatchScanRegions"] }, fault.delay(600));
     cluster.disconnectStore(storeId);
     await sleep(300);
@@ -510,7 +510,7 @@ test("a region that is looked for while memory is short loses nothing", async ()
   }, { splitKeys: ["m"] });
 });
 
-test("a region that waits for the scan of another is not forgotten when memory runs short", async () => {
+test("a region queued behind another region's scan is resubscribed after a buffer overflow", async () => {
   await withScene(async ({ cluster, client, sleep }) => {
     await cluster.moveLeader("a", 1n);
     await cluster.moveLeader("n", 2n);
@@ -522,7 +522,7 @@ test("a region that waits for the scan of another is not forgotten when memory r
     );
     cluster.disconnectStore(2n);
     for (let i = 0; i < 2; i++) await put(client, { a: `${i}${"x".repeat(700)}` });
-    await sleep(1_500); // these are there, and wait for the other region
+    await sleep(1_500); // Both changes are buffered until the other region's resolved ts advances.
     cluster.setFeedFaults({ scanMs: 6_000 });
     cluster.disconnectStore(1n);
     for (let i = 2; i < 5; i++) await put(client, { a: `${i}${"x".repeat(700)}` });
@@ -540,7 +540,7 @@ test("a region that waits for the scan of another is not forgotten when memory r
   }, { splitKeys: ["m"] });
 });
 
-test("watch() gives the latest state of some keys, now and after each change", async () => {
+test("watch() yields the current state of its keys, then the state after each change", async () => {
   await withScene(async ({ client }) => {
     await put(client, { a: "1", b: "1", c: "1" });
     const seen: string[] = [];

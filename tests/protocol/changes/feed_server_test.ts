@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The change feed that stores of the embedded cluster serve, as TiKV's do (`components/cdc`).
+// The emulator's CDC service, modeled on TiKV's `components/cdc`.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -45,7 +45,7 @@ async function put({ clock, client }: Scene, pairs: Readonly<Record<string, stri
   }));
 }
 
-test("a feed begins with what was committed after its start, the newest first, and goes on live", async () => {
+test("a feed starts with an incremental scan, newest version first, then streams live changes", async () => {
   await withScene(async (scene) => {
     const { clock, cluster } = scene;
     await put(scene, { a: "1" });
@@ -70,7 +70,7 @@ test("a feed begins with what was committed after its start, the newest first, a
   });
 });
 
-test("a lock is told with its values, its commit without, and holds the resolved timestamp back", async () => {
+test("a PREWRITE row has the old and new values, and its COMMIT row has no old value", async () => {
   await withScene(async (scene) => {
     const { clock, cluster, client } = scene;
     await clock.run(cluster.split("m"));
@@ -89,7 +89,7 @@ test("a lock is told with its values, its commit without, and holds the resolved
   });
 });
 
-test("splits, merges and other leaders end the feed of a region, each with its error", async () => {
+test("splits and merges end a subscription with EpochNotMatch, and leader transfers with NotLeader", async () => {
   await withScene(async ({ clock, cluster }) => {
     const storeId = cluster.regionOf("a").leader?.storeId;
     const feed = openFeed(cluster, { storeId });
@@ -118,7 +118,7 @@ test("splits, merges and other leaders end the feed of a region, each with its e
   });
 });
 
-test("requests are refused that no store could serve, and a version before 4.0.8 hears of no progress", async () => {
+test("invalid registrations are rejected, and an unparsable TiCDC version gets no resolved timestamps", async () => {
   await withScene(async ({ clock, cluster }) => {
     const storeId = cluster.regionOf("a").leader?.storeId;
     const feed = openFeed(cluster, { storeId });
@@ -151,7 +151,7 @@ test("requests are refused that no store could serve, and a version before 4.0.8
   });
 });
 
-test("raw data under a feed of API version 1 ends the store", async () => {
+test("a short raw key crashes an API V1 store that has a feed on its region", async () => {
   await withScene(async ({ clock, cluster, client }) => {
     const feed = openFeed(cluster, { storeId: cluster.regionOf("a").leader?.storeId });
     feed.register("a");
@@ -163,7 +163,7 @@ test("raw data under a feed of API version 1 ends the store", async () => {
   });
 });
 
-test("feeds have the trouble that they are told to have", async () => {
+test("setFeedFaults() delays scans, freezes resolved timestamps and validates rates", async () => {
   await withScene(async (scene) => {
     const { clock, cluster } = scene;
     const feed = openFeed(cluster, { storeId: cluster.regionOf("a").leader?.storeId });

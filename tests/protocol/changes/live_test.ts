@@ -126,7 +126,7 @@ test("live: a result computed despite a failed read is discarded and retried", (
   }));
 
 for (const [name, filler] of [["few", 0], ["too many to keep", 5]] as const) {
-  test(`live: commits during a run are judged by that run's reads, when they are ${name}`, () =>
+  test(`live: commits during a run are checked against that run's read set, when they are ${name}`, () =>
     inVirtualTime({}, async ({ client, sleep }) => {
       await write(client, "pointer=a", "a=1", "b=1");
       let runs = 0;
@@ -238,7 +238,7 @@ test("live: invalid arguments are rejected at the call, and an unsupported range
     await assert.rejects(live(client, {}, () => 1)[Symbol.asyncIterator]().next(), { kind: "unsupported" });
   }));
 
-test("live: a query outlasts a flashback of its range and a long idle period", () =>
+test("live: a query survives a flashback of its range and a long idle period", () =>
   inVirtualTime({ splitKeys: ["k/m"] }, async ({ client, cluster, open, sleep }) => {
     await write(client, "a=old", "z=old");
     const { ts } = await client.snapshot();

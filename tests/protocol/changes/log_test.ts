@@ -96,7 +96,7 @@ for (const [delayMs, outcome, wanted] of [[0, "commits", ["crashed"]], [1_500, "
       const writer = await open({
         interceptors: [async (call, next) => {
           if (prewrites === undefined || !call.method.startsWith("Kv")) return await next(call);
-          // Both prewrites arrive, the second one late, and the writer never hears of them.
+          // Both prewrites are applied, the second one late, and both responses are lost.
           if (++prewrites === 2) await sleep(delayMs);
           if (prewrites <= 2) await next(call);
           return await new Promise<never>(() => {});
@@ -163,7 +163,7 @@ test("log: contended increments that retry and switch to locks appear once each,
     assert.equal(modes.size, 2);
   }));
 
-test("log: serializable transactions and those that read the past can append", () =>
+test("log: serializable transactions and transactions with an explicit startTs can append", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
     const { ts } = await client.snapshot();
     for (const options of [{ isolation: "serializable" }, { startTs: ts }] as const) {
@@ -176,7 +176,7 @@ test("log: serializable transactions and those that read the past can append", (
     assert.deepEqual(valuesOf(await log.read(client)), ["isolation", "startTs"]);
   }));
 
-test("log: a window below the commit latency fails with its own message and writes nothing", () =>
+test("log: an append fails and writes nothing if windowMs is below the commit latency", () =>
   inVirtualTime({}, async ({ client, cluster, sleep }) => {
     const hasty = defineLog({ prefix: "hasty/", value: codec.utf8, windowMs: 50 });
     cluster.faults.add({ method: "KvPrewrite" }, fault.delay(200));
@@ -213,7 +213,7 @@ test("log: a lost response to the header's write does not make the append undete
     assert.deepEqual(valuesOf(await log.read(client)), ["b"]);
   }));
 
-test("log: a position outlives GC, and a reader behind a trim fails instead of skipping", () =>
+test("log: a position survives GC, and a reader behind a trim fails instead of skipping entries", () =>
   inVirtualTime({}, async ({ client, sleep }) => {
     await client.transaction((txn) => {
       for (let i = 0; i < 600; i++) log.in(txn).append(String(i));
@@ -245,7 +245,7 @@ test("log: a follower that started on an empty log fails if a trim overtakes it"
     await failing;
   }));
 
-test("log: follow() pages, outlasts an outage, and ends on return, abort and close", () =>
+test("log: follow() paginates, survives an outage, and ends on return, abort and close", () =>
   inVirtualTime({}, async ({ client, cluster, warnings, open, sleep }) => {
     const wanted = Array.from({ length: 300 }, (_, i) => i === 0 ? "" : String(i));
     await client.transaction((txn) => wanted.forEach((value) => log.in(txn.sub("t/1/")).append(value)));

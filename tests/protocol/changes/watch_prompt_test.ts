@@ -8,14 +8,14 @@ import { openKv } from "../../../src/kv/mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { inVirtualTime } from "../../helpers/virtual_world.ts";
 
-test("watch() reports each commit at once, also behind a stuck commit in its region", () =>
+test("watch() reports each commit immediately, even while another commit in its region is stuck", () =>
   inVirtualTime({}, async ({ client, cluster, clock, sleep }) => {
     const states = client.watch({ prefix: "k/" }, { value: codec.utf8 })[Symbol.asyncIterator]();
     await states.next();
     cluster.faults.add({ method: "KvCommit", times: 1 }, fault.delay(2_500));
     const stuck = client.transaction((txn) => txn.put("other", "1"), { commit: "2pc" });
     await sleep(100);
-    // The second write repeats the value, and is a change all the same.
+    // The second write repeats the value but still counts as a change.
     for (const value of ["1", "1", "2"]) {
       const [next, startedAt] = [states.next(), clock.now()];
       await client.transaction((txn) => txn.put("k/a", value));
@@ -40,7 +40,7 @@ test("watch() shows a transaction whole when only one of its regions has reporte
     await states.return?.();
   }));
 
-test("watch() falls back to the resolved event if its prompt read fails", () =>
+test("watch() falls back to the resolved event if its early read fails", () =>
   inVirtualTime({}, async ({ open, cluster, warnings }) => {
     const client = await open({ timeoutMs: 500 });
     const states = client.watch({ prefix: "k/" })[Symbol.asyncIterator]();
@@ -65,7 +65,7 @@ test("watch() polls while its feed is stalled and delivers no rows", () =>
   }));
 
 for (const [name, count, bytes] of [["entries", 1_001, 1], ["bytes", 3, 400_000]] as const) {
-  test(`watch() of too many ${name} to read again applies resolved events instead`, () =>
+  test(`watch() applies resolved events instead of rereading a range with too many ${name}`, () =>
     inVirtualTime({}, async ({ client, cluster, warnings }) => {
       await client.transaction((txn) => {
         for (let i = 0; i < count; i++) txn.put(`k/${i}`, "x".repeat(bytes));
@@ -92,7 +92,7 @@ test("watch() under steady writes still advances its GC barrier", () =>
     await states.return?.();
   }));
 
-test("kv.watch() reports another client's write at once", () =>
+test("kv.watch() reports another client's write immediately", () =>
   inVirtualTime({}, async ({ client, clock, open, sleep }) => {
     const [kv, other] = [await openKv(client), await openKv(await open())];
     const reader = kv.watch([["a"]]).getReader();
@@ -106,7 +106,7 @@ test("kv.watch() reports another client's write at once", () =>
     await Promise.all([kv.close(), other.close()]);
   }));
 
-test("watch() outlasts a flashback whose rows arrive while a watched region still rejects reads", () =>
+test("watch() survives a flashback whose rows arrive while a watched region still rejects reads", () =>
   inVirtualTime({ splitKeys: ["k/m"] }, async ({ client, cluster, sleep }) => {
     const put = (value: string): Promise<void> =>
       client.transaction((txn) => ["k/a", "k/z"].forEach((key) => txn.put(key, value)));

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What becomes of calls that run, and of new ones, when a client is closed.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -18,7 +17,7 @@ interface Scene extends AsyncDisposable {
   readonly clock: ManualClock;
   readonly cluster: Playground;
   readonly client: Client;
-  /** What another client finds. */
+  /** Reads through a second client. */
   read(key: string): Promise<string | undefined>;
 }
 
@@ -43,7 +42,7 @@ async function scene(options: ConnectOptions = {}): Promise<Scene> {
   };
 }
 
-/** What a call came to: its value, or the kind of its error. */
+/** Returns the call's value, or the kind of its error. */
 async function endOf(work: Promise<unknown>): Promise<unknown> {
   try {
     return await work;
@@ -52,7 +51,7 @@ async function endOf(work: Promise<unknown>): Promise<unknown> {
   }
 }
 
-test("[KV-003] [REG-054] close() lets every kind of call finish that runs", async () => {
+test("[KV-003] [REG-054] close() drains in-flight calls of every kind", async () => {
   await using world = await scene();
   const { clock, cluster, client } = world;
   await clock.run(client.raw.put("seen", "1"));
@@ -77,7 +76,7 @@ test("[KV-003] [REG-054] close() lets every kind of call finish that runs", asyn
   assert.equal(await world.read("a"), "1");
 });
 
-test("close() refuses new calls at once, while others still run", async () => {
+test("close() rejects new calls immediately while it drains", async () => {
   await using world = await scene();
   const { clock, cluster, client } = world;
   const view = client.with({ timeoutMs: 1_000 });
@@ -102,7 +101,7 @@ test("close() refuses new calls at once, while others still run", async () => {
   await clock.run(Promise.all([writing, closing]));
 });
 
-test("what has begun before close() may take its next steps until nothing runs", async () => {
+test("a transaction or scan started before close() can send further requests while the client drains", async () => {
   await using world = await scene();
   const { clock, cluster, client } = world;
   await clock.run(client.raw.batchPut([["k/1", "1"], ["k/2", "2"], ["k/3", "3"]]));
@@ -125,12 +124,12 @@ test("what has begun before close() may take its next steps until nothing runs",
   assert.equal(await world.read("a"), "by hand");
 });
 
-test("close() lets a load() finish that waits for its source, and an undetermined write be looked up", async () => {
+test("close() waits for a load() with a slow source, and for resolve() of an undetermined commit", async () => {
   await using world = await scene();
   const { clock, cluster, client } = world;
   const lost = cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
   const unsure = client.transaction((txn) => txn.put("a", "1"), { commit: "1pc", timeoutMs: 500 });
-  const fate = unsure.then(() => assert.fail("it was answered"), async (error: unknown) => {
+  const fate = unsure.then(() => assert.fail("expected an undetermined commit"), async (error: unknown) => {
     lost.remove();
     if (!(error instanceof UndeterminedError)) throw error;
     return (await error.resolve?.())?.state;
@@ -147,7 +146,7 @@ test("close() lets a load() finish that waits for its source, and an undetermine
   assert.equal(found, "committed");
 });
 
-test("close() ends an update() whose function does not end", async () => {
+test("close() cancels an update() whose callback never returns", async () => {
   await using world = await scene();
   const { clock, client } = world;
   const started = Promise.withResolvers<void>();
@@ -164,7 +163,7 @@ test("close() ends an update() whose function does not end", async () => {
   assert.equal(clock.now(), before);
 });
 
-test("close() finishes the commit of keys that nobody waits for", async () => {
+test("close() waits for the background commit of secondary keys", async () => {
   await using world = await scene();
   const { clock, cluster, client } = world;
   await cluster.split("m");
@@ -177,17 +176,17 @@ test("close() finishes the commit of keys that nobody waits for", async () => {
   cluster.faults.clear();
   const asked = cluster.calls.get("KvCheckTxnStatus") ?? 0;
   assert.equal(await world.read("z"), "1");
-  // Nobody had to find out what became of a lock.
+  // The read encountered no lock.
   assert.equal(cluster.calls.get("KvCheckTxnStatus") ?? 0, asked);
 });
 
 for (
   const [name, options, close] of [
-    ["the option of the call", {}, { timeoutMs: 1_000 }],
-    ["the option of the client", { closeTimeoutMs: 1_000 }, undefined],
+    ["timeoutMs", {}, { timeoutMs: 1_000 }],
+    ["closeTimeoutMs", { closeTimeoutMs: 1_000 }, undefined],
   ] as const
 ) {
-  test(`close() ends what is not over in time, as ${name} says`, async () => {
+  test(`close() cancels in-flight calls after the timeout from ${name}`, async () => {
     await using world = await scene(options);
     const { clock, cluster, client } = world;
     await clock.run(client.raw.get("a"));
@@ -200,7 +199,7 @@ for (
   });
 }
 
-test("close({ timeoutMs: 0 }) ends everything at once, also a close that waits", async () => {
+test("close({ timeoutMs: 0 }) cancels all calls immediately and completes a pending close()", async () => {
   await using world = await scene();
   const { clock, cluster, client } = world;
   await clock.run(client.raw.get("a"));
@@ -216,7 +215,7 @@ test("close({ timeoutMs: 0 }) ends everything at once, also a close that waits",
   await client[Symbol.asyncDispose]();
 });
 
-test("close() gives the locks back of a transaction that nobody works on", async () => {
+test("close() rolls back an idle pessimistic transaction", async () => {
   await using world = await scene();
   const { clock, client } = world;
   const txn = await clock.run(client.begin({ mode: "pessimistic" }));
@@ -228,7 +227,7 @@ test("close() gives the locks back of a transaction that nobody works on", async
   await assert.rejects(clock.run(txn.commit()), /Cannot commit: the transaction was rolled back/);
 });
 
-test("close() refuses options that are none", async () => {
+test("close() rejects invalid options", async () => {
   await using world = await scene();
   const { client } = world;
   await assert.rejects(client.close({ timeoutMs: -1 }), RangeError);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Bytes of another realm, as programs in a vm context and some test runners make them: whatever takes
-// bytes takes these.
+// Every API that takes bytes accepts a Uint8Array from another realm, such as a vm context or a test runner's
+// sandbox.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -18,7 +18,7 @@ function foreign(text: string): Uint8Array {
 
 const own = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-test("raw data takes bytes of another realm as keys, values, prefixes and bounds", async () => {
+test("the raw API accepts cross-realm bytes as keys, values, prefixes and bounds", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const { raw } = client;
@@ -43,7 +43,7 @@ test("raw data takes bytes of another realm as keys, values, prefixes and bounds
   assert.equal(await raw.has(foreign("a")), false);
 });
 
-test("bytes are no range and no list of keys, of whichever realm", async () => {
+test("a Uint8Array from any realm is rejected as a range or a key list", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   await client.raw.put("a", "1");
@@ -56,7 +56,7 @@ test("bytes are no range and no list of keys, of whichever realm", async () => {
   assert.equal(await client.raw.has("a"), true);
 });
 
-test("transactions and snapshots take bytes of another realm, tags included", async () => {
+test("transactions and snapshots accept cross-realm bytes, including resource group tags", async () => {
   await using cluster = await Playground.start();
   const tags: unknown[] = [];
   await using client = await connect(cluster, {
@@ -75,7 +75,7 @@ test("transactions and snapshots take bytes of another realm, tags included", as
   assert.deepEqual(tags, []);
 });
 
-test("codecs, maps and sets take bytes of another realm", () => {
+test("codecs, KeyMap and KeySet accept cross-realm bytes", () => {
   const key = codec.tuple<[Uint8Array, [Uint8Array]]>();
   assert.deepEqual(key.encode([foreign("a\0"), [foreign("b")]]), key.encode([own("a\0"), [own("b")]]));
   assert.deepEqual(codec.bytes.encode(foreign("a")), own("a"));

@@ -6,7 +6,7 @@ import type { CallOptions, Client } from "../../../mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { startScene } from "../txn/call_fixture.ts";
 
-/** A signal as polyfills and other realms have it. */
+/** An AbortSignal lookalike, as from a polyfill or another realm. */
 class ForeignSignal extends EventTarget {
   aborted = false;
   reason: unknown;
@@ -28,7 +28,7 @@ const CALLS: Readonly<Record<string, (client: Client, options: CallOptions) => P
   "view": (client, options) => client.with(options).raw.get("k"),
 };
 
-test("a signal of another realm ends every call, with its own reason", async () => {
+test("a cross-realm signal aborts every kind of call with its reason", async () => {
   for (const [name, call] of Object.entries(CALLS)) {
     await using scene = await startScene({ dataMode: "mixed" }, { stores: 1, dataMode: undefined });
     scene.cluster.faults.add({ storeId: 1n }, fault.dropReply());

@@ -19,9 +19,9 @@ interface World extends AsyncDisposable {
   readonly client: Client;
   readonly options: Pick<ConnectOptions, "environment" | "transport" | "idleCloseMs">;
   readonly events: ClientEvent[];
-  /** The client's pending timers and open streams. */
+  /** Counts the client's pending timers and open streams. */
   held(): number;
-  /** Waits out the quiet period, and asserts that nothing is left. */
+  /** Advances past the idle timeout and asserts that no timer or stream remains. */
   rest(): Promise<void>;
   put(key: string, value: string): Promise<unknown>;
   get(key: string): Promise<string | undefined>;
@@ -84,7 +84,7 @@ async function start(own: ConnectOptions = {}, layout: PlaygroundOptions = {}): 
 }
 
 for (const [name, layout] of [["PD", {}], ["PD microservices", { services: {} }]] as const) {
-  test(`an idle client of ${name} holds nothing and sends nothing, and the next call works`, async () => {
+  test(`an idle client of ${name} has no timers, streams or traffic, and the next call succeeds`, async () => {
     await using world = await start({ hungRequestMs: 1_000 }, layout);
     for (const value of ["1", "2"]) {
       await world.put("k", value);
@@ -149,7 +149,7 @@ test("a region whose TTL expired while the client was idle is loaded again befor
   assert.deepEqual(world.events.filter(({ type }) => type === "retry"), []);
 });
 
-test("a client becomes idle while a store is down, and uses it again after it has returned", async () => {
+test("a client becomes idle while a store is down, and reconnects after the store restarts", async () => {
   await using world = await start({}, { stores: 1 });
   const { clock, cluster, client } = world;
   await world.put("k", "v");
@@ -161,7 +161,7 @@ test("a client becomes idle while a store is down, and uses it again after it ha
   assert.equal(await world.get("k"), "v");
 });
 
-test("a snapshot that GC passed while the client was idle is rejected", async () => {
+test("a snapshot is rejected if the GC safe point passed it while the client was idle", async () => {
   await using world = await start();
   const { clock, cluster, client } = world;
   await world.put("k", "v");
@@ -193,7 +193,7 @@ test("an open transaction keeps the client awake and its locks alive", async () 
   }
 });
 
-test("a background commit that outlasts the quiet period finishes", async () => {
+test("a background commit that takes longer than idleCloseMs completes", async () => {
   await using world = await start({ idleCloseMs: 100 }, { stores: 1 });
   const { clock, cluster, client } = world;
   await clock.run(cluster.split("m"));
@@ -241,7 +241,7 @@ test("a client of a resource group becomes idle, and acquires tokens again after
   assert.ok(world.events.some((event) => event.type === "rpc" && event.method === "AcquireTokenBuckets"));
 });
 
-test("scheduled work keeps the client awake", async () => {
+test("periodic region refresh or GC keeps the client awake", async () => {
   for (
     const options of [{ regionsRefreshMs: 100_000 }, { gc: { keepMs: 600_000 } }]
   ) {
@@ -254,7 +254,7 @@ test("scheduled work keeps the client awake", async () => {
   }
 });
 
-test("held history keeps the client awake, so that renewals follow changes of the PD members", async () => {
+test("holdHistory() keeps the client awake, so that barrier renewals follow PD membership changes", async () => {
   await using world = await start();
   const { clock, client } = world;
   for (const end of ["release", "detach"] as const) {

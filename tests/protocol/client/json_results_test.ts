@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the client gives out can be written as JSON: 64-bit numbers as text, bytes as hex. Programs see
-// the same values as before.
+// Results support JSON.stringify(): 64-bit integers become strings and bytes become hex.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -16,12 +15,11 @@ import {
 } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 
-/** What a program reads that is sent the value. */
 function sent(value: unknown): unknown {
   return JSON.parse(JSON.stringify(value));
 }
 
-test("JSON.stringify() writes health, stores, members and regions, as a whole and in parts", async () => {
+test("JSON.stringify() serializes health, stores, members, regions and their nested objects", async () => {
   await using cluster = await Playground.start({ stores: 3 });
   await using client = await connect(cluster);
   const health = await client.health();
@@ -53,7 +51,7 @@ test("JSON.stringify() writes health, stores, members and regions, as a whole an
   });
 });
 
-test("JSON.stringify() writes the maps of batch reads as lists of entries", async () => {
+test("JSON.stringify() serializes batch read results as arrays of entries", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster, { dataMode: "txn" });
   const codecs = { key: codec.utf8, value: codec.json<{ age: number }>() };
@@ -66,7 +64,7 @@ test("JSON.stringify() writes the maps of batch reads as lists of entries", asyn
   assert.deepEqual(sent(new KeySet(["a"])), ["61"]);
 });
 
-test("what can be written as JSON is compared, printed and copied as before", async () => {
+test("toJSON is not enumerable and does not affect equality or structuredClone()", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const [store] = await client.pd.stores();
@@ -76,7 +74,7 @@ test("what can be written as JSON is compared, printed and copied as before", as
   assert.ok(!Object.keys(store).includes("toJSON"));
 });
 
-test("JSON.stringify() writes what transactions, snapshots, locks and plans give out", async () => {
+test("JSON.stringify() serializes the results of transactions, snapshots, locks and plans", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster, { dataMode: "txn" });
   const infos: CommitInfo[] = [];
@@ -117,7 +115,7 @@ test("JSON.stringify() writes what transactions, snapshots, locks and plans give
   assert.match(JSON.stringify(replies), new RegExp(commitTs));
 });
 
-test("[REG-058] [REG-061] [OBS-006] [OBS-052] JSON.stringify() writes every event that an observer gets", async () => {
+test("[REG-058] [REG-061] [OBS-006] [OBS-052] JSON.stringify() serializes every observer event", async () => {
   await using cluster = await Playground.start({ stores: 3 });
   const lines: string[] = [];
   const events: ClientEvent[] = [];

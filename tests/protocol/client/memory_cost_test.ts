@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What calls keep in memory: bytes, not milliseconds, so that a busy machine changes nothing.
+// Heap usage of calls. Unlike timings, it does not depend on machine load.
 
 import assert from "node:assert/strict";
 import process from "node:process";
@@ -30,7 +30,7 @@ async function start(): Promise<Scene> {
   };
 }
 
-/** What is in use once everything is freed that can be. */
+/** Returns the heap size after a full garbage collection. */
 async function usedBytes(): Promise<number> {
   for (let turn = 0; turn < 3; turn++) {
     await new Promise<void>((resolve) => void setImmediate(resolve));
@@ -39,20 +39,20 @@ async function usedBytes(): Promise<number> {
   return process.memoryUsage().heapUsed;
 }
 
-test("a scanned row keeps its entry and two arrays", async () => {
+test("a scanned row retains only its entry object and two byte arrays", async () => {
   await using scene = await start();
   const scan = (): Promise<unknown[]> => scene.client.raw.scan({}).toArray();
-  // Once before, so that what is made on first use is there; held, so that nothing is freed in between.
+  // Warm up lazily allocated state, and keep the result so that it is not collected during the measurement.
   const first = await scan();
   const before = await usedBytes();
   const rows = await scan();
   const each = (await usedBytes() - before) / rows.length;
   assert.deepEqual([first.length, rows.length], [ROWS, ROWS]);
-  // 230 in JavaScriptCore, 260 in V8.
+  // About 230 bytes in JavaScriptCore and 260 in V8.
   assert.ok(each > 100 && each < 340, `a row has ${each} bytes`);
 });
 
-test("calls that are over keep nothing", async () => {
+test("completed calls retain no memory", async () => {
   await using scene = await start();
   const { raw } = scene.client;
   const calls = async (): Promise<void> => {
@@ -66,6 +66,6 @@ test("calls that are over keep nothing", async () => {
   const before = await usedBytes();
   await calls();
   const each = (await usedBytes() - before) / 5_000;
-  // One object that is forgotten somewhere has more.
+  // One leaked object per call would exceed this.
   assert.ok(each < 40, `a call keeps ${each} bytes`);
 });

@@ -69,7 +69,7 @@ test("the error and the log name an unreachable store", () =>
     assert.match(log.join("\n"), new RegExp(`^tikv: store ${id} is unreachable at \\S+$`, "m"));
   }));
 
-test('a scan at "latest" asks for a fixed timestamp', () =>
+test('a scan at "latest" fails because it needs a fixed timestamp', () =>
   inScene(async ({ client }) => {
     const snapshot = await client.snapshot({ ts: "latest" });
     await assert.rejects(async () => await snapshot.scan({}).toArray(), {

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Addresses at which a store of another cluster answers.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,10 +11,10 @@ import { ManualClock } from "../../../src/testing/mod.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 import { ScriptedStore } from "../../helpers/scripted_store.ts";
 
-/** A client of one cluster, some of whose addresses lead to the stores of another. */
+/** A client whose transport routes some store addresses to a second cluster. */
 class World implements AsyncDisposable {
   readonly clock = new ManualClock();
-  /** The addresses that do. */
+  /** The addresses that are routed to the second cluster. */
   readonly foreign = new Set<string>();
   readonly #clusters: Playground[] = [];
   #client: Client | undefined;
@@ -63,7 +62,7 @@ class World implements AsyncDisposable {
   }
 }
 
-test("a store of another cluster is told at once, and nothing is in doubt, batched or not", async () => {
+test("batched and unary calls to a store of another cluster fail immediately with cluster-mismatch, not undetermined", async () => {
   await using world = await World.start();
   const { client, cluster } = world;
   for (const { address } of cluster.stores()) world.foreign.add(address);
@@ -80,7 +79,7 @@ test("a store of another cluster is told at once, and nothing is in doubt, batch
   assert.ok(world.clock.now() - before < 100, `it took ${world.clock.now() - before} ms`);
 });
 
-test("a store whose old address another cluster has is found at its new one", async () => {
+test("a store is found at its new address after another cluster takes over the old one", async () => {
   await using world = await World.start();
   const { client, cluster } = world;
   await world.run(client.raw.put("k", "1"));
@@ -95,13 +94,13 @@ test("a store whose old address another cluster has is found at its new one", as
 
 for (const status of [{ code: GRPC.CANCELLED, message: "" }, { code: GRPC.INVALID_ARGUMENT, message: "x" }]) {
   const { code } = status;
-  test(`a batch that a store of another cluster ends with status ${code} fails with the reason that a single command gets`, async () => {
+  test(`if BatchCommands ends with status ${code}, a unary probe detects a cluster ID mismatch`, async () => {
     for (const isForeign of [true, false]) {
       const store = new ScriptedStore({
         refuses: status,
         unary: (call, message) => {
           assert.equal(call.path, "/tikvpb.Tikv/RawGet");
-          // The same context, and no key.
+          // The probe has the same context and no key.
           assert.deepEqual([...message], [0x0a, 2, 0x30, 1]);
           if (isForeign) call.end({ code: GRPC.INVALID_ARGUMENT, message: MISMATCH });
           else (call.send(new Uint8Array()), call.end());

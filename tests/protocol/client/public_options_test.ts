@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Options and hooks whose details are tested in their layers: here each is reached through `connect()`.
+// Checks that `connect()` passes each option and hook to its layer. The layers' tests cover the details.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -26,7 +26,7 @@ interface Scene extends AsyncDisposable {
   readonly clock: ManualClock;
   readonly cluster: Playground;
   readonly client: Client;
-  /** The unary calls and streams that the client gave to its transport. */
+  /** The unary calls and streams opened on the transport. */
   readonly wire: readonly { readonly path: string; readonly lane: unknown; readonly body: unknown }[];
   /** The sum of the samples of a metric whose labels contain `labels`. */
   readonly metric: (name: string, labels?: string) => number;
@@ -70,7 +70,7 @@ function getMany({ clock, client }: Scene, length: number): Promise<unknown> {
   return clock.run(Promise.all(Array.from({ length }, (_, index) => client.raw.get(`k${index}`))));
 }
 
-/** The prewrites of a client that does not batch. */
+/** Decodes the prewrite requests. Requires `maxBatchSize: 0`. */
 function prewritesOf({ wire }: Scene): PrewriteRequest[] {
   return wire.filter(({ path }) => path.endsWith("/KvPrewrite"))
     .map(({ body }) => fromBinary(PrewriteRequestSchema, body as Uint8Array));
@@ -102,7 +102,7 @@ test("[CFG-001] [RPC-002] a busy client uses up to connectionsPerStore connectio
   }
 });
 
-test("[CFG-022] a request to PD is repeated after pdTimeoutMs", async () => {
+test("[CFG-022] a PD request is retried after pdTimeoutMs", async () => {
   await using scene = await start({ pdTimeoutMs: 700 });
   const { clock, cluster, client } = scene;
   cluster.calls.clear();
@@ -115,7 +115,7 @@ test("[CFG-022] a request to PD is repeated after pdTimeoutMs", async () => {
   assert.ok(await clock.run(region));
 });
 
-test("[CFG-012] [REG-001] [REG-005] a cached region is looked up again once it was idle for regionCacheTtlMs", async () => {
+test("[CFG-012] [REG-001] [REG-005] a cached region is reloaded after it has been idle for regionCacheTtlMs", async () => {
   await using scene = await start({ regionCacheTtlMs: 10_000 });
   const lookUpsAfter = async (idleMs: number): Promise<number> => {
     await scene.clock.advance(idleMs);
@@ -125,7 +125,7 @@ test("[CFG-012] [REG-001] [REG-005] a cached region is looked up again once it w
   assert.deepEqual([await lookUpsAfter(0), await lookUpsAfter(5_000), await lookUpsAfter(60_000)], [1, 1, 2]);
 });
 
-test("[CFG-014] [REG-034] the health check of a silent store ends after storeLivenessTimeoutMs", async () => {
+test("[CFG-014] [REG-034] the health check of an unresponsive store times out after storeLivenessTimeoutMs", async () => {
   await using scene = await start({ storeLivenessTimeoutMs: 250, attemptTimeoutMs: 100 });
   const { clock, cluster, client, metric } = scene;
   await getMany(scene, 1);
@@ -134,7 +134,7 @@ test("[CFG-014] [REG-034] the health check of a silent store ends after storeLiv
   assert.equal(metric("kv_status_api_duration_sum") / metric("kv_status_api_duration_count"), 0.25);
 });
 
-test("[RPC-029] [KS-004] [TXN-017] [TXN-020] [OBS-053] [OBS-067] [OBS-068] [RC-015] [REG-053] options reach the context of a request", async () => {
+test("[RPC-029] [KS-004] [TXN-017] [TXN-020] [OBS-053] [OBS-067] [OBS-068] [RC-015] [REG-053] client and call options are set in the request's Context", async () => {
   await using scene = await start({
     maxBatchSize: 0,
     attemptTimeoutMs: 700,
@@ -144,7 +144,7 @@ test("[RPC-029] [KS-004] [TXN-017] [TXN-020] [OBS-053] [OBS-067] [OBS-068] [RC-0
   const { clock, client } = scene;
   await clock.run(client.pd.resourceGroups.add("reports", { unitsPerSecond: 1_000, priority: 3 }));
   const options = { requestSource: "nightly", resourceGroup: "reports", resourceGroupTag: Uint8Array.of(7) };
-  // The first request loads the group, and with it the priority.
+  // The first request loads the resource group and its priority.
   for (const key of "ab") await clock.run(client.transaction((txn) => txn.put(key, "v"), options));
   const context = prewritesOf(scene)[1]?.context ?? assert.fail("no prewrite");
   assert.deepEqual([context.apiVersion, context.keyspaceName], [2, "DEFAULT"]);
@@ -169,7 +169,7 @@ test("[TXN-035] [TXN-074] [TXN-097] an async prewrite names the first key as pri
   assert.deepEqual(sent.sort(), [[["a", "b"], "a", ["b", "z"], txn.startTs], [["z"], "a", [], txn.startTs]]);
 });
 
-test("[CFG-031] [OBS-043] [TXN-021] [TXN-040] [TXN-072] each commit protocol has its requests, timestamps and callbacks", async () => {
+test("[CFG-031] [OBS-043] [TXN-021] [TXN-040] [TXN-072] 1PC, async commit and 2PC send the expected RPCs, fetch two timestamps and invoke their callbacks", async () => {
   const rows = [
     ["1pc", "a", ["KvPrewrite"], []],
     ["async", "az", ["KvPrewrite", "KvPrewrite", "KvCommit", "KvCommit"], ["commit"]],
@@ -203,7 +203,7 @@ test("[RPC-020] the first interceptor is the outermost", async () => {
   assert.deepEqual(steps, ["a in", "b in", "b out", "a out"]);
 });
 
-test("[OBS-076] [CFG-028] logger gets a line for a retry, and tracer a span for its call", async () => {
+test("[OBS-076] [CFG-028] the logger receives a line for a retry, and the tracer a span for the call", async () => {
   const [lines, spans]: [string[], string[]] = [[], []];
   const log = (line: string): number => lines.push(line);
   await using scene = await start({
@@ -218,7 +218,7 @@ test("[OBS-076] [CFG-028] logger gets a line for a retry, and tracer a span for 
   assert.deepEqual(spans.filter((name) => name === "raw.get"), ["raw.get"]);
 });
 
-test("[OBS-002] [OBS-004] [OBS-007] [OBS-019] [OBS-033] [OBS-038] [RPC-027] [RPC-035] [REG-020] a read with retries is measured", async () => {
+test("[OBS-002] [OBS-004] [OBS-007] [OBS-019] [OBS-033] [OBS-038] [RPC-027] [RPC-035] [REG-020] a read with retries updates the backoff, RPC, batch and region metrics", async () => {
   await using scene = await start({ zone: "a" });
   const { clock, cluster, client, metric } = scene;
   for (const { id } of cluster.stores()) {
@@ -232,7 +232,7 @@ test("[OBS-002] [OBS-004] [OBS-007] [OBS-019] [OBS-033] [OBS-038] [RPC-027] [RPC
     client.snapshot({ requestSource: "report", replicaRead: "prefer-leader" }),
   );
   await clock.run(snapshot.get("k"));
-  // A slow store is asked for its score when the last report is old.
+  // The client requests health feedback from a slow store once its last report is stale.
   await clock.advance(16_000);
   await clock.run(snapshot.get("other"));
   await clock.advance(1_000);
@@ -248,7 +248,7 @@ test("[OBS-002] [OBS-004] [OBS-007] [OBS-019] [OBS-033] [OBS-038] [RPC-027] [RPC
   assert.deepEqual(samples.filter(([name, labels]) => metric(name, labels) === 0), []);
 });
 
-test("[OBS-005] the network latency is measured when a store reports its own time", async () => {
+test("[OBS-005] network latency is recorded if the store reports its processing time", async () => {
   // On the system clock, because no virtual time passes inside a store.
   await using cluster = await Playground.start();
   const metrics = createMetrics({ prefix: "" });
@@ -257,7 +257,7 @@ test("[OBS-005] the network latency is measured when a store reports its own tim
   assert.match(metrics.text(), /^rpc_net_latency_seconds_count\{.*\} [1-9]/m);
 });
 
-test("[OBS-061] [OBS-064] [OBS-065] [RPC-025] details have the requests of a snapshot and what stores report", async () => {
+test("[OBS-061] [OBS-064] [OBS-065] [RPC-025] ReadDetails records a snapshot's requests and TiKV's scan details", async () => {
   await using scene = await start();
   await scene.clock.run(scene.client.transaction((txn) => txn.put("a", "v")));
   const details = new ReadDetails();
@@ -267,7 +267,7 @@ test("[OBS-061] [OBS-064] [OBS-065] [RPC-025] details have the requests of a sna
   assert.match(String(details), /^requests: 2 KvGet in 50 ms;.* versions: 1 of 1;/);
 });
 
-test("[TXN-169] [TXN-171] client.locks shows a lock and who waits for it", async () => {
+test("[TXN-169] [TXN-171] client.locks lists a lock and its waiter", async () => {
   await using scene = await start();
   const { clock, client } = scene;
   const holder = await clock.run(client.begin({ mode: "pessimistic" }));
@@ -285,7 +285,7 @@ test("[TXN-169] [TXN-171] client.locks shows a lock and who waits for it", async
   await clock.run(waiter.rollback());
 });
 
-test("[TXN-133] [TXN-136] a pipelined transaction pauses by writeThrottleRatio, and broadcasts its end", async () => {
+test("[TXN-133] [TXN-136] a pipelined transaction is throttled by writeThrottleRatio and sends BroadcastTxnStatus", async () => {
   const virtualMs = async (writeThrottleRatio: number): Promise<number> => {
     await using scene = await start();
     const { clock, cluster, client } = scene;
@@ -304,7 +304,7 @@ test("[TXN-133] [TXN-136] a pipelined transaction pauses by writeThrottleRatio, 
   assert.ok(await virtualMs(0.75) >= await virtualMs(0) + 300);
 });
 
-test("[TXN-006] [TXN-156] [TXN-060] the exported key and timestamp helpers fit the client's values", async () => {
+test("[TXN-006] [TXN-156] [TXN-060] the exported key and timestamp helpers work with the client's values", async () => {
   await using scene = await start();
   const txn = await scene.clock.run(scene.client.begin());
   assert.equal(timestampOf(BigInt(physicalMsOf(txn.startTs)), BigInt(logicalOf(txn.startTs))), txn.startTs);

@@ -7,7 +7,7 @@ import { connect } from "../../../mod.ts";
 import { ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { namesIn } from "../../helpers/span_tree.ts";
 
-test("[OBS-075] what a call begins, and does not wait for, is in none of its spans", async () => {
+test("[OBS-075] background RPCs triggered by a call are not children of its spans", async () => {
   const clock = new ManualClock();
   const cluster = await Playground.start({ clock, stores: 3, services: {} });
   const tracer = new SpanRecorder();
@@ -21,7 +21,7 @@ test("[OBS-075] what a call begins, and does not wait for, is in none of its spa
   await read();
   await clock.advance(61_000);
   cluster.calls.clear();
-  // By now it looks who hands out timestamps, and how far garbage is collected.
+  // This read also triggers a refresh of the TSO service mode and the GC state.
   assert.deepEqual(await read(), [["transaction", "Tso", ["txn.get", "KvGet"], "txn.commit"]]);
   assert.deepEqual(["GetClusterInfo", "GetGCState"].map((method) => cluster.calls.get(method)), [1, 1]);
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Whoever reads the stack of an error finds the line of the program that made the call, with the ten
-// frames that runtimes keep: an error is made deep in the library, and often in another turn.
+// An error's stack must include the caller's frame within the runtime's 10-frame limit, although the error is
+// created deep in the library and often in a later event loop turn.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,10 +13,10 @@ type Call = (client: Client) => Promise<unknown>;
 const SHORT = { timeoutMs: 50 };
 
 async function each(entries: AsyncIterable<unknown>): Promise<void> {
-  for await (const _ of entries) { /* until it fails */ }
+  for await (const _ of entries) { /* Drain. */ }
 }
 
-/** The line in the body is the one that is looked for, and the one that runs the transaction as well. */
+/** Asserts that the stack includes both the transaction callback and the caller of `transaction()`. */
 async function inBody(client: Client, call: (txn: Transaction) => Promise<unknown>): Promise<void> {
   async function readStock(txn: Transaction): Promise<void> {
     await call(txn);
@@ -29,7 +29,7 @@ async function inBody(client: Client, call: (txn: Transaction) => Promise<unknow
   }
 }
 
-/** Calls whose every request to a store or to PD fails in the way that the test has set up. */
+/** Each of these calls fails with the injected fault. */
 const CALLS: Readonly<Record<string, Call>> = {
   "raw.get": (client) => client.raw.get("k", SHORT),
   "raw.put": (client) => client.raw.put("k", "v", SHORT),
@@ -57,12 +57,12 @@ const CALLS: Readonly<Record<string, Call>> = {
 };
 
 const FAULTS = {
-  "a store that is always busy": fault.serverIsBusy(),
-  "answers that are lost": fault.dropReply(),
-  "a region that has moved": fault.staleCommand(),
+  "ServerIsBusy": fault.serverIsBusy(),
+  "lost responses": fault.dropReply(),
+  "StaleCommand": fault.staleCommand(),
 } as const;
 
-/** The stack of what the call fails with, made by a function of a name that can be looked for. */
+/** Runs the call from a function named `loadOrders` and returns the stack of its error. */
 async function stackOf(scene: CallScene, call: Call): Promise<string> {
   async function loadOrders(): Promise<void> {
     await call(scene.client);
@@ -87,7 +87,7 @@ for (const [what, injected] of Object.entries(FAULTS)) {
   });
 }
 
-test("a conflict, a key that exists and a lost commit name the caller's function", async () => {
+test("the stacks of write-conflict, key-exists and undetermined errors name the caller's function", async () => {
   await using scene = await startScene();
   const { client, cluster, run } = scene;
   await run(client.transaction((txn) => txn.put("k", "v")));
@@ -104,7 +104,7 @@ test("a conflict, a key that exists and a lost commit name the caller's function
   assert.match(await stackOf(scene, lost), /^UndeterminedError: [^]*loadOrders/);
 });
 
-test("the stack of a value that does not decode names the caller's function", async () => {
+test("the stack of a DecodeError names the caller's function", async () => {
   await using scene = await startScene({ dataMode: "raw" }, { dataMode: "raw" });
   await scene.run(scene.client.raw.put("k", "no json"));
   const view = scene.client.raw.sub("", { value: codec.json() });
@@ -116,7 +116,7 @@ test("the stack of a value that does not decode names the caller's function", as
   for (const call of calls) assert.match(await stackOf(scene, call), /^DecodeError: [^]*loadOrders/);
 });
 
-test("calls that end together, with the client, have an error and a stack each", async () => {
+test("calls cancelled by close() get separate errors and stacks", async () => {
   await using scene = await startScene({ dataMode: "raw" }, { dataMode: "raw" });
   const { client, cluster, run } = scene;
   cluster.faults.add({ method: ["RawGet", "RawPut"] }, fault.serverIsBusy());
@@ -139,7 +139,7 @@ test("calls that end together, with the client, have an error and a stack each",
   assert.match(written?.stack ?? "", /writeOne/);
 });
 
-test("the caller's own errors come out as they went in, stack included", async () => {
+test("an abort reason is rethrown unchanged, including its stack", async () => {
   await using scene = await startScene();
   const own = new TikvError("server", "the caller's own");
   const { stack } = own;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What is measured of trouble: that it is told, and not only what becomes of it once it is.
+// End-to-end metric tests: each scenario must emit the events that update its metrics.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -11,15 +11,15 @@ interface Scene {
   readonly clock: ManualClock;
   readonly cluster: Playground;
   readonly client: Client;
-  /** Another one, which is not measured. */
+  /** A second client, without metrics. */
   readonly other: Client;
 }
 
-/** The rows of the inventory, what happens, and what is measured of it. */
+/** Title with parity tags, scenario, expected samples and client options. */
 const ROWS:
   readonly (readonly [string, (scene: Scene) => Promise<unknown>, readonly RegExp[], ClientOptions?])[] = [
     [
-      "[OBS-016] [OBS-018] an answer whose caller has left",
+      "[OBS-016] [OBS-018] a response that arrives after its call timed out",
       async ({ clock, cluster, client }) => {
         cluster.faults.add({ method: "RawGet", times: 1 }, fault.delay(50));
         await assert.rejects(clock.run(client.raw.get("a", { timeoutMs: 20 })));
@@ -39,7 +39,7 @@ const ROWS:
       [/^request_retry_times_sum 1$/m],
     ],
     [
-      "[OBS-029] a region without a replica that answers",
+      "[OBS-029] a region with no available replica",
       async ({ clock, cluster, client }) => {
         cluster.faults.add({ method: "RawGet", times: 12 }, fault.grpcStatus(14));
         await clock.run(client.raw.get("a", { timeoutMs: 60_000 }));
@@ -47,7 +47,7 @@ const ROWS:
       [/^replica_selector_failure_counter\{type="exhausted"\} [1-9]/m],
     ],
     [
-      "[OBS-012] a PD that is behind the stores",
+      "[OBS-012] stale region metadata from PD",
       async ({ clock, cluster, client }) => {
         await clock.run(client.raw.get("a"));
         cluster.freezePdRegions(true);
@@ -76,7 +76,7 @@ const ROWS:
       { allowForwarding: true },
     ],
     [
-      "[OBS-034] [OBS-032] reads that prefer a leader, which is slow",
+      "[OBS-034] [OBS-032] a prefer-leader read on slow stores",
       async ({ clock, cluster, client }) => {
         for (const { id } of cluster.stores()) cluster.setSlowScore(id, 40);
         await clock.run(client.transaction((txn) => txn.put("a", "1")));
@@ -86,7 +86,7 @@ const ROWS:
       [/^prefer_leader_flows_gauge\{type="ToLeader",.*\} 1$/m, /^feedback_slow_score\{.*\} 40$/m],
     ],
     [
-      "[OBS-035] [OBS-028] reads of the past",
+      "[OBS-035] [OBS-028] a stale read",
       async ({ clock, client }) => {
         await clock.run(client.transaction((txn) => txn.put("a", "1")));
         await clock.advance(10_000);
@@ -96,7 +96,7 @@ const ROWS:
       [/^stale_read_counter\{result="hit"\} 1$/m, /^safets_update_counter\{result="success",.*\} [1-9]/m],
     ],
     [
-      "[OBS-036] a timestamp that this client has not got from PD",
+      "[OBS-036] validation of a read timestamp from another client",
       async ({ clock, client, other }) => {
         const ts = await clock.run(other.pd.timestamp());
         const snapshot = await clock.run(client.snapshot({ ts }));
@@ -105,7 +105,7 @@ const ROWS:
       [/^validate_read_ts_from_pd_count 1$/m],
     ],
     [
-      "[OBS-042] commits by the way that they take",
+      "[OBS-042] 1PC, async commit and 2PC",
       async ({ clock, cluster, client }) => {
         await cluster.split("m");
         await clock.run(client.transaction((txn) => txn.put("a", "1")));
@@ -122,7 +122,7 @@ const ROWS:
       ],
     ],
     [
-      "[OBS-042] transactions that lock in line, and stay alive for it",
+      "[OBS-042] fair locking and transaction heartbeats",
       async ({ clock, client, other }) => {
         const before = await clock.run(other.begin({ mode: "pessimistic" }));
         await clock.run(before.lock(["a"]));
@@ -188,7 +188,7 @@ const ROWS:
       [/^aggressive_locking_count\{type="derived"\} [12]$/m],
     ],
     [
-      "[OBS-042] parts of a pipelined transaction",
+      "[OBS-042] flushes of a pipelined transaction",
       ({ clock, client }) =>
         clock.run(client.transaction(async (txn) => {
           for (let n = 0; n < 10; n++) await txn.put(`k${n}`, "value");
@@ -196,14 +196,14 @@ const ROWS:
       [/^pipelined_flush_len_sum 10$/m],
     ],
     [
-      "[OBS-042] commits that wait for each other",
+      "[OBS-042] commits that wait for a local latch",
       ({ clock, client }) =>
         clock.run(Promise.all([1, 2].map((n) => client.transaction((txn) => txn.put("a", String(n)))))),
       [/^local_latch_wait_seconds_count [1-9]/m],
       { localLatches: 16 },
     ],
     [
-      "[RC-018] what a resource group uses",
+      "[RC-018] request units of a resource group",
       async ({ clock, client }) => {
         await clock.run(client.pd.resourceGroups.add("slow", { unitsPerSecond: 1_000 }));
         await clock.run(client.raw.with({ resourceGroup: "slow" }).put("a", "1"));
@@ -214,7 +214,7 @@ const ROWS:
   ];
 
 for (const [name, body, samples, options] of ROWS) {
-  test(`${name} is measured`, async () => {
+  test(`${name}: updates its metrics`, async () => {
     const clock = new ManualClock();
     const cluster = await Playground.start({ clock, stores: 3 });
     const metrics = createMetrics({ prefix: "" });
@@ -233,7 +233,7 @@ for (const [name, body, samples, options] of ROWS) {
   });
 }
 
-test("[REG-043] [CFG-026] [OBS-044] a store that has moved takes the series of its old address along", async () => {
+test("[REG-043] [CFG-026] [OBS-044] the series of a store's old address are removed when its address changes", async () => {
   const clock = new ManualClock();
   const cluster = await Playground.start({ clock });
   const metrics = createMetrics();

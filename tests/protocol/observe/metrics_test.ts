@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a client tells those who measure it.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -7,7 +6,7 @@ import { type ClientEvent, connect, type MeterLike } from "../../../mod.ts";
 import { createMetrics } from "../../../src/metrics/mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 
-test("[OBS-003] [OBS-006] [OBS-009] [OBS-010] [OBS-011] clients of one page are measured together, trouble included", async () => {
+test("[OBS-003] [OBS-006] [OBS-009] [OBS-010] [OBS-011] clients that share a metrics registry aggregate their requests and region errors", async () => {
   await using cluster = await Playground.start();
   const metrics = createMetrics();
   const [one, other] = [
@@ -34,7 +33,7 @@ test("[OBS-003] [OBS-006] [OBS-009] [OBS-010] [OBS-011] clients of one page are 
   assert.doesNotMatch(text, /^tikv_client_go_request_seconds.*type="GET /m);
 });
 
-test("a call is told with its time and the kind of its error, and a commit of transaction() as one", async () => {
+test("a call event has the duration and error kind, and transaction() also emits one for its commit", async () => {
   await using cluster = await Playground.start();
   const calls: string[] = [];
   const observe = (event: ClientEvent): void => {
@@ -60,7 +59,7 @@ test("a call is told with its time and the kind of its error, and a commit of tr
   ]);
 });
 
-test("[OBS-001] a meter of OpenTelemetry gets the duration of calls, with the names of its conventions", async () => {
+test("[OBS-001] an OpenTelemetry meter records call durations under the semantic convention names", async () => {
   await using cluster = await Playground.start();
   const records: [string, number, Record<string, unknown> | undefined][] = [];
   const meter: MeterLike = {

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Metrics that depend on what a request did, from a client's calls to the exported text.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,7 +12,7 @@ function samples(text: string, pattern: RegExp): string[] {
   return text.split("\n").filter((line) => !line.startsWith("#") && pattern.test(line)).sort();
 }
 
-test("[OBS-041] gets and batch gets report what the store read", async () => {
+test("[OBS-041] Get and BatchGet report the keys and bytes that the store read", async () => {
   await using cluster = await Playground.start();
   const metrics = createMetrics();
   const reads: (number | undefined)[][] = [];
@@ -34,7 +33,7 @@ test("[OBS-041] gets and batch gets report what the store read", async () => {
   ]);
 });
 
-test("[OBS-040] destroy() counts each store that fails, and a failure to list the stores", async () => {
+test("[OBS-040] unsafeDestroy() counts each store that fails, and a failure to list the stores", async () => {
   await using cluster = await Playground.start({ stores: 3 });
   const metrics = createMetrics();
   await using client = await connect(cluster, { dataMode: "txn", observe: metrics.observe });

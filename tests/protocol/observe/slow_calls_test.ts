@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Where the time of calls goes: told when one is slow, while a request hangs, and by errors.
+// Latency breakdowns in slow-call and hung-request events and in errors.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -35,7 +35,7 @@ async function scene(options: ConnectOptions = {}): Promise<Scene> {
   };
 }
 
-test("[REG-059] a call that was slow and went well tells where its time went, without keys", async () => {
+test("[REG-059] a slow successful call emits slow-call with a latency breakdown and no keys", async () => {
   await using world = await scene({ slowCallMs: 300 });
   const { clock, cluster, client, told } = world;
   await clock.run(client.raw.put("secret", "1"));
@@ -59,7 +59,7 @@ test("[REG-059] a call that was slow and went well tells where its time went, wi
   assert.doesNotMatch(JSON.stringify({ slow }), /secret|736563/);
 });
 
-test("[REG-059] [OBS-066] a slow transaction tells of all its calls, and of its timestamps", async () => {
+test("[REG-059] [OBS-066] a slow transaction emits one slow-call that covers its requests and TSO waits", async () => {
   await using world = await scene({ slowCallMs: 300 });
   const { clock, cluster, client, told } = world;
   await clock.run(client.transaction((txn) => txn.put("k", "0")));
@@ -76,7 +76,7 @@ test("[REG-059] [OBS-066] a slow transaction tells of all its calls, and of its 
   assert.equal(told("slow-call").length, 1, "none of its calls was slow");
 });
 
-test("[REG-059] [OBS-008] each page of a scan is a call; one that nobody waits for any more is none", async () => {
+test("[REG-059] [OBS-008] each scan page emits a call event, and an abandoned prefetch is not reported as a failure", async () => {
   await using world = await scene({ slowCallMs: 300 });
   const { clock, cluster, client, told } = world;
   await clock.run(Promise.all([1, 2, 3, 4].map((key) => client.raw.put(`k${key}`, "1"))));
@@ -99,7 +99,7 @@ test("[REG-059] [OBS-008] each page of a scan is a call; one that nobody waits f
   assert.ok(!calls().includes("other"), "leaving early is no failure");
 });
 
-test("[RPC-034] a request that hangs is told while it hangs, and again when it has waited for twice as long", async () => {
+test("[RPC-034] hung-request is emitted while a request hangs, and again each time its wait doubles", async () => {
   await using world = await scene({ hungRequestMs: 1_000, attemptTimeoutMs: 60_000, timeoutMs: 10_000 });
   const { clock, cluster, client, told } = world;
   await clock.run(client.raw.put("k", "1"));
@@ -117,7 +117,7 @@ test("[RPC-034] a request that hangs is told while it hangs, and again when it h
   assert.ok(waits.length >= 3 && waits.length <= 4, `${waits}`);
 });
 
-test("[ORA-012] [PD-082] timestamps tell how long they took, and slow ones are a warning, once a minute", async () => {
+test("[ORA-012] [PD-082] TSO batches report their latency, and slow-timestamp is emitted at most once a minute", async () => {
   await using world = await scene();
   const { clock, cluster, client, told } = world;
   await clock.run(client.pd.timestamp());
@@ -136,7 +136,7 @@ test("[ORA-012] [PD-082] timestamps tell how long they took, and slow ones are a
   assert.deepEqual(told("slow-timestamp").map(({ requests }) => requests), [1, 3]);
 });
 
-test("[REG-059] with slowCallMs, an error has the whole account of its call, whoever listens", async () => {
+test("[REG-059] with slowCallMs, an error's context includes successful requests, even without an observer", async () => {
   await using world = await scene({ observe: undefined, slowCallMs: 60_000, timeoutMs: 3_000 });
   const { clock, cluster, client } = world;
   await clock.run(client.transaction((txn) => txn.put("k", "1")));
@@ -151,7 +151,7 @@ test("[REG-059] with slowCallMs, an error has the whole account of its call, who
   assert.ok(answered !== undefined && answered.errors === 0 && answered.totalMs >= 50);
 });
 
-test("[REG-059] an error tells which stores its time went to, also without an observer", async () => {
+test("[REG-059] a timeout error lists the failed requests and their durations, even without an observer", async () => {
   await using world = await scene({ observe: undefined, timeoutMs: 3_000, attemptTimeoutMs: 1_000 });
   const { clock, cluster, client } = world;
   await clock.run(client.raw.put("k", "1"));

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The rule of docs/data.md#buffer-ownership: a caller that reuses its buffers reads and stores the same data as
-// one that leaves them alone.
+// Checks docs/data.md#buffer-ownership: reusing a buffer after a call must not change the data that is read
+// or stored.
 
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
@@ -22,9 +22,9 @@ const HABITS: readonly Habit[] = [
   { input: "other realm", after: "overwrite" },
 ];
 
-/** The last sizes on the fast paths of src/bytes, the snapshot cache and the write buffer. */
+/** The largest sizes that take the fast paths of src/bytes, the snapshot cache and the write buffer. */
 const THRESHOLDS = [24, 48, 64, 128, 256, 512, 1_024, 2_048, 65_536, 262_143];
-/** The calls that those paths belong to; the others are built on the same code. */
+/** The calls that implement those fast paths; all others build on them. */
 const HAS_FAST_PATHS =
   /^(raw\.(put|load|get|scan)|snapshot\.(get|batchGet)|(txn|pipelined)\.put|codec\.structured)$/;
 
@@ -36,7 +36,7 @@ const { output: [{ code }] } = await build({
 });
 const evaluate = new Function("exports", "require", code);
 
-/** The table with its own copy of the library, whose module-level state is that of a new process. */
+/** Loads the call table with a fresh copy of the library, so that module-level state is uninitialized. */
 function coldTable(): typeof table {
   const exports = {};
   evaluate(exports, createRequire(import.meta.url));
@@ -61,7 +61,7 @@ for (const [mode, group] of [["raw", "RAW_CALLS"], ["txn", "TXN_CALLS"]] as cons
   for (const name of Object.keys(table[group])) {
     test(`buffer ownership: ${name}`, { timeout: 120_000 }, async () => {
       const clock = new ManualClock();
-      // API V2 would hide a missing copy: it builds each key anew, behind the keyspace prefix.
+      // API V2 would hide a missing copy, because it copies each key to add the keyspace prefix.
       const apiVersion = mode === "raw" ? "v1ttl" : "v1";
       await using cluster = await Playground.start({
         dataMode: mode,
@@ -84,7 +84,7 @@ for (const [mode, group] of [["raw", "RAW_CALLS"], ["txn", "TXN_CALLS"]] as cons
           }
           c.log.push((error as Error).name);
         }
-        // The KV database, which stores versionstamps, is behind "z".
+        // Skip the KV database under "z": its versionstamps differ between runs.
         await c.read((mode === "raw" ? warm.raw : await warm.snapshot()).scan({ end: "z" }));
         return c.log;
       };
@@ -102,7 +102,7 @@ for (const [mode, group] of [["raw", "RAW_CALLS"], ["txn", "TXN_CALLS"]] as cons
       for (const size of hasFastPaths ? THRESHOLDS.flatMap((last) => [last, last + 1]) : []) {
         await compare(size, HABITS.slice(0, 2));
       }
-      // As the first call of a process, with an empty key and value.
+      // Repeat as the first call of a process, with an empty key and value.
       for (const input of hasFastPaths ? ["string", "Buffer"] as const : ["Buffer"] as const) {
         const habit: Habit = { input, after: "keep" };
         assert.deepEqual(await clock.run(observe(habit, 0, coldTable())), await clock.run(observe(habit, 0)));

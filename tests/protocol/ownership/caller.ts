@@ -20,7 +20,7 @@ export interface Habit {
   readonly after: "keep" | "overwrite" | "transfer";
 }
 
-/** A program that uses every right the ownership rule gives it, and logs what it reads. */
+/** A caller that reuses every buffer as early as the ownership rule allows, and logs what it reads. */
 export class Caller {
   readonly log: unknown[] = [];
   readonly #habit: Habit;
@@ -64,14 +64,14 @@ export class Caller {
     return result;
   }
 
-  /** Like `call()`, and takes the result; an async iterable is taken item by item. */
+  /** Like `call()`, then passes the result (or each item of an async iterable) to `take()`. */
   async read(pending: unknown): Promise<void> {
     const result = await this.call(pending);
     if (!(Symbol.asyncIterator in Object(result))) return this.take(result);
     for await (const item of result as AsyncIterable<unknown>) this.take(item);
   }
 
-  /** Logs each array in a result, and reuses it before it looks at the next. */
+  /** Logs each byte array in a result, and reuses it before reading the next. */
   take(result: unknown): void {
     if (this.log.length > 2_000) throw new Error("The result does not end");
     if (ArrayBuffer.isView(result)) {
@@ -94,7 +94,7 @@ export class Caller {
     try {
       structuredClone(buffer, { transfer: [buffer] });
     } catch (error) {
-      // Only a view into a larger block may refuse.
+      // Only a view into a larger buffer may be non-transferable.
       if (bytes.byteLength === buffer.byteLength) throw error;
     }
   }

@@ -50,7 +50,7 @@ function inTxn(name: string, calls: Calls<Transaction>, options: BeginOptions = 
   });
 }
 
-/** The later runs read from a cache, the write buffer or a held lock. */
+/** Runs a call three times, so that later runs read from a cache, the write buffer or a held lock. */
 function thrice<T>(call: Call<T>): Call<T> {
   return async (c, target) => {
     for (let run = 0; run < 3; run++) await c.read(call(c, target));
@@ -250,7 +250,7 @@ export const TXN_CALLS: Calls = {
   "watch": async (c, client) => {
     let left = 2;
     for await (const state of c.call(client.watch(c.keys("bc")))) {
-      // The map is live, so only a value that is about to be replaced is taken.
+      // The map is updated in place, so reuse only a value that is about to be replaced.
       c.take([state.changed, state.entries.get(c.key("b")), state.entries.has(c.key("c"))]);
       if (--left === 0) break;
       await client.transaction((txn) => txn.put(c.key("b"), "changed"));

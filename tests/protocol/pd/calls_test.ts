@@ -16,7 +16,7 @@ import { rejectsKind } from "../../helpers/error_kind.ts";
 const TWO = ["pd-1:2379", "pd-2:2379"];
 const THREE = [...TWO, "pd-3:2379"];
 
-test("[PD-008] a call follows the leader at once when its member says that it does not lead", async () => {
+test("[PD-008] a call switches to the new leader without backoff after a not-leader error", async () => {
   const { clock, cluster, pd } = await pdSetup({ addresses: TWO });
   cluster.leader = "pd-2:2379";
   const before = clock.now();
@@ -26,7 +26,7 @@ test("[PD-008] a call follows the leader at once when its member says that it do
   await pd.close();
 });
 
-test("a call follows the leader at once when its member died, also when that one does not answer at all", async () => {
+test("a call switches to the new leader without backoff if the old one refuses connections or times out", async () => {
   for (const state of ["refusing", "silent"] as const) {
     const { clock, network, cluster, pd } = await pdSetup({ addresses: THREE });
     network.setLink("pd-1:2379", state);
@@ -41,7 +41,7 @@ test("a call follows the leader at once when its member died, also when that one
   }
 });
 
-test("[PD-006] an answer that still names the dead leader gives way to one that names another", async () => {
+test("[PD-006] a GetMembers response that names a new leader overrides one that names the dead leader", async () => {
   const { clock, network, cluster, pd } = await pdSetup({ addresses: THREE });
   network.isolate("pd-1:2379");
   const stale = cluster.membersAnswer();
@@ -54,7 +54,7 @@ test("[PD-006] an answer that still names the dead leader gives way to one that 
   await pd.close();
 });
 
-test("[BO-010] [PD-018] a call waits by pdRPC while nobody leads, and succeeds when somebody does", async () => {
+test("[BO-010] [PD-018] a call retries with pdRPC backoff until a leader is elected", async () => {
   const { clock, cluster, pd, events } = await pdSetup({ addresses: TWO });
   cluster.leader = undefined;
   const pending = pd.stores();
@@ -67,7 +67,7 @@ test("[BO-010] [PD-018] a call waits by pdRPC while nobody leads, and succeeds w
   await pd.close();
 });
 
-test("[PD-082] [OBS-011] [OBS-039] each call to PD is told with its member, its time, and how it went", async () => {
+test("[PD-082] [OBS-011] [OBS-039] each PD RPC emits an event with its address, duration and outcome", async () => {
   const { clock, cluster, pd, events } = await pdSetup({ pd: { pdTimeoutMs: 50 } });
   cluster.on["GetRegion"] = () => "silent";
   events.length = 0;
@@ -83,7 +83,7 @@ test("[PD-082] [OBS-011] [OBS-039] each call to PD is told with its member, its 
   await pd.close();
 });
 
-test("[PD-013] each refusal of PD has its own end", async () => {
+test("[PD-013] each PD error maps to the expected error kind and retry behavior", async () => {
   const rows: [Answer, string, number][] = [
     [{ refuse: "UNKNOWN", text: "something" }, "server", 1],
     [{ refuse: "INVALID_VALUE" }, "misuse", 1],
@@ -119,7 +119,7 @@ test("[PD-013] each refusal of PD has its own end", async () => {
   await pd.close();
 });
 
-test("an error tells the operation, its attempts, what it waited for and the last cause", async () => {
+test("an error includes the operation, attempt count, backoffs and last cause", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["GetAllStores"] = () => ({ grpc: GRPC.UNAVAILABLE, text: "server not started" });
   const error = await rejectsKind(clock.run(pd.stores({ timeoutMs: 3_000 })), "connection");
@@ -131,7 +131,7 @@ test("an error tells the operation, its attempts, what it waited for and the las
   await pd.close();
 });
 
-test("a write whose answer was lost is undetermined when its time is up", async () => {
+test("a write whose response is lost is undetermined at the deadline", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["StoreGlobalConfig"] = () => "silent";
   const storing = pd.config.store("/global/config", [{ name: "a", value: Uint8Array.of(1) }], {
@@ -145,7 +145,7 @@ test("a write whose answer was lost is undetermined when its time is up", async 
   await pd.close();
 });
 
-test("a write that was lost once is sent again, and is no error when that succeeds", async () => {
+test("a write is retried and succeeds after one lost response", async () => {
   const { clock, cluster, pd } = await pdSetup();
   let calls = 0;
   cluster.on["StoreGlobalConfig"] = () => ++calls === 1 ? "silent" : undefined;
@@ -154,7 +154,7 @@ test("a write that was lost once is sent again, and is no error when that succee
   await pd.close();
 });
 
-test("[PD-012] [PD-002] [PD-009] [PD-010] with allowFollowers region calls go to followers, and to the leader once when one fails", async () => {
+test("[PD-012] [PD-002] [PD-009] [PD-010] with allowFollowers, region lookups go to followers and fall back to the leader on an error", async () => {
   const { clock, cluster, pd } = await pdSetup({ addresses: THREE, pd: { allowFollowers: true } });
   const region = { region: { id: 4n }, leader: { id: 5n, storeId: 1n } };
   cluster.on["GetRegion"] = ({ address }) =>
@@ -167,7 +167,7 @@ test("[PD-012] [PD-002] [PD-009] [PD-010] with allowFollowers region calls go to
     [
       ["pd-2:2379", ""],
       ["pd-1:2379", undefined],
-      // The one without the region is left alone for a while.
+      // The follower that lacked the region is skipped for a while.
       ["pd-3:2379", ""],
       ["pd-3:2379", ""],
       ["pd-3:2379", ""],
@@ -186,7 +186,7 @@ test("[PD-012] [PD-002] [PD-009] [PD-010] with allowFollowers region calls go to
   await pd.close();
 });
 
-test("[PD-011] [PD-002] [PD-009] [PD-010] [PD-037] with allowForwarding calls go through a follower until the leader can be reached again", async () => {
+test("[PD-011] [PD-002] [PD-009] [PD-010] [PD-037] with allowForwarding, calls go through a follower until the leader is reachable again", async () => {
   const { clock, network, cluster, pd } = await pdSetup({ addresses: TWO, pd: { allowForwarding: true } });
   network.isolate("pd-1:2379");
   await clock.run(pd.stores());
@@ -204,7 +204,7 @@ test("[PD-011] [PD-002] [PD-009] [PD-010] [PD-037] with allowForwarding calls go
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("[PD-037] timestamps come through a follower only as long as the leader cannot be reached", async () => {
+test("[PD-037] TSO requests are forwarded through a follower only while the leader is unreachable", async () => {
   const { clock, network, cluster, pd } = await pdSetup({ addresses: TWO, pd: { allowForwarding: true } });
   const hosts: unknown[] = [];
   cluster.onTso = (_, { metadata }) => void hosts.push(metadata["pd-forwarded-host"]);
@@ -223,7 +223,7 @@ test("[PD-037] timestamps come through a follower only as long as the leader can
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("[PD-011] a call that was to be passed on to a leader of before goes to the one of today", async () => {
+test("[PD-011] a forwarded call goes directly to the new leader after a leader change", async () => {
   const { clock, network, cluster, pd } = await pdSetup({ addresses: THREE, pd: { allowForwarding: true } });
   network.isolate("pd-1:2379");
   await clock.run(pd.stores());
@@ -236,7 +236,7 @@ test("[PD-011] a call that was to be passed on to a leader of before goes to the
   await pd.close();
 });
 
-test("a call that a member without the lead takes for one to an empty cluster goes to the leader", async () => {
+test("NOT_BOOTSTRAPPED from a follower redirects the call to the leader", async () => {
   const { clock, cluster, pd } = await pdSetup({ addresses: TWO });
   cluster.leader = "pd-2:2379";
   cluster.on["ScatterRegion"] = ({ address }) =>
@@ -250,7 +250,7 @@ test("a call that a member without the lead takes for one to an empty cluster go
   await pd.close();
 });
 
-test("a call waits for the etcd of PD, and a write is in doubt when that takes too long", async () => {
+test("an etcd timeout is retried for a read and leaves a write undetermined", async () => {
   const { clock, cluster, pd } = await pdSetup();
   const late = { refuse: "UNKNOWN", text: "[PD:etcd:ErrEtcdKVGet]etcdserver: request timed out" } as const;
   cluster.on["LoadKeyspace"] = () =>
@@ -262,7 +262,7 @@ test("a call waits for the etcd of PD, and a write is in doubt when that takes t
   await pd.close();
 });
 
-test("without allowForwarding nothing goes through a follower", async () => {
+test("calls are not forwarded without allowForwarding", async () => {
   const { clock, network, cluster, pd } = await pdSetup({ addresses: TWO });
   network.isolate("pd-1:2379");
   await rejectsKind(clock.run(pd.stores({ timeoutMs: 2_000 })), "connection");
@@ -270,7 +270,7 @@ test("without allowForwarding nothing goes through a follower", async () => {
   await pd.close();
 });
 
-test("[PD-004] each request carries the cluster's id and the name of the caller", async () => {
+test("[PD-004] each request header has the cluster ID and caller ID", async () => {
   const { clock, cluster, pd } = await pdSetup();
   await clock.run(pd.stores());
   const { header } = cluster.callsOf("GetAllStores")[0]?.request;
@@ -280,7 +280,7 @@ test("[PD-004] each request carries the cluster's id and the name of the caller"
   await pd.close();
 });
 
-test("controlTransport carries unary calls and timestamps instead of the network", async () => {
+test("controlTransport replaces the transport for unary calls and TSO", async () => {
   const { clock, network, cluster, options, pd: unused } = await pdSetup({ addresses: TWO });
   await unused.close();
   const asked: string[] = [];
@@ -332,7 +332,7 @@ test("a control transport receives the descriptors of the proto entry point", as
   await pd.close();
 });
 
-test("errors of a foreign control transport become errors of this library", async () => {
+test("a ConnectError from a custom control transport is mapped to a TikvError", async () => {
   const { clock, options, network } = await pdSetup();
   const { Pd } = await import("../../../src/pd/client.ts");
   const seam = createConnectTransport(network.transport(), () => ({ address: "pd-1:2379", kind: "pd" }), {
@@ -360,7 +360,7 @@ test("errors of a foreign control transport become errors of this library", asyn
   await pd.close();
 });
 
-test("[PD-019] [REG-019] with pdCircuitBreaker an overloaded PD is left alone for a while", async () => {
+test("[PD-019] [REG-019] pdCircuitBreaker suspends region lookups while PD is overloaded", async () => {
   const clock = new ManualClock();
   const cluster = await Playground.start({ clock });
   const events: string[] = [];
@@ -374,7 +374,7 @@ test("[PD-019] [REG-019] with pdCircuitBreaker an overloaded PD is left alone fo
     { method: ["GetRegion", "BatchScanRegions"] },
     fault.grpcStatus(GRPC.RESOURCE_EXHAUSTED, "rate limit exceeded"),
   );
-  // Each is a question of its own, and is asked again and again.
+  // Distinct keys, so that each lookup is sent and retried separately.
   const waiting = Promise.all(
     [1n, 2n, 3n, 4n].map((id) => client.pd.region(`z${id}`, { timeoutMs: 15_000 })),
   );
@@ -393,7 +393,7 @@ test("[PD-019] [REG-019] with pdCircuitBreaker an overloaded PD is left alone fo
   await cluster.close();
 });
 
-test("the internal members that were released on Pd keep working", async () => {
+test("previously released internal members of Pd still work", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster, { dataMode: "txn" });
   const { pd } = client;
@@ -419,7 +419,7 @@ test("[PD-055] stores() lists tombstones only with includeRemoved", async () => 
   assert.deepEqual(all.map(({ state }) => state), ["up", "up", "up", "tombstone"]);
 });
 
-test("[PD-053] regions() asks once for many ranges, and bounds the size of a request", async () => {
+test("[PD-053] regions() batches many ranges into one request, up to a size limit", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster, { dataMode: "txn" });
   await client.pd.splitRegions(["1100", "1300"]);

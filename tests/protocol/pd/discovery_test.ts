@@ -20,7 +20,7 @@ test("[PD-006] connect() finds the leader from any one member", async () => {
   await pd.close();
 });
 
-test("[PD-006] connect() works while other members are unreachable, refusing or silent", async () => {
+test("[PD-006] connect() succeeds while other members refuse connections or do not respond", async () => {
   const { clock, network, cluster, options } = pdNetwork({ addresses: THREE });
   network.setLink("pd-1:2379", "silent");
   network.setLink("pd-2:2379", "refusing");
@@ -32,7 +32,7 @@ test("[PD-006] connect() works while other members are unreachable, refusing or 
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("[PD-007] connect() refuses addresses of two clusters", async () => {
+test("[PD-007] connect() rejects addresses that belong to different clusters", async () => {
   const { clock, network, options } = pdNetwork();
   const other = new ScriptedPd(network, { addresses: ["other:2379"], clusterId: 8n });
   assert.equal(other.clusterId, 8n);
@@ -44,13 +44,13 @@ test("[PD-007] connect() refuses addresses of two clusters", async () => {
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("[PD-007] connect() refuses a cluster with another id than the expected one", async () => {
+test("[PD-007] connect() rejects a cluster whose ID differs from expectClusterId", async () => {
   const { clock, options } = pdNetwork();
   const connecting = Pd.connect("pd-1:2379", { ...options, expectClusterId: 9n });
   await rejectsKind(clock.run(connecting), "cluster-mismatch");
 });
 
-test("[PD-007] a member that belongs to another cluster later on is not believed", async () => {
+test("[PD-007] a GetMembers response with another cluster ID is ignored", async () => {
   const { clock, network, cluster, pd } = await pdSetup({ addresses: ["pd-1:2379", "pd-2:2379"] });
   cluster.on["GetMembers"] = ({ address }) =>
     address === "pd-2:2379"
@@ -82,7 +82,7 @@ test("[PD-002] connect() waits for a cluster that is being started", async () =>
   await pd.close();
 });
 
-test("connect() fails at once when every address refuses, and goes on while one says nothing", async () => {
+test("connect() fails immediately if every address refuses the connection, and retries while one is unresponsive", async () => {
   const { clock, network, options } = pdNetwork({ addresses: ["pd-1:2379", "pd-2:2379"] });
   network.setLink("pd-1:2379", "refusing");
   network.setLink("pd-2:2379", "refusing");
@@ -111,7 +111,7 @@ test("calls wait for a cluster that is being bootstrapped", async () => {
   await pd.close();
 });
 
-test("connect() says for each address what is wrong, within its time", async () => {
+test("a connect() timeout lists the error of each address", async () => {
   const { clock, network, options } = pdNetwork({ addresses: ["pd-1:2379", "pd-2:2379"] });
   network.setLink("pd-1:2379", "silent");
   network.setLink("pd-2:2379", "refusing");
@@ -140,7 +140,7 @@ test("connect() rejects with the reason of its signal before and while it connec
   assert.equal(network.openCalls("pd-1:2379"), 0);
 });
 
-test("connect() to something that is not PD fails at once and says so", async () => {
+test("connect() to a non-PD server fails immediately and suggests that it is a store", async () => {
   const { clock, network, options } = pdNetwork();
   network.listen("store:20160", () => undefined);
   const before = clock.now();
@@ -149,7 +149,7 @@ test("connect() to something that is not PD fails at once and says so", async ()
   assert.equal(clock.now(), before);
 });
 
-test("connect() to members that serve with TLS only fails at once and says so", async () => {
+test("connect() over http:// fails immediately if the members advertise only https://", async () => {
   const { clock, cluster, options } = pdNetwork();
   cluster.on["GetMembers"] = () => cluster.membersAnswer("https");
   const error = await rejectsKind(clock.run(Pd.connect("http://pd-1:2379", options)), "tls");
@@ -158,12 +158,12 @@ test("connect() to members that serve with TLS only fails at once and says so", 
   await pd.close();
 });
 
-test("[KV-015] [PD-001] connect() refuses TLS options together with http:// addresses", async () => {
+test("[KV-015] [PD-001] connect() rejects TLS options combined with http:// addresses", async () => {
   const { options } = pdNetwork();
   await assert.rejects(Pd.connect("http://pd-1:2379", { ...options, tls: {} }), TypeError);
 });
 
-test("[PD-006] [PD-008] the members are read again every minute, and on demand once for all who ask", async () => {
+test("[PD-006] [PD-008] members are refreshed every minute, and concurrent members() calls share one refresh", async () => {
   const { clock, cluster, pd, events } = await pdSetup({ addresses: THREE });
   const asked = () => cluster.callsOf("GetMembers").length;
   const before = asked();
@@ -183,7 +183,7 @@ test("[PD-006] [PD-008] the members are read again every minute, and on demand o
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("[PD-020] members() tells who is in PD", async () => {
+test("[PD-020] members() returns the ID, name, URLs, role and version of each member", async () => {
   const { clock, pd } = await pdSetup({ addresses: ["pd-1:2379", "pd-2:2379"] });
   const members = await clock.run(pd.members());
   assert.deepEqual(members, [
@@ -207,7 +207,7 @@ test("[PD-020] members() tells who is in PD", async () => {
   await pd.close();
 });
 
-test("[PD-020] close() ends waiting calls with `closed`, refuses new ones, and leaves nothing", async () => {
+test("[PD-020] close() fails pending and new calls with `closed`, and leaves no timers or streams", async () => {
   const { clock, network, cluster, pd } = await pdSetup();
   cluster.on["GetAllStores"] = () => "silent";
   cluster.onTso = () => "silent";

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Safe points and barriers, as PD has them.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -31,7 +30,7 @@ function isTooOld(ts: Timestamp, safePoint: Timestamp): (error: unknown) => true
   };
 }
 
-test("[PD-073] safe points never go back, whoever moves them, and stores do not overtake transactions", async () => {
+test("[PD-073] safe points never regress, and the GC safe point cannot pass the transaction safe point", async () => {
   await withCluster(async (client) => {
     const { safePoints } = client.pd;
     const early = await client.pd.timestamp();
@@ -51,13 +50,13 @@ test("[PD-073] safe points never go back, whoever moves them, and stores do not 
   });
 });
 
-test("[PD-070] a barrier keeps the safe point, under its name, until it is taken away", async () => {
+test("[PD-070] a GC barrier blocks the transaction safe point until it is deleted", async () => {
   await withCluster(async (client) => {
     const { safePoints } = client.pd;
     const ts = await client.pd.timestamp();
     const later = await client.pd.timestamp();
     const barrier: PdGcBarrier = { name: "backup", ts: later, ttlMs: 1500 };
-    // PD counts in seconds, and never less than it was asked for.
+    // PD stores the TTL in seconds, rounded up.
     assert.deepEqual({ ...await safePoints.setBarrier(barrier) }, { ...barrier, ttlMs: 2000 });
     await safePoints.setBarrier({ name: "backup", ts, ttlMs: Infinity });
     const { now, blocker } = await safePoints.advanceTxnSafePoint(await client.pd.timestamp());
@@ -74,7 +73,7 @@ test("[PD-070] a barrier keeps the safe point, under its name, until it is taken
   });
 });
 
-test("[PD-070] a barrier whose time is over holds nothing, though PD lists it until somebody advances", async () => {
+test("[PD-070] an expired barrier is not listed and does not block the safe point", async () => {
   const clock = new ManualClock(1_000_000);
   await withCluster(async (client) => {
     const { safePoints } = client.pd;
@@ -92,7 +91,7 @@ test("[PD-070] a barrier whose time is over holds nothing, though PD lists it un
   }, { clock });
 });
 
-test("[PD-070] barriers and safe points that cannot be meant are refused before PD is asked", async () => {
+test("[PD-070] invalid barriers and safe points are rejected without an RPC", async () => {
   await withCluster(async (client, cluster) => {
     const { safePoints } = client.pd;
     const ts = await client.pd.timestamp();
@@ -118,7 +117,7 @@ test("[PD-070] barriers and safe points that cannot be meant are refused before 
   });
 });
 
-test("[PD-071] [PD-072] barriers can be for all keyspaces, and all states can be listed", async () => {
+test("[PD-071] [PD-072] a global barrier blocks the safe point and is listed by states()", async () => {
   await withCluster(async (client) => {
     const { safePoints } = client.pd;
     const ts = await client.pd.timestamp();
@@ -136,7 +135,7 @@ test("[PD-071] [PD-072] barriers can be for all keyspaces, and all states can be
   });
 });
 
-test("[PD-070] [PD-073] an older PD keeps barriers as safe points of services", async () => {
+test("[PD-070] [PD-073] barriers fall back to service safe points on a PD without the GC state API", async () => {
   await withCluster(async (client, cluster) => {
     const method = [
       "GetGCState",
@@ -170,7 +169,7 @@ test("[PD-070] [PD-073] an older PD keeps barriers as safe points of services", 
   });
 });
 
-test("[KS-014] [PD-072] keyspaces have a garbage collection of their own, or share that of the cluster", async () => {
+test("[KS-014] [PD-072] a keyspace uses keyspace-level or unified GC according to its config", async () => {
   const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["shared"] });
   const configs = {
     own: { gc_management_type: "keyspace_level" },

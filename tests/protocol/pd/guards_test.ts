@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Lasting changes to the cluster are refused when they would rest on a guess.
+// Persistent cluster changes are rejected if the client would have to guess the data mode or a field's
+// meaning.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -23,7 +24,7 @@ for (const apiVersion of [1, 2] as const) {
   });
 }
 
-test("a standalone Pd does not take PD's own keyspace boundaries for transactional data", async () => {
+test("a standalone Pd does not mistake PD's keyspace boundaries for transactional data", async () => {
   for (const [apiVersion, txnKey] of [[1], ["v1ttl"], [1, "z"], [2]] as const) {
     await using cluster = await Playground.start({ stores: 1, apiVersion });
     const { pd: addresses, transport } = cluster.connectOptions();
@@ -48,14 +49,14 @@ test("pd.split() of an API V1 client needs no mode on stores with TTL, which hav
   await rejectsKind(mismatched.pd.splitRegions(["m"]), "unsupported");
 });
 
-test("UnsafeDestroyRange in a keyspace is refused while the data mode is unknown", async () => {
+test("UnsafeDestroyRange in a keyspace is rejected while the data mode is unknown", async () => {
   await using cluster = await Playground.start({ stores: 1, apiVersion: 2 });
   await using client = await connect(cluster);
   const range = { startKey: utf8Encode("a"), endKey: utf8Encode("b") };
   await rejectsKind(client.plan(Rpc.unsafeDestroyRange, range).toStores().run(), "misuse");
 });
 
-test("unknown fields of rules, barriers and configuration changes are refused", async () => {
+test("unknown fields in rules, barriers and config changes are rejected", async () => {
   await using cluster = await Playground.start({ stores: 1, dataMode: "txn" });
   await using client = await connect(cluster);
   const { pd } = client;
@@ -72,7 +73,7 @@ test("unknown fields of rules, barriers and configuration changes are refused", 
   for (const [field, call] of Object.entries(calls)) {
     await assert.rejects(call(), { name: "TypeError", message: new RegExp(`"${field}"`) }, field);
   }
-  // What PD returned can be written back.
+  // Values that PD returned can be written back.
   await pd.placement.set(rule);
   for (const listed of await pd.placement.list()) await pd.placement.set(listed);
   await pd.safePoints.setBarrier(await pd.safePoints.setBarrier({ name: "b", ts, ttlMs: 60_000 }));

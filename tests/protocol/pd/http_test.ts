@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What PD serves over plain HTTP only, through the client.
+// PD's HTTP-only APIs.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -25,7 +25,7 @@ async function withCluster(
 
 const STORES = "/pd/api/v1/stores";
 
-test("[PD-080] http() asks whoever leads PD, also when the leader has stopped", async () => {
+test("[PD-080] http() follows a PD leader change", async () => {
   await withCluster(async (client, cluster) => {
     const count = async () => (await client.pd.http("GET", STORES) as { count: number }).count;
     assert.equal(await count(), 3);
@@ -36,7 +36,7 @@ test("[PD-080] http() asks whoever leads PD, also when the leader has stopped", 
   }, { pdMembers: 3 });
 });
 
-test("[PD-080] http() tries again what PD could not serve, and not what it refused", async () => {
+test("[PD-080] http() retries an unavailable PD but not a 404", async () => {
   await withCluster(async ({ pd }, cluster) => {
     const method = `GET ${STORES}`;
     cluster.faults.add({ method, times: 2 }, fault.grpcStatus(GRPC.UNAVAILABLE));
@@ -55,7 +55,7 @@ test("[PD-080] http() tries again what PD could not serve, and not what it refus
   });
 });
 
-test("[PD-080] events name a request without keys, and in the same way for each region", async () => {
+test("[PD-080] rpc events use the route template, without keys or region IDs", async () => {
   const methods: string[] = [];
   await using cluster = await Playground.start();
   const observe = (event: ClientEvent): void => void (event.type === "rpc" && methods.push(event.method));
@@ -75,7 +75,7 @@ test("[PD-080] events name a request without keys, and in the same way for each 
   await client.close();
 });
 
-test("[PD-080] a change whose answer is lost is undetermined, a question is not", async () => {
+test("[PD-080] a lost response is undetermined for POST and a timeout for GET", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock });
   const client = await clock.run(connect(cluster, { timeoutMs: 5_000 }));
@@ -90,7 +90,7 @@ test("[PD-080] a change whose answer is lost is undetermined, a question is not"
   await clock.run(client.close());
 });
 
-test("[PD-080] http() refuses what is no request before it is sent", async () => {
+test("[PD-080] http() rejects an invalid method, path or option before sending", async () => {
   await withCluster(async ({ pd }) => {
     await assert.rejects(pd.http("get", STORES), RangeError);
     for (const path of ["stores", "", "/a b", "/a\r\nb", "/ä", undefined as never]) {
@@ -102,7 +102,7 @@ test("[PD-080] http() refuses what is no request before it is sent", async () =>
   });
 });
 
-test("[PD-081] hotRegions() tells which regions are read and written, the hottest first", async () => {
+test("[PD-081] hotRegions() returns the hot regions, hottest first", async () => {
   await withCluster(async (client, cluster) => {
     await cluster.split("m");
     assert.deepEqual(await client.pd.hotRegions("write"), []);
@@ -123,7 +123,7 @@ test("[PD-081] hotRegions() tells which regions are read and written, the hottes
 });
 
 for (const apiVersion of ["v1", "v2"] as const) {
-  test(`[PD-081] placement rules and labels are for the keys of the client (${apiVersion})`, async () => {
+  test(`[PD-081] placement rules and region labels use the client's key encoding (${apiVersion})`, async () => {
     await withCluster(async ({ pd }) => {
       const range = { start: new TextEncoder().encode("b"), end: new TextEncoder().encode("c") };
       const constraints = [{ key: "disk", op: "in", values: ["ssd"] }] as const;
@@ -149,7 +149,7 @@ for (const apiVersion of ["v1", "v2"] as const) {
   });
 }
 
-test("[PD-081] mergeRegions() and moveLeader() give PD something to do, operator() tells of it", async () => {
+test("[PD-081] mergeRegions() and moveLeader() create operators, and operator() returns their status", async () => {
   await withCluster(async ({ pd }, cluster) => {
     await cluster.split("b");
     await cluster.split("c");

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What holds for every call of the PD client: it ends within its time, by its signal, and with the
-// client, and leaves nothing behind.
+// Every PD call ends on its timeout, its signal or close(), and leaks no timers or streams.
 
 import assert from "node:assert/strict";
 import test from "node:test";
@@ -38,12 +37,12 @@ const CALLS: Readonly<Record<string, Call>> = {
   "keyspaces.list": (pd, options) => drain(pd.keyspaces.list(options)),
   "resourceGroups.list": (pd, options) => pd.resourceGroups.list(options),
   "resourceGroups.get": (pd, options) => pd.resourceGroups.get("a", options),
-  // It looks before it writes.
+  // Reads before it writes.
   "resourceGroups.delete": (pd, options) => pd.resourceGroups.delete("a", options),
   "storage.get": (pd, options) => pd.storage.get("/a", options),
   "storage.list": (pd, options) => pd.storage.list({}, options),
   "config.load": (pd, options) => pd.config.load("/global/config", options),
-  // These begin with a region lookup, so nothing is in doubt yet.
+  // These start with a region lookup, so a failure is not yet undetermined.
   "split": (pd, options) => pd.with({ keys: v1Codec("raw") }).splitRegions(["k"], options),
   "split with scatter": (pd, options) =>
     pd.with({ keys: v1Codec("raw") }).splitRegions(["k"], { ...options, scatter: true }),
@@ -61,7 +60,7 @@ const WRITES: Readonly<Record<string, Call>> = {
 const ALL = { ...CALLS, ...WRITES };
 
 for (const [name, call] of Object.entries(ALL)) {
-  test(`${name}() ends within its time when nobody answers`, async () => {
+  test(`${name}() fails within its timeout if PD is unreachable`, async () => {
     const { clock, network, pd } = await pdSetup({ addresses: ["pd-1:2379", "pd-2:2379"] });
     for (const state of ["silent", "refusing"] as const) {
       for (const address of ["pd-1:2379", "pd-2:2379"]) {
@@ -71,9 +70,9 @@ for (const [name, call] of Object.entries(ALL)) {
       for (const timeoutMs of [1, 700, 3_000, 9_000]) {
         const before = clock.now();
         const error = await clock.run(
-          call(pd, { timeoutMs }).then(() => assert.fail("it answered"), (error) => error),
+          call(pd, { timeoutMs }).then(() => assert.fail("expected a rejection"), (error) => error),
         );
-        // A call that was sent and not answered may have been done; one that was refused was not.
+        // A write without a response may have been applied; one whose connection was refused was not.
         const kinds = name in WRITES && state === "silent" ? ["undetermined"] : ["timeout", "connection"];
         assert.ok(kinds.includes(error.kind), `${state}, ${timeoutMs} ms: ${error}`);
         assert.ok(clock.now() - before <= timeoutMs, `${state}: ${clock.now() - before} of ${timeoutMs} ms`);
@@ -95,7 +94,7 @@ for (const [name, call] of Object.entries(ALL)) {
       network.cut("pd-1:2379");
       const controller = new AbortController();
       const pending = call(pd, { signal: controller.signal }).then(
-        () => assert.fail("it answered"),
+        () => assert.fail("expected a rejection"),
         (error) => error,
       );
       await clock.advance(600);
@@ -114,7 +113,7 @@ for (const [name, call] of Object.entries(ALL)) {
     assert.equal(network.openCalls("pd-1:2379"), 0);
   });
 
-  test(`${name}() ends with the client`, async () => {
+  test(`${name}() fails when the client is closed`, async () => {
     const { clock, network, pd } = await pdSetup();
     network.setLink("pd-1:2379", "refusing");
     network.cut("pd-1:2379");
@@ -127,7 +126,7 @@ for (const [name, call] of Object.entries(ALL)) {
     assert.equal(clock.pendingTimers, 0);
   });
 
-  test(`${name}() refuses options that are none`, async () => {
+  test(`${name}() rejects invalid options`, async () => {
     const { cluster, pd } = await pdSetup();
     const seen = cluster.calls.length;
     for (const timeoutMs of [0, -1, NaN, Infinity]) {
@@ -141,7 +140,7 @@ for (const [name, call] of Object.entries(ALL)) {
   });
 }
 
-test("a signal that is aborted after the call has no effect, and keeps no listener", async () => {
+test("a completed call removes its abort listener", async () => {
   const { clock, cluster, pd } = await pdSetup();
   const keyspace = { keyspace: { case: "id", value: 1 }, name: "a" };
   const region = { region: { id: 1n }, leader: { id: 2n, storeId: 1n } };
@@ -170,7 +169,7 @@ test("a signal that is aborted after the call has no effect, and keeps no listen
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("ids and keys of a wrong type are refused", async () => {
+test("IDs and keys of the wrong type are rejected", async () => {
   const { pd } = await pdSetup();
   await assert.rejects(pd.store(1 as unknown as bigint), TypeError);
   await assert.rejects(pd.store(-1n), RangeError);
@@ -184,7 +183,7 @@ test("ids and keys of a wrong type are refused", async () => {
   await pd.close();
 });
 
-test("meta() fits what the region cache asks for", async () => {
+test("meta() implements the region cache's MetaSource", async () => {
   const { pd } = await pdSetup();
   const source: MetaSource = pd.meta();
   assert.equal(typeof source.regionByKey, "function");
