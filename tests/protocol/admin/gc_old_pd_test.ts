@@ -137,7 +137,7 @@ test("a rejected setBarrier() leaves the barrier of that name in place", () =>
     assert.deepEqual((await pd.safePoints.state()).barriers, [{ name: "job", ts, ttlMs: Infinity }]);
   }));
 
-test("a hold whose name leaves PD's service folder stops GC", () =>
+test("a hold whose name escapes PD's service safe point prefix still blocks GC", () =>
   withScene(async ({ client }) => {
     await using history = await client.holdHistory({ name: "../exports/today" });
     const { safePoint, blocker } = await client.gc(await client.pd.timestamp(), NOW);
@@ -203,7 +203,7 @@ for (const version of ["8.5", "latest"] as const) {
     }, { version, pdMembers: 3 }));
 }
 
-test("a read fails at once if PD denies access to the safe point", () =>
+test("a read fails immediately if PD denies access to the safe point", () =>
   withScene(async ({ client, cluster, clock }) => {
     cluster.faults.add({ method: "GetGCSafePoint" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
     const start = clock.now();
@@ -222,7 +222,7 @@ test("a reader uses GC states again after PD was upgraded", () =>
     assert.deepEqual(["GetGCState", "GetGCSafePoint"].map((name) => cluster.calls.get(name)), [1, 0]);
   }, { version: "latest" }));
 
-test("gc() in a keyspace whose own GC is unknown to PD 9 does not collect the others", () =>
+test("gc() rejects a keyspace with safe point v2 on PD 9 and leaves the shared safe point unchanged", () =>
   withScene(async ({ client, cluster }) => {
     cluster.createKeyspace("old", { config: { safe_point_version: "v2" } });
     await using own = await connect(cluster, { keyspace: "old" });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The `gc` option of a client, in virtual time.
+// The `gcSchedule` option, in virtual time.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -49,7 +49,7 @@ async function ageInMinutes({ pd }: Client): Promise<number> {
     MINUTE;
 }
 
-test("many clients collect about once per interval, and the last one alive continues", () =>
+test("many clients run GC about once per interval, and the last open client continues", () =>
   withScene({}, async ({ cluster, warnings, open, pass }) => {
     const reader = await open();
     const clients = await Promise.all(Array.from({ length: 8 }, () => open({ gcSchedule: GC })));
@@ -66,12 +66,12 @@ test("many clients collect about once per interval, and the last one alive conti
     assert.deepEqual(warnings, []);
   }));
 
-test("short jobs that start runs and exit do not keep a service from collecting", () =>
+test("short jobs that start GC and exit do not starve the scheduled GC of a service", () =>
   withScene({}, async ({ open, pass }) => {
     const gc = { ...GC, everyMs: 3 * MINUTE };
     const reader = await open();
     for (let round = 0; round < 7; round++) {
-      // All that such a job does before it exits.
+      // Simulates a job that exits right after it advances the txn safe point.
       const stop = new AbortController();
       await assert.rejects(reader.gc(GC, { signal: stop.signal, onProgress: () => stop.abort() }));
       if (round === 0) await open({ gcSchedule: gc });
@@ -81,7 +81,7 @@ test("short jobs that start runs and exit do not keep a service from collecting"
   }));
 
 for (const version of ["8.5", "latest"] as const) {
-  test(`blocked and failed scheduled runs are reported and repeated (${version})`, () =>
+  test(`blocked and failed scheduled runs are reported and retried (${version})`, () =>
     withScene({ version }, async ({ cluster, warnings, open, pass }) => {
       cluster.faults.add(
         { method: version === "8.5" ? "UpdateGCSafePoint" : "AdvanceGCSafePoint", times: 1 },
@@ -104,7 +104,7 @@ for (const version of ["8.5", "latest"] as const) {
     }));
 }
 
-test("scheduled GC leaves a safe point alone if a TiDB depends on it", async () => {
+test("scheduled GC is skipped if TiDB manages the safe point", async () => {
   const version = "/tidb/ddl/global_schema_version";
   const cases = [
     { keyspace: "DEFAULT", tidbOf: undefined, collects: false },
@@ -145,7 +145,7 @@ test("close() does not wait for a scheduled run", () =>
     assert.deepEqual([cluster.calls.get("AdvanceGCSafePoint"), warnings], [0, []]);
   }));
 
-test("the gc option needs keepMs and transactions", () =>
+test("gcSchedule requires keepMs, a positive interval and transactional mode", () =>
   withScene({}, async ({ open }) => {
     await assert.rejects(open({ gcSchedule: {} as never }), /"gcSchedule.keepMs"/);
     await assert.rejects(open({ gcSchedule: true as never }), TypeError);

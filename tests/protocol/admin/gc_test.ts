@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Garbage collection and the history that it leaves alone, on an embedded cluster.
+// `gc()` and `holdHistory()` on an embedded cluster.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -38,7 +38,7 @@ async function withCluster(
   }
 }
 
-/** The same in the time of a clock that runs as fast as it can. */
+/** Like `withCluster`, in virtual time. */
 async function withClock(
   work: (client: Client, cluster: Playground, sleep: (ms: number) => Promise<void>) => Promise<void>,
 ): Promise<void> {
@@ -65,7 +65,7 @@ async function read(snapshot: Snapshot, key: string, signal?: AbortSignal): Prom
   return value === undefined ? undefined : utf8Decode(value);
 }
 
-/** The calls that an older PD does not have. */
+/** RPCs that PD 8.5 does not implement. */
 const NEW_CALLS = [
   "GetGCState",
   "GetAllKeyspacesGCStates",
@@ -79,12 +79,12 @@ function makeOld(cluster: Playground): void {
   for (const method of NEW_CALLS) cluster.faults.add({ method }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
 }
 
-test("[TXN-183] [KV-010] gc() ends older transactions everywhere, and lets stores remove what they may", async () => {
+test("[TXN-183] [KV-010] gc() resolves locks below the safe point in all regions and advances both safe points", async () => {
   await withCluster(async (client) => {
     await client.pd.splitRegions(["g", "n", "t"]);
     const keys = Array.from({ length: 26 }, (_, index) => String.fromCharCode(97 + index));
     await put(client, "1", keys);
-    // One that lives, and would live on.
+    // A live transaction whose lock has not expired.
     const living = await client.begin({ mode: "pessimistic" });
     await living.getForUpdate("h");
     await put(client, "2", ["a", "z"]);
@@ -99,7 +99,7 @@ test("[TXN-183] [KV-010] gc() ends older transactions everywhere, and lets store
   });
 });
 
-test("[TXN-183] gc() ends and counts the locks of many regions at a time", async () => {
+test("[TXN-183] gc() resolves and counts locks in many regions concurrently", async () => {
   await withCluster(async (client) => {
     const keys = Array.from({ length: 20 }, (_, index) => String.fromCharCode(97 + index));
     await client.pd.splitRegions(keys);
@@ -111,7 +111,7 @@ test("[TXN-183] gc() ends and counts the locks of many regions at a time", async
   });
 });
 
-test("[TXN-183] [T-34] the locks of a shared key are listed together, also at the end of a page", async () => {
+test("[TXN-183] [T-34] locks.scan() groups the shared locks of a key, even at a page boundary", async () => {
   await withCluster(async (client) => {
     const before = Array.from({ length: 1_020 }, (_, index) => `a${1_000 + index}`);
     const holder = await client.begin({ mode: "pessimistic" });
@@ -132,7 +132,7 @@ test("[TXN-183] [T-34] the locks of a shared key are listed together, also at th
   });
 });
 
-test("[TXN-168] [TXN-183] gc() decides half-committed transactions as their primaries say", async () => {
+test("[TXN-168] [TXN-183] gc() commits a leftover secondary lock whose primary is committed", async () => {
   await withCluster(async (client, cluster) => {
     await leaveLock(cluster, ["a", "z"]);
     const { locks } = await client.gc(await client.pd.timestamp(), NOW);
@@ -141,7 +141,7 @@ test("[TXN-168] [TXN-183] gc() decides half-committed transactions as their prim
   });
 });
 
-test("[TXN-183] a safe point of the future, or behind the present one, changes nothing", async () => {
+test("[TXN-183] gc() rejects a safe point in the future or below the current one", async () => {
   await withCluster(async (client) => {
     const early = await client.pd.timestamp();
     const safePoint = await client.pd.timestamp();
@@ -151,14 +151,14 @@ test("[TXN-183] a safe point of the future, or behind the present one, changes n
     await client.gc(safePoint, NOW);
     await assert.rejects(client.gc(early, NOW), { name: "RangeError", message: /expected a later one/ });
     assert.equal((await client.pd.safePoints.state()).txnSafePoint, safePoint);
-    // The same again is what a program does whose answer was lost.
+    // Repeating the same safe point succeeds, so a caller can retry after a lost response.
     assert.deepEqual((await client.gc(safePoint, NOW)).safePoint, safePoint);
     await assert.rejects(client.gc(0n as Timestamp, NOW), RangeError);
     await assert.rejects(client.gc(1 as never, NOW), TypeError);
   });
 });
 
-test("[TXN-183] nothing is removed before readers have heard of the safe point, or when gc() is ended", async () => {
+test("[TXN-183] gc() aborted during the wait for readers does not advance the GC safe point", async () => {
   await withCluster(async (client) => {
     const safePoint = await client.pd.timestamp();
     const controller = new AbortController();
@@ -173,7 +173,7 @@ test("[TXN-183] nothing is removed before readers have heard of the safe point, 
   });
 });
 
-test("[TXN-184] [PD-070] history that is held stays, and gc() says what is in its way", async () => {
+test("[TXN-184] [PD-070] holdHistory() blocks gc(), which reports the blocker", async () => {
   await withCluster(async (client) => {
     await put(client, "1");
     const history = await client.holdHistory({ name: "export" });
@@ -182,7 +182,7 @@ test("[TXN-184] [PD-070] history that is held stays, and gc() says what is in it
     await put(client, "2");
     const wanted = await client.pd.timestamp();
     const held = await client.gc(wanted, NOW);
-    // What was granted counts: the transaction is younger than that.
+    // Only locks below the granted safe point are resolved; this transaction started after it.
     assert.deepEqual([held.safePoint, held.locks], [history.ts, 0]);
     await living.commit();
     assert.match(held.blocker ?? "", /export/);
@@ -198,7 +198,7 @@ test("[TXN-184] [PD-070] history that is held stays, and gc() says what is in it
   });
 });
 
-test("[TXN-184] history that nobody has released goes with the client", async () => {
+test("[TXN-184] close() releases held history", async () => {
   await withCluster(async (client, cluster) => {
     const other = await connect(cluster, { dataMode: "txn" });
     const history = await other.holdHistory({ name: "export" });
@@ -210,7 +210,7 @@ test("[TXN-184] history that nobody has released goes with the client", async ()
   });
 });
 
-test("[TXN-184] a release that fails says so, and the barrier ends after its time", async () => {
+test("[TXN-184] a failed release() rejects and can be retried, and the barrier expires after its TTL", async () => {
   await withCluster(async (client, cluster) => {
     const history = await client.holdHistory({ name: "export", ttlMs: 1000 });
     const rule = cluster.faults.add({ method: "DeleteGCBarrier" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
@@ -227,7 +227,7 @@ test("[TXN-184] a release that fails says so, and the barrier ends after its tim
   });
 });
 
-test("[TXN-184] history that is disposed of is released, and a failure then is a warning", async () => {
+test("[TXN-184] disposing of held history releases it and reports a failure as a warning", async () => {
   const cluster = await Playground.start({ stores: 1 });
   const warnings: string[] = [];
   const observe = (event: ClientEvent): void => {
@@ -248,7 +248,7 @@ test("[TXN-184] history that is disposed of is released, and a failure then is a
   }
 });
 
-test("[TXN-183] gc() tells how far it is", async () => {
+test("[TXN-183] gc() reports its progress", async () => {
   await withCluster(async (client) => {
     await client.pd.splitRegions(["m"]);
     const steps: string[] = [];
@@ -261,13 +261,13 @@ test("[TXN-183] gc() tells how far it is", async () => {
   });
 });
 
-test("[TXN-183] gc() keeps history of a length, counted by the cluster, and goes on where it was ended", async () => {
+test("[TXN-183] gc({ keepMs }) uses TSO time and resumes an interrupted run", async () => {
   await withCluster(async (client) => {
     const { safePoint } = await client.gc({ keepMs: 3_600_000 }, NOW);
     const now = await client.pd.timestamp();
     assert.ok(Math.abs(physicalMsOf(now) - physicalMsOf(safePoint) - 3_600_000) < 60_000);
     await client.pd.safePoints.advanceTxnSafePoint(now);
-    // Nobody has let the stores go on up to there.
+    // The txn safe point is now ahead of the GC safe point, as after an interrupted run.
     assert.equal((await client.gc({ keepMs: 7_200_000 }, NOW)).safePoint, now);
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, now);
     for (const bad of [{}, { keepMs: "1" }, { keep: 1 }, undefined, new Date()]) {
@@ -277,7 +277,7 @@ test("[TXN-183] gc() keeps history of a length, counted by the cluster, and goes
   });
 });
 
-test("[TXN-183] of several programs that collect by age none fails because another was faster", async () => {
+test("[TXN-183] gc({ keepMs }) succeeds if a concurrent run advances the safe point first", async () => {
   for (const isOld of [false, true]) {
     await withClock(async (client, cluster, sleep) => {
       if (isOld) makeOld(cluster);
@@ -293,7 +293,7 @@ test("[TXN-183] of several programs that collect by age none fails because anoth
   }
 });
 
-test("[TXN-183] an older PD keeps what was granted before gc() failed, also where more is to be kept", async () => {
+test("[TXN-183] on PD 8.5, gc() resumes at the safe point granted to a failed run, even with a larger keepMs", async () => {
   await withCluster(async (client, cluster) => {
     makeOld(cluster);
     await put(client, "1");
@@ -310,7 +310,7 @@ test("[TXN-183] an older PD keeps what was granted before gc() failed, also wher
   });
 });
 
-test("[TXN-184] a moment that garbage collection has passed cannot be held", async () => {
+test("[TXN-184] holdHistory() rejects a timestamp below the safe point, a reserved name and a short TTL", async () => {
   await withCluster(async (client) => {
     const ts = await client.pd.timestamp();
     const safePoint = await client.pd.timestamp();
@@ -325,13 +325,13 @@ test("[TXN-184] a moment that garbage collection has passed cannot be held", asy
   });
 });
 
-test("[TXN-184] history is renewed while it is held, and its signal says when it has run out", async () => {
+test("[TXN-184] holdHistory() renews its barrier, and aborts its signal if GC passes the expired barrier", async () => {
   await withClock(async (client, cluster, sleep) => {
     const history = await client.holdHistory({ ttlMs: 30_000 });
     await sleep(300_000);
     const wanted = await client.pd.timestamp();
     assert.equal((await client.gc(wanted, NOW)).safePoint, history.ts);
-    // PD hears nothing of it for longer than it lasts.
+    // Renewals fail for longer than the TTL.
     const away = cluster.faults.add({ method: "SetGCBarrier" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
     await sleep(60_000);
     assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
@@ -343,7 +343,7 @@ test("[TXN-184] history is renewed while it is held, and its signal says when it
   });
 });
 
-test("[PD-070] [PD-073] a PD without GC states does it with service safe points", async () => {
+test("[PD-070] [PD-073] gc() and holdHistory() fall back to service safe points on a PD without GC states", async () => {
   await withCluster(async (client, cluster) => {
     makeOld(cluster);
     await put(client, "1");
@@ -360,7 +360,7 @@ test("[PD-070] [PD-073] a PD without GC states does it with service safe points"
   });
 });
 
-test("[TXN-183] a store that is away keeps everything from being removed, and gc() can be called again", async () => {
+test("[TXN-183] gc() does not advance the GC safe point if lock resolution fails, and can be retried", async () => {
   await withCluster(async (client, cluster) => {
     await put(client, "1");
     const living = await client.begin({ mode: "pessimistic" });
@@ -378,7 +378,7 @@ test("[TXN-183] a store that is away keeps everything from being removed, and gc
   });
 });
 
-test("[TXN-183] an answer of PD that is lost leaves gc() undetermined, and the next call ends it", async () => {
+test("[TXN-183] gc() is undetermined if PD's response is lost, and a retry completes it", async () => {
   for (const method of ["AdvanceTxnSafePoint", "AdvanceGCSafePoint"]) {
     await withCluster(async (client, cluster) => {
       const safePoint = await client.pd.timestamp();
@@ -391,7 +391,7 @@ test("[TXN-183] an answer of PD that is lost leaves gc() undetermined, and the n
   }
 });
 
-test("[KS-014] [TXN-183] keyspaces that share their garbage collection are collected together", async () => {
+test("[KS-014] [TXN-183] keyspaces with unified GC are collected together", async () => {
   const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
   cluster.createKeyspace("own", { config: { gc_management_type: "keyspace_level" } });
   const clients = await Promise.all(
@@ -405,7 +405,7 @@ test("[KS-014] [TXN-183] keyspaces that share their garbage collection are colle
     }
     const safePoint = await one.pd.timestamp();
     const result = await one.gc(safePoint, NOW);
-    // Stores that know nothing of keyspaces with a safe point of their own remove by the shared one.
+    // Stores without keyspace-level GC apply the shared safe point to every keyspace.
     assert.deepEqual([result.safePoint, result.locks], [safePoint, 3]);
     for (const client of clients) {
       for await (const lock of client.locks.scan({})) assert.fail(`${lock.lockVersion} has a lock`);
@@ -435,7 +435,7 @@ test("[KS-014] [TXN-183] a client without a keyspace collects for all keyspaces"
   }
 });
 
-test("[KS-014] [PD-072] a keyspace with a garbage collection of its own is collected alone", async () => {
+test("[KS-014] [PD-072] a keyspace with keyspace-level GC is collected independently", async () => {
   const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["two"] });
   cluster.createKeyspace("one", { config: { gc_management_type: "keyspace_level" } });
   const one = await connect(cluster, { keyspace: "one", dataMode: "txn" });

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Sums of the entries of a range, made by the stores of an embedded cluster.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -11,7 +10,7 @@ import { hasKind } from "../../helpers/error_kind.ts";
 
 const KEYS = Array.from({ length: 60 }, (_, index) => `key/${String(index).padStart(2, "0")}`);
 
-/** What the documents say that a checksum is, from the entries themselves. */
+/** Computes the documented checksum from the scanned entries. */
 async function sumOf(client: Client, range: RangeInput): Promise<unknown> {
   const snapshot = await client.snapshot();
   const entries: readonly Entry[] = await snapshot.scan(range).toArray();
@@ -25,13 +24,13 @@ async function sumOf(client: Client, range: RangeInput): Promise<unknown> {
 
 async function fill(client: Client): Promise<void> {
   await client.transaction((txn) => {
-    // Some values are kept apart from the records of their versions.
+    // Long values go to the default CF instead of the write record.
     for (const [index, key] of KEYS.entries()) txn.put(key, "v".repeat(1 + index * 10));
     txn.put("\xff\xff", "the last one");
   });
 }
 
-test("a checksum of a range is that of its entries, while regions split, merge and change leaders", async () => {
+test("checksum() matches the entries across splits, merges and leader transfers", async () => {
   const cluster = await Playground.start({ stores: 3 });
   const client = await connect(cluster, { dataMode: "txn" });
   try {
@@ -47,7 +46,7 @@ test("a checksum of a range is that of its entries, while regions split, merge a
       () => cluster.moveLeader("key/05"),
     ];
     for (const move of moves) {
-      // The client learns of it from the answers to what follows.
+      // The client's region cache is now stale.
       await move();
       for (const [index, range] of ranges.entries()) {
         const { ts: _, ...sum } = await client.ranges.checksum(range);
@@ -60,7 +59,7 @@ test("a checksum of a range is that of its entries, while regions split, merge a
   }
 });
 
-test("[KS-007] a checksum is the same in every keyspace, and in a cluster without any", async () => {
+test("[KS-007] checksum() is the same in every keyspace and on API V1", async () => {
   const plain = await Playground.start({ stores: 1 });
   const spaces = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
   const clients = await Promise.all([
@@ -85,7 +84,7 @@ test("[KS-007] a checksum is the same in every keyspace, and in a cluster withou
   }
 });
 
-test("a checksum is of one moment, whatever transactions are under way or have come since", async () => {
+test("checksum() reads one snapshot and ignores uncommitted and later writes", async () => {
   const cluster = await Playground.start({ stores: 1 });
   const client = await connect(cluster, { dataMode: "txn" });
   try {
@@ -106,13 +105,13 @@ test("a checksum is of one moment, whatever transactions are under way or have c
   }
 });
 
-test("a checksum waits for what a transaction has left behind, and counts it", async () => {
+test("checksum() resolves a leftover lock and includes its committed write", async () => {
   const cluster = await Playground.start({ stores: 1 });
   const client = await connect(cluster, { dataMode: "txn" });
   const lost = await connect(cluster, { dataMode: "txn" });
   try {
     await cluster.split("m");
-    // The commit of the second key never gets there: its lock stays, and its transaction is committed.
+    // The secondary's Commit is lost, so a committed transaction leaves a lock.
     cluster.faults.add({ method: "KvCommit", key: "z" }, fault.dropRequest());
     const txn = await lost.begin();
     txn.put("a", "1");
@@ -120,7 +119,7 @@ test("a checksum waits for what a transaction has left behind, and counts it", a
     await txn.commit();
     const { keys } = await client.ranges.checksum({});
     assert.equal(keys, 2);
-    // Two regions, one of them asked again behind the lock.
+    // Two regions, plus a retry after lock resolution.
     assert.ok(cluster.calls.get("Coprocessor") >= 3);
   } finally {
     await client.close();
@@ -129,7 +128,7 @@ test("a checksum waits for what a transaction has left behind, and counts it", a
   }
 });
 
-test("an empty range has an empty checksum, and what cannot be summed up is told at once", async () => {
+test("checksum() is zero for an empty range and rejects invalid arguments and raw mode", async () => {
   const cluster = await Playground.start({ stores: 1 });
   const client = await connect(cluster, { dataMode: "txn" });
   try {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Ranges that get the data of an earlier moment again, on an embedded cluster in trouble.
+// `ranges.flashback()` under faults, on an embedded cluster.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -23,10 +23,10 @@ interface Scene extends AsyncDisposable {
   readonly cluster: Playground;
   readonly client: Client;
   readonly clock: ManualClock;
-  /** Moves the clock until the promise is settled. */
+  /** Advances the clock until the promise settles. */
   run<T>(promise: Promise<T>): Promise<T>;
   put(entries: Readonly<Record<string, string | null>>): Promise<void>;
-  /** All entries, as a text. */
+  /** Returns all entries as one string. */
   read(ts?: Timestamp): Promise<string>;
   now(): Promise<Timestamp>;
   barriers(): Promise<string[]>;
@@ -70,7 +70,7 @@ async function scene({ apiVersion = 1 }: { readonly apiVersion?: 1 | 2 } = {}): 
   };
 }
 
-/** Four regions of the range, with data that has changed since the moment that is returned. */
+/** Splits the range into four regions, writes twice, and returns a timestamp between the writes. */
 async function changed(world: Scene): Promise<Timestamp> {
   const { client, put, run, now } = world;
   await run(client.pd.splitRegions(["r/3", "r/5", "r/7"]));
@@ -85,7 +85,7 @@ const CHANGED = "a=2 r/1=2 r/3=new r/4=2 r/6=1 r/8=2 r/9=new z=2";
 const RESTORED = "a=2 r/1=1 r/2=1 r/4=500 r/6=1 r/8=1 z=2";
 
 for (const apiVersion of [1, 2] as const) {
-  test(`[TXN-187] a range gets its old data again, and the newer back (API version ${apiVersion})`, async () => {
+  test(`[TXN-187] flashback() restores old data and can be undone with beforeTs (API version ${apiVersion})`, async () => {
     await using world = await scene({ apiVersion });
     const { client, run, read, put } = world;
     const to = await changed(world);
@@ -106,7 +106,7 @@ for (const apiVersion of [1, 2] as const) {
   });
 }
 
-test("[TXN-187] while a range is flashed back, only its past can be read, and its neighbours are open", async () => {
+test("[TXN-187] a range in flashback serves only older snapshots, and adjacent ranges stay writable", async () => {
   await using world = await scene();
   const { client, cluster, run, put } = world;
   const to = await changed(world);
@@ -133,11 +133,11 @@ test("[TXN-187] while a range is flashed back, only its past can be read, and it
   assert.equal(await world.read(), RESTORED.replace("a=2", "a=3").replace("z=2", "z=3"));
 });
 
-test("[TXN-187] lost replies, new leaders and regions that were split do not keep it from the old data", async () => {
+test("[TXN-187] flashback() survives lost responses, leader transfers and region splits", async () => {
   await using world = await scene();
   const { client, cluster, run } = world;
   const to = await changed(world);
-  // The client knows the regions of before.
+  // Makes the client's region cache stale.
   await cluster.split("r/11");
   await cluster.split("r/81");
   const lost = ["KvPrepareFlashbackToVersion", "KvFlashbackToVersion"].map((method) =>
@@ -151,7 +151,7 @@ test("[TXN-187] lost replies, new leaders and regions that were split do not kee
   assert.equal(await world.read(), RESTORED);
 });
 
-test("[TXN-187] what is written to a region that was restored stays, although the answer was lost", async () => {
+test("[TXN-187] a flashback request retried after a lost response keeps later writes to the region", async () => {
   await using world = await scene();
   const { client, cluster, run, put } = world;
   const to = await changed(world);
@@ -161,13 +161,13 @@ test("[TXN-187] what is written to a region that was restored stays, although th
   );
   const flashback = client.ranges.flashback(RANGE, { to, concurrency: 1 });
   while (lost.hits === 0) await run(client.pd.timestamp());
-  // Before all keys that had changed, so that the store does not find what it has restored.
+  // Sorts before all changed keys, so the store's idempotency check does not see the restored ones.
   await put({ "r/0": "later" });
   await run(flashback);
   assert.equal(await world.read(), RESTORED.replace("r/1", "r/0=later r/1"));
 });
 
-test("[TXN-187] one that has ended half-way is finished with its cursor, and keeps what is newer", async () => {
+test("[TXN-187] an interrupted flashback resumes from its cursor and keeps later writes", async () => {
   await using world = await scene();
   const { client, cluster, run, put } = world;
   const to = await changed(world);
@@ -176,9 +176,9 @@ test("[TXN-187] one that has ended half-way is finished with its cursor, and kee
   assert.ok(error instanceof UnfinishedFlashbackError, String(error));
   assert.equal(error.kind, "undetermined");
   broken.remove();
-  // Also when somebody tries to begin it anew.
-  const anew = rejectsKind(run(client.ranges.flashback(RANGE, { to })), "region-unavailable");
-  assert.match((await anew).message, /Another flashback has closed regions/);
+  // A new flashback is rejected and leaves the first one's GC barrier in place.
+  const restart = rejectsKind(run(client.ranges.flashback(RANGE, { to })), "region-unavailable");
+  assert.match((await restart).message, /Another flashback has closed regions/);
   const [held = "", ...others] = await world.barriers();
   assert.match(held, /^flashback-\d+$/);
   assert.deepEqual(others, []);
@@ -189,12 +189,12 @@ test("[TXN-187] one that has ended half-way is finished with its cursor, and kee
   await run(client.ranges.flashback(RANGE, { to, cursor }));
   assert.equal(await world.read(), RESTORED.replace("r/1=1", "r/0=later r/1=later"));
   assert.deepEqual(await world.barriers(), []);
-  // And once more, by somebody who has not heard of it.
+  // Resuming a finished flashback changes nothing.
   await run(client.ranges.flashback(RANGE, { to, cursor }));
   assert.equal(await world.read(), RESTORED.replace("r/1=1", "r/0=later r/1=later"));
 });
 
-test("[TXN-187] reopen() opens what nobody finishes, and a later cursor does not touch it", async () => {
+test("[TXN-187] reopen() unlocks the regions of an abandoned flashback, whose cursor is then rejected", async () => {
   await using world = await scene();
   const { client, run } = world;
   const to = await changed(world);
@@ -222,7 +222,7 @@ test("[TXN-187] reopen() opens what nobody finishes, and a later cursor does not
   assert.equal(await world.read(), RESTORED);
 });
 
-test("[TXN-187] one that ends while regions are closed has changed nothing, and opens them again", async () => {
+test("[TXN-187] a flashback that fails in the prepare phase changes no data and reopens its regions", async () => {
   await using world = await scene();
   const { client, cluster, run } = world;
   const to = await changed(world);
@@ -236,22 +236,22 @@ test("[TXN-187] one that ends while regions are closed has changed nothing, and 
   await world.put({ "r/1": "2", "r/8": "2" });
   assert.equal(await world.read(), CHANGED);
 
-  // What has begun is heard out: it could close its region after all others were opened.
+  // An in-flight prepare is not canceled: it could lock its region after the others were reopened.
   const leaving = new AbortController();
-  const isCut: boolean[] = [];
+  const wasAborted: boolean[] = [];
   const other = await run(connect(cluster, {
     dataMode: "txn",
     interceptors: [async (call, next) => {
       if (call.method !== "KvPrepareFlashbackToVersion") return await next(call);
       leaving.abort(reason);
-      isCut.push(call.signal?.aborted === true);
+      wasAborted.push(call.signal?.aborted === true);
       return await next(call);
     }],
   }));
   const left = other.ranges.flashback(RANGE, { to, concurrency: 1, signal: leaving.signal });
   await assert.rejects(run(left), (error) => error === reason);
   await run(other.close());
-  assert.equal(isCut[0], false);
+  assert.equal(wasAborted[0], false);
   assert.equal((await run(client.ranges.reopen({}))).regions, 0);
 
   const broken = cluster.faults.add(
@@ -266,7 +266,7 @@ test("[TXN-187] one that ends while regions are closed has changed nothing, and 
   assert.deepEqual(await world.barriers(), []);
 });
 
-test("[TXN-187] a transaction of before the moment that is still being committed is restored as a whole", async () => {
+test("[TXN-187] flashback() fully restores a transaction committed before the target with secondaries still locked", async () => {
   await using world = await scene();
   const { client, cluster, run } = world;
   await run(client.pd.splitRegions(["r/5"]));
@@ -283,13 +283,13 @@ test("[TXN-187] a transaction of before the moment that is still being committed
 });
 
 for (const commit of ["async", "2pc"] as const) {
-  test(`[TXN-187] a transaction (${commit}) that commits while regions are closed stays whole`, async () => {
+  test(`[TXN-187] a transaction (${commit}) that commits during the prepare phase stays atomic`, async () => {
     await using world = await scene();
     const { client, cluster, run } = world;
     const to = await changed(world);
     const writer = await run(client.begin({ commit }));
     for (const key of ["r/8", "r/81", "z"]) writer.put(key, "whole");
-    // The others remain locked.
+    // The secondaries remain locked.
     const stuck = cluster.faults.add(
       { method: "KvCommit", skip: commit === "2pc" ? 1 : 0 },
       fault.serverIsBusy(),
@@ -311,7 +311,7 @@ for (const commit of ["async", "2pc"] as const) {
   });
 }
 
-test("[TXN-187] a commit whose answer was lost before its region was closed is not called failed", async () => {
+test("[TXN-187] a commit is undetermined, not failed, if its response is lost and flashback then locks the region", async () => {
   await using world = await scene();
   const { client, cluster, run, put } = world;
   const to = await changed(world);
@@ -330,7 +330,7 @@ test("[TXN-187] a commit whose answer was lost before its region was closed is n
   assert.equal(await world.read(), RESTORED.replace("r/1", "r/0=open r/1"));
 });
 
-test("[TXN-187] a client that is closed at once while regions are closed says that they are", async () => {
+test("[TXN-187] closing the client during the prepare phase reports that regions remain locked", async () => {
   await using world = await scene();
   const { client, cluster, run } = world;
   const to = await changed(world);
@@ -350,7 +350,7 @@ test("[TXN-187] a client that is closed at once while regions are closed says th
   assert.equal(await world.read(), CHANGED);
 });
 
-test("[TXN-187] a moment or a range that cannot be meant is refused before anything is asked", async () => {
+test("[TXN-187] flashback() rejects an invalid timestamp, range or cursor before it prepares any region", async () => {
   await using world = await scene();
   const { client, cluster, run } = world;
   const to = await changed(world);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Ranges that are removed on disk, on an embedded cluster.
+// `ranges.delete()` and `ranges.unsafeDestroy()` on an embedded cluster.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -15,10 +15,10 @@ const KEYS = ["a", "b", "c", "d", "e", "f"];
 async function withCluster(
   work: (client: Client, cluster: Playground) => Promise<void>,
   options: PlaygroundOptions = {},
-  ofClient: ConnectOptions = {},
+  clientOptions: ConnectOptions = {},
 ): Promise<void> {
   const cluster = await Playground.start({ stores: 3, ...options });
-  const client = await connect(cluster, { dataMode: "txn", ...ofClient });
+  const client = await connect(cluster, { dataMode: "txn", ...clientOptions });
   try {
     await client.transaction((txn) => KEYS.forEach((key) => txn.put(key, "1")));
     await client.pd.splitRegions(["c", "e"]);
@@ -33,7 +33,7 @@ async function keysOf(client: Client): Promise<string> {
   return (await (await client.snapshot()).scanKeys({}).toArray()).map((key) => utf8Decode(key)).join("");
 }
 
-test("[TXN-182] [KV-012] destroy() removes a range on every store, locks included, and tells its regions", async () => {
+test("[TXN-182] [KV-012] unsafeDestroy() removes data and locks on every store and notifies the regions", async () => {
   await withCluster(async (client, cluster) => {
     const left = await client.begin({ mode: "pessimistic" });
     await left.getForUpdate("c");
@@ -46,7 +46,7 @@ test("[TXN-182] [KV-012] destroy() removes a range on every store, locks include
   });
 });
 
-test("[KV-013] [TXN-181] delete() removes a range through its regions, and with notifyOnly nothing", async () => {
+test("[KV-013] [TXN-181] delete() removes a range region by region, and removes nothing with notifyOnly", async () => {
   await withCluster(async (client, cluster) => {
     const range = { start: "b", end: "d" };
     assert.deepEqual({ ...await client.ranges.delete(range, { notifyOnly: true }) }, { regions: 2 });
@@ -58,7 +58,7 @@ test("[KV-013] [TXN-181] delete() removes a range through its regions, and with 
   });
 });
 
-test("[TXN-181] [TXN-182] a range that is open, or an option that is none, is refused before anybody is asked", async () => {
+test("[TXN-181] [TXN-182] an unbounded range or invalid option is rejected before any request", async () => {
   for (const options of [{}, { apiVersion: 2 }] as const) {
     await withCluster(async ({ ranges }, cluster) => {
       for (const remove of [ranges.delete, ranges.unsafeDestroy] as const) {
@@ -80,7 +80,7 @@ test("[TXN-181] [TXN-182] a range that is open, or an option that is none, is re
   }
 });
 
-test("[TXN-182] a store that fails is named, the others have done it, and the next call ends it", async () => {
+test("[TXN-182] unsafeDestroy() names the store that failed, still reaches the others, and can be retried", async () => {
   await withCluster(async (client, cluster) => {
     const range = { start: "b", end: "f" };
     const rule = cluster.faults.add(
@@ -100,7 +100,7 @@ test("[TXN-182] a store that fails is named, the others have done it, and the ne
   });
 });
 
-test("[TXN-182] an answer of a store that is lost leaves it undetermined", async () => {
+test("[TXN-182] unsafeDestroy() is undetermined if a store's response is lost or the call is aborted", async () => {
   await withCluster(async (client, cluster) => {
     const range = { start: "b", end: "f" };
     cluster.faults.add(
@@ -113,13 +113,13 @@ test("[TXN-182] an answer of a store that is lost leaves it undetermined", async
     const rule = cluster.faults.add({ method: "UnsafeDestroyRange", storeId: 2n }, fault.dropRequest());
     const call = client.ranges.unsafeDestroy(range, { signal: controller.signal });
     call.catch(() => {});
-    await until(() => rule.hits > 0, "store 2 is asked");
+    await until(() => rule.hits > 0, "store 2 receives the request");
     controller.abort(new Error("enough"));
     await assert.rejects(call, hasKind("undetermined"));
   });
 });
 
-test("[TXN-181] regions that change while their range is removed are done all the same", async () => {
+test("[TXN-181] delete() retries region errors and fails on other errors", async () => {
   await withCluster(async (client, cluster) => {
     cluster.faults.add({ method: "KvDeleteRange", times: 2 }, fault.epochNotMatch());
     cluster.faults.add({ method: "KvDeleteRange", skip: 2, times: 1 }, fault.notLeader());
@@ -131,7 +131,7 @@ test("[TXN-181] regions that change while their range is removed are done all th
   });
 });
 
-test("[TXN-181] [TXN-182] a range of a keyspace is removed there alone, and raw data is left alone", async () => {
+test("[TXN-181] [TXN-182] range deletion affects only its keyspace and is unsupported in raw mode", async () => {
   await withCluster(async (client, cluster) => {
     const other = await connect(cluster, { keyspace: "other", dataMode: "txn" });
     await other.transaction((txn) => KEYS.forEach((key) => txn.put(key, "1")));
@@ -160,7 +160,7 @@ test("close() lets a range deletion that has started finish without a warning", 
   }
 });
 
-test("records in PD that are empty, damaged or of a backup without a log do not prevent a deletion", async () => {
+test("empty, corrupt or log-less backup records in PD do not block a deletion", async () => {
   await withCluster(async (client) => {
     const heldUntilTs = `${await client.pd.timestamp() * 2n}`;
     const early = { name: "early", startHex: "", endHex: "", checkpointTs: "0", seenTs: "0", heldUntilTs };
@@ -172,7 +172,7 @@ test("records in PD that are empty, damaged or of a backup without a log do not 
   });
 });
 
-test("without access to PD's meta storage, a deletion proceeds if it is unimplemented or with ignoreBackups", async () => {
+test("a deletion proceeds without PD's meta storage only if it is unimplemented or ignoreBackups is set", async () => {
   await withCluster(async (client, cluster) => {
     const rule = cluster.faults.add({ method: "Get" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
     await client.ranges.delete({ prefix: "a" });

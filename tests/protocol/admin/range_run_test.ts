@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Callers' work over the regions of a range, on an embedded cluster.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,7 +7,7 @@ import { utf8Decode } from "../../../src/bytes/utf8.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
 
-const BORDERS = ["c", "f", "k", "p", "t"];
+const SPLIT_KEYS = ["c", "f", "k", "p", "t"];
 
 async function withRegions(
   work: (client: Client) => Promise<void>,
@@ -17,7 +16,7 @@ async function withRegions(
   const cluster = await Playground.start({ stores: 1, ...options });
   const client = await connect(cluster, { dataMode: "txn" });
   try {
-    await client.pd.splitRegions(BORDERS);
+    await client.pd.splitRegions(SPLIT_KEYS);
     await work(client);
   } finally {
     await client.close();
@@ -29,7 +28,7 @@ function nameOf({ range }: RangeTask): string {
   return `${utf8Decode(range.start)}-${utf8Decode(range.end)}`;
 }
 
-test("[TXN-180] [KV-014] [OBS-022] work over a range gets every part of it once, with the borders of regions", async () => {
+test("[TXN-180] [KV-014] [OBS-022] ranges.run() runs one task per region, clipped to the range, and reports progress", async () => {
   await withRegions(async (client) => {
     const seen: string[] = [];
     const last: (RangeProgress | undefined)[] = [];
@@ -55,7 +54,7 @@ test("[TXN-180] [KV-014] [OBS-022] work over a range gets every part of it once,
   });
 });
 
-test("[TXN-180] tasks can have several regions, and an empty range has none", async () => {
+test("[TXN-180] regionsPerTask groups regions, and an empty range has no tasks", async () => {
   await withRegions(async (client) => {
     const seen: string[] = [];
     const { regions, tasks } = await client.ranges.run({}, (task) => {
@@ -67,7 +66,7 @@ test("[TXN-180] tasks can have several regions, and an empty range has none", as
   });
 });
 
-test("[TXN-180] the first failure ends the rest, and the cursor goes on behind what is done", async () => {
+test("[TXN-180] the first failure aborts the other tasks, and the cursor resumes after the completed prefix", async () => {
   await withRegions(async (client) => {
     const failure = new Error("the disk is full");
     const aborted: unknown[] = [];
@@ -75,7 +74,7 @@ test("[TXN-180] the first failure ends the rest, and the cursor goes on behind w
     const running = client.ranges.run({}, async (task) => {
       const name = nameOf(task);
       if (name === "-c" || name === "k-p") return;
-      // What is behind the gap is done again.
+      // Tasks after the failed one run again on resume, even if they succeeded.
       if (name === "c-f") throw failure;
       await new Promise<void>((resolve) =>
         task.signal.addEventListener("abort", () => {
@@ -92,7 +91,7 @@ test("[TXN-180] the first failure ends the rest, and the cursor goes on behind w
   });
 });
 
-test("[TXN-180] work that does not hear its signal cannot keep an abort, or the end of the client", async () => {
+test("[TXN-180] a task that ignores its signal does not delay an abort, a timeout or close()", async () => {
   await withRegions(async (client) => {
     const controller = new AbortController();
     const reason = new Error("enough");
@@ -112,7 +111,7 @@ test("[TXN-180] work that does not hear its signal cannot keep an abort, or the 
   });
 });
 
-test("[TXN-180] a range that is cut anew while it is worked on has no gaps and nothing twice", async () => {
+test("[TXN-180] tasks have no gaps or overlaps if regions split during the run", async () => {
   await withRegions(async (client) => {
     const seen: string[] = [];
     await client.ranges.run({}, async (task) => {
@@ -128,7 +127,7 @@ test("[TXN-180] a range that is cut anew while it is worked on has no gaps and n
   });
 });
 
-test("[TXN-180] a cursor of another range or cluster is refused before anything is done", async () => {
+test("[TXN-180] a cursor from another range or cluster is rejected before any task runs", async () => {
   const fail = (): never => assert.fail("nothing is to be done");
   let cursor: string | undefined;
   await withRegions(async (client) => {
@@ -146,7 +145,7 @@ test("[TXN-180] a cursor of another range or cluster is refused before anything 
   }, { clusterId: 77n });
 });
 
-test("[TXN-180] a cursor of another keyspace is refused", async () => {
+test("[TXN-180] a cursor from another keyspace is rejected", async () => {
   const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
   const [one, two] = await Promise.all(
     ["one", "two"].map((keyspace) => connect(cluster, { keyspace, dataMode: "txn" })),
@@ -169,7 +168,7 @@ test("[TXN-180] a cursor of another keyspace is refused", async () => {
   }
 });
 
-test("[TXN-180] bad arguments of work over a range are told at once", async () => {
+test("[TXN-180] ranges.run() rejects invalid arguments", async () => {
   await withRegions(async (client) => {
     const work = () => {};
     await assert.rejects(client.ranges.run({ start: "m", end: "b" }, work), RangeError);

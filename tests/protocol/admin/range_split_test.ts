@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Ranges that are cut where their data is, and regions that are moved apart, on an embedded cluster.
+// `ranges.split()` and `ranges.scatter()` on an embedded cluster.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,10 +12,10 @@ import { hasKind } from "../../helpers/error_kind.ts";
 interface Scene extends AsyncDisposable {
   readonly cluster: Playground;
   readonly client: Client;
-  /** Moves the clock until the promise is settled. */
+  /** Advances the clock until the promise settles. */
   run<T>(promise: Promise<T>): Promise<T>;
-  /** Where regions of a range begin, as PD knows them. */
-  borders(range?: RangeInput): Promise<string[]>;
+  /** Returns the start keys of the range's regions, according to PD. */
+  startKeys(range?: RangeInput): Promise<string[]>;
 }
 
 async function scene({ apiVersion = 1 }: { readonly apiVersion?: 1 | 2 } = {}): Promise<Scene> {
@@ -26,7 +26,7 @@ async function scene({ apiVersion = 1 }: { readonly apiVersion?: 1 | 2 } = {}): 
     cluster,
     client,
     run: (promise) => clock.run(promise),
-    borders: (range = {}) =>
+    startKeys: (range = {}) =>
       clock.run((async () => {
         const starts: string[] = [];
         for await (const { start } of client.pd.regions(range)) starts.push(utf8Decode(start));
@@ -50,7 +50,7 @@ async function fill({ client, run }: Scene, keys: readonly string[], value = "v"
 }
 
 for (const apiVersion of [1, 2] as const) {
-  test(`[TXN-185] a range is cut into regions with as many entries each (API version ${apiVersion})`, async () => {
+  test(`[TXN-185] split() creates regions with equal entry counts (API version ${apiVersion})`, async () => {
     await using world = await scene({ apiVersion });
     const { client, cluster, run } = world;
     await fill(world, [...numbered("a/", 50), ...numbered("b/", 60), ...numbered("c/", 50)]);
@@ -58,24 +58,24 @@ for (const apiVersion of [1, 2] as const) {
     const wanted = ["b/", "b/00015", "b/00030", "b/00045", "b0"];
     assert.deepEqual(boundaries.map(utf8Decode), wanted);
     assert.deepEqual({ ...rest }, { borders: boundaries, regions: 5, failedRegionIds: [] });
-    assert.deepEqual(await world.borders(), ["", ...wanted]);
-    // The same again changes nothing and sends no split request.
+    assert.deepEqual(await world.startKeys(), ["", ...wanted]);
+    // Repeating the call changes nothing and sends no split request.
     const asked = cluster.calls.get("SplitRegion");
     await run(client.ranges.split({ prefix: "b/" }, { regions: 4 }, { scatter: false }));
-    assert.deepEqual(await world.borders(), ["", ...wanted]);
+    assert.deepEqual(await world.startKeys(), ["", ...wanted]);
     assert.deepEqual([asked, cluster.calls.get("SplitRegion")], [1, 1]);
   });
 }
 
-test("[TXN-185] a range is cut into regions of a size, however its regions are cut before", async () => {
+test("[TXN-185] split() creates regions of regionBytes, regardless of existing boundaries", async () => {
   await using world = await scene();
   const { client, cluster, run } = world;
   await fill(world, numbered("small/", 100));
   await fill(world, numbered("tall/", 20), "v".repeat(990));
   await cluster.split("tall/00007");
   const split = client.ranges.split({ start: "small/", end: "tall0" }, { regionBytes: 5_000 });
-  const { boundaries: borders } = await run(split);
-  assert.deepEqual(borders.map(utf8Decode), [
+  const { boundaries } = await run(split);
+  assert.deepEqual(boundaries.map(utf8Decode), [
     "small/",
     "tall/00003",
     "tall/00008",
@@ -85,37 +85,37 @@ test("[TXN-185] a range is cut into regions of a size, however its regions are c
   ]);
 });
 
-test("[TXN-185] much data is cut about evenly, of which little is read", async () => {
+test("[TXN-185] split() divides a large range about evenly with few scans", async () => {
   await using world = await scene();
   const { client, cluster, run } = world;
   const keys = numbered("n/", 10_000);
   await fill(world, keys, "v".repeat(20));
   await cluster.split("n/00500");
   await run(client.ranges.split({ prefix: "n/" }, { regions: 10 }, { scatter: false }));
-  const borders = (await world.borders({ prefix: "n/" })).filter((border) => border !== "n/00500");
-  assert.equal(borders.length, 10);
-  for (const [index, border] of borders.slice(1).entries()) {
-    const seen = keys.indexOf(border);
-    assert.ok(Math.abs(seen - 1_000 * (index + 1)) < 100, `${border} is border ${index + 1}`);
+  const boundaries = (await world.startKeys({ prefix: "n/" })).filter((key) => key !== "n/00500");
+  assert.equal(boundaries.length, 10);
+  for (const [index, key] of boundaries.slice(1).entries()) {
+    const seen = keys.indexOf(key);
+    assert.ok(Math.abs(seen - 1_000 * (index + 1)) < 100, `${key} is boundary ${index + 1}`);
   }
   assert.ok((cluster.calls.get("KvScan") ?? 0) < 20);
-  // A size in the wrong unit does not make a region of each piece.
-  const before = await world.borders();
+  // A size in the wrong unit is rejected instead of creating a region per sample.
+  const before = await world.startKeys();
   await assert.rejects(run(client.ranges.split({ prefix: "n/" }, { regionBytes: 1 })), RangeError);
-  assert.deepEqual(await world.borders(), before);
+  assert.deepEqual(await world.startKeys(), before);
 });
 
-test("[TXN-185] split() goes on until every key is a boundary", async () => {
+test("[TXN-185] split() retries after a lost response until every split key is a boundary", async () => {
   await using world = await scene();
   const { client, cluster, run } = world;
   await fill(world, numbered("k/", 10));
   const lost = cluster.faults.add({ method: "SplitRegion", times: 1 }, fault.dropReply());
-  const { boundaries: borders } = await run(client.ranges.split({ prefix: "k/" }, { regions: 2 }));
+  const { boundaries } = await run(client.ranges.split({ prefix: "k/" }, { regions: 2 }));
   assert.equal(lost.hits, 1);
-  assert.deepEqual(await world.borders(), ["", ...borders.map(utf8Decode)]);
+  assert.deepEqual(await world.startKeys(), ["", ...boundaries.map(utf8Decode)]);
 });
 
-test("[TXN-185] [KV-008] [KV-009] regions that were split at keys are moved apart", async () => {
+test("[TXN-185] [KV-008] [KV-009] scatter() spreads region leaders evenly across stores", async () => {
   await using world = await scene();
   const { client, run } = world;
   await run(client.pd.splitRegions(numbered("s/", 300)));
@@ -131,7 +131,7 @@ test("[TXN-185] [KV-008] [KV-009] regions that were split at keys are moved apar
   assert.ok([...leaders.values()].every((count) => count >= 100));
 });
 
-test("[TXN-185] what cannot be cut is told at once, and an empty range has nothing to cut", async () => {
+test("[TXN-185] split() and scatter() reject invalid arguments, and an empty range is not split", async () => {
   await using world = await scene();
   const { client, run } = world;
   const { ranges } = client;
@@ -144,7 +144,7 @@ test("[TXN-185] what cannot be cut is told at once, and an empty range has nothi
   await assert.rejects(ranges.split({}, { regions: 2 }, { scatters: true } as never), TypeError);
   await assert.rejects(ranges.scatter({}, { group: "a" } as never), TypeError);
   assert.deepEqual((await run(ranges.split({ start: "c", end: "c" }, { regions: 2 }))).boundaries, []);
-  // Nothing is known of where data will be.
+  // Without data there are no split keys.
   assert.deepEqual((await run(ranges.split({}, { regions: 8 }))).boundaries, []);
   const raw = await run(connect(world.cluster, { dataMode: "raw" }));
   await assert.rejects(raw.ranges.split({}, { regions: 2 }), hasKind("unsupported"));

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a transaction does with writes that contradict each other, with what does not fit, and with
-// calls at the wrong time.
+// Conflicting writes to one key, size limits, invalid options and calls in the wrong state.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -23,7 +22,7 @@ const STEPS = {
 
 type Verb = keyof typeof STEPS;
 
-/** What is there afterwards, or the kind of error that ends it. `now` fails at the last step. */
+/** The final value, or the expected error kind. `now` means that the last step itself fails. */
 type End = { readonly value: string | undefined } | { readonly error: ErrorKind } | {
   readonly now: ErrorKind;
 };
@@ -32,7 +31,7 @@ const value = (text: string | undefined): End => ({ value: text });
 const fails = (error: ErrorKind): End => ({ error });
 const now = (error: ErrorKind): End => ({ now: error });
 
-/** The steps, and what comes of them where the key is absent and where it is there. */
+/** Step sequences, with the expected result for an absent and for an existing key. */
 const INTENTS: readonly (readonly [steps: readonly Verb[], absent: End, present: End])[] = [
   [["put", "put"], value("put"), value("put")],
   [["put", "delete"], value(undefined), value(undefined)],
@@ -64,7 +63,7 @@ const INTENTS: readonly (readonly [steps: readonly Verb[], absent: End, present:
   [["missing", "exists"], now("misuse"), now("misuse")],
   [["insert", "exists"], now("misuse"), now("misuse")],
   [["exists", "insert"], now("misuse"), now("misuse")],
-  // An assertion is about a key that is written.
+  // Assertions apply only to written keys.
   [["exists"], value(undefined), value("old")],
   [["missing"], value(undefined), value("old")],
   [["lock"], value(undefined), value("old")],
@@ -72,7 +71,7 @@ const INTENTS: readonly (readonly [steps: readonly Verb[], absent: End, present:
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
   for (const [steps, absent, present] of INTENTS) {
-    test(`[TXN-034] [TXN-057] a key that is ${steps.join(", ")} (${mode}) ends as the table says`, async () => {
+    test(`[TXN-034] [TXN-057] ${steps.join(", ")} on one key gives the expected result for an absent and an existing key (${mode})`, async () => {
       await using scene = await startScene();
       const { client, run } = scene;
       for (const [end, before] of [[absent, undefined], [present, "old"]] as const) {
@@ -96,12 +95,12 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
         }
         if ("now" in end) {
           assert.equal(TikvError.is(failed) && failed.kind, end.now);
-          // Nothing but the step is refused: the transaction goes on as it was.
+          // Only the step is rejected; the transaction stays usable.
           assert.equal(txn.state, "active");
           await run(txn.rollback());
           assert.equal(await scene.valueOf("k"), before);
         } else if ("error" in end) {
-          // A lock may find out earlier than the commit.
+          // A pessimistic lock may report the error before the commit does.
           failed ??= await run(txn.commit()).then(() => undefined, (error) => error);
           assert.equal(TikvError.is(failed) && failed.kind, end.error, String(failed));
           await run(txn.rollback());
@@ -121,7 +120,7 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
   }
 }
 
-test("[TXN-033] [T-74] an empty value is a RangeError at the write, also one that a codec made", async () => {
+test("[TXN-033] [T-74] writing an empty value throws a RangeError, also if a codec produced it", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   await run(client.transaction((txn) => txn.put("k", "old")));
@@ -138,7 +137,7 @@ test("[TXN-033] [T-74] an empty value is a RangeError at the write, also one tha
   assert.equal(await scene.valueOf("k"), "old");
 });
 
-test("an object as a value, and options of raw data, are TypeErrors that say what to use", async () => {
+test("an object value or a RawKV option throws a TypeError that names the alternative", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   const txn = await run(client.begin());
@@ -153,7 +152,7 @@ test("an object as a value, and options of raw data, are TypeErrors that say wha
   await run(txn.rollback());
 });
 
-test("a codec that gives no bytes is a TypeError, and nothing is written", async () => {
+test("a codec that returns no Uint8Array throws a TypeError and writes nothing", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   for (const wrong of ["text", undefined, 7, new ArrayBuffer(3)]) {
@@ -167,7 +166,7 @@ test("a codec that gives no bytes is a TypeError, and nothing is written", async
   }
 });
 
-test("the empty key is a key like any other", async () => {
+test("the empty key can be written and read", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   await run(client.transaction(async (txn) => {
@@ -179,17 +178,21 @@ test("the empty key is a key like any other", async () => {
 
 const TOO_LARGE:
   readonly (readonly [name: string, options: BeginOptions, write: (txn: Transaction) => void])[] = [
-    ["an entry", { maxEntryBytes: 10 }, (txn) => txn.put("k", "1234567890")],
-    ["all writes", { maxTotalBytes: 20 }, (txn) => txn.put("k", "1234567890123456")],
-    ["an overwrite", { maxTotalBytes: 20 }, (txn) => txn.put("a", "12345678901234567890")],
+    ["the entry size", { maxEntryBytes: 10 }, (txn) => txn.put("k", "1234567890")],
+    ["the total size", { maxTotalBytes: 20 }, (txn) => txn.put("k", "1234567890123456")],
+    [
+      "the total size with an overwrite",
+      { maxTotalBytes: 20 },
+      (txn) => txn.put("a", "12345678901234567890"),
+    ],
     ["the number of keys", { maxKeys: 2 }, (txn) => txn.put("k", "v")],
-    ["a delete beyond the number of keys", { maxKeys: 2 }, (txn) => txn.delete("k")],
-    ["an insert beyond the number of keys", { maxKeys: 2 }, (txn) => txn.insert("k", "v")],
-    ["a key", {}, (txn) => txn.put("k".repeat(9_000), "v")],
+    ["the number of keys with a delete", { maxKeys: 2 }, (txn) => txn.delete("k")],
+    ["the number of keys with an insert", { maxKeys: 2 }, (txn) => txn.insert("k", "v")],
+    ["the key size", {}, (txn) => txn.put("k".repeat(9_000), "v")],
   ];
 
 for (const [name, options, write] of TOO_LARGE) {
-  test(`[TXN-051] [T-67] ${name} over its limit is refused and not written; the transaction goes on`, async () => {
+  test(`[TXN-051] [T-67] exceeding the limit on ${name} rejects the write and leaves the transaction usable`, async () => {
     await using scene = await startScene();
     const { client, run } = scene;
     const txn = await run(client.begin(options));
@@ -205,7 +208,7 @@ for (const [name, options, write] of TOO_LARGE) {
   });
 }
 
-test("[TXN-051] without a word every limit of a transaction is bounded; Infinity takes one away", async () => {
+test("[TXN-051] size limits apply by default, and Infinity disables one", async () => {
   await using scene = await startScene({ maxEntryBytes: 1_000 });
   const { client, run } = scene;
   const MIB = 1024 * 1024;
@@ -225,7 +228,7 @@ test("[TXN-051] without a word every limit of a transaction is bounded; Infinity
   await run(larger.rollback());
 });
 
-test("a lock over the number of keys is refused before it is taken", async () => {
+test("lock() beyond maxKeys is rejected before the lock is acquired", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   const txn = await run(client.begin({ mode: "pessimistic", maxKeys: 2 }));
@@ -237,7 +240,7 @@ test("a lock over the number of keys is refused before it is taken", async () =>
   assert.deepEqual(await scene.lockedKeys(), []);
 });
 
-test("[TXN-036] every call after the end is a misuse that says how it ended; the end itself is the same again", async () => {
+test("[TXN-036] calls on a finished transaction are misuse errors, but repeating commit or rollback is idempotent", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   const ends: Record<string, [end: (txn: Transaction) => Promise<unknown>, words: RegExp]> = {
@@ -288,7 +291,7 @@ test("[TXN-036] every call after the end is a misuse that says how it ended; the
   assert.equal(await scene.valueOf("k"), "committed");
 });
 
-test("[T-73] [TXN-061] nothing can be written while the commit runs", async () => {
+test("[T-73] [TXN-061] writes and rollback are rejected during a commit", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   for (const mode of ["optimistic", "pessimistic"] as const) {
@@ -303,7 +306,7 @@ test("[T-73] [TXN-061] nothing can be written while the commit runs", async () =
   }
 });
 
-test("[TXN-052] a statement that fails leaves none of its writes, and those before it", async () => {
+test("[TXN-052] a failed statement discards its writes and keeps earlier ones", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   await run(client.transaction(async (txn) => {
@@ -324,7 +327,7 @@ test("[TXN-052] a statement that fails leaves none of its writes, and those befo
   assert.deepEqual(all, ["before", undefined, undefined, "kept"]);
 });
 
-test("[TXN-052] two statements at once end the transaction: nobody could undo one and keep the other", async () => {
+test("[TXN-052] concurrent statements fail the transaction with a misuse error", async () => {
   await using scene = await startScene();
   const { client, clock, run } = scene;
   const unhandled = await unhandledDuring(async () => {
@@ -349,31 +352,31 @@ test("[TXN-052] two statements at once end the transaction: nobody could undo on
   assert.equal(await scene.valueOf("a"), undefined);
 });
 
-test("[TXN-053] [T-75] a savepoint takes back an overwrite of the same length; one of elsewhere is refused", async () => {
+test("[TXN-053] [T-75] rollbackTo() undoes a same-length overwrite and rejects another transaction's savepoint", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   const other = await run(client.begin());
   await run(client.transaction((txn) => {
     txn.put("k", "v1");
-    const place = txn.savepoint();
+    const savepoint = txn.savepoint();
     txn.put("k", "v2");
     txn.put("new", "x");
-    txn.rollbackTo(place);
+    txn.rollbackTo(savepoint);
     assert.equal(txn.keyCount, 1);
     const later = txn.savepoint();
     txn.put("k", "v3");
-    txn.rollbackTo(place);
+    txn.rollbackTo(savepoint);
     txn.put("k", "v4");
-    txn.rollbackTo(place);
-    if (later !== place) throwsKind(() => txn.rollbackTo(later), "misuse");
-    throwsKind(() => other.rollbackTo(place), "misuse");
+    txn.rollbackTo(savepoint);
+    if (later !== savepoint) throwsKind(() => txn.rollbackTo(later), "misuse");
+    throwsKind(() => other.rollbackTo(savepoint), "misuse");
   }));
   await run(other.rollback());
   assert.equal(await scene.valueOf("k"), "v1");
   assert.equal(await scene.valueOf("new"), undefined);
 });
 
-test("[TXN-004] options that are wrong are refused with their name, before anything is sent", async () => {
+test("[TXN-004] invalid options are rejected by name before any request", async () => {
   await using scene = await startScene();
   const { client, calls, run } = scene;
   const types: readonly Record<string, unknown>[] = [
@@ -418,7 +421,7 @@ test("[TXN-004] options that are wrong are refused with their name, before anyth
       ];
       for (const call of calls) {
         await assert.rejects(run(call()), (error) => {
-          // A transaction that is run again has no timestamp of the caller's.
+          // `transaction()` has no `startTs` option, because each retry needs a new timestamp.
           if (name !== "startTs") assert.ok(error instanceof expected, `${name}: ${error}`);
           return error instanceof Error && error.message.includes(name);
         });

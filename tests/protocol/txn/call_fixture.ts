@@ -1,33 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
-// A whole client on a playground whose clock a test moves, and what was sent.
+// A full client on a playground with a manual clock; records its store RPCs.
 
 import { type Client, connect, type ConnectOptions, type InterceptedCall, Rpc } from "../../../mod.ts";
 import { Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
 
-/** What a test works on. */
 export interface CallScene extends AsyncDisposable {
   readonly cluster: Playground;
   readonly clock: ManualClock;
   readonly client: Client;
-  /** Attempts of requests to stores, in order. */
+  /** Every store RPC attempt, in order. */
   readonly calls: InterceptedCall[];
-  /** Settles a promise by moving the clock as far as it takes. */
+  /** Advances the clock until the promise settles. */
   run<T>(promise: Promise<T>): Promise<T>;
-  /** Connects one more client. */
+  /** Connects another client. */
   open(options?: ConnectOptions): Promise<Client>;
-  /** The newest value of a key, read by a client of its own. */
+  /** Reads the latest value with a separate client. */
   valueOf(key: string): Promise<string | undefined>;
-  /** The keys that are locked, in order. */
   lockedKeys(): Promise<string[]>;
 }
 
 export async function startScene(
   options: ConnectOptions = {},
-  ofCluster: PlaygroundOptions = {},
+  clusterOptions: PlaygroundOptions = {},
 ): Promise<CallScene> {
   const clock = new ManualClock();
-  const cluster = await Playground.start({ stores: 3, dataMode: "txn", clock, seed: 1, ...ofCluster });
+  const cluster = await Playground.start({ stores: 3, dataMode: "txn", clock, seed: 1, ...clusterOptions });
   const calls: InterceptedCall[] = [];
   const opened: Client[] = [];
   const open = async (own: ConnectOptions = {}): Promise<Client> => {

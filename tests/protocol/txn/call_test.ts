@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `client.transaction()` on a cluster: what is run again and what is not, and what is left behind.
+// `client.transaction()` on an embedded cluster: retries, aborts and lock cleanup.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -19,7 +19,7 @@ import { startScene } from "./call_fixture.ts";
 
 const numbers = { key: codec.utf8, value: codec.uint64 };
 
-test("a conflict runs the body again on new data, with a new handle; the old one says why it is dead", async () => {
+test("a write conflict reruns the callback in a new transaction, and the old one reports the conflict", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   const handles: Transaction[] = [];
@@ -45,13 +45,13 @@ test("a conflict runs the body again on new data, with a new handle; the old one
     });
   }
   await assert.rejects(run(first.get("a")), { kind: "misuse" });
-  // The same commit again, and the same end of it.
+  // `commit()` is idempotent and returns the same error.
   await assert.rejects(run(first.commit()), { kind: "write-conflict" });
   await run(first.rollback());
   assert.deepEqual(await scene.lockedKeys(), []);
 });
 
-test("a conflict is found behind errors of the caller's own", async () => {
+test("a write conflict wrapped as the cause of another error is retried", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   let runs = 0;
@@ -71,7 +71,7 @@ test("a conflict is found behind errors of the caller's own", async () => {
 });
 
 for (const commit of ["auto", "2pc"] as const) {
-  test(`[T-01] a commit (${commit}) whose answer is lost is not run again, and its fate can be asked`, async () => {
+  test(`[T-01] a commit (${commit}) whose response is lost is not retried, and resolve() returns its outcome`, async () => {
     await using scene = await startScene();
     const { client, cluster, clock, run } = scene;
     await run(client.transaction((txn) => txn.put("a", "old")));
@@ -87,15 +87,15 @@ for (const commit of ["auto", "2pc"] as const) {
     assert.ok(error instanceof UndeterminedError, String(error));
     assert.equal(runs, 1);
     _lost.remove();
-    const fate = await run(error.resolve({ timeoutMs: 60_000 }));
-    assert.equal(fate.state, "committed");
+    const outcome = await run(error.resolve({ timeoutMs: 60_000 }));
+    assert.equal(outcome.state, "committed");
     assert.equal(await scene.valueOf("a"), "new");
     assert.equal(await scene.valueOf("z"), "new");
     assert.ok(clock.now() > 0);
   });
 }
 
-test("[T-01] a body that commits by itself and meets a conflict elsewhere is not run again", async () => {
+test("[T-01] a callback that has committed is not rerun after a conflict in another transaction", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   let runs = 0;
@@ -113,7 +113,7 @@ test("[T-01] a body that commits by itself and meets a conflict elsewhere is not
   assert.equal(await scene.valueOf("orders"), "1");
 });
 
-test("a body that ends its transaction itself decides: committed, rolled back, or failed", async () => {
+test("transaction() honors a commit or rollback made by the callback", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   assert.equal(
@@ -132,7 +132,7 @@ test("a body that ends its transaction itself decides: committed, rolled back, o
     "rolled-back",
   );
   assert.equal(await scene.valueOf("a"), "1");
-  // What it did not wait for is waited for.
+  // `transaction()` awaits a commit or rollback that the callback did not await.
   await run(client.transaction((txn) => {
     txn.put("a", "3");
     void txn.commit();
@@ -143,7 +143,7 @@ test("a body that ends its transaction itself decides: committed, rolled back, o
     void txn.rollback();
   }));
   assert.equal(await scene.valueOf("a"), "3");
-  // Who swallows the error of the commit is not told that all is well.
+  // A commit error that the callback swallows still causes a retry.
   let runs = 0;
   const unhandled = await unhandledDuring(async () => {
     await run(client.transaction(async (txn) => {
@@ -167,7 +167,7 @@ const people = defineCollection({
 });
 const ADA = { name: "Ada", city: "London" };
 
-/** Every call of a transaction that is awaited, by its name in errors. */
+/** Every async method of a transaction, keyed by its name in error messages. */
 const AWAITED = {
   "txn.get": (txn) => txn.get("other"),
   "txn.batchGet": (txn) => txn.batchGet(["x", "y"]),
@@ -191,7 +191,7 @@ const AWAITED = {
 } satisfies Record<string, (txn: Transaction) => Promise<unknown>>;
 
 for (const [forgotten, call] of Object.entries(AWAITED)) {
-  test(`a forgotten await of ${forgotten} ends the attempt with a misuse that names it, and writes nothing`, async () => {
+  test(`a missing await of ${forgotten} fails with a misuse error that names it, and writes nothing`, async () => {
     await using scene = await startScene();
     const { client, run } = scene;
     await run(client.transaction((txn) => txn.put("k", "old")));
@@ -219,7 +219,7 @@ for (const [forgotten, call] of Object.entries(AWAITED)) {
   });
 }
 
-test("a body that never settles ends with the time limit, and its locks with it", async () => {
+test("a callback that never settles times out and releases its locks", async () => {
   await using scene = await startScene();
   const { client, clock, run } = scene;
   let handle: Transaction | undefined;
@@ -239,7 +239,7 @@ test("a body that never settles ends with the time limit, and its locks with it"
   assert.deepEqual(await scene.lockedKeys(), []);
 });
 
-test("[T-18] [TXN-013] an abort ends a body at once, wherever it is; its locks are taken away all the same", async () => {
+test("[T-18] [TXN-013] an abort rejects immediately during a wait, read or lock, and releases the locks", async () => {
   await using scene = await startScene();
   const { client, cluster, clock, run } = scene;
   const reason = new Error("the caller went away");
@@ -277,7 +277,7 @@ test("[T-18] [TXN-013] an abort ends a body at once, wherever it is; its locks a
   }
 });
 
-test("[TXN-002] close() during a body ends it as closed, and gives its locks back", async () => {
+test("[TXN-002] close() during the callback rejects with a closed error and releases the locks", async () => {
   await using scene = await startScene();
   const { clock, run } = scene;
   const client = await scene.open();
@@ -304,7 +304,7 @@ test("[TXN-002] close() during a body ends it as closed, and gives its locks bac
   assert.deepEqual(await scene.lockedKeys(), []);
 });
 
-test("[TXN-002] close() gives back the locks of a transaction that was begun and not ended", async () => {
+test("[TXN-002] close() releases the locks of an open transaction", async () => {
   await using scene = await startScene();
   const { run } = scene;
   const client = await scene.open();
@@ -315,7 +315,7 @@ test("[TXN-002] close() gives back the locks of a transaction that was begun and
   await assert.rejects(run(txn.commit()), { kind: "misuse" });
 });
 
-test("[TXN-110] after a conflict it goes on with locks ahead, so that nobody comes in between any more", async () => {
+test("[TXN-110] after a conflict the retry locks the keys up front and does not conflict again", async () => {
   await using scene = await startScene();
   const { client, clock, calls, run } = scene;
   const other = await scene.open();
@@ -325,7 +325,7 @@ test("[TXN-110] after a conflict it goes on with locks ahead, so that nobody com
       modes.push(txn.mode);
       const counter = txn.sub("n/", numbers);
       const seen = await counter.get("k") ?? 0n;
-      // Long enough that somebody else is always faster without locks.
+      // Long enough that optimistic attempts always conflict.
       await new Promise<void>((resolve) => clock.timer(20, resolve));
       counter.put("k", seen + 1n);
     }, { pessimisticAfter: 1, maxAttempts: 3, timeoutMs: 60_000 });
@@ -335,13 +335,13 @@ test("[TXN-110] after a conflict it goes on with locks ahead, so that nobody com
   const end = await run(client.snapshot());
   assert.equal(await run(end.sub("n/", numbers).get("k")), 12n);
   assert.ok(modes.filter((mode) => mode === "pessimistic").length >= 11);
-  // One optimistic run each, one pessimistic: a third would mean that a lock ahead does not help.
+  // One optimistic and one pessimistic attempt each; a third would mean that locking up front failed.
   assert.ok(modes.length <= 24, `${modes.length} runs`);
   assert.ok(calls.some(({ method }) => method === "KvPessimisticLock"));
   assert.deepEqual(await scene.lockedKeys(), []);
 });
 
-test("[TXN-110] locks that a committed transaction has left are no conflict: the body runs once", async () => {
+test("[TXN-110] leftover locks of a committed transaction do not cause a retry", async () => {
   await using scene = await startScene({}, { splitKeys: ["m"] });
   const { client, cluster, run } = scene;
   cluster.faults.add({ method: "KvCommit", key: "z" }, fault.delay(100));
@@ -358,7 +358,7 @@ test("[TXN-110] locks that a committed transaction has left are no conflict: the
   assert.equal(runs, 10);
 });
 
-test("[TXN-110] with locks to come after a conflict, it does not wait for others while it has keys locked", async () => {
+test("[TXN-110] an optimistic attempt that can retry pessimistically does not wait for a lock while it holds others", async () => {
   await using scene = await startScene({}, { splitKeys: ["m"] });
   const { client, clock, run } = scene;
   const locking = await run(client.begin({ mode: "pessimistic" }));
@@ -372,7 +372,7 @@ test("[TXN-110] with locks to come after a conflict, it does not wait for others
   }, { pessimisticAfter: 1, commit: "2pc" });
   await run(new Promise<void>((resolve) => clock.timer(20, resolve)));
   const before = clock.now();
-  // What the commit of the second has locked by then is free again.
+  // The second transaction has already rolled back its prewrite of this key.
   await run(locking.getForUpdate("a"));
   assert.ok(clock.now() - before < 1_000, `it took ${clock.now() - before} ms`);
   await run(Promise.all([locking.commit(), second]));
@@ -383,11 +383,11 @@ test("[TXN-110] with locks to come after a conflict, it does not wait for others
 });
 
 for (const commit of ["1pc", "async"] as const) {
-  test(`[TXN-092] [TXN-098] a causal commit (${commit}) comes after everything that its transaction has read`, async () => {
+  test(`[TXN-092] [TXN-098] a causally consistent commit (${commit}) has a commitTs above every version that it read`, async () => {
     await using scene = await startScene({}, { splitKeys: ["m"] });
     const { client, cluster, run } = scene;
     await run(cluster.moveLeader("z", cluster.stores().at(-1)?.id));
-    // The new leader catches up with the timestamps of the cluster now, and not again.
+    // The new leader syncs its max_ts with PD now, and not again.
     await run(client.transaction((other) => other.put("y", "1")));
     const txn = await run(client.begin({ mode: "pessimistic", causalConsistency: true, commit }));
     let theirs = 0n;
@@ -396,14 +396,14 @@ for (const commit of ["1pc", "async"] as const) {
     }, { onCommit: ({ commitTs }) => theirs = commitTs ?? 0n }));
     const seen = await run(txn.statement(() => txn.get("a"), { current: true }));
     assert.equal(new TextDecoder().decode(seen), "theirs");
-    // On a store that has seen none of the timestamps since.
+    // This key's store has seen none of the later timestamps.
     txn.put("z", "after it");
     const { commitTs = 0n } = await run(txn.commit());
     assert.ok(commitTs > theirs, `${commitTs} is not after ${theirs}`);
   });
 }
 
-test("functions over a Reader work on transactions, their views and snapshots alike", async () => {
+test("a function that takes a Reader accepts transactions, views and snapshots", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   const users = { key: codec.utf8, value: codec.json<{ name: string }>() };
@@ -427,7 +427,7 @@ test("functions over a Reader work on transactions, their views and snapshots al
   assert.equal(await run(nameOf(snapshot.sub("u/", users), "1")), "Ada");
 });
 
-test("[TXN-004] begin() with await using rolls back what is not committed, and releases its locks", async () => {
+test("[TXN-004] await using rolls back an uncommitted transaction and releases its locks", async () => {
   await using scene = await startScene();
   const { client, clock, run } = scene;
   let left: Transaction | undefined;

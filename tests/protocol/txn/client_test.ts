@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What transactions get from their client: keys, timestamps, time limits, and an end.
+// Transactions and their client: keyspaces, timestamps, timeouts, region errors and `close()`.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -21,7 +21,7 @@ import { startInBackground } from "../../../src/txn/background.ts";
 import { CommitWorld } from "../../helpers/commit_world.ts";
 import { startScene } from "./call_fixture.ts";
 
-test("[KV-016] [TXN-001] transactions of two keyspaces do not see each other; one that is not there is told at once", async () => {
+test("[KV-016] [TXN-001] keyspaces isolate transactions, and connect() rejects an unknown keyspace", async () => {
   await using scene = await startScene({}, { apiVersion: "v2" });
   const { cluster, run } = scene;
   cluster.createKeyspace("orders");
@@ -34,20 +34,20 @@ test("[KV-016] [TXN-001] transactions of two keyspaces do not see each other; on
     txn.delete("k");
   }));
   assert.equal(await scene.valueOf("k"), "default");
-  await assert.rejects(run(connect(cluster, { keyspace: "nobody" })), { kind: "keyspace-not-found" });
+  await assert.rejects(run(connect(cluster, { keyspace: "unknown" })), { kind: "keyspace-not-found" });
 });
 
-test("[KV-001] [TXN-001] a client that fails half-way leaves nothing, and says why", async () => {
+test("[KV-001] [TXN-001] a failed connect() rejects with a TikvError and leaks no timer", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock, dataMode: "txn", seed: 1 });
   const before = clock.pendingTimers;
-  for (const wrong of [{ expectClusterId: 7n }, { keyspace: "nobody" }]) {
+  for (const wrong of [{ expectClusterId: 7n }, { keyspace: "unknown" }]) {
     await assert.rejects(clock.run(connect(cluster, wrong)), (error) => TikvError.is(error));
     assert.equal(clock.pendingTimers, before);
   }
 });
 
-test("[TXN-001] where there are no transactions every way in rejects, and none throws", async () => {
+test("[TXN-001] on API V1TTL, transaction(), begin() and snapshot() reject instead of throwing", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock, apiVersion: "v1ttl", seed: 1 });
   await using client = await clock.run(connect(cluster));
@@ -57,7 +57,7 @@ test("[TXN-001] where there are no transactions every way in rejects, and none t
   await clock.run(client.close());
 });
 
-test("[TXN-002] close() waits for what was committed to be so everywhere, and leaves no timer", async () => {
+test("[TXN-002] close() waits for secondary commits, releases locks and leaks no timer", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock, dataMode: "txn", seed: 1, splitKeys: ["m"] });
   const idle = clock.pendingTimers;
@@ -80,7 +80,7 @@ test("[TXN-002] close() waits for what was committed to be so everywhere, and le
   await clock.run(other.close());
 });
 
-test("[TXN-002] a commit that is under way when the client is closed ends, one way or the other", async () => {
+test("[TXN-002] a commit in flight during close() settles with an outcome that matches the data", async () => {
   await using scene = await startScene();
   const { cluster, clock, run } = scene;
   for (const delayMs of [100, 10_000]) {
@@ -101,7 +101,7 @@ test("[TXN-002] a commit that is under way when the client is closed ends, one w
   }
 });
 
-test("[TXN-003] work in the background is bounded: what is too much is left to others, and told", async () => {
+test("[TXN-003] background tasks beyond the limit are dropped with a warning", async () => {
   const events: ClientEvent[] = [];
   const clock = new ManualClock();
   const failures: string[] = [];
@@ -123,7 +123,7 @@ test("[TXN-003] work in the background is bounded: what is too much is left to o
     );
   for (let index = 0; index < 4_096; index++) void start();
   assert.equal(ends.length, 4_096);
-  // Refused: it is over at once, nobody is told of a beginning, and the log has a line.
+  // A dropped task resolves immediately, skips `onBackground` and emits a warning.
   await start();
   assert.equal(ends.length, 4_096);
   assert.equal(told.length, 4_096);
@@ -140,7 +140,7 @@ test("[TXN-003] work in the background is bounded: what is too much is left to o
   assert.deepEqual(failures, ["txn.releaseLocks"]);
 });
 
-test("[TXN-005] a transaction begins as soon as there is a timestamp again, within its time", async () => {
+test("[TXN-005] begin() waits out a TSO outage, bounded by its timeout and signal", async () => {
   await using scene = await startScene();
   const { client, cluster, clock, run } = scene;
   const before = await run(client.begin());
@@ -165,21 +165,21 @@ test("[TXN-005] a transaction begins as soon as there is a timestamp again, with
   await aborted;
 });
 
-test("[TXN-006] timestamps are milliseconds and a counter, to the last bit, and back", () => {
+test("[TXN-006] timestamps convert losslessly to and from physical and logical parts", () => {
   const ms = 1_790_000_000_123;
   const ts = timestampOf(BigInt(ms), 42n);
   assert.equal(ts, (BigInt(ms) << 18n) + 42n);
   assert.deepEqual([physicalMsOf(ts), logicalOf(ts)], [ms, 42]);
   assert.equal(logicalOf(timestampOf(1n, 0x3ffffn)), 262_143);
   assert.equal(new Date(physicalMsOf(ts)).getTime(), ms);
-  // The start of what is at most an hour old.
+  // The first timestamp of the last hour.
   const oldest = timestampOf(BigInt(physicalMsOf(ts) - 3_600_000), 0n);
   assert.equal(physicalMsOf(ts) - physicalMsOf(oldest), 3_600_000);
   assert.ok(oldest < ts);
   assert.equal(physicalMsOf(0x7fff_ffff_ffff_ffffn as Timestamp), 35_184_372_088_831);
 });
 
-test("[TXN-004] a start timestamp of the caller's is the moment that is read, and not the start", async () => {
+test("[TXN-004] the startTs option sets the read timestamp, and the transaction gets a new start timestamp", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   await run(client.transaction((txn) => txn.put("k", "1")));
@@ -193,7 +193,7 @@ test("[TXN-004] a start timestamp of the caller's is the moment that is read, an
   await assert.rejects(run(old.commit()), { kind: "write-conflict" });
 });
 
-const PASSING: Readonly<Record<string, RegionErrorInit>> = {
+const TRANSIENT: Readonly<Record<string, RegionErrorInit>> = {
   "epoch not match": { epochNotMatch: { currentRegions: [] } },
   "not leader": { notLeader: {} },
   "region not found": { regionNotFound: {} },
@@ -207,11 +207,11 @@ const PASSING: Readonly<Record<string, RegionErrorInit>> = {
   "disk full": { diskFull: {} },
 };
 
-/** After these the region is looked up again. */
+/** Errors that invalidate the cached region. */
 const MOVED = new Set(["epoch not match", "region not found", "recovery in progress"]);
 
-for (const [name, error] of Object.entries(PASSING)) {
-  test(`[TXN-015] a write goes on after "${name}", in each phase, marked as a repetition`, async () => {
+for (const [name, error] of Object.entries(TRANSIENT)) {
+  test(`[TXN-015] each write phase retries after "${name}" and sets is_retry_request`, async () => {
     await using world = await CommitWorld.start();
     for (const mode of ["optimistic", "pessimistic"] as const) {
       const txn = await world.writing([], { mode, commit: "2pc" });
@@ -225,7 +225,7 @@ for (const [name, error] of Object.entries(PASSING)) {
       for (const request of requests) {
         const [first, ...rest] = world.contexts(request).map(({ isRetryRequest }) => isRetryRequest);
         assert.equal(first, false);
-        // Nothing was done before, so a prewrite that goes to a region that is found anew is a first one.
+        // Nothing was written yet, so a prewrite that is regrouped by region is not a retry.
         const isMarked = request !== "Prewrite" || !MOVED.has(name);
         assert.deepEqual([...new Set(rest)], [isMarked], `${mode} ${request}`);
       }
@@ -239,7 +239,7 @@ const FINAL: Readonly<Record<string, RegionErrorInit>> = {
 };
 
 for (const [name, error] of Object.entries(FINAL)) {
-  test(`[TXN-015] "${name}" is an error at once: asking again cannot help`, async () => {
+  test(`[TXN-015] "${name}" fails the commit without a retry`, async () => {
     await using world = await CommitWorld.start();
     const txn = await world.writing(["a"], { commit: "2pc" });
     const rule = world.fault({ method: "KvPrewrite" }, { type: "region-error", error });
@@ -254,7 +254,7 @@ for (const [name, error] of Object.entries(FINAL)) {
   });
 }
 
-test("[KV-004] [KV-021] [TXN-186] [TXN-016] [TXN-019] [REG-050] [RPC-028] a plan sends any command to the regions of transactional keys, at any timestamp", async () => {
+test("[KV-004] [KV-021] [TXN-186] [TXN-016] [TXN-019] [REG-050] [RPC-028] a plan sends a raw command to every transactional region at a given timestamp", async () => {
   await using scene = await startScene({}, { splitKeys: ["m"] });
   const { client, run } = scene;
   await run(client.transaction((txn) => (txn.put("a", "1"), txn.put("z", "2"))));
@@ -272,7 +272,7 @@ test("[KV-004] [KV-021] [TXN-186] [TXN-016] [TXN-019] [REG-050] [RPC-028] a plan
   assert.equal(client.clusterId, scene.cluster.clusterId);
 });
 
-test("[TXN-020] a request has a time of its own, which the store is told, and is sent again after it", async () => {
+test("[TXN-020] a request carries its attempt timeout as max_execution_duration_ms and is retried after it", async () => {
   await using world = await CommitWorld.start({ client: { attemptTimeoutMs: 700, timeoutMs: 10_000 } });
   const txn = await world.writing(["a"], { commit: "2pc" });
   world.fault("KvPrewrite", fault.dropRequest());

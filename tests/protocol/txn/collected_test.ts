@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions that garbage collection has passed: stores know nothing of them any more.
+// Transactions below the GC safe point, whose commit records may be gone.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,7 +12,7 @@ import { type CallScene, startScene } from "./call_fixture.ts";
 
 const NULL_KEYSPACE = 0xffff_ffff;
 
-/** Collects all that is older than now. */
+/** Advances both safe points to the current timestamp. */
 async function collect({ cluster, client, run }: CallScene): Promise<void> {
   const { pd: [address = ""], transport } = cluster.connectOptions();
   const request = {
@@ -24,7 +24,7 @@ async function collect({ cluster, client, run }: CallScene): Promise<void> {
   await run(unary(transport, address, PD.method.advanceGCSafePoint, request));
 }
 
-test("[TXN-160] of a transaction that was collected nobody says that it was rolled back", async () => {
+test("[TXN-160] the outcome of a transaction below the safe point is unknown, not rolled back", async () => {
   for (const isCollected of [false, true]) {
     await using scene = await startScene();
     const { client, cluster, run } = scene;
@@ -32,21 +32,21 @@ test("[TXN-160] of a transaction that was collected nobody says that it was roll
     txn.put("k", "1");
     using _lost = cluster.faults.add({ method: "KvCommit" }, fault.dropReply());
     const error = await run(txn.commit({ timeoutMs: 3_000 })).then(
-      () => assert.fail("it was answered"),
+      () => assert.fail("the commit succeeded"),
       (reason) => reason as UndeterminedError,
     );
     assert.equal(error.kind, "undetermined");
     _lost.remove();
     await run(client.transaction((other) => other.put("k", "2")));
     if (isCollected) await collect(scene);
-    // A client that has not heard of it, as after a restart.
+    // A client without a cached safe point, as after a restart.
     const later = await scene.open();
     const wanted = isCollected ? "unknown" : "committed";
     assert.equal((await run(error.resolve())).state, wanted);
-    const asked = { startTs: txn.startTs, primary: "k" };
-    assert.equal((await run(later.locks.outcome(asked))).state, wanted);
-    // The question leaves a record behind, which must not count as knowledge.
-    assert.equal((await run(later.locks.outcome(asked))).state, wanted);
+    const query = { startTs: txn.startTs, primary: "k" };
+    assert.equal((await run(later.locks.outcome(query))).state, wanted);
+    // The first check writes a rollback record, which must not be taken as proof.
+    assert.equal((await run(later.locks.outcome(query))).state, wanted);
     const never = await run(client.pd.timestamp());
     assert.deepEqual(await run(later.locks.outcome({ startTs: never, primary: "k" })), {
       state: "rolled-back",
@@ -54,7 +54,7 @@ test("[TXN-160] of a transaction that was collected nobody says that it was roll
   }
 });
 
-test("[TXN-160] while PD is away, what it has said last decides", async () => {
+test("[TXN-160] outcome() uses the cached safe point while PD is unreachable", async () => {
   await using scene = await startScene();
   const { client, cluster, run, clock } = scene;
   await run(client.transaction((txn) => txn.put("k", "1")));
@@ -65,7 +65,7 @@ test("[TXN-160] while PD is away, what it has said last decides", async () => {
   assert.ok(clock.now() - beganAt <= 1_100);
 });
 
-test("[TXN-160] what became of a new transaction is told without a safe point as well", async () => {
+test("[TXN-160] resolve() returns the outcome of a recent transaction even without a safe point", async () => {
   await using scene = await startScene();
   const { cluster, run, clock } = scene;
   using _silent = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
@@ -74,7 +74,7 @@ test("[TXN-160] what became of a new transaction is told without a safe point as
   txn.put("k", "1");
   const lost = cluster.faults.add({ method: "KvCommit" }, fault.dropRequest());
   const error = await run(txn.commit({ timeoutMs: 3_000 })).then(
-    () => assert.fail("it was answered"),
+    () => assert.fail("the commit succeeded"),
     (reason) => reason as UndeterminedError,
   );
   assert.equal(error.kind, "undetermined");
@@ -85,13 +85,13 @@ test("[TXN-160] what became of a new transaction is told without a safe point as
 });
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
-  test(`[TXN-012] [TXN-083] who began before the safe point does not write over a deletion (${mode})`, async () => {
+  test(`[TXN-012] [TXN-083] a transaction below the safe point cannot overwrite a collected delete (${mode})`, async () => {
     for (const isOlder of [false, true]) {
       await using scene = await startScene();
       const { client, run, clock } = scene;
       await run(client.transaction((txn) => txn.put("licence", "valid")));
-      const moment = await run(client.snapshot());
-      const txn = await run(client.begin({ mode, startTs: isOlder ? moment.ts : undefined }));
+      const snapshot = await run(client.snapshot());
+      const txn = await run(client.begin({ mode, startTs: isOlder ? snapshot.ts : undefined }));
       assert.deepEqual(await run(txn.get("licence")), utf8Encode("valid"));
       await clock.advance(2_000);
       await run(client.transaction((other) => other.delete("licence")));
@@ -106,14 +106,14 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
   });
 }
 
-test("[TXN-012] [TXN-083] who has slept since it began does not write over a deletion", async () => {
+test("[TXN-012] [TXN-083] a transaction suspended past the safe point cannot overwrite a collected delete", async () => {
   await using scene = await startScene();
   const { client, run, clock } = scene;
   await run(client.transaction((txn) => txn.put("licence", "valid")));
   const other = await scene.open();
   const txn = await run(client.begin());
   assert.deepEqual(await run(txn.get("licence")), utf8Encode("valid"));
-  // The clock that never goes back stands still meanwhile.
+  // The monotonic clock does not advance during a suspend.
   clock.jumpWall(3_600_000);
   await run(other.transaction((of) => of.delete("licence")));
   await collect(scene);
@@ -122,7 +122,7 @@ test("[TXN-012] [TXN-083] who has slept since it began does not write over a del
   assert.equal(await scene.valueOf("licence"), undefined);
 });
 
-test("[KV-005] [TXN-012] short transactions do not ask PD for the safe point, each long one does", async () => {
+test("[KV-005] [TXN-012] only long transactions fetch the safe point from PD before they commit", async () => {
   await using scene = await startScene();
   const { client, cluster, run, clock } = scene;
   await run(client.transaction((txn) => txn.put("k", "1")));
@@ -139,7 +139,7 @@ test("[KV-005] [TXN-012] short transactions do not ask PD for the safe point, ea
   assert.equal(cluster.calls.get("GetGCState"), 1);
 });
 
-test("[KV-005] [TXN-012] while PD does not tell the safe point, what it has said last is good for a long one", async () => {
+test("[KV-005] [TXN-012] a long transaction commits with the cached safe point while PD is unreachable", async () => {
   await using scene = await startScene();
   const { client, cluster, run, clock } = scene;
   const txn = await run(client.begin());
@@ -154,7 +154,7 @@ test("[KV-005] [TXN-012] while PD does not tell the safe point, what it has said
   assert.equal(await scene.valueOf("k"), "1");
 });
 
-test("[TXN-012] a short transaction that only writes does without the safe point", async () => {
+test("[TXN-012] a short write-only transaction does not wait for the safe point", async () => {
   await using scene = await startScene();
   const { client, cluster, run, clock } = scene;
   using silent = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Commits that are given up in each of their phases: by the caller, by the time, by close().
+// Commits interrupted in each phase by an abort signal, a timeout or `close()`.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,69 +12,67 @@ import { CommitWorld, failureOf } from "../../../helpers/commit_world.ts";
 
 type Commit = NonNullable<BeginOptions["commit"]>;
 
-/** How a commit ended that was given up. */
+/** The transaction's state after the interruption. */
 type End =
-  /** It is not committed, and its locks are taken away. */
   | "rolled-back"
-  /** Nobody knows. */
   | "undetermined"
   | "committed";
 
 interface Phase {
   readonly what: string;
-  /** Makes the commit stay in the phase. */
-  readonly stay: (world: CommitWorld) => void;
+  /** Stalls the commit in this phase. */
+  readonly stall: (world: CommitWorld) => void;
   readonly ends: Readonly<Partial<Record<Commit, End>>>;
-  /** What readers find afterwards. */
+  /** Whether readers see the writes afterwards. */
   readonly isCommitted?: Readonly<Partial<Record<Commit, boolean>>>;
 }
 
-const STAY_MS = 5_000;
+const STALL_MS = 5_000;
 
-/** As most clients are. An interceptor, which the world has otherwise, puts errors into others. */
+/** Removes the fixture's interceptor, which wraps errors; most clients have none. */
 const PLAIN = { client: { interceptors: [] } } as const;
 
 const PHASES: readonly Phase[] = [
   {
-    what: "before a timestamp has come",
-    stay: ({ cluster }) => cluster.stallTso(STAY_MS),
-    // In two phases the timestamp comes after the prewrite.
+    what: "while it waits for the TSO",
+    stall: ({ cluster }) => cluster.stallTso(STALL_MS),
+    // 2PC fetches its timestamp after the prewrite.
     ends: { "2pc": "rolled-back", "async": "rolled-back", "1pc": "rolled-back" },
   },
   {
-    what: "while the prewrite is on its way",
-    stay: (world) => world.fault({ method: "KvPrewrite" }, fault.delay(STAY_MS)),
+    what: "while the prewrite is in flight",
+    stall: (world) => world.fault({ method: "KvPrewrite" }, fault.delay(STALL_MS)),
     ends: { "2pc": "rolled-back", "async": "undetermined", "1pc": "undetermined" },
-    // Late is not never.
+    // The delayed prewrite is still applied.
     isCommitted: { "async": true, "1pc": true },
   },
   {
-    what: "while the answer to the prewrite is on its way",
-    stay: (world) => world.fault({ method: "KvPrewrite" }, fault.dropReply()),
+    what: "while it awaits the prewrite response",
+    stall: (world) => world.fault({ method: "KvPrewrite" }, fault.dropReply()),
     ends: { "2pc": "rolled-back", "async": "undetermined", "1pc": "undetermined" },
     isCommitted: { "async": true, "1pc": true },
   },
   {
-    what: "while the commit of the primary is on its way",
-    stay: (world) => world.fault({ method: "KvCommit" }, fault.delay(STAY_MS)),
+    what: "while the primary's commit is in flight",
+    stall: (world) => world.fault({ method: "KvCommit" }, fault.delay(STALL_MS)),
     ends: { "2pc": "undetermined", "async": "committed", "1pc": "committed" },
     isCommitted: { "2pc": true, "async": true, "1pc": true },
   },
   {
-    what: "while the answer to the commit of the primary is on its way",
-    stay: (world) => world.fault({ method: "KvCommit" }, fault.dropReply()),
+    what: "while it awaits the primary's commit response",
+    stall: (world) => world.fault({ method: "KvCommit" }, fault.dropReply()),
     ends: { "2pc": "undetermined", "async": "committed", "1pc": "committed" },
     isCommitted: { "2pc": true, "async": true, "1pc": true },
   },
   {
-    what: "when it is over",
-    stay: () => {},
+    what: "after it has finished",
+    stall: () => {},
     ends: { "2pc": "committed", "async": "committed", "1pc": "committed" },
     isCommitted: { "2pc": true, "async": true, "1pc": true },
   },
 ];
 
-/** Begins a commit and aborts it with this reason a second later. */
+/** Starts a commit and aborts it with `reason` one second later. */
 async function abortWith(
   reason: unknown,
   world: CommitWorld,
@@ -90,12 +88,12 @@ async function abortWith(
 
 type Commits = (options: { signal: AbortSignal }) => Promise<unknown>;
 
-/** What gives it up, and the error or cause by which that is known. */
-const GIVERS = {
-  "the caller": (world: CommitWorld, commit: Commits) => abortWith(new Error("gone"), world, commit),
-  "the caller, because of an error of the library,": (world: CommitWorld, commit: Commits) =>
+/** Ways to interrupt a commit, each with a predicate for the resulting error or cause. */
+const TRIGGERS = {
+  "an abort": (world: CommitWorld, commit: Commits) => abortWith(new Error("gone"), world, commit),
+  "an abort with a TikvError": (world: CommitWorld, commit: Commits) =>
     abortWith(new TikvError("server-busy", "something else has failed"), world, commit),
-  "the time": (_: CommitWorld, commit: (options: { timeoutMs: number }) => Promise<unknown>) => {
+  "a timeout": (_: CommitWorld, commit: (options: { timeoutMs: number }) => Promise<unknown>) => {
     const committing = commit({ timeoutMs: 1_000 });
     committing.catch(() => {});
     return Promise.resolve({
@@ -105,23 +103,23 @@ const GIVERS = {
   },
 } as const;
 
-for (const [giver, giveUp] of Object.entries(GIVERS)) {
-  for (const { what, stay, ends, isCommitted = {} } of PHASES) {
+for (const [trigger, interrupt] of Object.entries(TRIGGERS)) {
+  for (const { what, stall, ends, isCommitted = {} } of PHASES) {
     for (const [commit, end] of Object.entries(ends) as [Commit, End][]) {
       for (const mode of ["optimistic", "pessimistic"] as const) {
         const ids = end === "undetermined" ? "[TXN-070] [T-01] [T-03]" : "[TXN-070] [T-18]";
         test(`${ids} ${giver} gives a commit up ${what}: ${end} (${commit}, ${mode})`, async () => {
           await using world = await CommitWorld.start(PLAIN);
           const txn = await open(world, { commit, mode });
-          stay(world);
-          const { committing, isReason } = await giveUp(world, (options) => txn.commit(options));
+          stall(world);
+          const { committing, isReason } = await interrupt(world, (options) => txn.commit(options));
           const failure = await world.run(committing.then(() => undefined, (error: unknown) => error));
           assert.equal(txn.state, end);
           if (end === "committed") assert.equal(failure, undefined);
           else if (end === "rolled-back") assert.ok(isReason(failure), String(failure));
           else assert.ok(failure instanceof UndeterminedError && isReason(failure.cause), String(failure));
-          // Whatever is late comes now, and the cluster does what it can by itself.
-          await world.settle(STAY_MS);
+          // Lets delayed requests arrive and background cleanup finish.
+          await world.settle(STALL_MS);
           world.cluster.faults.clear();
           await world.settle(60_000);
           if (end === "rolled-back") assert.deepEqual(await world.locked(), []);
@@ -133,7 +131,7 @@ for (const [giver, giveUp] of Object.entries(GIVERS)) {
   }
 }
 
-/** A transaction with two keys of one region, in which every lock is taken already. */
+/** Begins a transaction that writes two keys of one region, and locks them if it is pessimistic. */
 async function open(world: CommitWorld, options: BeginOptions): Promise<Transaction> {
   const txn = await world.writing(["a", "b"], options);
   if (options.mode === "pessimistic") await world.run(txn.lock(["a", "b"]));
@@ -142,7 +140,7 @@ async function open(world: CommitWorld, options: BeginOptions): Promise<Transact
 }
 
 for (const commit of ["2pc", "async", "1pc"] as const) {
-  test(`[TXN-070] [T-03] whatever kind of error a commit is aborted with, it says nothing of what became of it (${commit})`, async () => {
+  test(`[TXN-070] [T-03] an aborted commit is undetermined regardless of the abort reason's error kind (${commit})`, async () => {
     for (const reason of abortReasons()) {
       await using world = await CommitWorld.start(PLAIN);
       const txn = await open(world, { commit });
@@ -158,7 +156,7 @@ for (const commit of ["2pc", "async", "1pc"] as const) {
   });
 }
 
-test("[TXN-070] the retrying call does not run the body again because of what it was aborted with", async () => {
+test("[TXN-070] transaction() does not retry because of a retryable abort reason", async () => {
   for (const reason of abortReasons()) {
     await using world = await CommitWorld.start(PLAIN);
     const caller = new AbortController();
@@ -171,12 +169,12 @@ test("[TXN-070] the retrying call does not run the body again because of what it
     const context = TikvError.is(reason) ? reason.context : undefined;
     assert.equal(await failureOf(world.run(running)), reason);
     assert.equal(runs, 1);
-    // It is the caller's: nothing is added to it.
+    // The reason belongs to the caller and must not be modified.
     assert.equal(TikvError.is(reason) ? reason.context : undefined, context);
   }
 });
 
-test("[TXN-070] a signal that is aborted already keeps anything from being sent", async () => {
+test("[TXN-070] commit() with an aborted signal sends no prewrite", async () => {
   await using world = await CommitWorld.start();
   const reason = new Error("gone");
   for (const mode of ["optimistic", "pessimistic"] as const) {
@@ -192,7 +190,7 @@ test("[TXN-070] a signal that is aborted already keeps anything from being sent"
 });
 
 for (const commit of ["2pc", "async"] as const) {
-  test(`[TXN-070] [TXN-096] an abort between two requests of a prewrite leaves no doubt: one key has no lock (${commit})`, async () => {
+  test(`[TXN-070] [TXN-096] an abort between two prewrite batches rolls back, because one key was never locked (${commit})`, async () => {
     const caller = new AbortController();
     const reason = new Error("gone");
     await using world = await CommitWorld.start({
@@ -215,7 +213,7 @@ for (const commit of ["2pc", "async"] as const) {
   });
 }
 
-test("[TXN-070] the retrying call does not run the body again when nobody knows how its commit ended", async () => {
+test("[TXN-070] transaction() does not retry an undetermined commit", async () => {
   await using world = await CommitWorld.start({ client: { attemptTimeoutMs: 1_000 } });
   let runs = 0;
   const rule = world.fault({ method: "KvPrewrite" }, fault.dropReply());
@@ -230,7 +228,7 @@ test("[TXN-070] the retrying call does not run the body again when nobody knows 
   assert.deepEqual(await world.read("a"), ["1"]);
 });
 
-test("[TXN-070] a commit leaves nothing to do afterwards, and nothing may be done while it runs", async () => {
+test("[TXN-070] calls during and after a commit are misuse errors", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a"], { commit: "2pc" });
   world.fault({ method: "KvCommit" }, fault.delay(100));
@@ -246,7 +244,7 @@ test("[TXN-070] a commit leaves nothing to do afterwards, and nothing may be don
   assert.deepEqual(await world.read("a", "b"), ["a", undefined]);
 });
 
-test("[TXN-070] after a commit that failed, or that nobody knows of, every call says why", async () => {
+test("[TXN-070] calls after a failed or undetermined commit have the commit error as their cause", async () => {
   await using world = await CommitWorld.start();
   const failed = await world.writing(["a"], { commit: "2pc" });
   await world.world.put("a");
@@ -257,21 +255,21 @@ test("[TXN-070] after a commit that failed, or that nobody knows of, every call 
 
   const lost = await world.writing(["b"], { commit: "2pc" });
   world.fault("KvCommit", fault.undeterminedResult());
-  const doubt = await failureOf(world.run(lost.commit()));
-  const refused = await failureOf(lost.rollback()) as { kind: string; cause: unknown };
-  assert.deepEqual([refused.kind, refused.cause], ["misuse", doubt]);
+  const undetermined = await failureOf(world.run(lost.commit()));
+  const rejected = await failureOf(lost.rollback()) as { kind: string; cause: unknown };
+  assert.deepEqual([rejected.kind, rejected.cause], ["misuse", undetermined]);
   await lost[Symbol.asyncDispose]();
   assert.equal(lost.state, "undetermined");
 });
 
 const CLOSED: readonly (readonly [what: string, method: string, commit: Commit, end: End])[] = [
-  ["the prewrite of two phases", "KvPrewrite", "2pc", "rolled-back"],
+  ["a 2PC prewrite", "KvPrewrite", "2pc", "rolled-back"],
   ["the prewrite of an async commit", "KvPrewrite", "async", "undetermined"],
   ["the commit of the primary", "KvCommit", "2pc", "undetermined"],
 ];
 
 for (const [what, method, commit, end] of CLOSED) {
-  test(`[TXN-070] close() during ${what} leaves it ${end}`, async () => {
+  test(`[TXN-070] close() during ${what} leaves the transaction ${end}`, async () => {
     await using world = await CommitWorld.start();
     const txn = await world.writing(["a", "b"], { commit });
     world.fault({ method }, fault.dropReply());
@@ -299,7 +297,7 @@ test("[TXN-080] close() waits for secondaries that are being committed", async (
   assert.deepEqual(await other.read("a", "x"), ["a", "x"]);
 });
 
-test("[TXN-080] close() does not wait for ever: what is left is resolved by whoever meets it", async () => {
+test("[TXN-080] close() waits for secondaries for a bounded time, and readers resolve the remaining locks", async () => {
   await using world = await CommitWorld.start();
   await using other = await CommitWorld.start({ joins: world });
   for (const commit of ["2pc", "async"] as const) {
@@ -316,7 +314,7 @@ test("[TXN-080] close() does not wait for ever: what is left is resolved by whoe
   assert.deepEqual(await other.read("a", "x"), ["a", "x"]);
 });
 
-test("[TXN-081] close() right after a failure lets the locks be taken away", async () => {
+test("[TXN-081] close() right after a failed commit waits for the rollback", async () => {
   await using world = await CommitWorld.start();
   await using other = await CommitWorld.start({ joins: world });
   const txn = await world.writing(["a", "x"], { commit: "2pc" });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The second phase of a commit: its timestamp, the primary, the secondaries, and the way back.
+// The second phase of 2PC: commit timestamp, primary, secondaries and rollback.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -16,7 +16,7 @@ import { CommitWorld, failureOf, textOf } from "../../../helpers/commit_world.ts
 
 const HOUR = 3_600_000n << 18n;
 
-test("[TXN-070] [TXN-021] a commit in two phases is a prewrite, a timestamp, the primary, the secondaries", async () => {
+test("[TXN-070] [TXN-021] 2PC prewrites, fetches a timestamp, and commits the primary and then the secondaries", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "x"], { commit: "2pc" });
   const asked = world.timestamps();
@@ -42,7 +42,7 @@ test("[TXN-070] [TXN-021] a commit in two phases is a prewrite, a timestamp, the
   assert.deepEqual(await world.read("a", "x"), ["a", "x"]);
 });
 
-test("[TXN-070] [TXN-039] a transaction that wrote nothing is committed without a request, and nobody is told", async () => {
+test("[TXN-070] [TXN-039] a read-only transaction commits without a request or an onCommit call", async () => {
   await using world = await CommitWorld.start();
   const told: CommitInfo[] = [];
   for (const mode of ["optimistic", "pessimistic"] as const) {
@@ -53,7 +53,7 @@ test("[TXN-070] [TXN-039] a transaction that wrote nothing is committed without 
   assert.deepEqual(told, []);
 });
 
-test("[TXN-070] a commit that is called twice is one commit, also while it runs", async () => {
+test("[TXN-070] repeated and concurrent commit() calls share one commit", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "x"], { commit: "2pc" });
   const [first, second] = await world.run(Promise.all([txn.commit(), txn.commit()]));
@@ -67,7 +67,7 @@ test("[TXN-070] a commit that is called twice is one commit, also while it runs"
   assert.equal(errors[0], errors[1]);
 });
 
-test("[TXN-072] [TXN-080] secondaries follow when the primary is committed, and nobody waits for them", async () => {
+test("[TXN-072] [TXN-080] secondaries are committed in the background after the primary", async () => {
   await using world = await CommitWorld.start({ limits: { batchBytes: 1 } });
   const txn = await world.writing(["b", "a", "x"], { commit: "2pc" });
   world.fault({ method: "KvCommit" }, fault.delay(100));
@@ -77,7 +77,7 @@ test("[TXN-072] [TXN-080] secondaries follow when the primary is committed, and 
   assert.ok(took >= 100 && took < 200, String(took));
   await world.settle(1_000);
   const sent = world.sent("Commit");
-  // The part with the primary alone, the others together.
+  // The primary's batch goes first, then the others concurrently.
   assert.deepEqual(sent.map(({ body, at }) => [textOf(body.keys)[0], at - before >= 100]), [
     ["a", false],
     ["b", true],
@@ -86,7 +86,7 @@ test("[TXN-072] [TXN-080] secondaries follow when the primary is committed, and 
   assert.deepEqual(await world.locked(), []);
 });
 
-test("[TXN-080] [T-20] secondaries that cannot be committed are no failure of anybody, and one does not keep others", async () => {
+test("[TXN-080] [T-20] a failed secondary batch affects neither the commit nor the other batches", async () => {
   await using world = await CommitWorld.start({ limits: { batchBytes: 1 } });
   const txn = await world.writing(["a", "b", "x", "y"], { commit: "2pc" });
   world.fault({ method: "KvCommit", key: "b" }, fault.requestError("no"));
@@ -96,11 +96,11 @@ test("[TXN-080] [T-20] secondaries that cannot be committed are no failure of an
   assert.deepEqual(await world.locked(), ["b"]);
   const warnings = world.world.events.filter(({ type }) => type === "warning");
   assert.ok(warnings.length >= 1);
-  // Whoever meets what is left commits it.
+  // A reader commits the leftover lock.
   assert.deepEqual(await world.read("a", "b", "x", "y"), ["a", "b", "x", "y"]);
 });
 
-test("[TXN-080] [T-20] also one after the other they are all tried", async () => {
+test("[TXN-080] [T-20] with regionConcurrency 1, secondary batches after a failed one are still sent", async () => {
   const gone = create(KeyErrorSchema, { txnLockNotFound: { key: bytes("b") } });
   await using world = await CommitWorld.start({
     limits: { batchBytes: 1 },
@@ -121,7 +121,7 @@ test("[TXN-080] [T-20] also one after the other they are all tried", async () =>
   assert.deepEqual(await world.locked(), ["b"]);
 });
 
-test("[CFG-023] as many requests of a commit are under way as regionConcurrency allows", async () => {
+test("[CFG-023] regionConcurrency bounds the prewrites in flight", async () => {
   let [now, most] = [0, 0];
   await using world = await CommitWorld.start({
     limits: { batchBytes: 1 },
@@ -140,7 +140,7 @@ test("[CFG-023] as many requests of a commit are under way as regionConcurrency 
   assert.deepEqual([now, most], [0, 2]);
 });
 
-test("[TXN-080] [T-17] secondaries go on when the caller has gone away", async () => {
+test("[TXN-080] [T-17] secondaries are still committed after the caller aborts", async () => {
   await using world = await CommitWorld.start();
   const caller = new AbortController();
   const txn = await world.writing(["a", "x"], { commit: "2pc" });
@@ -151,7 +151,7 @@ test("[TXN-080] [T-17] secondaries go on when the caller has gone away", async (
   assert.deepEqual(await world.locked(), []);
 });
 
-test("[TXN-079] [TXN-078] [T-19] a reader that was faster costs the primary another timestamp, which all keys get", async () => {
+test("[TXN-079] [TXN-078] [T-19] CommitTsExpired on the primary retries with a new commitTs, which all keys use", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "x"], { commit: "2pc" });
   let reading: Promise<unknown> | undefined;
@@ -165,7 +165,7 @@ test("[TXN-079] [TXN-078] [T-19] a reader that was faster costs the primary anot
     },
     checkSchema: async (ts) => {
       told.push(ts);
-      // Between the timestamp and the commit somebody reads at a later one.
+      // A read after the commitTs was fetched pushes the lock's min_commit_ts.
       reading ??= world.world.snapshot().then((snapshot) => snapshot.get("a"));
       await reading;
     },
@@ -179,19 +179,19 @@ test("[TXN-079] [TXN-078] [T-19] a reader that was faster costs the primary anot
   assert.equal(versions.length, 3);
   assert.ok(versions[0] !== undefined && commitTs !== undefined && versions[0] < commitTs);
   assert.deepEqual(versions.slice(1), [commitTs, commitTs]);
-  // The second timestamp was checked like the first one.
+  // Both timestamps were validated.
   assert.deepEqual([accepted, told], [[versions[0], commitTs], [versions[0], commitTs]]);
 });
 
-/** A client whose first commit is answered like this. */
-async function withCommitAnswer(answer: (reply: CommitReply) => CommitReply): Promise<CommitWorld> {
+/** Starts a fixture that rewrites the first Commit response. */
+async function withCommitResponse(rewrite: (reply: CommitReply) => CommitReply): Promise<CommitWorld> {
   let isFirst = true;
   return await CommitWorld.start({
     client: {
       interceptors: [async (call, next) => {
         if (call.method !== "KvCommit" || !isFirst) return await next(call);
         isFirst = false;
-        return answer(await next(call) as CommitReply);
+        return rewrite(await next(call) as CommitReply);
       }],
     },
   });
@@ -206,24 +206,24 @@ function expired(key: string, ahead: bigint): (reply: CommitReply) => CommitRepl
   });
 }
 
-test("[TXN-079] [T-19] a key that is not the primary cannot ask for another timestamp", async () => {
-  await using world = await withCommitAnswer(expired("b", 1n));
+test("[TXN-079] [T-19] CommitTsExpired for a key other than the primary aborts the transaction", async () => {
+  await using world = await withCommitResponse(expired("b", 1n));
   const txn = await world.writing(["a", "b"], { commit: "2pc" });
   await assert.rejects(world.run(txn.commit()), { kind: "txn-aborted" });
   assert.equal(world.bodies("Commit").length, 1);
 });
 
-test("[TXN-079] [T-19] a timestamp that is more than an hour ahead is not believed", async () => {
-  await using far = await withCommitAnswer(expired("a", HOUR + 1n));
+test("[TXN-079] [T-19] CommitTsExpired with a min_commit_ts more than an hour ahead is a protocol error", async () => {
+  await using far = await withCommitResponse(expired("a", HOUR + 1n));
   const txn = await far.writing(["a"], { commit: "2pc" });
   await assert.rejects(far.run(txn.commit()), { kind: "protocol" });
-  await using near = await withCommitAnswer(expired("a", HOUR));
+  await using near = await withCommitResponse(expired("a", HOUR));
   const other = await near.writing(["a"], { commit: "2pc" });
   await near.run(other.commit());
   assert.equal(near.bodies("Commit").length, 2);
 });
 
-test("[TXN-081] [TXN-072] [T-21] what failed is rolled back, the primary first, and the rest when that is done", async () => {
+test("[TXN-081] [TXN-072] [T-21] a failed commit rolls back the primary first, then the secondaries", async () => {
   await using world = await CommitWorld.start({ limits: { batchBytes: 1 } });
   const txn = await world.writing(["b", "a", "x"], { commit: "2pc" });
   await world.world.put("x");
@@ -239,7 +239,7 @@ test("[TXN-081] [TXN-072] [T-21] what failed is rolled back, the primary first, 
   assert.deepEqual(await world.locked(), []);
 });
 
-test("[TXN-081] [T-21] when the primary cannot be rolled back the others are left alone", async () => {
+test("[TXN-081] [T-21] secondaries are not rolled back if the primary's rollback fails", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "b", "x"], { commit: "2pc" });
   await world.world.put("b");
@@ -251,14 +251,14 @@ test("[TXN-081] [T-21] when the primary cannot be rolled back the others are lef
   assert.deepEqual(tried, new Set(["ab"]));
 });
 
-test("[TXN-081] a commit that has sent nothing has nothing to clean up but the locks that it had before", async () => {
+test("[TXN-081] a commit that fails before any prewrite only releases its pessimistic locks", async () => {
   await using world = await CommitWorld.start({ client: { timeoutMs: 2_000 } });
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const txn = await world.begin({ mode, commit: "2pc" });
     if (mode === "pessimistic") await world.run(txn.lock(["a"]));
     txn.put("a", "1");
     txn.insert("x", "2", { lazy: true });
-    // Nobody says where the region of the second key is.
+    // The region lookup for the second key times out.
     const rule = world.fault(
       { method: ["GetRegion", "ScanRegions", "BatchScanRegions"] },
       fault.dropRequest(),
@@ -275,7 +275,7 @@ test("[TXN-081] a commit that has sent nothing has nothing to clean up but the l
   }
 });
 
-test("[TXN-081] [T-18] [REG-054] cleaning up goes on when the caller has gone away", async () => {
+test("[TXN-081] [T-18] [REG-054] the rollback continues after the caller aborts", async () => {
   await using world = await CommitWorld.start();
   const caller = new AbortController();
   const txn = await world.writing(["a", "x"], { commit: "2pc" });
@@ -291,7 +291,7 @@ test("[TXN-081] [T-18] [REG-054] cleaning up goes on when the caller has gone aw
   assert.deepEqual(await world.locked(), []);
 });
 
-test("[TXN-081] after one phase that failed only pessimistic locks are to be released", async () => {
+test("[TXN-081] a failed 1PC only releases its pessimistic locks", async () => {
   await using world = await CommitWorld.start();
   const optimistic = await world.writing(["a"], { commit: "1pc" });
   await world.world.put("a");
@@ -312,7 +312,7 @@ test("[TXN-081] after one phase that failed only pessimistic locks are to be rel
   assert.deepEqual(await world.locked(), []);
 });
 
-test("[TXN-084] a timestamp that the caller does not want ends the commit, which is in two phases for that", async () => {
+test("[TXN-084] acceptsCommitTs forces 2PC and aborts the commit if it returns false", async () => {
   await using world = await CommitWorld.start();
   let asked: Timestamp | undefined;
   const txn = await world.writing(["a"], {
@@ -332,7 +332,7 @@ test("[TXN-084] a timestamp that the caller does not want ends the commit, which
   assert.deepEqual(await world.read("a"), [undefined]);
 });
 
-test("[TXN-085] a schema that does not hold at the timestamp of the commit ends it with what was thrown", async () => {
+test("[TXN-085] an error thrown by checkSchema at commitTs rolls back and is rethrown", async () => {
   await using world = await CommitWorld.start();
   const reason = new Error("the schema has changed");
   const seen: Timestamp[] = [];
@@ -351,7 +351,7 @@ test("[TXN-085] a schema that does not hold at the timestamp of the commit ends 
   assert.equal(txn.state, "rolled-back");
 });
 
-test("[TXN-085] [TXN-086] [TXN-021] a schema that has changed is the reason for an assertion that failed", async () => {
+test("[TXN-085] [TXN-086] [TXN-021] a schema change takes precedence over a failed assertion", async () => {
   await using world = await CommitWorld.start();
   const reason = new Error("the schema has changed");
   for (const isChanged of [false, true]) {
@@ -373,7 +373,7 @@ test("[TXN-085] [TXN-086] [TXN-021] a schema that has changed is the reason for 
   }
 });
 
-test("[TXN-083] a transaction that is a day old is not committed, and nothing of it is written", async () => {
+test("[TXN-083] a transaction older than 24 hours is aborted before the prewrite", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a"], { commit: "2pc" });
   await world.settle(24 * 3_600_000 + 1);
@@ -382,11 +382,11 @@ test("[TXN-083] a transaction that is a day old is not committed, and nothing of
   assert.deepEqual(world.order(), []);
 });
 
-test("[TXN-083] its age is the time of the cluster, which the clock of this machine does not know", async () => {
+test("[TXN-083] the age of a transaction is measured by the TSO, not the local clock", async () => {
   await using world = await CommitWorld.start();
   const old = await world.begin({ commit: "2pc" });
   old.put("a", "1");
-  // The cluster's time moves on while nothing is known of it here: found out with the timestamp.
+  // The client only notices the TSO jump when it fetches the commitTs.
   world.cluster.jumpTso(24 * 3_600_000);
   await assert.rejects(world.run(old.commit()), { kind: "txn-aborted" });
   await world.settle();
@@ -396,7 +396,7 @@ test("[TXN-083] its age is the time of the cluster, which the clock of this mach
   await world.run(young.commit());
 });
 
-test("[TXN-039] [OBS-042] [OBS-043] onCommit is told how it went, whatever it does with that", async () => {
+test("[TXN-039] [OBS-042] [OBS-043] onCommit receives the outcome of each commit, and its exceptions are ignored", async () => {
   await using world = await CommitWorld.start();
   const told: CommitInfo[] = [];
   const onCommit = (info: CommitInfo): void => {
@@ -424,12 +424,12 @@ test("[TXN-039] [OBS-042] [OBS-043] onCommit is told how it went, whatever it do
     { ...base, startTs: txns[3]?.[0], commitTs: txns[3]?.[1], path: "2pc" },
     { ...base, startTs: failing.startTs, commitTs: undefined, path: "async", hasOnePcFallback: true, error },
   ]);
-  // Nobody notices but the observer.
+  // The exceptions only surface as warnings.
   const ignored = world.world.events.filter(({ type }) => type === "warning");
   assert.equal(ignored.length, 5);
 });
 
-test("[TXN-040] onBackground is told of each work before it begins, with a promise for its end", async () => {
+test("[TXN-040] onBackground receives each task before it starts, with a promise for its completion", async () => {
   await using world = await CommitWorld.start();
   const tasks: BackgroundTask[] = [];
   const sentBefore: string[][] = [];
@@ -464,7 +464,7 @@ test("[TXN-040] onBackground is told of each work before it begins, with a promi
   ]);
 });
 
-test("[TXN-040] a work that fails has an end too, and an onBackground that throws changes nothing", async () => {
+test("[TXN-040] done resolves for a failed task, and an exception from onBackground is ignored", async () => {
   await using world = await CommitWorld.start();
   let hasEnded = false;
   const txn = await world.writing(["a", "x"], {
@@ -480,14 +480,14 @@ test("[TXN-040] a work that fails has an end too, and an onBackground that throw
   assert.equal(hasEnded, true);
 });
 
-test("[TXN-040] [TXN-080] [T-31] a client that is closing starts no work, and the commit has not failed for that", async () => {
+test("[TXN-040] [TXN-080] [T-31] a commit succeeds without background tasks while the client is closing", async () => {
   await using world = await CommitWorld.start();
   const tasks: BackgroundTask[] = [];
   for (const commit of ["2pc", "async"] as const) {
     const txn = await world.writing(["a", "x"], { commit, onBackground: (task) => tasks.push(task) });
     const { background } = world.world.session;
     const start = background.start;
-    // As it is from the moment on at which the client closes.
+    // Simulates a closing client.
     background.start = () => false;
     const { path } = await world.run(txn.commit());
     background.start = start;
@@ -497,24 +497,24 @@ test("[TXN-040] [TXN-080] [T-31] a client that is closing starts no work, and th
   assert.deepEqual(await world.read("a", "x"), ["a", "x"]);
 });
 
-test("[TXN-073] regions that a huge transaction writes very much to are split before, and on different stores", async () => {
+test("[TXN-073] a large transaction pre-splits and scatters the regions that it writes heavily", async () => {
   const limits = { preSplitKeys: 6, preSplitBytes: 20 };
   await using world = await CommitWorld.start({ limits });
   const txn = await world.writing([], { commit: "2pc" });
   for (const key of ["a", "b", "c", "d", "e", "f", "n", "o", "p"]) txn.put(key, key.repeat(9));
   await world.run(txn.commit());
   await world.settle();
-  // 10 bytes each: every second key begins a region. In the other region there are too few.
+  // Entries are 10 bytes, so every second key starts a region. The other region has too few keys.
   assert.deepEqual(world.regionStarts(), ["", "b", "d", "f", "m"]);
-  const parts = world.bodies("Prewrite").map(({ mutations, txnSize }) => [
+  const batches = world.bodies("Prewrite").map(({ mutations, txnSize }) => [
     textOf(mutations.map(({ key }) => key)).join(""),
     txnSize,
   ]);
-  assert.deepEqual(parts.sort(), [["a", 1n], ["bc", 2n], ["de", 2n], ["f", 1n], ["nop", 3n]]);
+  assert.deepEqual(batches.sort(), [["a", 1n], ["bc", 2n], ["de", 2n], ["f", 1n], ["nop", 3n]]);
   assert.ok(world.cluster.calls.get("GetOperator") >= 3);
 });
 
-test("[TXN-034] the observer hears of a transaction with more than 10,000 keys, or 4 MiB", async () => {
+test("[TXN-034] a large-commit event is emitted above 10,000 keys or 4 MiB", async () => {
   await using world = await CommitWorld.start();
   const told = (): unknown[] => world.world.events.splice(0).filter(({ type }) => type === "large-commit");
   const many = async (keys: number): Promise<Timestamp> => {
@@ -540,7 +540,7 @@ test("[TXN-034] the observer hears of a transaction with more than 10,000 keys, 
   ]);
 });
 
-test("[TXN-073] a transaction with fewer keys, or fewer bytes, splits nothing", async () => {
+test("[TXN-073] a transaction below the pre-split thresholds splits no region", async () => {
   await using world = await CommitWorld.start({ limits: { preSplitKeys: 3, preSplitBytes: 20 } });
   const few = await world.writing(["a", "b"], { commit: "2pc" });
   few.put("c", "c".repeat(100));
@@ -550,7 +550,7 @@ test("[TXN-073] a transaction with fewer keys, or fewer bytes, splits nothing", 
   assert.deepEqual(world.regionStarts(), ["", "m"]);
 });
 
-test("[TXN-073] without a split it is committed all the same, and the observer hears of it", async () => {
+test("[TXN-073] a failed pre-split emits a warning and does not fail the commit", async () => {
   await using world = await CommitWorld.start({ limits: { preSplitKeys: 2, preSplitBytes: 2 } });
   const txn = await world.writing(["a", "b", "c"], { commit: "2pc" });
   world.fault({ method: "SplitRegions" }, fault.grpcStatus(12));

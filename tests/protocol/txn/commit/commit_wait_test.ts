@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Commits that have to be later than a timestamp of another cluster.
+// Commit wait: commits that must be ordered after a timestamp of another cluster.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,7 +8,7 @@ import type { TikvError } from "../../../../src/errors.ts";
 import { type Timestamp, timestampOf } from "../../../../src/types.ts";
 import { CommitWorld, failureOf } from "../../../helpers/commit_world.ts";
 
-/** A timestamp that the cluster will give out in this time. */
+/** Returns the timestamp that the TSO reaches in `ms`. */
 function ahead(world: CommitWorld, ms: number): Timestamp {
   return timestampOf(BigInt(world.clock.now() + ms), 0n);
 }
@@ -21,7 +21,7 @@ const PATHS: Readonly<Record<string, BeginOptions>> = {
 };
 
 for (const [name, options] of Object.entries(PATHS)) {
-  test(`[TXN-078] [OBS-062] a commit is later than the timestamp that it waits for, which is waited for if need be (${name})`, async () => {
+  test(`[TXN-078] [OBS-062] commitAfter() delays the commit until its commitTs exceeds the given timestamp (${name})`, async () => {
     await using world = await CommitWorld.start();
     const told: CommitInfo[] = [];
     const txn = await world.writing(["a"], { ...options, onCommit: (info) => told.push(info) });
@@ -33,14 +33,13 @@ for (const [name, options] of Object.entries(PATHS)) {
     assert.ok(commitTs !== undefined && commitTs > untilTs);
     const tookMs = world.clock.now() - before;
     assert.ok(tookMs >= 700 && tookMs < 710, String(tookMs));
-    // What was seen of it is told.
     const [info] = told;
     assert.ok(info?.lag !== undefined && info.lag.firstTs <= untilTs && info.lag.retries > 1);
     assert.ok(info.lag.waitedMs >= 700 && info.lag.waitedMs <= tookMs);
   });
 }
 
-test("[TXN-078] nothing is waited for when the cluster is later already", async () => {
+test("[TXN-078] commit wait adds no delay if the TSO is already past the timestamp", async () => {
   await using world = await CommitWorld.start();
   const told: CommitInfo[] = [];
   const untilTs = await world.world.ts();
@@ -55,7 +54,7 @@ test("[TXN-078] nothing is waited for when the cluster is later already", async 
   assert.deepEqual([world.timestamps() - asked, told[0]?.lag], [1, undefined]);
 });
 
-test("[TXN-078] the timestamp has to be larger, not just as large", async () => {
+test("[TXN-078] the commitTs is strictly greater than the awaited timestamp", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a"], { commit: "2pc" });
   const next = await world.world.ts() + 1n as Timestamp;
@@ -64,7 +63,7 @@ test("[TXN-078] the timestamp has to be larger, not just as large", async () => 
   assert.ok(commitTs !== undefined && commitTs > next);
 });
 
-test("[TXN-078] of several timestamps the largest counts, and of several limits the last", async () => {
+test("[TXN-078] repeated commitAfter() calls use the largest timestamp and the last timeout", async () => {
   await using world = await CommitWorld.start();
   const now = ahead(world, 0);
   const txn = await world.writing(["a"], { commit: "2pc", commitWait: { untilTs: now, timeoutMs: 0 } });
@@ -75,7 +74,7 @@ test("[TXN-078] of several timestamps the largest counts, and of several limits 
   assert.ok(commitTs !== undefined && commitTs > untilTs);
 });
 
-test("[TXN-078] a gap that is larger than what may be waited for fails at once, and nothing is written", async () => {
+test("[TXN-078] a lag above the commit wait timeout fails immediately and writes nothing", async () => {
   await using world = await CommitWorld.start();
   for (const [timeoutMs, gapMs] of [[0, 1], [undefined, 1_001], [200, 201]] as const) {
     for (const commit of ["2pc", "async"] as const) {
@@ -93,7 +92,7 @@ test("[TXN-078] a gap that is larger than what may be waited for fails at once, 
   }
 });
 
-test("[TXN-078] a cluster whose time stands still is not waited for longer than was said", async () => {
+test("[TXN-078] commit wait times out if the TSO does not advance", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a"], { commit: "2pc" });
   txn.commitAfter(ahead(world, 900));
@@ -107,7 +106,7 @@ test("[TXN-078] a cluster whose time stands still is not waited for longer than 
   assert.equal(txn.state, "rolled-back");
 });
 
-test("[TXN-078] what is to be waited for is checked, and cannot be changed once the commit runs", async () => {
+test("[TXN-078] commitAfter() validates its arguments and is rejected during a commit", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a"]);
   assert.throws(() => txn.commitAfter(7 as never), TypeError);
@@ -118,18 +117,18 @@ test("[TXN-078] what is to be waited for is checked, and cannot be changed once 
   await world.run(committing);
 });
 
-/** What a commit may have to wait for after its keys are locked. */
+/** Delays that can occur after the prewrite. */
 const WAITS: Readonly<Record<string, (world: CommitWorld) => BeginOptions>> = {
   "a timestamp of another cluster": (world) => ({
     commitWait: { untilTs: ahead(world, 8_000), timeoutMs: 10_000 },
   }),
-  "its schema": ({ clock }) => ({
+  "checkSchema": ({ clock }) => ({
     checkSchema: () => new Promise<void>((resolve) => void clock.timer(8_000, resolve)),
   }),
 };
 
 for (const [what, optionsOf] of Object.entries(WAITS)) {
-  test(`[TXN-078] [TXN-123] nobody takes a commit for dead that waits for ${what}`, async () => {
+  test(`[TXN-078] [TXN-123] readers do not roll back a commit that waits for ${what}`, async () => {
     for (const commit of ["2pc", "async"] as const) {
       await using world = await CommitWorld.start();
       const txn = await world.writing(["a"], { commit, ...optionsOf(world) });

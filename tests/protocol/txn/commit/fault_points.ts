@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// One point of a grid: a transaction whose client vanishes after one of its requests, something that
-// happens to the cluster before another one, and clients that come afterwards and judge what is left.
+// Runs one fault point: a client crashes after one request of its commit, a cluster event occurs before
+// another, and later clients verify the result.
 
 import assert from "node:assert/strict";
 import { fault, type FaultEffect } from "../../../../src/playground/mod.ts";
@@ -18,36 +18,35 @@ const NEW = "new";
 const RIVAL = "rival";
 const HELPER = "helper";
 
-/** How the transaction is committed. */
+/** Commit paths under test. */
 export const PATHS: Readonly<
   Record<string, { readonly keys: readonly string[]; readonly options: BeginOptions }>
 > = {
-  "optimistic in two phases": { keys: ALL_KEYS, options: { commit: "2pc" } },
+  "optimistic 2PC": { keys: ALL_KEYS, options: { commit: "2pc" } },
   "optimistic async commit": { keys: ALL_KEYS, options: { commit: "async" } },
-  "optimistic in one phase": { keys: ["a", "b"], options: { commit: "1pc" } },
-  "optimistic, whatever fits": { keys: ["a", "b"], options: {} },
+  "optimistic 1PC": { keys: ["a", "b"], options: { commit: "1pc" } },
+  "optimistic auto commit path": { keys: ["a", "b"], options: {} },
   "pipelined": { keys: ALL_KEYS, options: { pipelined: { flushBytes: 1 } } },
-  "pessimistic in two phases": { keys: ALL_KEYS, options: { commit: "2pc", mode: "pessimistic" } },
+  "pessimistic 2PC": { keys: ALL_KEYS, options: { commit: "2pc", mode: "pessimistic" } },
   "pessimistic async commit": { keys: ALL_KEYS, options: { commit: "async", mode: "pessimistic" } },
-  "pessimistic in one phase": { keys: ["a", "b"], options: { commit: "1pc", mode: "pessimistic" } },
+  "pessimistic 1PC": { keys: ["a", "b"], options: { commit: "1pc", mode: "pessimistic" } },
 };
 
-interface Scene {
+interface EventContext {
   readonly world: World;
-  /** Begins a transaction of somebody else; it goes on by itself. */
+  /** Starts a competing transaction in the background. */
   readonly startRival: (mode: "optimistic" | "pessimistic") => Promise<void>;
 }
 
-/** What happens right before a request, to the cluster, and then to the request itself. */
-interface Happening {
-  /** Also happens right after the client has vanished. */
-  readonly act?: ((scene: Scene) => Promise<void>) | undefined;
+/** A cluster action (`act`) and a fault on the request (`effect`), applied just before it is sent. */
+interface FaultEvent {
+  /** Also runs if the client crashes at this request. */
+  readonly act?: ((context: EventContext) => Promise<void>) | undefined;
   readonly effect?: FaultEffect | undefined;
 }
 
-const startRival = ({ startRival }: Scene): Promise<void> => startRival("optimistic");
+const startRival = ({ startRival }: EventContext): Promise<void> => startRival("optimistic");
 
-/** Everything that happens in between, by its name. */
 export const EVENTS = {
   "nothing": {},
   "split": { act: ({ world }) => world.cluster.split("b") },
@@ -66,25 +65,25 @@ export const EVENTS = {
   "locking-rival": { act: ({ startRival }) => startRival("pessimistic") },
   "lost-reply": { effect: fault.dropReply() },
   "lost-request": { effect: fault.dropRequest() },
-  // The store does it, and then has lost sight of it.
+  // The store applies the request but returns a region error.
   "stale-executed": { effect: fault.staleCommand({ isExecuted: true }) },
   "gone-executed": { effect: fault.regionNotFound({ isExecuted: true }) },
   "stale-executed-rival": { act: startRival, effect: fault.staleCommand({ isExecuted: true }) },
   "cut": { effect: fault.cutStream() },
   "cut-executed": { effect: fault.cutStream({ isExecuted: true }) },
   "twice": { effect: fault.duplicate() },
-  // It arrives when everybody has forgotten it.
+  // The request arrives after all timeouts and TTLs have expired.
   "late": { effect: fault.delay(45_000) },
-  // The rival has resolved the locks before the request is sent again, or arrives.
+  // The rival resolves the locks before the request is retried or arrives.
   "lost-reply-rival": { act: startRival, effect: fault.dropReply() },
   "lost-request-rival": { act: startRival, effect: fault.dropRequest() },
   "late-rival": { act: startRival, effect: fault.delay(4_000) },
-  // The region is another one before the request is sent again.
+  // The region changes before the retry.
   "lost-reply-split": {
     act: ({ world }) => afterwards(world, () => world.cluster.split("b")),
     effect: fault.dropReply(),
   },
-  // Stores answer from then on, but none that could do it, until the time of the commit is over.
+  // The regions have no leader until after the commit times out.
   "lost-reply-leaderless": {
     act: ({ world }) => {
       const keys = ["a", "z"];
@@ -99,43 +98,41 @@ export const EVENTS = {
     act: ({ world }) => afterwards(world, () => world.cluster.merge("m")),
     effect: fault.dropReply(),
   },
-} as const satisfies Readonly<Record<string, Happening>>;
+} as const satisfies Readonly<Record<string, FaultEvent>>;
 
 export type EventName = keyof typeof EVENTS;
 
-/** What the next client does, which may vanish as well. */
+/** The operation of the second client, which may crash too. */
 export type HelperKind = "reads" | "writes" | "locks";
 
-/** One point of the grid. */
 export interface Point {
   readonly path: string;
-  /** The client sends nothing, and hears nothing, after this many requests; `Infinity`: it lives. */
+  /** The client crashes after this many requests; `Infinity` means never. */
   readonly diesAfter: number;
   readonly event: EventName;
-  /** The event comes before the request with this number; 0 is the first. */
+  /** Zero-based index of the request that the event precedes. */
   readonly eventAt: number;
-  /** Who comes next, and vanishes after so many requests. */
+  /** A second client that resolves the locks, and crashes after `diesAfter` requests. */
   readonly helper?: { readonly kind: HelperKind; readonly diesAfter: number } | undefined;
 }
 
-/** What came of a point. */
 export interface Played {
-  /** Requests that the client would have sent if it had not vanished. */
+  /** Requests that the client attempted, including after the crash. */
   readonly requests: number;
   readonly helperRequests: number;
-  /** What the client was told in the end. */
+  /** The outcome reported to the client. */
   readonly fate: Fate;
-  /** Whether the writes of the client were there when the first reader came. */
+  /** Whether the first reader saw the writes. */
   readonly isCommitted: boolean;
 }
 
 export type Fate = "open" | "committed" | "failed" | "undetermined";
 
-/** A client that can vanish: a moment after that it is as if its machine was gone. */
-class Mortal {
+/** A client that can crash: afterwards it neither sends nor receives. */
+class CrashableClient {
   readonly txns: Transactions;
   readonly parts: ClientLayers;
-  /** Requests of it that were sent, or would have been. */
+  /** Requests attempted, including after the crash. */
   requests = 0;
   diesAfter = Infinity;
   isArmed = false;
@@ -150,20 +147,20 @@ class Mortal {
     this.died = new Promise((resolve) => this.#die = resolve);
   }
 
-  static async open(world: World): Promise<Mortal> {
-    const self: { mortal?: Mortal } = {};
+  static async open(world: World): Promise<CrashableClient> {
+    const self: { crashable?: CrashableClient } = {};
     const client = await world.open({
       interceptors: [async (call, next) => {
-        const { mortal } = self;
-        if (mortal === undefined || !mortal.isArmed) return await next(call);
-        return await mortal.#send(call.method, () => next(call));
+        const { crashable } = self;
+        if (crashable === undefined || !crashable.isArmed) return await next(call);
+        return await crashable.#send(call.method, () => next(call));
       }],
     });
-    return self.mortal = new Mortal(client);
+    return self.crashable = new CrashableClient(client);
   }
 
   async #send(method: string, send: () => Promise<unknown>): Promise<unknown> {
-    // A hint to each store: nothing depends on it, so it is no point of its own.
+    // BroadcastTxnStatus is only a hint, so it is not a crash point.
     if (method === "BroadcastTxnStatus" && this.requests <= this.diesAfter) return await send();
     const number = this.requests++;
     if (number <= this.diesAfter) await this.beforeRequest(number, method);
@@ -176,7 +173,7 @@ class Mortal {
   }
 }
 
-/** Plays one point and judges what everybody saw. */
+/** Runs one fault point and verifies what each client observed. */
 export async function play(point: Point): Promise<Played> {
   const { keys, options } = pathOf(point);
   await using world = await startWorld({ splitKeys: ["m"] });
@@ -184,28 +181,28 @@ export async function play(point: Point): Promise<Played> {
   const reader = await world.open({ timeoutMs: 60_000 });
   await clock.run(reader.txns.run((txn) => putAll(txn, keys, OLD)));
   const rival = new Rival(isRivalEvent(point.event) ? await world.open({ timeoutMs: 60_000 }) : reader, keys);
-  const writer = await Mortal.open(world);
-  const helper = point.helper === undefined ? undefined : await Mortal.open(world);
+  const writer = await CrashableClient.open(world);
+  const helper = point.helper === undefined ? undefined : await CrashableClient.open(world);
 
-  // Connections and regions are known before, so that only the transaction itself is counted.
+  // Warms the connections and region cache, so that only the commit's requests are counted.
   const backgrounds: Promise<void>[] = [];
   const txn = await clock.run(
     writer.txns.begin({ ...options, onBackground: ({ done }) => void backgrounds.push(done) }),
   );
   for (const key of keys) assert.equal(utf8Decode(await clock.run(txn.get(key)) ?? empty), OLD);
-  const happening: Happening = EVENTS[point.event];
+  const faultEvent: FaultEvent = EVENTS[point.event];
   writer.beforeRequest = async (number, method) => {
     if (number !== point.eventAt) return;
-    await happening.act?.({ world, startRival: (mode) => rival.start(world, mode) });
-    if (happening.effect !== undefined && number < point.diesAfter) {
-      cluster.faults.add({ method, times: 1 }, happening.effect);
+    await faultEvent.act?.({ world, startRival: (mode) => rival.start(world, mode) });
+    if (faultEvent.effect !== undefined && number < point.diesAfter) {
+      cluster.faults.add({ method, times: 1 }, faultEvent.effect);
     }
   };
   writer.diesAfter = point.diesAfter;
   writer.isArmed = true;
   const [first = "", ...others] = keys;
   txn.put(first, NEW);
-  // The first flush begins, where there is one; the next one is a part of the commit.
+  // Starts the first flush of a pipelined transaction; the commit does the second.
   await clock.run(txn.ready());
   putAll(txn, others, NEW);
   const end: { state: Fate; commitTs?: bigint | undefined; error?: unknown } = { state: "open" };
@@ -226,20 +223,22 @@ export async function play(point: Point): Promise<Played> {
 
   if (!isDead) {
     assert.notEqual(end.state, "open", what("the commit does not end"));
-    if (SHORT_TROUBLE.has(point.event)) assert.equal(end.state, "committed", what(`it fails: ${end.error}`));
-    const isBeaten = (end.error as { kind?: string } | undefined)?.kind === "write-conflict";
-    if (rival.isStarted && happening.effect === undefined) {
-      assert.ok(end.state === "committed" || isBeaten, what(`it fails for no reason: ${end.error}`));
+    if (TRANSIENT_FAULTS.has(point.event)) {
+      assert.equal(end.state, "committed", what(`it fails: ${end.error}`));
+    }
+    const isConflict = (end.error as { kind?: string } | undefined)?.kind === "write-conflict";
+    if (rival.isStarted && faultEvent.effect === undefined) {
+      assert.ok(end.state === "committed" || isConflict, what(`it fails for no reason: ${end.error}`));
     }
   }
   if (helper !== undefined && point.helper !== undefined) {
     await help(world, { helper, keys, ...point.helper });
   }
 
-  // Before a reader has resolved anything. A rival may still be at work.
+  // Taken before a reader resolves any lock. Skipped with a rival, which may still be running.
   const locksBefore = isDead || rival.isStarted ? undefined : await lockedKeys(world, reader.parts);
 
-  // Whoever comes now sees one end of it, soon.
+  // A new reader must see one outcome within a bounded time.
   const readAt = clock.now();
   const seen = await clock.run(readOneByOne(reader.txns, keys), 120_000);
   const readMs = clock.now() - readAt;
@@ -248,29 +247,29 @@ export async function play(point: Point): Promise<Played> {
   note.commitMs = readAt - startedAt;
   const boundMs = boundOf(point);
   assert.ok(readMs <= boundMs, what(`a reader waits for longer than ${boundMs} ms`));
-  const judgement = { keys, end, rival, mayBeHelper: point.helper !== undefined };
+  const expectation = { keys, end, rival, mayBeHelper: point.helper !== undefined };
 
-  // What was seen stays so, whatever is still on its way, and however it is read.
+  // The outcome must not change when delayed requests arrive, or depend on the kind of read.
   await clock.advance(70_000);
   if (rival.isStarted) await clock.run(rival.done, 120_000);
   assert.notEqual(end.state, "open", what("the commit never ends"));
   const later = await clock.run(readOneByOne(reader.txns, keys), 120_000);
   note.later = later.values;
-  judge(seen, judgement, what);
-  judge(later, judgement, what);
+  assertAtomic(seen, expectation, what);
+  assertAtomic(later, expectation, what);
   if (!rival.isStarted) assert.deepEqual(later.values, seen.values, what("what was seen has changed"));
   assert.deepEqual(
-    await clock.run(readAtOnce(reader.txns, keys), 60_000),
+    await clock.run(readInBatch(reader.txns, keys), 60_000),
     later.values,
     what("reads differ"),
   );
 
-  // A definite end leaves nothing, not even what readers do not see.
+  // A definite outcome leaves no locks, not even pessimistic ones that readers ignore.
   if (!isDead && helper === undefined && end.state !== "undetermined" && point.event !== "late") {
     assert.deepEqual(locksBefore ?? await lockedKeys(world, reader.parts), [], what("locks are left"));
   }
 
-  // The fate that an undetermined commit tells later is what readers see.
+  // `resolve()` must agree with what readers see.
   if (end.error instanceof UndeterminedError) {
     writer.isArmed = false;
     const fate = await clock.run(end.error.resolve({ timeoutMs: 60_000 }));
@@ -281,7 +280,7 @@ export async function play(point: Point): Promise<Played> {
     }
   }
 
-  // Nobody is kept from writing, and nothing is left in the end.
+  // A new writer must succeed and leave no locks.
   const writeAt = clock.now();
   await clock.run(reader.txns.run((next) => putAll(next, keys, OLD), { timeoutMs: 60_000 }), 120_000);
   assert.ok(clock.now() - writeAt <= boundMs, what(`a writer waits for ${clock.now() - writeAt} ms`));
@@ -296,7 +295,7 @@ export async function play(point: Point): Promise<Played> {
   };
 }
 
-/** Somebody else who writes some of the keys in one transaction of his own. */
+/** A competing transaction that writes some of the same keys. */
 class Rival {
   readonly keys: readonly string[];
   readonly #client: { readonly txns: Transactions };
@@ -316,7 +315,7 @@ class Rival {
     return this.fate === "committed";
   }
 
-  /** Resolves when he has had some time, whether he is done or waits for somebody. */
+  /** Resolves when the transaction finishes, or after 20 ms if it is blocked. */
   async start(world: World, mode: "optimistic" | "pessimistic"): Promise<void> {
     this.isStarted = true;
     this.mode = mode;
@@ -339,23 +338,23 @@ class Rival {
   }
 }
 
-/** What a transaction has read, and at what moment. */
+/** The values read at `ts`. */
 interface Seen {
   readonly ts: bigint;
   readonly values: readonly string[];
 }
 
-interface Judgement {
+interface Expectation {
   readonly keys: readonly string[];
   readonly end: { readonly state: Fate; readonly commitTs?: bigint | undefined };
   readonly rival: Rival;
   readonly mayBeHelper: boolean;
 }
 
-/** All of a transaction or nothing of it, and what its client was told is true. */
-function judge(
+/** Asserts atomicity, and that the outcome reported to the client matches the data. */
+function assertAtomic(
   { values, ts }: Seen,
-  { keys, end, rival, mayBeHelper }: Judgement,
+  { keys, end, rival, mayBeHelper }: Expectation,
   what: (text: string) => string,
 ): void {
   const own = new Set<string | undefined>();
@@ -377,18 +376,18 @@ function judge(
     commitTs <= ts ? RIVAL : value,
     what("the writes of a rival are lost, or seen too soon"),
   );
-  // Two that overlap do not both commit, unless the later one has locked what it writes. A transaction
-  // that begins at the very timestamp of a commit sees it.
+  // Overlapping writers cannot both commit unless the later one is pessimistic. A transaction whose startTs
+  // equals a commitTs sees that commit.
   if (rival.hasCommitted && mode === "optimistic" && end.commitTs !== undefined) {
     assert.ok(startTs >= end.commitTs, what("two writers of one key have overlapped"));
   }
 }
 
-/** The next client at work, until it is done or vanishes. */
+/** Runs the second client until it finishes or crashes. */
 async function help(
   { clock }: World,
   { helper, kind, keys, diesAfter }: {
-    readonly helper: Mortal;
+    readonly helper: CrashableClient;
     readonly kind: HelperKind;
     readonly keys: readonly string[];
     readonly diesAfter: number;
@@ -407,7 +406,7 @@ async function help(
     }
   })();
   await clock.run(Promise.race([work.catch(() => {}), helper.died]), 120_000);
-  // What it has left to the background may still be interrupted.
+  // Its background tasks may still reach the crash point.
   await clock.run(Promise.race([helper.died, new Promise<void>((resolve) => clock.timer(100, resolve))]));
 }
 
@@ -417,10 +416,10 @@ function pathOf({ path }: Point): { readonly keys: readonly string[]; readonly o
   return found;
 }
 
-/** Locks live for so long at most, and something may be in the way of finding that out. */
+/** The longest that a client may be blocked: the lock TTL plus any time without a leader. */
 function boundOf({ path, helper, event }: Point): number {
   const { mode, pipelined } = pathOf({ path } as Point).options;
-  // Both keep their locks alive, and so have some time in hand.
+  // Pessimistic and pipelined transactions send heartbeats and have a longer TTL.
   const isPessimistic = mode === "pessimistic" || pipelined !== undefined ||
     helper?.kind === "locks" || event === "locking-rival";
   const awayMs = event === "lost-reply-leaderless" ? LEADERLESS_MS : 0;
@@ -431,7 +430,7 @@ function isRivalEvent(event: EventName): boolean {
   return event.endsWith("rival");
 }
 
-/** While the client waits for the answer, which takes 5 s. */
+/** Runs `work` while the client waits for the lost response (5 s). */
 function afterwards({ clock }: World, work: () => Promise<void>): Promise<void> {
   clock.timer(1_000, () => void work());
   return Promise.resolve();
@@ -454,7 +453,7 @@ async function readOneByOne(txns: Transactions, keys: readonly string[]): Promis
   return { ts: txn.startTs, values };
 }
 
-async function readAtOnce(txns: Transactions, keys: readonly string[]): Promise<string[]> {
+async function readInBatch(txns: Transactions, keys: readonly string[]): Promise<string[]> {
   const txn = await txns.begin();
   const found = await txn.batchGet(keys);
   const values = keys.map((key) => utf8Decode(found.get(key) ?? empty));
@@ -465,8 +464,8 @@ async function readAtOnce(txns: Transactions, keys: readonly string[]): Promise<
   return values;
 }
 
-/** Nobody else is there, and it is over before the time of the commit is. */
-const SHORT_TROUBLE: ReadonlySet<EventName> = new Set<EventName>([
+/** Events without a rival that end before the commit timeout, so the commit must succeed. */
+const TRANSIENT_FAULTS: ReadonlySet<EventName> = new Set<EventName>([
   "nothing",
   "split",
   "merge",
@@ -482,7 +481,7 @@ const SHORT_TROUBLE: ReadonlySet<EventName> = new Set<EventName>([
 ]);
 
 const empty = new Uint8Array(0);
-/** The time of the call, and some for what it does when that is over. */
+/** The commit timeout plus time for cleanup. */
 const COMMIT_MS = 30_000;
 const SLACK_MS = 2_000;
 const LEADERLESS_MS = 25_000;

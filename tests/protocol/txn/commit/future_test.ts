@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Timestamps that the cluster has not reached: a store that is asked with one ends its process.
+// Timestamps ahead of the TSO, which make TiKV panic when it updates max_ts.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ import { startScene } from "../call_fixture.ts";
 
 const HOUR_MS = 3_600_000;
 
-test("[ORA-009] [TXN-010] what begins, asks or plans with a timestamp of the future is refused, and no store hears of it", async () => {
+test("[ORA-009] [TXN-010] a future timestamp is rejected before any request reaches a store", async () => {
   await using scene = await startScene();
   const { clock, client, cluster } = scene;
   const future = await clock.run(client.pd.timestamp()) + (BigInt(HOUR_MS) << 18n) as Timestamp;
@@ -25,42 +25,42 @@ test("[ORA-009] [TXN-010] what begins, asks or plans with a timestamp of the fut
   }
   const write = client.plan(Rpc.kvBatchRollback, { startVersion: future })
     .toKeys(["a"], (keys) => ({ keys: [...keys] }));
-  // Of a write, too, it is certain that it did not happen.
+  // The write definitely did not happen, so the error is not undetermined.
   await assert.rejects(clock.run(write.run()), { kind: "misuse" });
-  const heard = ["KvGet", "KvCheckTxnStatus", "KvScanLock", "KvBatchRollback"].map((name) =>
+  const received = ["KvGet", "KvCheckTxnStatus", "KvScanLock", "KvBatchRollback"].map((name) =>
     cluster.calls.get(name)
   );
-  assert.deepEqual([heard, cluster.crashes], [[0, 0, 0, 0], []]);
+  assert.deepEqual([received, cluster.crashes], [[0, 0, 0, 0], []]);
 });
 
-test("a lock of the future is waited for, and no store is asked about it before its time", async () => {
+test("the status of a lock with a future startTs is not checked until the TSO reaches it", async () => {
   await using scene = await startScene();
   const { clock, cluster } = scene;
   const stray = await scene.open();
-  // A client that took its timestamp from a clock of its own does the same to a cluster.
+  // Simulates a client that derives timestamps from its local clock.
   cluster.jumpTso(HOUR_MS);
   const lost = await clock.run(stray.begin({ mode: "pessimistic" }));
   await clock.run(lost.lock(["a"]));
   cluster.jumpTso(-HOUR_MS);
-  const asked: bigint[] = [];
+  const checked: bigint[] = [];
   const client = await scene.open({
     interceptors: [(call, next) => {
-      if (call.method === "KvCheckTxnStatus") asked.push((call.request as { lockTs: bigint }).lockTs);
+      if (call.method === "KvCheckTxnStatus") checked.push((call.request as { lockTs: bigint }).lockTs);
       return next(call);
     }],
   });
   const txn = await clock.run(client.begin({ mode: "pessimistic" }));
   await assert.rejects(clock.run(txn.lock(["a"], { waitMs: 5_000 })), { kind: "lock-wait-timeout" });
-  assert.deepEqual(asked, []);
+  assert.deepEqual(checked, []);
   await clock.run(txn.rollback());
   cluster.jumpTso(HOUR_MS + 60_000);
   const later = await clock.run(client.begin({ mode: "pessimistic" }));
   await clock.run(later.lock(["a"]));
-  assert.deepEqual([asked, cluster.crashes], [[lost.startTs], []]);
+  assert.deepEqual([checked, cluster.crashes], [[lost.startTs], []]);
   await clock.run(later.rollback());
 });
 
-test("[RPC-032] questions about locks say that they come from TiDB, so that no store asks PD in the midst of them", async () => {
+test("[RPC-032] lock status checks set the TiDB request origin, so that stores do not query PD to validate them", async () => {
   await using world = await CommitWorld.start();
   const startTs = await world.world.ts();
   await world.world.prewrite(["p", "s"], { startTs, secondaries: ["s"], ttlMs: 1n });

@@ -29,7 +29,7 @@ async function countersAfter(scene: CallScene, others: readonly CallScene["clien
   return await run(end.sub("n/", numbers).get("k")) ?? 0n;
 }
 
-test("[TXN-088] [CFG-025] without the option there are none: every conflict is found by a store", async () => {
+test("[TXN-088] [CFG-025] without localLatches, the store detects write conflicts", async () => {
   await using scene = await startScene();
   const { client, calls, run } = scene;
   const txn = await run(client.begin());
@@ -41,7 +41,7 @@ test("[TXN-088] [CFG-025] without the option there are none: every conflict is f
   assert.ok(calls.some(({ method }) => method === "KvPrewrite"));
 });
 
-test("[TXN-088] with it a conflict within the client is found without a request", async () => {
+test("[TXN-088] with localLatches, a conflict within the client is detected without a request", async () => {
   await using scene = await startScene({ localLatches: 64 });
   const { client, calls, run } = scene;
   const told: unknown[] = [];
@@ -54,27 +54,27 @@ test("[TXN-088] with it a conflict within the client is found without a request"
   assert.equal(error.startTs, txn.startTs);
   assert.equal(txn.state, "rolled-back");
   assert.deepEqual(calls, []);
-  // There was no commit that could be told of.
+  // The commit never started, so `onCommit` is not called.
   assert.deepEqual(told, []);
   await run(client.transaction((again) => again.put("k", "mine")));
   assert.equal(await scene.valueOf("k"), "mine");
 });
 
-test("[TXN-088] commits of the same key queue up instead of meeting in the store", async () => {
+test("[TXN-088] with localLatches, commits of one key queue locally instead of conflicting in the store", async () => {
   await using scene = await startScene({ localLatches: 64 });
   assert.equal(await countersAfter(scene, []), 30n);
   const { calls } = scene;
-  // One for each that was committed; none for those that came too late.
+  // One prewrite per successful commit, and none for stale attempts.
   assert.equal(calls.filter(({ method }) => method === "KvPrewrite").length, 30);
 });
 
-test("[T-68] [TXN-088] latches know nothing of other processes: stores keep their updates apart all the same", async () => {
+test("[T-68] [TXN-088] with localLatches, stores still detect conflicts between clients", async () => {
   await using scene = await startScene({ localLatches: 64 });
   const others = [await scene.open({ localLatches: 64 }), await scene.open()];
   assert.equal(await countersAfter(scene, others), 30n);
 });
 
-test("[T-68] [TXN-088] a pessimistic transaction takes none, and does not wait for any", async () => {
+test("[T-68] [TXN-088] a pessimistic transaction bypasses latches", async () => {
   await using scene = await startScene({ localLatches: 64 });
   const { client, cluster, run } = scene;
   const held = await run(client.begin());
@@ -82,14 +82,14 @@ test("[T-68] [TXN-088] a pessimistic transaction takes none, and does not wait f
   using _slow = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(500));
   const first = assert.rejects(held.commit(), { kind: "write-conflict" });
   const begin = scene.clock.now();
-  // The same key: with a latch it would wait for the commit that is under way.
+  // With a latch, this would wait for the commit in flight.
   await run(client.transaction((txn) => txn.put("a", "2"), { mode: "pessimistic" }));
   assert.ok(scene.clock.now() - begin < 400);
   await run(first);
   assert.equal(await scene.valueOf("a"), "2");
 });
 
-test("[TXN-088] a commit that is lost lets the next one go on, which finds out what there is", async () => {
+test("[TXN-088] an undetermined commit releases its latch", async () => {
   await using scene = await startScene({ localLatches: 64 });
   const { client, cluster, run } = scene;
   const lost = cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
@@ -101,7 +101,7 @@ test("[TXN-088] a commit that is lost lets the next one go on, which finds out w
   assert.equal(await scene.valueOf("k"), "second");
 });
 
-test("[TXN-088] a close that is at once ends a commit that waits for its turn", async () => {
+test("[TXN-088] close() without a grace period fails a commit that waits for a latch", async () => {
   await using scene = await startScene();
   const { cluster, run } = scene;
   const client = await scene.open({ localLatches: 64 });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Commits that a prewrite decides: as an async commit, or in one phase.
+// Async commit and 1PC, where the prewrite is the commit point.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -15,8 +15,8 @@ function pathsOf(world: CommitWorld): Path[] {
   return world.bodies("Prewrite").map(({ useAsyncCommit, tryOnePc }) => [useAsyncCommit, tryOnePc]);
 }
 
-/** A client for which answers to prewrites are changed. */
-function withPrewriteAnswer(
+/** Starts a fixture that rewrites Prewrite responses. */
+function withPrewriteResponse(
   change: (reply: PrewriteReply, number: number) => Partial<PrewriteReply>,
   more: Parameters<typeof CommitWorld.start>[0] = {},
 ): Promise<CommitWorld> {
@@ -35,7 +35,7 @@ function withPrewriteAnswer(
   });
 }
 
-test("[TXN-090] [TXN-091] [CFG-031] what is asked for is what can be done: one phase, async commit, both, or neither", async () => {
+test("[TXN-090] [TXN-091] [CFG-031] the commit option and the number of regions select 1PC, async commit or 2PC", async () => {
   await using world = await CommitWorld.start();
   const cases: [keys: string[], commit: BeginOptions["commit"], path: Path, result: string][] = [
     [["a"], "auto", [true, true], "1pc"],
@@ -54,7 +54,7 @@ test("[TXN-090] [TXN-091] [CFG-031] what is asked for is what can be done: one p
   }
 });
 
-test("[TXN-090] an async commit has so many keys at most, and so many bytes of them", async () => {
+test("[TXN-090] async commit is limited to 256 keys and 4 KiB of keys", async () => {
   const fits = async (keys: readonly string[]): Promise<boolean> => {
     await using world = await CommitWorld.start();
     const txn = await world.begin({ commit: "async" });
@@ -70,7 +70,7 @@ test("[TXN-090] an async commit has so many keys at most, and so many bytes of t
   assert.equal(await fits(["a".repeat(4095), "bb"]), false);
 });
 
-test("[TXN-091] one phase has no limit of keys, but one request for all of them", async () => {
+test("[TXN-091] 1PC has no key limit but requires a single prewrite batch", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.begin();
   for (let n = 0; n < 300; n++) txn.put(`k${n}`, "v");
@@ -78,11 +78,11 @@ test("[TXN-091] one phase has no limit of keys, but one request for all of them"
   const large = await world.writing([]);
   large.put("a", new Uint8Array(16 * 1024));
   large.put("b", "v");
-  // Two requests in one region are two already.
+  // Two batches rule out 1PC, even in one region.
   assert.equal((await world.run(large.commit())).path, "async");
 });
 
-test("[TXN-090] [TXN-091] with a bound on the timestamp, or a lock in share mode, it takes two phases", async () => {
+test("[TXN-090] [TXN-091] acceptsCommitTs or a shared lock forces 2PC", async () => {
   await using world = await CommitWorld.start();
   const bound = await world.writing(["a"], { acceptsCommitTs: () => true });
   assert.equal((await world.run(bound.commit())).path, "2pc");
@@ -93,7 +93,7 @@ test("[TXN-090] [TXN-091] with a bound on the timestamp, or a lock in share mode
   assert.equal((await world.run(shared.commit())).path, "2pc");
 });
 
-test("[TXN-091] [T-06] a region that has split meanwhile is the end of one phase, for good", async () => {
+test("[TXN-091] [T-06] 1PC falls back permanently if the region splits", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "f"], { commit: "1pc" });
   await world.cluster.split("e");
@@ -101,13 +101,13 @@ test("[TXN-091] [T-06] a region that has split meanwhile is the end of one phase
   assert.equal(path, "2pc");
   assert.deepEqual(pathsOf(world), [[false, true], [false, false], [false, false]]);
   assert.deepEqual(await world.read("a", "f"), ["a", "f"]);
-  // Merging them does not bring it back.
+  // Retrying a single batch must not enable 1PC again.
   const again = await world.writing(["a", "f"], { commit: "1pc" });
   world.fault({ method: "KvPrewrite", key: "f", times: 1 }, fault.staleCommand());
   assert.equal((await world.run(again.commit())).path, "2pc");
 });
 
-test("[TXN-092] [T-10] a commit that stores decide is later than everything that was read before it", async () => {
+test("[TXN-092] [T-10] async commit and 1PC commit above every earlier read timestamp", async () => {
   await using world = await CommitWorld.start();
   for (const commit of ["async", "1pc"] as const) {
     const txn = await world.writing(["a"], { commit });
@@ -122,7 +122,7 @@ test("[TXN-092] [T-10] a commit that stores decide is later than everything that
   }
 });
 
-test("[TXN-092] [TXN-021] with causal consistency no timestamp is needed for that", async () => {
+test("[TXN-092] [TXN-021] causal consistency skips the TSO request for min_commit_ts", async () => {
   await using world = await CommitWorld.start();
   for (const commit of ["async", "1pc"] as const) {
     const txn = await world.writing(["a"], { commit, causalConsistency: true });
@@ -134,7 +134,7 @@ test("[TXN-092] [TXN-021] with causal consistency no timestamp is needed for tha
   }
 });
 
-test("[TXN-092] without that timestamp nothing is written", async () => {
+test("[TXN-092] async commit writes nothing if the TSO request for min_commit_ts times out", async () => {
   await using world = await CommitWorld.start({ client: { timeoutMs: 1_000 } });
   const txn = await world.writing(["a"], { commit: "async" });
   world.cluster.stallTso(5_000);
@@ -143,7 +143,7 @@ test("[TXN-092] without that timestamp nothing is written", async () => {
   assert.deepEqual(world.order(), []);
 });
 
-test("[TXN-093] [TXN-085] [T-11] a store may choose a timestamp up to 2 s after the schema was checked", async () => {
+test("[TXN-093] [TXN-085] [T-11] max_commit_ts is 2 s after the timestamp of the schema check", async () => {
   await using world = await CommitWorld.start();
   for (const commit of ["async", "1pc"] as const) {
     const checked: Timestamp[] = [];
@@ -152,7 +152,7 @@ test("[TXN-093] [TXN-085] [T-11] a store may choose a timestamp up to 2 s after 
     await world.run(txn.commit());
     const [request] = world.bodies("Prewrite");
     assert.ok(request !== undefined);
-    // Counted from the start of the transaction, by this machine's clock.
+    // The checked timestamp is startTs plus the elapsed local time.
     const elapsedMs = (checked[0] ?? 0n) - txn.startTs >> 18n;
     assert.ok(elapsedMs >= 3_000n && elapsedMs < 5_000n, String(elapsedMs));
     assert.equal(request.maxCommitTs, (checked[0] ?? 0n) + (2_000n << 18n));
@@ -161,7 +161,7 @@ test("[TXN-093] [TXN-085] [T-11] a store may choose a timestamp up to 2 s after 
   }
 });
 
-test("[TXN-085] [TXN-093] [T-11] a schema that has changed ends it before anything is written", async () => {
+test("[TXN-085] [TXN-093] [T-11] a failed schema check aborts async commit and 1PC before the prewrite", async () => {
   await using world = await CommitWorld.start();
   const reason = new Error("the schema has changed");
   for (const mode of ["optimistic", "pessimistic"] as const) {
@@ -176,13 +176,13 @@ test("[TXN-085] [TXN-093] [T-11] a schema that has changed ends it before anythi
   }
 });
 
-test("[TXN-083] [T-14] a transaction that is too old is not prewritten: a prewrite may be its commit", async () => {
+test("[TXN-083] [T-14] async commit and 1PC abort a transaction that is too old before the prewrite", async () => {
   await using world = await CommitWorld.start();
   for (const commit of ["async", "1pc"] as const) {
     for (const causalConsistency of [false, true]) {
       const txn = await world.writing(["a"], { commit, causalConsistency });
       world.cluster.jumpTso(24 * 3_600_000);
-      // Without a timestamp of its own it goes by the last one that was seen.
+      // Causal consistency fetches no timestamp, so the age comes from the last one seen.
       if (causalConsistency) await world.begin();
       world.forget();
       await assert.rejects(world.run(txn.commit()), { kind: "txn-aborted", startTs: txn.startTs });
@@ -192,7 +192,7 @@ test("[TXN-083] [T-14] a transaction that is too old is not prewritten: a prewri
   }
 });
 
-test("[TXN-094] [T-09] the timestamp of an async commit is the largest that any store has named", async () => {
+test("[TXN-094] [T-09] the commitTs of an async commit is the largest min_commit_ts returned", async () => {
   for (const largest of ["a", "x"]) {
     await using world = await CommitWorld.start();
     const txn = await world.writing(["a", "x"], { commit: "async", causalConsistency: true });
@@ -210,7 +210,7 @@ test("[TXN-094] [T-09] the timestamp of an async commit is the largest that any 
   }
 });
 
-test("[TXN-072] [TXN-094] an async commit is done with the prewrite; all its keys are committed behind it, together", async () => {
+test("[TXN-072] [TXN-094] async commit returns after the prewrite and commits all keys concurrently in the background", async () => {
   await using world = await CommitWorld.start({ limits: { batchBytes: 1 } });
   const txn = await world.writing(["a", "b", "x"], { commit: "async" });
   world.fault({ method: "KvCommit" }, fault.delay(1_000));
@@ -223,9 +223,9 @@ test("[TXN-072] [TXN-094] an async commit is done with the prewrite; all its key
   assert.equal(new Set(sent.map(({ at }) => at)).size, 1);
 });
 
-test("[TXN-094] [T-08] a store that names no timestamp has written a lock of two phases: so it goes on", async () => {
+test("[TXN-094] [T-08] async commit falls back to 2PC if a store returns min_commit_ts 0", async () => {
   for (const zero of [0, 1]) {
-    await using world = await withPrewriteAnswer((_, number) => number === zero ? { minCommitTs: 0n } : {});
+    await using world = await withPrewriteResponse((_, number) => number === zero ? { minCommitTs: 0n } : {});
     const txn = await world.writing(["a", "x"], { commit: "async" });
     const { path, commitTs } = await world.run(txn.commit());
     await world.settle();
@@ -235,21 +235,21 @@ test("[TXN-094] [T-08] a store that names no timestamp has written a lock of two
   }
 });
 
-test("[TXN-093] [TXN-094] [T-08] [T-11] a store that would have to choose a later timestamp falls back, and so does the commit", async () => {
+test("[TXN-093] [TXN-094] [T-08] [T-11] async commit and 1PC fall back to 2PC if the commitTs would exceed max_commit_ts", async () => {
   await using world = await CommitWorld.start({ limits: { safeWindowMs: -1_000_000 } });
   for (const [commit, keys] of [["async", ["a", "x"]], ["1pc", ["a"]], ["auto", ["a"]]] as const) {
     const txn = await world.writing(keys, { commit });
     const asked = world.timestamps();
     const { path } = await world.run(txn.commit());
     await world.settle();
-    // One before the prewrite, one for the second phase.
+    // One timestamp for min_commit_ts, one for the commitTs.
     assert.deepEqual([path, world.timestamps() - asked], ["2pc", 2]);
     assert.deepEqual(world.bodies("Commit").map((one) => one.useAsyncCommit), keys.map(() => false));
     assert.deepEqual(await world.read(...keys), [...keys]);
   }
 });
 
-test("[TXN-095] in one phase the timestamp is that of the store, and nothing else is sent", async () => {
+test("[TXN-095] 1PC uses the store's commitTs and sends only the prewrite", async () => {
   await using world = await CommitWorld.start();
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const txn = await world.begin({ mode });
@@ -260,14 +260,14 @@ test("[TXN-095] in one phase the timestamp is that of the store, and nothing els
     await world.settle();
     assert.deepEqual([path, world.order()], ["1pc", ["Prewrite"]]);
     assert.deepEqual([await world.read("a"), await world.locked()], [[mode], []]);
-    // It is the timestamp of the version, neither earlier nor later.
+    // The version is visible exactly from commitTs on.
     const at = await world.world.snapshot({ ts: commitTs });
     const before = await world.world.snapshot({ ts: (commitTs ?? 0n) - 1n as Timestamp });
     assert.notDeepEqual(await world.run(at.get("a")), await world.run(before.get("a")));
   }
 });
 
-test("[TXN-095] [T-07] a store that does not commit in one phase has not written locks of an async commit either", async () => {
+test("[TXN-095] [T-07] a 1PC fallback goes to 2PC, not to async commit", async () => {
   await using world = await CommitWorld.start({ limits: { safeWindowMs: -1_000_000 } });
   const txn = await world.writing(["a", "b"], { commit: "auto" });
   const { path } = await world.run(txn.commit());
@@ -277,8 +277,8 @@ test("[TXN-095] [T-07] a store that does not commit in one phase has not written
   assert.deepEqual(world.bodies("Commit").map(({ useAsyncCommit }) => useAsyncCommit), [false]);
 });
 
-test("[TXN-095] an answer that cannot be is no success: its locks are taken away", async () => {
-  await using world = await withPrewriteAnswer(() => ({ onePcCommitTs: 0n, minCommitTs: 7n }), {
+test("[TXN-095] a 1PC fallback response with a min_commit_ts is a protocol error and rolls back", async () => {
+  await using world = await withPrewriteResponse(() => ({ onePcCommitTs: 0n, minCommitTs: 7n }), {
     limits: { safeWindowMs: -1_000_000 },
   });
   const txn = await world.writing(["a"], { commit: "1pc" });
@@ -288,15 +288,15 @@ test("[TXN-095] an answer that cannot be is no success: its locks are taken away
   assert.deepEqual(await world.locked(), []);
 });
 
-test("[TXN-095] a store that commits unasked may have done it: nobody knows, and nothing is rolled back", async () => {
-  await using world = await withPrewriteAnswer(() => ({ onePcCommitTs: 7n }));
+test("[TXN-095] an unrequested one_pc_commit_ts is undetermined and is not rolled back", async () => {
+  await using world = await withPrewriteResponse(() => ({ onePcCommitTs: 7n }));
   const txn = await world.writing(["a"], { commit: "2pc" });
   await assert.rejects(world.run(txn.commit()), { kind: "undetermined" });
   await world.settle();
   assert.deepEqual([world.order(), txn.state], [["Prewrite"], "undetermined"]);
 });
 
-test("[TXN-097] the primary's lock names all other keys, and only that one", async () => {
+test("[TXN-097] only the primary's prewrite lists the secondaries", async () => {
   await using world = await CommitWorld.start({ limits: { batchBytes: 2 } });
   const txn = await world.writing(["b", "c", "d", "x"], { commit: "async" });
   await world.run(txn.commit());
@@ -309,7 +309,7 @@ test("[TXN-097] the primary's lock names all other keys, and only that one", asy
   );
 });
 
-test("[TXN-097] also after a split, in the request that has the primary then", async () => {
+test("[TXN-097] after a region split, the batch with the primary lists the secondaries", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.begin({ mode: "pessimistic", commit: "async" });
   await world.run(txn.lock(["f"]));

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A commit whose answer is lost, and what its owner is told who asks.
+// `UndeterminedError.resolve()`.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,7 +12,7 @@ import { startWorld, type World } from "../../../helpers/txn_world.ts";
 
 const KEYS = ["a", "z"];
 
-/** A transaction whose last request, or the answer to it, is lost until its time is up. */
+/** Drops the deciding request of a commit, or its response, until the commit times out. */
 async function loseCommit(
   world: World,
   { options, method, isExecuted }: {
@@ -46,11 +46,11 @@ async function readAll(world: World): Promise<(string | undefined)[]> {
 }
 
 const PATHS = [
-  { name: "two phases", options: { commit: "2pc" }, method: "KvCommit" },
+  { name: "2PC", options: { commit: "2pc" }, method: "KvCommit" },
   { name: "async commit", options: { commit: "async" }, method: "KvPrewrite" },
-  { name: "one phase", options: { commit: "1pc" }, method: "KvPrewrite", isOneRegion: true },
+  { name: "1PC", options: { commit: "1pc" }, method: "KvPrewrite", isOneRegion: true },
   {
-    name: "two phases, pessimistic",
+    name: "2PC, pessimistic",
     options: { commit: "2pc", mode: "pessimistic" },
     method: "KvCommit",
   },
@@ -64,26 +64,26 @@ const PATHS = [
 for (const { name, options, method, ...rest } of PATHS) {
   const splitKeys = "isOneRegion" in rest ? [] : ["m"];
   for (const isExecuted of [true, false]) {
-    const what = isExecuted ? "answer" : "request";
-    test(`[TXN-170] [TXN-096] the fate of a commit in ${name} whose ${what} is lost is told at once, and stays`, async () => {
+    const what = isExecuted ? "response" : "request";
+    test(`[TXN-170] [TXN-096] resolve() promptly returns a stable outcome after a lost ${what} (${name})`, async () => {
       await using world = await startWorld({ splitKeys });
       const { error, txn } = await loseCommit(world, { options, method, isExecuted });
       const before = world.clock.now();
-      const fate = await world.clock.run(error.resolve());
-      // Nobody waits until the time of the locks is up.
+      const outcome = await world.clock.run(error.resolve());
+      // `resolve()` does not wait for the lock TTL.
       assert.ok(world.clock.now() - before < 1_000, `${world.clock.now() - before} ms`);
-      assert.equal(fate.state, isExecuted ? "committed" : "rolled-back");
-      if (fate.state === "committed") assert.ok(fate.commitTs > txn.startTs);
+      assert.equal(outcome.state, isExecuted ? "committed" : "rolled-back");
+      if (outcome.state === "committed") assert.ok(outcome.commitTs > txn.startTs);
       const expected = isExecuted ? KEYS.map((key) => `${key}!`) : [undefined, undefined];
       assert.deepEqual(await readAll(world), expected);
       await world.clock.advance(30_000);
       assert.deepEqual(await readAll(world), expected);
-      assert.deepEqual(await world.clock.run(error.resolve()), fate);
+      assert.deepEqual(await world.clock.run(error.resolve()), outcome);
     });
   }
 }
 
-test("[TXN-170] who asks for a fate waits as long as it says, and may ask again", async () => {
+test("[TXN-170] resolve() honors its timeout and signal, and can be retried", async () => {
   await using world = await startWorld();
   const { error } = await loseCommit(world, {
     options: { commit: "2pc" },

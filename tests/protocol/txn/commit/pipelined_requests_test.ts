@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions that write to stores while they still run, as stores see them.
+// The requests that pipelined transactions send.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ import { rejectsKind } from "../../../helpers/error_kind.ts";
 
 const EACH = { pipelined: { flushBytes: 1 } } as const;
 
-/** The keys of the requests of each flush, in order. */
+/** Returns the keys of each Flush request, by generation. */
 function flushesOf(world: CommitWorld): Record<string, string[]> {
   const flushes: Record<string, string[]> = {};
   for (const { generation, mutations } of world.bodies("Flush")) {
@@ -19,7 +19,7 @@ function flushesOf(world: CommitWorld): Record<string, string[]> {
   return flushes;
 }
 
-test("[TXN-130] [TXN-131] [TXN-132] flushes are counted, name one primary, and say what they are for", async () => {
+test("[TXN-130] [TXN-131] [TXN-132] flushes carry increasing generations, one primary and the pipelined request source", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.begin({ ...EACH, assertions: "fast" });
   txn.insert("c", "gone");
@@ -37,7 +37,7 @@ test("[TXN-130] [TXN-131] [TXN-132] flushes are counted, name one primary, and s
     bodies.flatMap(({ mutations }) => mutations.map(({ op }) => op)),
     [Op.CheckNotExists, Op.Insert, Op.Del, Op.Put],
   );
-  // What is only checked has no lock, and stands for nobody.
+  // A CheckNotExists key is not locked, so it cannot remain the primary.
   assert.deepEqual(textOf(bodies.map(({ primaryKey }) => primaryKey)), ["c", "b", "b", "b"]);
   for (const { startTs, minCommitTs, lockTtl, assertionLevel, context } of bodies) {
     assert.deepEqual([startTs, minCommitTs], [txn.startTs, txn.startTs + 1n]);
@@ -50,7 +50,7 @@ test("[TXN-130] [TXN-131] [TXN-132] flushes are counted, name one primary, and s
   assert.deepEqual(await world.read("a", "b", "c", "z"), ["3", "new", undefined, undefined]);
 });
 
-test("[TXN-132] [T-78] flushes are cut by regions, and by the bytes of keys and values", async () => {
+test("[TXN-132] [T-78] flushes are batched by region and by size", async () => {
   await using world = await CommitWorld.start({ limits: { batchBytes: 10 } });
   const txn = await world.begin({ pipelined: { flushBytes: 1 } });
   for (const key of ["x", "d", "a", "c", "b", "z", "y"]) txn.put(key, `${key}${key}${key}${key}`);
@@ -68,7 +68,7 @@ test("[TXN-132] [T-78] flushes are cut by regions, and by the bytes of keys and 
   ]]);
 });
 
-test("[TXN-132] a flush has as many requests on their way as it may have", async () => {
+test("[TXN-132] flushConcurrency bounds the Flush requests in flight", async () => {
   for (const flushConcurrency of [1, 3]) {
     await using world = await CommitWorld.start({ limits: { batchBytes: 1 } });
     const txn = await world.begin({ pipelined: { flushBytes: 1, flushConcurrency } });
@@ -81,14 +81,14 @@ test("[TXN-132] a flush has as many requests on their way as it may have", async
   }
 });
 
-test("[TXN-132] a flush is done once, whatever becomes of its answers and its region", async () => {
-  const troubles = [
+test("[TXN-132] a flush is idempotent across lost, duplicated and retried requests and splits", async () => {
+  const effects = [
     fault.dropReply(),
     fault.dropRequest(),
     fault.staleCommand({ isExecuted: true }),
     fault.duplicate(),
   ];
-  for (const effect of troubles) {
+  for (const effect of effects) {
     await using world = await CommitWorld.start({ client: { attemptTimeoutMs: 1_000 } });
     const txn = await world.writing([], EACH);
     for (const value of ["1", "2"]) {
@@ -102,20 +102,20 @@ test("[TXN-132] a flush is done once, whatever becomes of its answers and its re
   }
 });
 
-test("[TXN-130] [T-60] a transaction does not ask about the locks that it has flushed itself", async () => {
+test("[TXN-130] [T-60] a transaction does not check the status of its own flushed locks", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "z"], EACH);
   await world.settle(1_000);
   assert.equal((await world.run(txn.scan({}).toArray())).length, 2);
   assert.equal((await world.run(txn.batchGet(["a", "b", "z"]))).size, 2);
   assert.deepEqual(world.sent("CheckTxnStatus"), []);
-  // Newer stores see by themselves that it cannot be in the way; those of 8.0 do not.
+  // TiKV 8.0 needs resolved_locks to skip these locks; newer versions do not.
   const known = world.contexts("Scan").map(({ resolvedLocks }) => resolvedLocks);
   assert.deepEqual(known, [[txn.startTs], [txn.startTs]]);
   await world.run(txn.commit());
 });
 
-test("[TXN-136] stores hear how it is doing once the primary knows, and of its end", async () => {
+test("[TXN-136] BroadcastTxnStatus follows each successful heartbeat, commit and rollback", async () => {
   await using world = await CommitWorld.start();
   const told = (): string[][] => {
     const all = world.bodies("BroadcastTxnStatus").flatMap(({ txnStatus }) => txnStatus);
@@ -137,7 +137,7 @@ test("[TXN-136] stores hear how it is doing once the primary knows, and of its e
   }
   assert.deepEqual(told(), Array(3).fill(["minCommitTs"]));
   const { commitTs = 0n } = await world.run(txn.commit());
-  // A store that was told otherwise ends its process.
+  // TiKV panics on a commitTs below the broadcast min_commit_ts.
   assert.ok(commitTs > alive);
   await world.settle(1_000);
   assert.deepEqual(told(), Array(3).fill(["commitTs"]));
@@ -155,7 +155,7 @@ test("[TXN-136] stores hear how it is doing once the primary knows, and of its e
   assert.deepEqual(told(), Array(3).fill(["rolledBack", "isCompleted"]));
 });
 
-test("[T-61] stores hear nothing of a primary that does not answer, and nothing is flushed after that", async () => {
+test("[T-61] if heartbeats to the primary fail, no status is broadcast and the commit aborts without a flush", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a"], EACH);
   world.fault({ method: "KvTxnHeartBeat" }, fault.dropRequest());
@@ -167,7 +167,7 @@ test("[T-61] stores hear nothing of a primary that does not answer, and nothing 
   assert.equal(world.sent("Flush").length, 0);
 });
 
-test("[TXN-135] all regions that have its keys are resolved, those that split meanwhile too, and no others", async () => {
+test("[TXN-135] ResolveLock reaches exactly the regions with flushed keys, even after a split", async () => {
   for (const end of ["commit", "rollback"] as const) {
     await using world = await CommitWorld.start({ cluster: { splitKeys: ["d", "h", "m", "t"] } });
     const txn = await world.writing(["b", "c", "m"], { pipelined: { flushBytes: 1, resolveConcurrency: 1 } });
@@ -177,14 +177,14 @@ test("[TXN-135] all regions that have its keys are resolved, those that split me
     await world.run<unknown>(txn[end]());
     await world.settle(60_000);
     assert.deepEqual(await world.locked(), [], end);
-    // Those that have none of its locks are not asked: one reply was lost, and three regions have some.
+    // Three regions have locks, plus one retry for the lost response.
     assert.equal(world.bodies("ResolveLock").length, 4);
     const wanted = end === "commit" ? ["b", "c", "m"] : [undefined, undefined, undefined];
     assert.deepEqual(await world.read("b", "c", "m"), wanted);
   }
 });
 
-test("[TXN-135] a store that is told nothing keeps nobody from being resolved", async () => {
+test("[TXN-135] a lost BroadcastTxnStatus does not delay lock resolution", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "z"], EACH);
   world.fault({ method: "BroadcastTxnStatus" }, fault.dropRequest());
@@ -193,7 +193,7 @@ test("[TXN-135] a store that is told nothing keeps nobody from being resolved", 
   assert.deepEqual(await world.locked(), []);
 });
 
-test("[TXN-135] a region that is away keeps the locks of no other region", async () => {
+test("[TXN-135] an unavailable region does not block lock resolution in other regions", async () => {
   for (const effect of [fault.dropRequest(), fault.regionNotFound()]) {
     for (const end of ["commit", "rollback"] as const) {
       await using world = await CommitWorld.start({ cluster: { splitKeys: ["b", "c", "d"] } });
