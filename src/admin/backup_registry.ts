@@ -37,9 +37,7 @@ export interface Deletion {
   readonly untilTs: Timestamp;
 }
 
-/**
- * Creates a registry for use within another call: it emits no call events, and works while the client drains.
- */
+/** A registry for use within another call: it emits no call events, and works while the client drains. */
 export function internalRegistry(core: PdCore): BackupRegistry {
   const run = runnerOf({ ...core, running: undefined }, { isInternal: true });
   return new BackupRegistry(

@@ -41,10 +41,7 @@ export interface FlashbackTimestamps {
   readonly commitTs: Timestamp;
 }
 
-/**
- * Puts the regions into the flashback state, in which they reject writes, and reads unless they are before
- * `startTs`.
- */
+/** Enters the flashback state, in which regions reject writes and all reads not before `startTs`. */
 export async function closeRegions(
   regions: FlashbackRegions,
   startTs: Timestamp,
@@ -112,10 +109,7 @@ export async function prepareRegions(
 /** A region was reopened before it was restored, so the flashback can never finish. */
 export class AbandonedFlashback extends TikvError {}
 
-/**
- * Rewrites the old data and reopens the regions. All regions must have been closed before commitTs was
- * allocated.
- */
+/** Rewrites the old data and reopens the regions, which must all have closed before commitTs. */
 export async function restoreRegions(
   regions: FlashbackRegions,
   { to, startTs, commitTs }: FlashbackTimestamps,

@@ -2,10 +2,7 @@
 
 import type { Clock, Environment, Timer } from "../async/time/clock.ts";
 
-/**
- * Timers that fire in the same event loop turn, so that the requests of many feeds coalesce. The jitter is
- * per client.
- */
+/** Timers that fire together, so that the requests of many feeds coalesce. The jitter is per client. */
 export class AlignedTimers {
   readonly #clock: Clock;
   readonly #phase: number;

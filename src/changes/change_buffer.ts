@@ -64,10 +64,7 @@ export class ChangeBuffer {
     if (this.#pending.bytes > this.#options.maxBytes / 2) this.#spilled?.write(this.#pending.takeAll());
   }
 
-  /**
-   * Drops the latest unresolved changes to free half of the memory. Returns the timestamp up to which none
-   * was dropped.
-   */
+  /** Frees half of the memory by dropping the newest unresolved changes. Returns the horizon. */
   shed(resolvedTs: bigint): bigint {
     const room = this.#options.maxBytes / 2 - this.#readyBytes;
     const last = this.#readyBytes > 0 && room <= 0 ? undefined : this.#pending.shrinkTo(room);
@@ -157,10 +154,7 @@ export class PendingChanges {
     return this.#sorted().map((commitTs) => this.#remove(commitTs));
   }
 
-  /**
-   * Drops the newest commits until at most `bytes` remain, but always keeps the oldest. Returns the last
-   * commitTs kept.
-   */
+  /** Drops the newest commits down to `bytes`, but never the oldest. Returns the last commitTs kept. */
   shrinkTo(bytes: number): bigint | undefined {
     const sorted = this.#sorted();
     while (sorted.length > 1 && this.#bytes > bytes) this.#remove(sorted.pop() ?? 0n);

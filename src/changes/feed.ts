@@ -74,10 +74,7 @@ export class ChangeFeed {
   /** `paused` lasts until the reader drains the buffer. `abandoned` is permanent, and the reader polls. */
   #state: "running" | "paused" | "abandoned" = "running";
   #isPollDue = false;
-  /**
-   * Set while the backlog exceeds the buffer: changes after this timestamp are dropped and fetched again
-   * later.
-   */
+  /** Set while the buffer is full: changes after this timestamp are dropped and refetched later. */
   #horizon: bigint | undefined;
   /** Spans in a region lookup or an incremental scan. */
   readonly #scanning = new Set<KeySpan>();
@@ -459,10 +456,7 @@ function reportStall(parts: FeedParts, slowest: readonly KeySpan[]): void {
 
 /** Concurrent incremental scans per feed. */
 const MAX_SCANS = 32;
-/**
- * After a leader change, raw changes can arrive this far below the resolved timestamp. TiKV-CDC uses the same
- * margin.
- */
+/** As in TiKV-CDC: after a leader change, raw changes can arrive this far below the resolved timestamp. */
 const RAW_LAG = timestampOf(3_000);
 /** TiCDC's retry backoff (`region_failure_handler.go`). */
 const MIN_BACKOFF_MS = 50;

@@ -15,10 +15,7 @@ import type { MatchBudget } from "./row_matcher.ts";
 /** Why a watch reads a snapshot: to start, after a commit, or during a stall. */
 export type ReadKind = "first" | "prompt" | "poll";
 
-/**
- * The state that all feeds of one client and data mode share, so that cluster load does not grow with their
- * number.
- */
+/** Shared by all feeds of a client and data mode, so that cluster load does not grow with their number. */
 export class FeedHub {
   readonly timers: AlignedTimers;
   /** Bounds the snapshot reads of watches. Polls of a stalled region must not delay the start of other watches. */

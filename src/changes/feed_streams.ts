@@ -59,10 +59,7 @@ export class FeedStreams {
     return ++this.#lastRequestId;
   }
 
-  /**
-   * Registers a range. Returns a function that deregisters it, which is a no-op once the registration has
-   * ended.
-   */
+  /** Registers a range. The returned function deregisters it, unless it has already ended. */
   open(requestId: bigint, request: FeedRequest, listener: FeedListener): () => void {
     const { address } = request;
     let stream = this.#streams.get(address);

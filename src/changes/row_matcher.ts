@@ -33,9 +33,7 @@ export class RowMatcher {
   readonly #checkpointTs: bigint;
   readonly #emit: (change: RowChange) => void;
   readonly #prewrites = new Map<bigint, KeyMap<Event_Row>>();
-  /**
-   * Commits and rollbacks that arrived during the incremental scan, which may still deliver their prewrites.
-   */
+  /** Commits and rollbacks received during the scan, which may still deliver their prewrites. */
   #early: Event_Row[] | undefined = [];
   readonly #budget: MatchBudget;
   #bytes = 0;

@@ -39,10 +39,7 @@ export function commonFields(
   return { priority, resourceGroup, resourceGroupTag, requestSource };
 }
 
-/**
- * Returns undefined if all fields are defaults, so that requests can share the peer's cached, encoded
- * context.
- */
+/** Returns undefined if all fields are defaults, so that requests reuse the peer's encoded context. */
 export function usedFields(fields: ContextFields): ContextFields | undefined {
   const isUsed = Object.values(fields).some((value) => value !== undefined && value !== 0 && value !== false);
   return isUsed ? fields : undefined;

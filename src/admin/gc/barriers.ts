@@ -212,10 +212,7 @@ export class GcBarriers {
     barrier.isBehind = false;
   }
 
-  /**
-   * TiKV applies the shared safe point to every keyspace, so keyspace-level GC needs a barrier in both
-   * scopes.
-   */
+  /** TiKV applies the shared safe point to every keyspace, so keyspace-level GC needs both scopes. */
   #copiesOf({ name }: Barrier): { readonly name: string; readonly scope: GcScope }[] {
     const { gc: { scope }, hasOwnGc } = this.#options;
     const own = { name, scope };

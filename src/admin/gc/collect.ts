@@ -283,10 +283,7 @@ const SHARED_RANGES: readonly KeyRange[] = [["m", "n"], ["t", "u"], ["x", "y"]].
   [start = "", end = ""],
 ) => ({ start: utf8Encode(start), end: utf8Encode(end) }));
 
-/**
- * PD's deletion is atomic and therefore preferred. This limit leaves room for barriers that expire during the
- * run.
- */
+/** PD's atomic deletion is preferred. This limit leaves room for barriers that expire during the run. */
 const LEFT_TO_PD = 32;
 const DELETE_CONCURRENCY = 16;
 

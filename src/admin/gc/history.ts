@@ -66,9 +66,7 @@ export interface HistoryContext {
   readonly clock: Pick<LockClock, "assertPast">;
   readonly defaults: CallOptions;
   readonly barriers: GcBarriers;
-  /**
-   * For short-lived, numerous holds: while other holds remain, a release reaches PD only at the next renewal.
-   */
+  /** For numerous holds: while others remain, a release reaches PD only at the next renewal. */
   readonly releasesLazily?: boolean | undefined;
 }
 

@@ -20,7 +20,8 @@
 //
 // A lost Prewrite is not undetermined in 2PC, nor if another key was never sent or failed its assertion. A
 // response to a retry normally settles the lost attempt, since Prewrite and Commit are idempotent. A key error
-// does so only if that attempt cannot succeed either; see `prewrite_errors.ts`.
+// does so only if that attempt cannot succeed either; see `prewrite_errors.ts`. A 1PC that is no longer in
+// flight is settled with CheckTxnStatus.
 //
 // Invariants:
 // - An undetermined transaction is neither rolled back nor retried: a rollback could remove secondaries of a

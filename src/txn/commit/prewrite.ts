@@ -115,10 +115,7 @@ function sizerOf({ options, limits }: CommitRun): (mutation: CommitMutation) => 
   });
 }
 
-/**
- * Builds the batches of a large commit lazily, so that sending overlaps with grouping. The primary's batch
- * comes first.
- */
+/** Builds a large commit's batches lazily, primary first, so that sending overlaps with grouping. */
 class LazyBatches implements ShardSource<PrewriteBatch> {
   readonly #run: CommitRun;
   #rest: ItemsSource<CommitMutation> | undefined;
@@ -329,9 +326,7 @@ function unsplit<T>(items: readonly T[]): readonly (readonly T[])[] {
 /** The `txn_size` for an unknown number of keys. */
 const MAX_TXN_SIZE = 0xffff_ffff_ffff_ffffn;
 
-/**
- * The initial lock TTL in milliseconds, which grows with the transaction's size (client-go's `txnLockTTL`).
- */
+/** The initial lock TTL, which grows with the transaction's size (client-go's `txnLockTTL`). */
 export function lockTtlMs(sizeBytes: number, elapsedMs: number): number {
   if (sizeBytes < SIZED_TTL_BYTES) return DEFAULT_TTL_MS + elapsedMs;
   const ttlMs = Math.floor(TTL_FACTOR * Math.sqrt(sizeBytes / (1024 * 1024)));

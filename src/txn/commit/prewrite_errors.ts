@@ -15,14 +15,9 @@ export interface PrewriteErrors {
   readonly assertion: TikvError | undefined;
   /** Locks to resolve before the request is retried. */
   readonly locks: readonly LockInfo[];
-  /**
-   * The error is permanent: no attempt with these keys can commit the transaction, even one still in flight.
-   */
+  /** The error is permanent: no attempt with these keys can succeed, even one still in flight. */
   readonly isFinal: boolean;
-  /**
-   * No earlier attempt was applied: TiKV would have found this transaction's lock or commit record on the
-   * key.
-   */
+  /** No earlier attempt was applied, or TiKV would have found its lock or commit record. */
   readonly isUnapplied: boolean;
 }
 

@@ -15,9 +15,7 @@ import type { PendingWrite } from "../buffer/buffer_store.ts";
 /** The commit protocol that a transaction used; `none` if it had no writes. */
 export type CommitPath = "none" | "1pc" | "async" | "2pc";
 
-/**
- * Commit wait: commitTs must exceed `untilTs`. The commit waits at most `timeoutMs` for the TSO to pass it.
- */
+/** The commit waits up to `timeoutMs` for a commitTs greater than `untilTs`. */
 export interface CommitWait {
   readonly untilTs: Timestamp;
   readonly timeoutMs: number;

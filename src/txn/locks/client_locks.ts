@@ -50,9 +50,7 @@ export interface ScanLocksOptions extends CallOptions {
 
 /** The result of {@linkcode Locks.resolve}. */
 export interface ResolvedLocks {
-  /**
-   * Milliseconds until the first live transaction may expire or should be rechecked; 0 to retry immediately.
-   */
+  /** Milliseconds until a live transaction may expire or should be rechecked; 0 to retry immediately. */
   readonly waitMs: number;
   /** Start timestamps of transactions whose locks a read may ignore (`resolved_locks`). */
   readonly ignored: readonly Timestamp[];

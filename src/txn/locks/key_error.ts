@@ -55,14 +55,12 @@ const MAPPERS: readonly KeyErrorMapper[] = [
   (error, call) => {
     const { commitTsExpired: detail } = error;
     if (detail === undefined) return undefined;
-    const summary = `${formatTs(detail.attemptedCommitTs)} is below minCommitTs ${
-      formatTs(detail.minCommitTs)
-    }`;
+    const summary = `${detail.attemptedCommitTs} is below minCommitTs ${detail.minCommitTs}`;
     return abortedError(call, detail.startTs, `its commit timestamp ${summary}`);
   },
   ({ commitTsTooLarge: detail }, call) =>
     detail &&
-    abortedError(call, undefined, `its commit timestamp ${formatTs(detail.commitTs)} would be too large`),
+    abortedError(call, undefined, `its commit timestamp ${detail.commitTs} would be too large`),
   ({ txnNotFound: detail }, call) =>
     detail &&
     abortedError(
@@ -86,9 +84,9 @@ function conflictOf({ conflict: detail }: KeyError, call: KeyErrorContext): Tikv
   if (detail === undefined) return undefined;
   const reason = REASONS[detail.reason] ?? "unknown";
   const other = detail.conflictCommitTs === 0n
-    ? `conflicting startTs ${formatTs(detail.conflictTs)}`
-    : `conflicting commitTs ${formatTs(detail.conflictCommitTs)}`;
-  const timestamps = `startTs ${formatTs(detail.startTs)}, ${other}`;
+    ? `conflicting startTs ${detail.conflictTs}`
+    : `conflicting commitTs ${detail.conflictCommitTs}`;
+  const timestamps = `startTs ${detail.startTs}, ${other}`;
   const message = `Write conflict on key ${formatKey(detail.key, call)}: ${timestamps} (${reason})`;
   return new WriteConflictError(message, {
     key: detail.key,
@@ -110,7 +108,7 @@ function keyExistsOf({ alreadyExist: detail }: KeyError, call: KeyErrorContext):
 
 function deadlockOf({ deadlock: detail }: KeyError, call: KeyErrorContext): TikvError | undefined {
   if (detail === undefined) return undefined;
-  const summary = `Deadlock with transaction ${formatTs(detail.lockTs)}`;
+  const summary = `Deadlock with transaction ${detail.lockTs}`;
   return new DeadlockError(`${summary} while locking key ${formatKey(detail.lockKey, call)}`, {
     key: detail.lockKey,
     lockTs: detail.lockTs as Timestamp,
@@ -140,9 +138,7 @@ function assertionOf({ assertionFailed: detail }: KeyError, call: KeyErrorContex
   });
 }
 
-/**
- * Errors without a protobuf field arrive as Rust debug text in `abort`; the known ones are matched by name.
- */
+/** Errors without a protobuf field arrive as Rust debug text; known ones are matched by name. */
 function abortOf(text: string, call: KeyErrorContext): TikvError {
   const summary = shortText(text, call.revealKeys);
   const known = KNOWN_ABORTS.find(({ name }) => text.includes(name));
@@ -162,7 +158,7 @@ function abortOf(text: string, call: KeyErrorContext): TikvError {
 }
 
 function abortedError(call: KeyErrorContext, startTs: bigint | undefined, summary: string): TikvError {
-  const subject = startTs === undefined ? "the transaction" : `transaction ${formatTs(startTs)}`;
+  const subject = startTs === undefined ? "the transaction" : `transaction ${startTs}`;
   return new TxnAbortedError(`${call.method} aborted ${subject}: ${summary}`, {
     startTs: startTs as Timestamp | undefined,
     context: contextOf(call),
@@ -177,10 +173,6 @@ function protocolError(call: KeyErrorContext, summary: string): TikvError {
 
 function formatKey(key: Uint8Array, { revealKeys }: KeyErrorContext): string {
   return shortKey(key, revealKeys);
-}
-
-function formatTs(ts: bigint): string {
-  return String(ts);
 }
 
 function contextOf({ method }: KeyErrorContext): ErrorContext {

@@ -20,9 +20,7 @@ export function formatOwner(startTs: bigint): string {
   return `transaction ${startTs} (${since})`;
 }
 
-/**
- * Expands a shared lock into one lock per holder. The wrapper's own timestamp and primary are meaningless.
- */
+/** Returns one lock per holder of a shared lock, whose own startTs and primary are meaningless. */
 export function expandSharedLock(lock: LockInfo): readonly LockInfo[] {
   if (lock.sharedLockInfos.length === 0) return [lock];
   return lock.sharedLockInfos.map((holder) => holder.key.length > 0 ? holder : { ...holder, key: lock.key });

@@ -26,10 +26,7 @@ import { type PrimaryStatus, primaryStatusOf } from "./txn_status.ts";
 export interface StatusQuery {
   readonly primary: Uint8Array;
   readonly startTs: bigint;
-  /**
-   * TiKV pushes the primary's min_commit_ts past this timestamp, so that the reader need not wait. 0 does not
-   * push.
-   */
+  /** TiKV pushes min_commit_ts past this timestamp, so that the reader need not wait. 0 does not push. */
   readonly callerTs: bigint;
   /** TiKV rolls back a primary lock whose TTL has expired at this timestamp. */
   readonly currentTs: bigint;
@@ -51,6 +48,11 @@ export interface ResolvedTxn {
 
 /** The region versions in which a transaction's locks are already resolved. */
 export type CleanRegions = Set<string>;
+
+export interface LockRequestContext {
+  readonly operation: Operation;
+  readonly context?: ContextFields | undefined;
+}
 
 export interface LockCallsOptions {
   readonly routing: Routing;
@@ -91,15 +93,11 @@ export class LockCalls {
     throw this.#errorOf("KvCheckTxnStatus", reply.error);
   }
 
-  /**
-   * Sends CheckSecondaryLocks. TiKV writes a rollback record on any key that is neither locked nor committed.
-   */
+  /** Sends CheckSecondaryLocks, which rolls back any key that is neither locked nor committed. */
   async checkSecondaries(
     keys: readonly Uint8Array[],
     startTs: bigint,
-    { operation, context, take }: {
-      readonly operation: Operation;
-      readonly context?: ContextFields | undefined;
+    { operation, context, take }: LockRequestContext & {
       readonly take: (reply: ReplyOf<"KvCheckSecondaryLocks">, keys: readonly Uint8Array[]) => void;
     },
   ): Promise<void> {
@@ -123,7 +121,7 @@ export class LockCalls {
   async resolveKeys(
     keys: readonly Uint8Array[],
     outcome: ResolvedTxn,
-    { operation, context }: { readonly operation: Operation; readonly context?: ContextFields | undefined },
+    { operation, context }: LockRequestContext,
   ): Promise<void> {
     const { sender } = this.routing;
     await sendItems(this.routing, {
@@ -137,15 +135,11 @@ export class LockCalls {
     }, operation);
   }
 
-  /**
-   * Resolves all locks of a transaction in the region of `key`. Concurrent identical calls share one request.
-   */
+  /** Resolves a transaction's locks in the region of `key`. Identical concurrent calls share a request. */
   async resolveRegion(
     key: Uint8Array,
     outcome: ResolvedTxn,
-    { operation, context, clean }: {
-      readonly operation: Operation;
-      readonly context?: ContextFields | undefined;
+    { operation, context, clean }: LockRequestContext & {
       readonly clean: CleanRegions;
     },
   ): Promise<void> {
@@ -184,15 +178,10 @@ export class LockCalls {
     }
   }
 
-  /**
-   * Rolls back a pessimistic lock, or all of its transaction's in the region. Locks with a newer
-   * for_update_ts remain.
-   */
+  /** Rolls back one pessimistic lock, or its owner's in the region, up to the lock's for_update_ts. */
   async release(
     lock: LockInfo,
-    { operation, context, clean }: {
-      readonly operation: Operation;
-      readonly context?: ContextFields | undefined;
+    { operation, context, clean }: LockRequestContext & {
       /** If absent, only this lock is rolled back. */
       readonly clean?: CleanRegions | undefined;
     },
@@ -218,14 +207,11 @@ export class LockCalls {
     }
   }
 
-  /**
-   * Resolves several transactions in one region. Returns false if the region has changed and must be
-   * rescanned.
-   */
+  /** Resolves several transactions in one region. Returns false if the region must be rescanned. */
   async resolveTransactions(
     region: Region,
     outcomes: readonly ResolvedTxn[],
-    { operation, context }: { readonly operation: Operation; readonly context?: ContextFields | undefined },
+    { operation, context }: LockRequestContext,
   ): Promise<boolean> {
     const { sender } = this.routing;
     const request = sender.request(COMMANDS.KvResolveLock, {

@@ -31,10 +31,7 @@ export interface LockCleanerOptions {
   readonly observe: Observer;
 }
 
-/**
- * Resolves locks of finished transactions, inline or in the background. Background jobs are deduplicated by
- * key.
- */
+/** Resolves locks of finished transactions, inline or in background jobs that are deduplicated by key. */
 export class LockCleaner {
   readonly #options: LockCleanerOptions;
   /** Keys with a background job in flight. */

@@ -111,10 +111,7 @@ export function readActionOf(status: TxnStatus, readTs: bigint): ReadAction {
 /** The scope of a ResolveLock request. */
 export type ResolveMode = "keys" | "region" | "nothing";
 
-/**
- * Small transactions are resolved by key. Large ones are resolved per region, which makes TiKV scan the
- * region's locks.
- */
+/** Small transactions are resolved by key; large ones by region, which makes TiKV scan its locks. */
 export function resolveModeOf(lock: LockInfo, liteThreshold: number): ResolveMode {
   if (lock.txnSize >= liteThreshold) return "region";
   // CheckTxnStatus has already resolved the primary lock.

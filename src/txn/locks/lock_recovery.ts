@@ -1,10 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
-import type { Operation } from "../../async/operation/operation.ts";
 import { TikvError } from "../../errors.ts";
-import type { ContextFields } from "../../rpc/commands/context.ts";
-import type { LockCalls } from "./lock_calls.ts";
+import type { LockCalls, LockRequestContext } from "./lock_calls.ts";
 import { type FinalStatus, keysOfAsyncCommit } from "./txn_status.ts";
 
 /** The outcome of an async commit, or `sync` if it fell back to 2PC and the primary decides. */
@@ -78,7 +76,7 @@ export class SecondaryStatuses {
 export async function recoverAsyncCommit(
   calls: LockCalls,
   primary: LockInfo,
-  { operation, context }: { readonly operation: Operation; readonly context?: ContextFields | undefined },
+  { operation, context }: LockRequestContext,
 ): Promise<AsyncCommitOutcome> {
   const secondaries = new SecondaryStatuses(primary);
   await calls.checkSecondaries(primary.secondaries, primary.lockVersion, {

@@ -40,7 +40,7 @@ import type { Region } from "../../region/cache/region.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 import type { Settings } from "../../config/settings.ts";
 import { MAX_TS, physicalMsOf, type Timestamp } from "../../types.ts";
-import { LockCalls, type ResolvedTxn, statusQueryOf } from "./lock_calls.ts";
+import { LockCalls, type LockRequestContext, type ResolvedTxn, statusQueryOf } from "./lock_calls.ts";
 import { LockCleaner } from "./lock_cleaner.ts";
 import type { LockClock } from "./lock_clock.ts";
 import { remainingMs } from "./lock_decision.ts";
@@ -106,9 +106,7 @@ export class LockResolver {
     };
   }
 
-  /**
-   * Resolves the locks of finished or expired transactions. Never makes the caller's operation undetermined.
-   */
+  /** Resolves the locks of finished or expired transactions. */
   async resolve(
     locks: readonly LockInfo[],
     options: ResolveOptions,
@@ -124,9 +122,7 @@ export class LockResolver {
     return await (tracing === undefined ? work() : tracing.run("resolve locks", { attributes, work }));
   }
 
-  /**
-   * {@linkcode LockResolver.resolve} for writers. Returns the milliseconds to wait; 0 to retry immediately.
-   */
+  /** Like `resolve()`, for writers. Returns the milliseconds to wait; 0 to retry immediately. */
   async resolveLocks(
     locks: readonly LockInfo[],
     caller: LockCaller,
@@ -153,7 +149,7 @@ export class LockResolver {
   async forceResolve(
     locks: readonly LockInfo[],
     region: Region,
-    { operation, context }: { readonly operation: Operation; readonly context?: ContextFields | undefined },
+    { operation, context }: LockRequestContext,
   ): Promise<boolean> {
     const found = { locks: locks.flatMap(expandSharedLock), region, context };
     return await isolated(operation, (child) => batchResolveLocks(this.#parts, found, child));

@@ -106,10 +106,7 @@ export async function scanWholeKeys(
   return { locks: [...locks.slice(0, -1), ...holders.locks], rest };
 }
 
-/**
- * Force-resolves all locks in a range with startTs at or before `maxTs`, including live ones. Returns their
- * number.
- */
+/** Resolves all locks in a range up to `maxTs`, including live ones, and returns their number. */
 export async function forceResolveRange(
   space: LockSpace,
   { range, maxTs }: LockScan,

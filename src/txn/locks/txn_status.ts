@@ -122,10 +122,7 @@ export class TxnStatusCache {
     return cached;
   }
 
-  /**
-   * Caches a final status. A contradiction indicates corruption, so it throws a `protocol` error instead of
-   * spreading it.
-   */
+  /** Caches a final status. A contradiction indicates corruption and throws a `protocol` error. */
   add(txn: TxnId, status: FinalStatus, lockedKeys: readonly Uint8Array[] = []): void {
     const id = idOf(txn);
     const before = this.#entries.get(id);

@@ -69,9 +69,7 @@ export class StatementLocks {
     return [...this.#previous.keys()];
   }
 
-  /**
-   * Returns the previous run's primary if it is among `targets`. Keeping it makes that run's locks reusable.
-   */
+  /** Returns the previous run's primary if it is in `targets`; keeping it makes those locks reusable. */
   lastPrimaryIn(targets: readonly LockTarget[]): Uint8Array | undefined {
     const last = this.#previousPrimary;
     return last !== undefined && targets.some(({ key }) => equalBytes(key, last)) ? last : undefined;
@@ -131,10 +129,7 @@ export class StatementLocks {
     return unused;
   }
 
-  /**
-   * A lock is reusable if it names the current primary, cannot have expired, and returned the results that
-   * are now requested.
-   */
+  /** A reusable lock names the current primary, cannot have expired, and has the requested results. */
   #canReuse({ locked, hasValue }: FairLock, options: FairLockOptions, now: number): boolean {
     const isSamePrimary = this.#primary === undefined ||
       (this.#previousPrimary !== undefined && equalBytes(this.#primary, this.#previousPrimary));

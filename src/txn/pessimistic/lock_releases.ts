@@ -27,10 +27,7 @@ export interface PessimisticRollback {
   readonly forUpdateTs?: bigint | undefined;
 }
 
-/**
- * Tracks in-flight pessimistic rollbacks. They do not use the deadline of the failed lock call, which may
- * have expired.
- */
+/** Tracks in-flight pessimistic rollbacks, which outlive the deadline of the failed lock call. */
 export class LockReleases {
   readonly #txn: TxnIdentity;
   readonly #running = new KeyMap<Promise<void>>();
@@ -139,10 +136,7 @@ export class LateLocks {
     await this.releases.wait(keys, operation);
   }
 
-  /**
-   * Releases `keys` at the end of the transaction. After a rollback, also fences off requests still in
-   * flight.
-   */
+  /** Releases `keys` when the transaction ends. A rollback also fences off requests still in flight. */
   async end(outcome: LocksOutcome, keys: readonly Uint8Array[], operation: Operation): Promise<void> {
     this.#end = outcome;
     if (keys.length > 0) await releaseLocks(this.#txn, { keys }, operation);

@@ -30,10 +30,7 @@ import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 
 /** The options of one lock call. */
 export interface LockCallOptions {
-  /**
-   * A newer version is a write conflict. If absent, a new timestamp is fetched, and again after each
-   * conflict.
-   */
+  /** A newer version is a write conflict. If absent, each attempt uses a new timestamp. */
   readonly forUpdateTs?: bigint | undefined;
   /** The lock wait timeout: 0 for no-wait, `Infinity` to wait until the call's deadline. */
   readonly waitMs: number;

@@ -89,10 +89,7 @@ export interface MergedPage {
   readonly lastKey: Uint8Array | undefined;
 }
 
-/**
- * Merges up to `maxEntries` entries, stopping when a layer needs to load a page. For equal keys, the first layer
- * wins.
- */
+/** Merges entries until a layer needs to load a page. For equal keys, the first layer wins. */
 export function mergeLayers(
   layers: readonly Layer[],
   { maxEntries, isKeysOnly }: { readonly maxEntries: number; readonly isKeysOnly: boolean },
