@@ -23,7 +23,7 @@ import type { TransactionsParts } from "../txn/transactions.ts";
 import { createRegionSplitter } from "./region_splitter.ts";
 
 /** Queries the stores' safe timestamps. */
-export type SafeTsStores = Pick<SafeTsOptions, "stores" | "ask">;
+export type SafeTsStores = Pick<SafeTsOptions, "stores" | "load">;
 
 /** The components that a client's transactions and snapshots share. */
 export interface TxnCoreLayers extends TransactionsParts {

@@ -216,7 +216,7 @@ function safeTsStoresOf({ pd: { meta } }: Foundation, { targets }: StoreLayers):
       const all = await meta.stores({ deadline });
       return all.filter(({ state, address }) => state !== "tombstone" && address !== "");
     },
-    ask: async (store, operation) => {
+    load: async (store, operation) => {
       const request = { command: COMMANDS.GetStoreSafeTS, body: {} };
       return (await targets.send(store, request, operation)).safeTs;
     },

@@ -127,7 +127,7 @@ async function checksumRegion(
       );
       if (reply === STALE) return STALE;
       if (reply.locked !== undefined) {
-        locked ??= new LockedRead(snapshot, { known: snapshot.known, isLite: false, needsCleanUp: false });
+        locked ??= new LockedRead(snapshot);
         await locked.resolve([reply.locked], operation);
         continue;
       }

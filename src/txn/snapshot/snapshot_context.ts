@@ -40,7 +40,7 @@ export interface ReadAttempt extends RoutedRequest {
   /** Whether this is the read's first request. */
   readonly isFirst: boolean;
   /** Defaults to the snapshot's resolved locks. */
-  readonly known?: ResolvedLocks | undefined;
+  readonly resolved?: ResolvedLocks | undefined;
 }
 
 /** The state shared by all reads at one timestamp: settings, resolved locks and request options. */
@@ -48,14 +48,14 @@ export class SnapshotContext {
   readonly ts: Timestamp;
   readonly parts: SnapshotDependencies;
   readonly settings: SnapshotSettings;
-  readonly #known: ResolvedLocks;
+  readonly #resolved: ResolvedLocks;
   #isPast = false;
 
   constructor(parts: SnapshotDependencies, ts: Timestamp, settings: SnapshotSettings) {
     this.ts = ts;
     this.parts = parts;
     this.settings = settings;
-    this.#known = new ResolvedLocks(settings.context);
+    this.#resolved = new ResolvedLocks(settings.context);
   }
 
   /** Whether each read returns the latest committed version. */
@@ -80,13 +80,13 @@ export class SnapshotContext {
    * The resolved locks for a new read. At `"latest"` each read starts with none, because a transaction that
    * one read ignored may commit before the next.
    */
-  get known(): ResolvedLocks {
-    return this.isLatest ? new ResolvedLocks(this.settings.context) : this.#known;
+  get resolved(): ResolvedLocks {
+    return this.isLatest ? new ResolvedLocks(this.settings.context) : this.#resolved;
   }
 
   requestOptions(attempt: ReadAttempt): RequestOptions {
     const { routes } = this.settings;
-    const { context } = attempt.known ?? this.#known;
+    const { context } = attempt.resolved ?? this.#resolved;
     const firstAttemptTimeoutMs = attempt.isFirst ? this.settings.firstAttemptTimeoutMs : undefined;
     const route = routes?.of(attempt);
     if (firstAttemptTimeoutMs === undefined && route === undefined) {
@@ -184,12 +184,12 @@ export class ResolvedLocks {
   }
 }
 
-function addTo(known: Set<bigint>, startTs: Iterable<bigint>): void {
-  for (const one of startTs) known.add(one);
+function addTo(resolved: Set<bigint>, startTs: Iterable<bigint>): void {
+  for (const one of startTs) resolved.add(one);
   // An evicted transaction is rediscovered from the lock resolver's status cache.
-  for (const oldest of known) {
-    if (known.size <= MAX_RESOLVED_LOCKS) break;
-    known.delete(oldest);
+  for (const oldest of resolved) {
+    if (resolved.size <= MAX_RESOLVED_LOCKS) break;
+    resolved.delete(oldest);
   }
 }
 

@@ -24,12 +24,12 @@ export async function getFromStore(
 ): Promise<Versioned | undefined> {
   const { sender } = snapshot.parts.session.routing;
   const body = { key, version: snapshot.ts, needCommitTs: needsCommitTs };
-  const { known } = snapshot;
+  const { resolved } = snapshot;
   let locked: LockedRead | undefined;
   try {
     for (;;) {
       const hasMetLock = locked !== undefined;
-      const attempt = { isFirst: !hasMetLock, known, keys: 1, hasMetLock };
+      const attempt = { isFirst: !hasMetLock, resolved, keys: 1, hasMetLock };
       const request = sender.request(COMMANDS.KvGet, body, snapshot.requestOptions(attempt));
       const reply = await snapshot.record(
         request,
@@ -42,7 +42,7 @@ export async function getFromStore(
       }
       const locks = locksInError(reply.error);
       if (locks.length === 0) throw snapshot.errorOf("KvGet", reply.error);
-      locked ??= new LockedRead(snapshot, { known, isLite: true, needsCleanUp: needsCommitTs });
+      locked ??= new LockedRead(snapshot, { resolved, isLite: true, needsCleanUp: needsCommitTs });
       await locked.resolve(locks, operation);
     }
   } finally {
@@ -164,11 +164,7 @@ async function readBatch(
         const stillLocked = new KeySet(lockedKeys);
         pending = pending.filter((key) => stillLocked.has(key));
       }
-      locked ??= new LockedRead(snapshot, {
-        known: snapshot.known,
-        isLite: false,
-        needsCleanUp: needsCommitTs,
-      });
+      locked ??= new LockedRead(snapshot, { needsCleanUp: needsCommitTs });
       await locked.resolve(locks, operation);
     }
   } finally {

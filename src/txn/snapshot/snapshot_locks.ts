@@ -9,7 +9,7 @@ import { formatOwner, type LockWatch } from "../locks/lock.ts";
 
 export interface LockedReadOptions {
   /** The resolved locks that the read's requests carry. */
-  readonly known: ResolvedLocks;
+  readonly resolved: ResolvedLocks;
   /** Resolves only the encountered keys, not all of the transaction's locks in the region. */
   readonly isLite: boolean;
   /**
@@ -27,17 +27,20 @@ export class LockedRead {
   #firstLockTs: bigint | undefined;
   #retriesWithoutBackoff = 0;
 
-  constructor(snapshot: SnapshotContext, options: LockedReadOptions) {
+  constructor(
+    snapshot: SnapshotContext,
+    { resolved = snapshot.resolved, isLite = false, needsCleanUp = false }: Partial<LockedReadOptions> = {},
+  ) {
     this.#snapshot = snapshot;
-    this.#options = options;
+    this.#options = { resolved, isLite, needsCleanUp };
     this.#watch = snapshot.parts.locks.waits.watch(snapshot.ts);
   }
 
   /** Resolves locks, backing off if any is still alive. The caller then retries the read. */
   async resolve(locks: readonly LockInfo[], operation: Operation): Promise<void> {
     const snapshot = this.#snapshot;
-    const { known, isLite, needsCleanUp } = this.#options;
-    if (this.#canIgnore(locks)) return known.ignore(locks.map(({ lockVersion }) => lockVersion));
+    const { resolved, isLite, needsCleanUp } = this.#options;
+    if (this.#canIgnore(locks)) return resolved.ignore(locks.map(({ lockVersion }) => lockVersion));
     this.#watch.update(locks);
     const { clock } = operation.environment;
     const startedAt = clock.now();
@@ -51,8 +54,8 @@ export class LockedRead {
       limitWait: snapshot.parts.limitLockWait,
     }, operation);
     snapshot.settings.details?.addLocks(locks.length, clock.now() - startedAt);
-    if (ignored.length > 0) known.ignore(ignored);
-    if (readThrough.length > 0) known.readThrough(readThrough);
+    if (ignored.length > 0) resolved.ignore(ignored);
+    if (readThrough.length > 0) resolved.readThrough(readThrough);
     if (waitMs > 0) {
       this.#retriesWithoutBackoff = 0;
       await operation.backoffs.wait("txnLockFast", this.#error(locks), { maxMs: waitMs });

@@ -96,7 +96,7 @@ async function sendScan(
       if (reply === STALE || reply.error === undefined) return reply;
       const locks = locksInError(reply.error);
       if (locks.length === 0) throw snapshot.errorOf("KvScan", reply.error);
-      locked ??= new LockedRead(snapshot, { known: snapshot.known, isLite: false, needsCleanUp: false });
+      locked ??= new LockedRead(snapshot);
       await locked.resolve(locks, operation);
     }
   } finally {
@@ -137,7 +137,7 @@ async function readLocked(
   { locks, lockedKeys }: { readonly locks: readonly LockInfo[]; readonly lockedKeys: readonly Uint8Array[] },
   operation: Operation,
 ): Promise<KeyMap<Versioned>> {
-  const locked = new LockedRead(snapshot, { known: snapshot.known, isLite: false, needsCleanUp: false });
+  const locked = new LockedRead(snapshot);
   try {
     await locked.resolve(locks, operation);
   } finally {

@@ -94,7 +94,7 @@ export interface SafeTsOptions {
   /** Lists the stores that are up. */
   readonly stores: (operation: Operation) => Promise<readonly SafeTsStore[]>;
   /** Fetches a store's safe timestamp; 0 if it has no replicas. */
-  readonly ask: (store: SafeTsStore, operation: Operation) => Promise<bigint>;
+  readonly load: (store: SafeTsStore, operation: Operation) => Promise<bigint>;
   readonly background: Pick<Background, "start">;
   readonly environment: Environment;
   readonly observe: Observer;
@@ -133,8 +133,8 @@ export class SafeTs {
       if (age >= MAX_AGE_MS) await operation.deadline.race(reading, "get safe timestamps from the stores");
     }
     const required = this.#readings.filter((one) => matches(one.labels, labels));
-    const known = (required.length > 0 ? required : this.#readings).map(({ ts }) => ts);
-    return known.reduce((least, ts) => least === 0n || ts < least ? ts : least, 0n);
+    const timestamps = (required.length > 0 ? required : this.#readings).map(({ ts }) => ts);
+    return timestamps.reduce((least, ts) => least === 0n || ts < least ? ts : least, 0n);
   }
 
   // Never rejects: a failure keeps the cached values.
@@ -163,12 +163,12 @@ export class SafeTs {
   }
 
   async #read(operation: Operation): Promise<void> {
-    const { stores, ask, environment } = this.#options;
+    const { stores, load, environment } = this.#options;
     const at = environment.clock.now();
     const targets = await stores(operation);
     const readings = await Promise.all(targets.map(async (store): Promise<StoreReading[]> => {
       try {
-        const ts = await ask(store, operation.fork());
+        const ts = await load(store, operation.fork());
         this.#emit(store, ts);
         // 0 means that no replica has a safe timestamp. A reserved timestamp is invalid.
         return ts > 0n && ts < FIRST_RESERVED_TS

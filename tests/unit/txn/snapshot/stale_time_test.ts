@@ -42,7 +42,7 @@ class Scene {
   }, this.observe);
   readonly safeTs = new SafeTs({
     stores: () => Promise.resolve(this.stores),
-    ask: async ({ id }) => {
+    load: async ({ id }) => {
       this.storeCalls.push(id);
       return await this.answer(id);
     },
