@@ -1,4 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
+// The timestamp oracle (TSO) client. It batches concurrent callers into one request on a long-lived `Tso` stream
+// (`stream.ts`) to the PD leader, a follower proxy, or the primary of a TSO microservice group (`source.ts`).
+//
+// A waiter, one per `timestamp()` call, is in one of three states:
+//
+// - queued: in `#waiting`. `#send()` moves up to `MAX_BATCH` waiters into a batch, after a microtask or
+//   `tsoBatchWaitMs`. At most `tsoConcurrency` batches are in flight, so batches grow with load.
+// - sent: in one of `#batches`. The response carries the largest of `count` timestamps, which are assigned to the
+//   batch's waiters in order. If the stream is dropped, the waiters return to the front of the queue.
+// - done: resolved, rejected, or past its deadline. A timestamp that arrives for it is discarded.
+//
+// The stream is in one of three states:
+//
+// - closed: initially and while the client is idle. The next batch opens one on the current route.
+// - open: a PD leader change drops it immediately; any other route change lets it drain first.
+// - recovering: after a stream error, or no response within `pdTimeoutMs`. Nothing is sent until the route is
+//   refreshed and the backoff has passed. A permanent error, such as a cluster ID mismatch, rejects all waiters.
+//
+// Invariants:
+//
+// 1. A caller's timestamp comes from a request that was sent after its call. Timestamps are never cached or
+//    prefetched, so a transaction sees every commit that finished before it began.
+// 2. Timestamps strictly increase (`#last`). A response that goes backwards is discarded and its batch retried. It
+//    fails the batch after `MAX_BACKWARDS` retries, unless the allocator has just changed and is catching up.
+// 3. Responses have no request ID and are matched by order. After an invalid response or a timeout the stream is
+//    dropped, so a late response can never be assigned to another batch.
+// 4. Retrying is always safe, because an unused timestamp is harmless. Only a waiter's deadline bounds its retries.
 
 import { type Clock, microtask, type Timer } from "../../async/time/clock.ts";
 import { type BackoffKind, nextWaitMs } from "../../async/operation/backoff.ts";
