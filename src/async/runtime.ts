@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+// Feature detection for Node, Deno, Bun and Cloudflare Workers.
 
 /** Returns a built-in module without importing it; undefined if the runtime lacks it. */
 export function runtimeModule<T>(name: string): Partial<T> | undefined {

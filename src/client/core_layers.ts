@@ -3,7 +3,6 @@
 // `connectTxn()` omits it.
 
 import type { Deadline } from "../async/time/deadline.ts";
-import type { IdleDetector } from "../async/time/idle_detector.ts";
 import { Operation } from "../async/operation/operation.ts";
 import { runDetached } from "../async/context.ts";
 import { InFlightCalls } from "../async/operation/in_flight_calls.ts";
@@ -83,19 +82,19 @@ export interface CoreOptions {
 
 /** Connects to PD and creates the core layers. Releases all resources on failure. */
 export async function assembleCore(options: CoreOptions, deadline: Deadline): Promise<CoreLayers> {
-  const { settings, throttleOf, prefetches = false } = options;
+  const { settings, prefetches } = options;
   const endpoints = parsePdAddresses(options.endpoints);
   const isTls = endpoints.isTls ?? settings.tls !== undefined;
   const { transport, idleness, close } = await openTransport(settings, isTls, options.transport);
   const running = new InFlightCalls(idleness);
   const prefetchKeyspace = prefetches ? settings.keyspace : undefined;
-  const layers = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
-  const pd = await openPdCore(layers, deadline);
+  const pdOptions = { endpoints, running, settings, transport, prefetchKeyspace, onClose: close };
+  const pd = await openPdCore(pdOptions, deadline);
   try {
     // Prefetch the service mode, which the keyspace's first timestamp needs.
     if (prefetchKeyspace !== undefined) pd.mode.keepFresh(0);
     const keyspace = await lookUpKeyspace(settings, pd, deadline);
-    return layersOf(settings, { pd, running, transport, keyspace, prefetches, throttleOf });
+    return layersOf(pd, { ...options, running, transport, keyspace });
   } catch (error) {
     await pd.close();
     throw error;
@@ -131,20 +130,16 @@ interface StoreLayers {
   readonly targets: StoreTargets;
 }
 
-/** The dependencies of the store and region layers. */
-interface Foundation {
-  readonly settings: Settings;
-  /** With raw key encoding. */
-  readonly pd: PdService;
+/** The options of a client once its transport is open and its keyspace is loaded. */
+interface OpenedOptions extends CoreOptions {
   readonly transport: Transport;
-  readonly idleness: IdleDetector | undefined;
-  /** Present with `resourceControl`. */
-  readonly throttle: Throttle | undefined;
+  readonly running: InFlightCalls;
+  readonly keyspace: Keyspace | undefined;
 }
 
 function storeLayersOf(
-  { settings, pd, transport, idleness }: Foundation,
-  apiOf: ApiOf,
+  { settings, transport, running: { idleness } }: OpenedOptions,
+  { pd, apiOf }: { readonly pd: PdService; readonly apiOf: ApiOf },
 ): StoreLayers {
   const { environment, observe } = settings;
   const { meta } = pd;
@@ -184,33 +179,8 @@ function storeLayersOf(
   return { client, stores, targets };
 }
 
-/** Creates the region cache and sender of one data mode. The modes encode region boundaries differently. */
-function routingOf(
-  { settings, throttle, idleness, pd: { clusterId } }: Foundation,
-  { client, stores }: StoreLayers,
-  { api, meta }: { readonly api: ApiCodec; readonly meta: PdMeta },
-): ModeLayers["routing"] {
-  const { environment, observe } = settings;
-  const loader = new RegionLoader({ meta, stores, environment, settings, observe });
-  const { regionCacheBytes, regionsRefreshMs } = settings;
-  // Cached regions must survive until the next refresh.
-  const regionCacheTtlMs = Math.max(settings.regionCacheTtlMs, 2 * regionsRefreshMs);
-  const cacheSettings = { regionCacheBytes, regionCacheTtlMs };
-  const regions = new RegionCache({
-    loader,
-    environment: idleness?.environment ?? environment,
-    settings: cacheSettings,
-    observe,
-  });
-  const ofRegions = new RegionSender({ client, regions, stores, loader, api, settings, clusterId });
-  const { resourceGroup } = settings;
-  const budgeted = throttle?.wrap(ofRegions) ?? ofRegions;
-  const sender = resourceGroup === undefined ? budgeted : namedSender(budgeted, resourceGroup);
-  return { regions, sender, concurrency: settings.regionConcurrency };
-}
-
 /** Adapts the store layers for `GetStoreSafeTS` queries. */
-function safeTsStoresOf({ pd: { meta } }: Foundation, { targets }: StoreLayers): SafeTsStores {
+function safeTsStoresOf({ meta }: PdService, targets: StoreTargets): SafeTsStores {
   return {
     stores: async ({ deadline }) => {
       const all = await meta.stores({ deadline });
@@ -223,26 +193,20 @@ function safeTsStoresOf({ pd: { meta } }: Foundation, { targets }: StoreLayers):
   };
 }
 
-function layersOf(
-  settings: Settings,
-  { pd: core, running, transport, keyspace, prefetches, throttleOf }: {
-    readonly pd: PdCore;
-    readonly running: InFlightCalls;
-    readonly transport: Transport;
-    readonly keyspace: Keyspace | undefined;
-    readonly prefetches: boolean;
-    readonly throttleOf: CoreOptions["throttleOf"];
-  },
-): CoreLayers {
+function layersOf(core: PdCore, options: OpenedOptions): CoreLayers {
+  const { settings, running, transport, keyspace, prefetches, throttleOf } = options;
+  const { environment, observe } = settings;
   const keys = keysOf(settings, keyspace, "raw");
   const api = createApiCodec(keys, keyspace?.name);
   const pd = new PdService(core, keys);
   const throttle = throttleOf?.(pd, settings);
   const { idleness } = running;
-  const foundation: Foundation = { settings, pd, transport, idleness, throttle };
+  const { clusterId } = pd;
   const guard = new ModeGuard(settings.dataMode, keyspace !== undefined);
-  const ofStores = storeLayersOf(foundation, storeApis(api, keyspace, guard));
-  const { client, stores, targets: storeTargets } = ofStores;
+  const { client, stores, targets: storeTargets } = storeLayersOf(options, {
+    pd,
+    apiOf: storeApis(api, keyspace, guard),
+  });
 
   const closing = new AbortController();
   const limiter = new BurstLimiter(settings.environment.clock);
@@ -260,7 +224,27 @@ function layersOf(
     });
   };
 
-  const ofRaw: ModeLayers = { pd, routing: routingOf(foundation, ofStores, { api, meta: pd.meta }) };
+  // Each data mode has its own region cache and sender, because the modes encode region boundaries differently.
+  const routingOf = (api: ApiCodec, meta: PdMeta): ModeLayers["routing"] => {
+    const loader = new RegionLoader({ meta, stores, environment, settings, observe });
+    const { regionCacheBytes, regionsRefreshMs } = settings;
+    // Cached regions must survive until the next refresh.
+    const regionCacheTtlMs = Math.max(settings.regionCacheTtlMs, 2 * regionsRefreshMs);
+    const cacheSettings = { regionCacheBytes, regionCacheTtlMs };
+    const regions = new RegionCache({
+      loader,
+      environment: idleness?.environment ?? environment,
+      settings: cacheSettings,
+      observe,
+    });
+    const ofRegions = new RegionSender({ client, regions, stores, loader, api, settings, clusterId });
+    const { resourceGroup } = settings;
+    const budgeted = throttle?.wrap(ofRegions) ?? ofRegions;
+    const sender = resourceGroup === undefined ? budgeted : namedSender(budgeted, resourceGroup);
+    return { regions, sender, concurrency: settings.regionConcurrency };
+  };
+
+  const ofRaw: ModeLayers = { pd, routing: routingOf(api, pd.meta) };
   const session: Session = { routing: ofRaw.routing, ...common, onUse: () => use("raw") };
 
   let txn: ModeLayers & { readonly layers: TxnCoreLayers } | undefined;
@@ -268,12 +252,12 @@ function layersOf(
     const txnKeys = keysOf(settings, keyspace, "txn");
     const txnApi = createApiCodec(txnKeys, keyspace?.name);
     const txnPd = new PdService(core, txnKeys);
-    const routing = routingOf(foundation, ofStores, { api: txnApi, meta: txnPd.meta });
+    const routing = routingOf(txnApi, txnPd.meta);
     const layers = createTxnLayers({
       ...common,
       pd: txnPd,
       routing,
-      stores: safeTsStoresOf(foundation, ofStores),
+      stores: safeTsStoresOf(pd, storeTargets),
       targets: storeTargets,
       onUse: () => use("txn"),
     });
@@ -284,7 +268,7 @@ function layersOf(
   // Scheduled work keeps the client awake.
   if (settings.regionsRefreshMs > 0 || settings.gcSchedule !== undefined) idleness?.hold();
   if (settings.regionsRefreshMs > 0) {
-    const { environment, observe, regionsRefreshMs: intervalMs } = settings;
+    const { regionsRefreshMs: intervalMs } = settings;
     const caches = () => [ofRaw, txn].flatMap((one) => one?.routing.regions ?? []);
     startRefresh({ environment, observe, intervalMs, closing: closing.signal, caches });
   }
@@ -308,7 +292,7 @@ function layersOf(
   return {
     session,
     anySession: () => ({ routing: ofMode(guard.mode).routing, ...common }),
-    clusterId: pd.clusterId,
+    clusterId,
     regions: () => ofMode(guard.mode).routing.regions,
     probe: (address, until) => client.probe(address, until),
     txn: () => (txn ??= openTxn()).layers,
@@ -318,7 +302,7 @@ function layersOf(
     transport,
     stores,
     ofMode,
-    routingOf: (other, meta) => routingOf(foundation, ofStores, { api: createApiCodec(other), meta }),
+    routingOf: (other, meta) => routingOf(createApiCodec(other), meta),
     running,
     close: (timeoutMs = settings.closeTimeoutMs) => shutdown.close(timeoutMs),
   };

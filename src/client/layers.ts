@@ -7,7 +7,7 @@ import { GcBarriers } from "../admin/gc/barriers.ts";
 import { type GcSpace, gcSpaceOf } from "../admin/gc/collect.ts";
 import { createSafePointQuery } from "../admin/gc/safe_point_query.ts";
 import { splitOnStores } from "../admin/store_split.ts";
-import type { TxnCoreLayers, TxnLayers } from "../admin/txn_layers.ts";
+import type { TxnLayers } from "../admin/txn_layers.ts";
 import { loadModule } from "../async/time/clock.ts";
 import type { Deadline } from "../async/time/deadline.ts";
 import { EMPTY } from "../bytes/concat.ts";
@@ -23,7 +23,7 @@ import type { Transport } from "../rpc/transport.ts";
 import { PIPELINING } from "../txn/pipelined/source.ts";
 import { assembleCore, type CoreLayers, type CoreOptions, type Throttle } from "./core_layers.ts";
 import { keysOf } from "./keys.ts";
-import type { DataMode, ModeGuard } from "./mode_guard.ts";
+import type { DataMode } from "./mode_guard.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import { TikvError } from "../errors.ts";
 import { admittedSession } from "../observe/lifecycle.ts";
@@ -95,9 +95,8 @@ function withGc(core: CoreLayers): TxnLayers {
 
 function pdOf(core: CoreLayers, mode: DataMode): Pd {
   const { pd, routing } = core.ofMode(mode);
-  const sources = { guard: core.guard, raw: core.session, txn: core.txn };
   return createPd(pd, {
-    checkMode: ({ operation }) => assertMode(sources, mode, operation),
+    checkMode: ({ operation }) => assertMode(core, mode, operation),
     splitOnStores: (at, operation) =>
       splitOnStores({ ...routing, meta: pd.meta, isRawKv: mode === "raw" }, at, operation),
   });
@@ -137,19 +136,11 @@ function spaceOf(core: CoreLayers, state: PdGcState): GcSpace {
   }, state);
 }
 
-// Verifies a client's data mode before it sends keys to PD.
-
-export interface ModeSources {
-  readonly guard: ModeGuard;
-  readonly raw: Session;
-  readonly txn: () => TxnCoreLayers;
-}
-
-/** Rejects unless the client is configured for this mode, has used only this mode, or finds only raw data. */
-async function assertMode(sources: ModeSources, mode: DataMode, operation: Operation): Promise<void> {
-  const { guard: { known, hasUsedBoth }, raw } = sources;
+/** Guards keys sent to PD: the client must be configured for this mode, have used only it, or find only raw data. */
+async function assertMode(core: CoreLayers, mode: DataMode, operation: Operation): Promise<void> {
+  const { guard: { known, hasUsedBoth }, session: raw } = core;
   if (known === mode || raw.settings.apiVersion === "v1ttl") return;
-  if (known === undefined && !hasUsedBoth && await hasOnlyRawData(sources, operation)) return;
+  if (known === undefined && !hasUsedBoth && await hasOnlyRawData(core, operation)) return;
   const cause = hasUsedBoth
     ? "this client has used both"
     : known === undefined
@@ -162,7 +153,7 @@ async function assertMode(sources: ModeSources, mode: DataMode, operation: Opera
   );
 }
 
-async function hasOnlyRawData({ raw, txn }: ModeSources, { deadline }: Operation): Promise<boolean> {
+async function hasOnlyRawData({ session: raw, txn }: CoreLayers, { deadline }: Operation): Promise<boolean> {
   const options = () => ({ timeoutMs: Math.max(1, deadline.remainingMs()), signal: deadline.signal });
   // These reads must not count as the client's first use.
   const probing = <S extends Session>(session: S): S => ({ ...admittedSession(session), onUse: undefined });

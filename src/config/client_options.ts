@@ -685,8 +685,8 @@ export const CLIENT: schema.Of<CurrentOptions, Converted> = schema.object<Curren
   keepAliveMs: schema.duration.default(10_000),
   keepAliveTimeoutMs: schema.duration.default(3_000),
   idleCloseMs: schema.duration.default(HAS_REQUEST_SCOPES ? 10_000 : 180_000),
-  // The length prefix of a gRPC frame has 32 bits.
   windowBytes: schema.integer(65_535, 2 ** 31 - 1).default(4 * 1024 * 1024),
+  // The length prefix of a gRPC frame has 32 bits.
   maxResponseBytes: schema.integer(1, 0xffff_ffff).default(memoryDefault({ usual: 64, inWorkers: 16 })),
   maxKeyBytes: schema.integer(1).default(8 * 1024),
   maxEntryBytes: schema.integer(1).default(8 * 1024 * 1024),

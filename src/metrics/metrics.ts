@@ -42,10 +42,10 @@ export interface Metrics {
  * const client = await connect("http://127.0.0.1:2379", { observe: metrics.observe });
  * await client.transaction((txn) => txn.put("greeting", "hello"));
  *
- * function answer(): Response {
+ * function handleScrape(): Response {
  *   return new Response(metrics.text(), { headers: { "content-type": metrics.contentType } });
  * }
- * const page = await answer().text();
+ * const page = await handleScrape().text();
  * assert.match(page, /^tikv_client_go_txn_cmd_duration_seconds_count\{service="shop",type="commit",.*\} 1$/m);
  * await client.close();
  * ```

@@ -134,9 +134,9 @@ export type PdMessageKind =
   | "wrong-server"
   | "rolled-back"
   | "storage-compacted"
-  | "storage-refused"
-  | "storage-away"
-  | "service-away"
+  | "storage-rejected"
+  | "storage-unavailable"
+  | "service-unavailable"
   | "store-not-found"
   | "keyspace-not-found"
   | "resource-group-not-found";
@@ -182,18 +182,18 @@ const MESSAGES: Readonly<Record<PdMessageKind, MessageRow>> = {
   "rolled-back": { words: [["ErrEtcdTxnConflict"]], action: "follow" },
   // Permanent errors of PD's embedded etcd.
   "storage-compacted": { words: [["required revision has been compacted"]], action: "fail" },
-  "storage-refused": {
+  "storage-rejected": {
     words: [["etcdserver: mvcc:"], ["requested lease not found"], ["request is too large"]],
     action: "fail",
   },
   // etcd is electing a leader or is slow.
-  "storage-away": {
+  "storage-unavailable": {
     words: [["[PD:etcd:"], ["etcdserver:"], ["context deadline exceeded"], ["context canceled"]],
     action: "follow",
     mayBeApplied: true,
   },
   // The TSO or scheduling microservice has no primary.
-  "service-away": {
+  "service-unavailable": {
     words: [["[PD:tso:"], ["not found tso address"], ["not found scheduling address"]],
     action: "wait",
   },

@@ -49,42 +49,33 @@ export interface PdCore {
 }
 
 /** Discovers the PD leader. Everything else is initialized on first use. */
-export async function openPdCore(parts: PdCoreOptions, deadline: Deadline): Promise<PdCore> {
-  const { settings, endpoints, transport } = parts;
+export async function openPdCore(options: PdCoreOptions, deadline: Deadline): Promise<PdCore> {
+  const { settings, endpoints, transport } = options;
   const isTls = endpoints.isTls ?? settings.tls !== undefined;
   if (!isTls && settings.tls !== undefined) {
-    await parts.onClose?.();
+    await options.onClose?.();
     throw new TypeError('Cannot use "tls" with http:// addresses of PD: expected https:// or no scheme');
   }
-  const idleness = parts.running?.idleness;
+  const idleness = options.running?.idleness;
   const link = new PdLink({
-    idleness,
+    ...settings,
     endpoints,
     isTls,
     transport,
-    controlTransport: settings.controlTransport,
+    idleness,
     environment: idleness?.environment ?? settings.environment,
-    observe: settings.observe,
     tracing: settings.tracer?.nested,
-    maxResponseBytes: settings.maxResponseBytes,
-    pdTimeoutMs: settings.pdTimeoutMs,
-    tsoFollowerProxy: settings.tsoFollowerProxy,
-    tsoBatchWaitMs: settings.tsoBatchWaitMs,
-    tsoConcurrency: settings.tsoConcurrency,
-    circuitBreaker: settings.pdCircuitBreaker,
-    allowFollowers: settings.allowFollowers ?? false,
-    allowForwarding: settings.allowForwarding,
   });
   const operation = link.operation("connect", deadline);
   try {
     deadline.throwIfExpired("connect to PD");
-    prefetch(link, parts, deadline);
+    prefetch(link, options, deadline);
     link.members.start(await discover(link.members, operation, settings));
     // The prefetched responses may predate this leader's election.
     if (operation.attempts > 1) link.early.clear();
   } catch (error) {
     link.close();
-    await parts.onClose?.();
+    await options.onClose?.();
     throw withCallerFrames(operation.fail(error));
   }
   idleness?.touch();
@@ -104,7 +95,7 @@ export async function openPdCore(parts: PdCoreOptions, deadline: Deadline): Prom
     mode,
     timestampsOf,
     bounds: new SnapshotBounds(link),
-    running: parts.running,
+    running: options.running,
     storage,
     support: {
       hasBatchScan: true,
@@ -117,7 +108,7 @@ export async function openPdCore(parts: PdCoreOptions, deadline: Deadline): Prom
         // Reject the TSO waiters before closing the link that they wait on.
         for (const tso of timestamps.values()) tso.close();
         link.close();
-        await parts.onClose?.();
+        await options.onClose?.();
       })(),
   };
 }
@@ -127,12 +118,12 @@ export async function openPdCore(parts: PdCoreOptions, deadline: Deadline): Prom
  * discovery only if the user has given it. The HTTP lookup needs none, but it also returns a keyspace whose regions
  * are not split yet, which PD hides from clients on purpose.
  */
-function prefetch(link: PdLink, parts: PdCoreOptions, deadline: Deadline): void {
-  const { prefetchKeyspace: name, endpoints, settings: { expectClusterId, pdTimeoutMs } } = parts;
+function prefetch(link: PdLink, options: PdCoreOptions, deadline: Deadline): void {
+  const { prefetchKeyspace: name, endpoints, settings: { expectClusterId, pdTimeoutMs } } = options;
   if (name === undefined || expectClusterId === undefined) return;
-  const options = { seeds: endpoints.addresses, deadline: deadline.within(pdTimeoutMs) };
-  link.early.send(compact.PD_GetClusterInfo, {}, options);
-  link.early.send(compact.Keyspace_LoadKeyspace, { header: headerOf(expectClusterId), name }, options);
+  const target = { seeds: endpoints.addresses, deadline: deadline.within(pdTimeoutMs) };
+  link.early.send(compact.PD_GetClusterInfo, {}, target);
+  link.early.send(compact.Keyspace_LoadKeyspace, { header: headerOf(expectClusterId), name }, target);
 }
 
 /**

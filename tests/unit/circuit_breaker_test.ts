@@ -90,6 +90,6 @@ test("[PD-019] a probe that its caller left makes room for another, and late ans
   const left = breaker.enter();
   late?.("overloaded");
   assert.equal(breaker.enter(), undefined);
-  left?.("left");
+  left?.("canceled");
   assert.deepEqual([calls("served", 2), opened()], [2, 1]);
 });

@@ -14,7 +14,7 @@ export interface CircuitBreakerSettings {
 }
 
 /** A canceled call counts as neither success nor failure. */
-export type CircuitOutcome = "served" | "overloaded" | "left";
+export type CircuitOutcome = "served" | "overloaded" | "canceled";
 
 /**
  * - `closed`: all calls pass. The error rate is evaluated by the first call after each window.
@@ -63,7 +63,7 @@ export class CircuitBreaker {
     // Ignore calls that were admitted in an earlier state.
     if (state !== this.#state || state.name === "open") return;
     if (state.name === "half-open") state.inFlight--;
-    if (outcome === "left") return;
+    if (outcome === "canceled") return;
     if (state.name === "closed") {
       state[outcome]++;
     } else if (outcome === "overloaded") {

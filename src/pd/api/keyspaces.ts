@@ -31,24 +31,20 @@ export interface PdKeyspace {
 
 /** The keyspace RPCs. */
 export class KeyspaceCalls {
-  readonly #link: PdLink;
+  readonly link: PdLink;
   #hasLoadById = true;
 
   constructor(link: PdLink) {
-    this.#link = link;
-  }
-
-  byName(name: string, call: PdCall): Promise<PdKeyspace | undefined> {
-    return keyspaceByName(this.#link, name, call);
+    this.link = link;
   }
 
   /** Loads a keyspace in any state; undefined if it does not exist. */
   async byId(id: number, call: PdCall): Promise<PdKeyspace | undefined> {
     if (this.#hasLoadById) {
       const keyspace = { case: "id", value: id } as const;
-      const request = { header: this.#link.header, keyspace };
+      const request = { header: this.link.header, keyspace };
       try {
-        return await orUndefined(() => this.#link.call(compact.Keyspace_LoadKeyspaceByID, request, call));
+        return await orUndefined(() => this.link.call(compact.Keyspace_LoadKeyspaceByID, request, call));
       } catch (error) {
         // PD 8.1 lacks this RPC, but can list keyspaces starting at an ID.
         if (!isUnimplemented(error)) throw error;
@@ -59,26 +55,22 @@ export class KeyspaceCalls {
     return first?.id === id ? first : undefined;
   }
 
-  enabled(name: string, call: PdCall): Promise<PdKeyspace> {
-    return enabledKeyspace(this.#link, name, call);
-  }
-
   /** Lists up to `limit` keyspaces in ID order, starting at `startId`. */
   async page(startId: number, limit: number, call: PdCall): Promise<PdKeyspace[]> {
     const startKeyspace = { case: "startId", value: startId } as const;
-    const request = { header: this.#link.header, startKeyspace, limit };
-    const reply = await this.#link.call(compact.Keyspace_GetAllKeyspaces, request, call);
+    const request = { header: this.link.header, startKeyspace, limit };
+    const reply = await this.link.call(compact.Keyspace_GetAllKeyspaces, request, call);
     return reply.keyspaces.map(readKeyspace);
   }
 
   async update(id: number, state: PdKeyspaceState, call: PdCall): Promise<PdKeyspace> {
     const request = {
-      header: this.#link.header,
+      header: this.link.header,
       keyspace: { case: "id", value: id } as const,
       state: STATES.indexOf(state) as KeyspaceState,
     };
     const updated = await orUndefined(() =>
-      this.#link.call(compact.Keyspace_UpdateKeyspaceState, request, { ...call, isWrite: true })
+      this.link.call(compact.Keyspace_UpdateKeyspaceState, request, { ...call, isWrite: true })
     );
     if (updated !== undefined) return updated;
     throw new TikvError("keyspace-not-found", `Keyspace ${id} does not exist`);
@@ -156,7 +148,7 @@ export class PdKeyspaces {
 
   /** Looks up a keyspace by name, in any state; undefined if it does not exist. */
   get(name: string, options: CallOptions = {}): Promise<PdKeyspace | undefined> {
-    return this.#run("pd.keyspaces.get", options, (call) => this.#calls.byName(name, call));
+    return this.#run("pd.keyspaces.get", options, (call) => keyspaceByName(this.#calls.link, name, call));
   }
 
   /** Looks up a keyspace by ID, in any state; undefined if it does not exist. */
@@ -166,7 +158,11 @@ export class PdKeyspaces {
 
   /** Looks up an enabled keyspace; fails with `keyspace-not-found` if it is missing or in another state. */
   getEnabled(name: string, options: CallOptions = {}): Promise<PdKeyspace> {
-    return this.#run("pd.keyspaces.getEnabled", options, (call) => this.#calls.enabled(name, call));
+    return this.#run(
+      "pd.keyspaces.getEnabled",
+      options,
+      (call) => enabledKeyspace(this.#calls.link, name, call),
+    );
   }
 
   /** Lists all keyspaces in order of their ids, a page at a time; `timeoutMs` applies per page. */
@@ -188,8 +184,8 @@ export class PdKeyspaces {
   /** Changes a keyspace's state; PD rejects invalid transitions. */
   setState(id: number, state: PdKeyspaceState, options: CallOptions = {}): Promise<PdKeyspace> {
     return this.#run("pd.keyspaces.setState", options, (call) => {
-      if (!STATE_NAMES.includes(state)) {
-        throw new RangeError(`Cannot use "${state}" as a state: expected one of ${STATE_NAMES.join(", ")}`);
+      if (!STATES.includes(state)) {
+        throw new RangeError(`Cannot use "${state}" as a state: expected one of ${STATES.join(", ")}`);
       }
       return this.#calls.update(checkKeyspaceId(id), state, call);
     });
@@ -200,12 +196,6 @@ function checkKeyspaceId(id: number): number {
   return checkNumber("id", id, { min: 0, max: MAX_ID, isWhole: true });
 }
 
-const STATE_NAMES: readonly string[] = [
-  "enabled",
-  "disabled",
-  "archived",
-  "tombstone",
-] satisfies PdKeyspaceState[];
 const MAX_ID = 0xff_ffff;
 const PAGE = 100;
 

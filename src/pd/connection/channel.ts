@@ -9,11 +9,12 @@ import type {
 } from "@bufbuild/protobuf";
 import { ErrorType } from "../../../gen/pdpb_pb.ts";
 import { Code, ConnectError, type Transport as ConnectTransport } from "@connectrpc/connect";
-import type { Environment } from "../../async/time/clock.ts";
+import type { IdleDetector } from "../../async/time/idle_detector.ts";
+import type { Settings } from "../../config/settings.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
 import type { Tracing } from "../../async/operation/tracing.ts";
 import { TikvError } from "../../errors.ts";
-import type { Observer } from "../../observe/events.ts";
+import type { PdAddresses } from "./address.ts";
 import { attributesOfServer } from "../../observe/tracer.ts";
 import { createConnectTransport } from "../../rpc/connect_transport.ts";
 import { errorOfStatus } from "../../rpc/grpc_status.ts";
@@ -25,14 +26,16 @@ import type { CallScope } from "./call_scope.ts";
 /** A Connect transport for PD calls, or a function that returns one per address. */
 export type ControlTransport = ConnectTransport | ((address: string) => ConnectTransport);
 
-export interface PdChannelOptions {
+/** The settings and dependencies that the connection to PD and its parts share. */
+export interface PdLinkOptions extends Settings {
+  readonly endpoints: PdAddresses;
+  readonly isTls: boolean;
+  /** Carries gRPC calls unless `controlTransport` is set, and all HTTP requests. */
   readonly transport: Transport;
-  /** Replaces `transport` for gRPC calls. */
-  readonly controlTransport?: ControlTransport | undefined;
-  readonly environment: Environment;
-  readonly observe: Observer;
-  readonly maxResponseBytes: number;
-  readonly tracing?: Tracing | undefined;
+  readonly idleness: IdleDetector | undefined;
+  readonly tracing: Tracing | undefined;
+  /** Lets followers serve region lookups. */
+  readonly allowFollowers?: boolean | undefined;
 }
 
 export interface PdUnaryOptions {
@@ -49,10 +52,10 @@ interface ConnectCall {
 
 /** Sends single requests to a given PD member, without retries or routing. */
 export class PdChannel {
-  readonly #options: PdChannelOptions;
+  readonly #options: PdLinkOptions;
   readonly #connects = new Map<string, ConnectTransport>();
 
-  constructor(options: PdChannelOptions) {
+  constructor(options: PdLinkOptions) {
     this.#options = options;
   }
 

@@ -8,10 +8,9 @@ import type {
   MessageShape,
 } from "@bufbuild/protobuf";
 import * as compact from "../../../gen/compact.ts";
-import { CircuitBreaker, type CircuitBreakerSettings } from "../../async/sync/circuit_breaker.ts";
+import { CircuitBreaker } from "../../async/sync/circuit_breaker.ts";
 import type { Environment, Timer } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
-import type { IdleDetector } from "../../async/time/idle_detector.ts";
 import { Operation } from "../../async/operation/operation.ts";
 import type { Schema } from "../../config/schema.ts";
 import { TikvError } from "../../errors.ts";
@@ -19,9 +18,9 @@ import type { CallOptions } from "../../types.ts";
 import type { Observer } from "../../observe/events.ts";
 import type { HttpRequest, Metadata } from "../../rpc/transport.ts";
 import { CallScope } from "./call_scope.ts";
-import { nameOfHttp, PdChannel, type PdChannelOptions, PrefetchedResponses } from "./channel.ts";
+import { nameOfHttp, PdChannel, type PdLinkOptions, PrefetchedResponses } from "./channel.ts";
 import { Members, type Membership } from "./members.ts";
-import type { MemberUrl, PdAddresses } from "./address.ts";
+import type { MemberUrl } from "./address.ts";
 import {
   actionOf,
   hasPdMessage,
@@ -31,26 +30,6 @@ import {
   waitBeforeRetry,
 } from "../errors.ts";
 import { withRequiredVersion } from "./rpc_versions.ts";
-
-export interface PdLinkOptions extends PdChannelOptions {
-  readonly endpoints: PdAddresses;
-  readonly idleness?: IdleDetector | undefined;
-  readonly isTls: boolean;
-  /** Timeout of one attempt. */
-  readonly pdTimeoutMs: number;
-  /** The circuit breaker for region lookups; disabled if absent. */
-  readonly circuitBreaker?: CircuitBreakerSettings | undefined;
-  /** Lets followers serve region lookups. */
-  readonly allowFollowers: boolean;
-  /** Forwards calls through a follower while the leader is unreachable. */
-  readonly allowForwarding: boolean;
-  /** Lets followers proxy TSO requests. */
-  readonly tsoFollowerProxy: boolean;
-  /** How long the first caller waits for others; 0 batches those of one event loop turn. */
-  readonly tsoBatchWaitMs: number;
-  /** Maximum TSO requests in flight. */
-  readonly tsoConcurrency: number;
-}
 
 /** Options of one PD call, across all its attempts. */
 export interface PdCall {
@@ -147,16 +126,9 @@ export class PdLink {
     this.observe = options.observe;
     this.channel = new PdChannel(options);
     this.early = new PrefetchedResponses(this.channel, this.scope);
-    this.members = new Members({
-      channel: this.channel,
-      environment: options.environment,
-      observe: options.observe,
-      seeds: options.endpoints.addresses,
-      isTls: options.isTls,
-      attemptTimeoutMs: options.pdTimeoutMs,
-    });
+    this.members = new Members(this.channel, options);
     this.members.onLeader(() => this.#stopProbe());
-    const { circuitBreaker: breaker } = options;
+    const { pdCircuitBreaker: breaker } = options;
     if (breaker !== undefined) {
       const message = `PD is overloaded: region lookups are suspended for ${breaker.coolDownMs} ms`;
       const onOpen = () => this.observe({ type: "warning", message });
@@ -354,7 +326,7 @@ export class PdLink {
         return response;
       } catch (failure) {
         error = failure;
-        reportToBreaker?.(deadline.isAborted ? "left" : isOverload(error) ? "overloaded" : "served");
+        reportToBreaker?.(deadline.isAborted ? "canceled" : isOverload(error) ? "overloaded" : "served");
       } finally {
         operation.times?.addRequest({
           method: request.name,

@@ -2,13 +2,12 @@
 
 import * as compact from "../../../gen/compact.ts";
 import type { GetMembersResponse } from "../../../gen/pdpb_pb.ts";
-import type { Environment, Timer } from "../../async/time/clock.ts";
+import type { Timer } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
 import { type ErrorKind, TikvError, TimeoutError } from "../../errors.ts";
-import type { Observer } from "../../observe/events.ts";
 import { type MemberUrl, memberUrl, schemeError } from "./address.ts";
-import type { PdChannel } from "./channel.ts";
+import type { PdChannel, PdLinkOptions } from "./channel.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { RpcError } from "../../rpc/grpc_status.ts";
 import type { Settings } from "../../config/settings.ts";
@@ -38,16 +37,6 @@ export interface Membership {
   readonly followers: readonly MemberUrl[];
 }
 
-export interface MembersOptions {
-  readonly channel: PdChannel;
-  readonly environment: Environment;
-  readonly observe: Observer;
-  readonly seeds: readonly string[];
-  readonly isTls: boolean;
-  /** Timeout of one `GetMembers` request. */
-  readonly attemptTimeoutMs: number;
-}
-
 /** The response or error of one seed. */
 export interface SeedResult {
   readonly address: string;
@@ -61,14 +50,16 @@ export interface SeedResult {
  * whenever a call suggests a leader change.
  */
 export class Members {
-  readonly #options: MembersOptions;
+  readonly #channel: PdChannel;
+  readonly #options: PdLinkOptions;
   readonly #flights = new SingleFlight<"members", Membership>();
   readonly #listeners = new Set<(leader: MemberUrl) => void>();
   #current: Membership | undefined;
   #timer: Timer | undefined;
   readonly #closing = new AbortController();
 
-  constructor(options: MembersOptions) {
+  constructor(channel: PdChannel, options: PdLinkOptions) {
+    this.#channel = channel;
     this.#options = options;
   }
 
@@ -83,7 +74,7 @@ export class Members {
    * Queries all seeds in parallel. After the first complete response, the others get a short grace period.
    */
   async querySeeds(deadline: Deadline): Promise<SeedResult[]> {
-    const { seeds, attemptTimeoutMs, environment: { clock } } = this.#options;
+    const { endpoints: { addresses: seeds }, pdTimeoutMs, environment: { clock } } = this.#options;
     const results = new Map<string, SeedResult>();
     const cancel = new AbortController();
     let grace: Timer | undefined;
@@ -92,7 +83,7 @@ export class Members {
     try {
       await last.race(
         new Promise<void>((resolve) => {
-          const attempt = deadline.within(attemptTimeoutMs).withSignal(cancel.signal);
+          const attempt = deadline.within(pdTimeoutMs).withSignal(cancel.signal);
           for (const address of seeds) {
             this.#querySeed(address, attempt).then((result) => {
               results.set(address, result);
@@ -157,7 +148,7 @@ export class Members {
   }
 
   async #queryAll(signal: AbortSignal, suspect: string | undefined): Promise<Membership> {
-    const { seeds, environment: { clock } } = this.#options;
+    const { endpoints: { addresses: seeds }, environment: { clock } } = this.#options;
     const { leader, followers } = this.current;
     const addresses = new Set([leader, ...followers].map(({ address }) => address).concat(seeds));
     const rest = new AbortController();
@@ -183,7 +174,7 @@ export class Members {
   }
 
   #getMembers(address: string, deadline: Deadline): Promise<GetMembersResponse> {
-    return this.#options.channel.unary(address, compact.PD_GetMembers, {}, { deadline });
+    return this.#channel.unary(address, compact.PD_GetMembers, {}, { deadline });
   }
 
   #membershipOf(reply: GetMembersResponse, address: string): Membership {
@@ -263,8 +254,6 @@ export function firstGood<T>(promises: readonly Promise<T>[], isGood: (result: T
   });
 }
 
-export type DiscoverySettings = Pick<Settings, "expectClusterId" | "waitForPd">;
-
 /**
  * Queries the seeds until one reports the PD leader. All seeds that respond must belong to one cluster.
  *
@@ -274,7 +263,7 @@ export type DiscoverySettings = Pick<Settings, "expectClusterId" | "waitForPd">;
 export async function discover(
   members: Members,
   operation: Operation,
-  { expectClusterId, waitForPd }: DiscoverySettings,
+  { expectClusterId, waitForPd }: Settings,
 ): Promise<Membership> {
   for (;;) {
     operation.attempts++;

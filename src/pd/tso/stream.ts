@@ -49,7 +49,7 @@ export function openTsoStream(link: PdLink, route: TsoRoute, handlers: TsoHandle
     onClose: close,
     onReply: (reply) => {
       if (isClosed) return;
-      const error = errorOfHeader(reply.refusal, { method: "Tso", address: route.address });
+      const error = errorOfHeader(reply.error, { method: "Tso", address: route.address });
       if (error === undefined) return handlers.onReply(reply);
       stream.cancel(error);
       close(error);
@@ -171,7 +171,7 @@ function replyOf({ header, count, timestamp }: TsoResponse | ServiceTsoResponse)
   return {
     clusterId: header?.clusterId ?? 0n,
     groupId: header !== undefined && "keyspaceGroupId" in header ? header.keyspaceGroupId : 0,
-    refusal: header?.error,
+    error: header?.error,
     count,
     physicalMs: timestamp?.physical ?? 0n,
     logical: timestamp?.logical ?? 0n,
@@ -200,7 +200,7 @@ export interface TsoReply {
   readonly clusterId: bigint;
   /** The keyspace group; 0 from PD. */
   readonly groupId: number;
-  readonly refusal: PdHeaderError | undefined;
+  readonly error: PdHeaderError | undefined;
   readonly count: number;
   readonly physicalMs: bigint;
   /** The largest logical counter of the batch. */
@@ -244,7 +244,7 @@ export function decodeTsoResponse(bytes: Uint8Array): TsoReply {
   const reply = {
     clusterId: 0n,
     groupId: 0,
-    refusal: undefined as PdHeaderError | undefined,
+    error: undefined as PdHeaderError | undefined,
     count: 0,
     physicalMs: 0n,
     logical: 0n,
@@ -257,7 +257,7 @@ export function decodeTsoResponse(bytes: Uint8Array): TsoReply {
       while (reader.pos < reader.end) {
         const inner = reader.tag();
         if (inner === (1 << 3 | VARINT)) reply.clusterId = reader.varint64();
-        else if (inner === (2 << 3 | LENGTH)) reply.refusal = readHeaderError(reader);
+        else if (inner === (2 << 3 | LENGTH)) reply.error = readHeaderError(reader);
         else if (inner === (4 << 3 | VARINT)) reply.groupId = reader.varint32() >>> 0;
         else reader.skip(inner);
       }

@@ -50,7 +50,7 @@ test("[PD-030] requests to the timestamp service, and its answers, are what the 
     assert.deepEqual(decodeTsoResponse(toBinary(tsopb.TsoResponseSchema, reply)), {
       clusterId,
       groupId,
-      refusal: undefined,
+      error: undefined,
       count,
       physicalMs: 9n,
       logical: 3n,
@@ -81,7 +81,7 @@ test("decodeTsoResponse() reads what the generated code reads, unknown fields in
     assert.deepEqual(decodeTsoResponse(bytes), {
       clusterId: reply.header?.clusterId,
       groupId: 0,
-      refusal: error === undefined ? undefined : { type: error.type, message: error.message },
+      error: error === undefined ? undefined : { type: error.type, message: error.message },
       count: reply.count,
       physicalMs: reply.timestamp?.physical,
       logical: reply.timestamp?.logical,
@@ -94,7 +94,7 @@ test("decodeTsoResponse() takes an empty message for one of zeros, and refuses a
   assert.deepEqual(decodeTsoResponse(new Uint8Array()), {
     clusterId: 0n,
     groupId: 0,
-    refusal: undefined,
+    error: undefined,
     count: 0,
     physicalMs: 0n,
     logical: 0n,
