@@ -232,7 +232,7 @@ test("rowsOf() refuses a table that lacks a column, or a row that lacks a cell",
   });
   await assert.rejects(table("key,value\na,1,234\n", { columns: ["key", "value"] }), {
     message: "found 3 cells, expected 2 as the columns; a string with a separator in it needs quotes",
-    place: { line: 2, column: 1 },
+    position: { line: 2, column: 1 },
   });
   await assert.rejects(
     table("1,a;b\n2,c;d\n", { columns: ["1"], isHeadless: true }),
