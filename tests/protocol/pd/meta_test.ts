@@ -41,7 +41,7 @@ function splitRegions(borders: readonly string[]): Readonly<Record<string, unkno
   return keys.slice(1).map((end, index) => region(BigInt(index + 1) * 10n, keys[index] ?? EMPTY, end));
 }
 
-test("[PD-050] region() reads everything PD says about a region", async () => {
+test("[PD-050] region() decodes the epoch, peers, leader and buckets", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["GetRegion"] = () => ({
     ...region(10n, key("a"), key("m")),
@@ -67,7 +67,7 @@ test("[PD-050] region() reads everything PD says about a region", async () => {
   await pd.close();
 });
 
-test("[PD-054] region() asks the members that are named, in order, and no others", async () => {
+test("[PD-054] region() with `members` queries only those members, in order", async () => {
   await using cluster = await Playground.start({ pdMembers: 3 });
   const client = await connect(cluster);
   const [leader, second, third] = (await client.pd.members()).toSorted((a, b) =>
@@ -90,7 +90,7 @@ test("[PD-054] region() asks the members that are named, in order, and no others
   await client.close();
 });
 
-test("[PD-050] [REG-010] a region that PD does not have is undefined, and so is a leader that it does not know", async () => {
+test("[PD-050] [REG-010] a missing region or leader is returned as undefined", async () => {
   const { clock, cluster, pd } = await pdSetup();
   for (const ask of [() => pd.region("b"), () => pd.previousRegion("b"), () => pd.regionById(3n)]) {
     assert.equal(await clock.run(ask()), undefined);
@@ -102,7 +102,7 @@ test("[PD-050] [REG-010] a region that PD does not have is undefined, and so is 
   await pd.close();
 });
 
-test("[KS-012] [KS-001] [KS-002] [KS-005] [KS-015] keys go out and come back as the user knows them", async () => {
+test("[KS-012] [KS-001] [KS-002] [KS-005] [KS-015] region and split keys are encoded for PD and decoded for the caller", async () => {
   const { clock, cluster, pd } = await pdSetup();
   const rows = [
     [v1Codec("raw"), key("k"), key("k")],
@@ -128,7 +128,7 @@ test("[KS-012] [KS-001] [KS-002] [KS-005] [KS-015] keys go out and come back as 
       seen.push(...request.splitKeys);
       return { finishedPercentage: 100n, regionsId: [9n] };
     };
-    // Trap 39: client-go sends these as they are.
+    // Unlike client-go, SplitAndScatterRegions encodes its keys too.
     cluster.on["SplitAndScatterRegions"] = ({ request }) => {
       seen.push(...request.splitKeys);
       return { splitFinishedPercentage: 50n, scatterFinishedPercentage: 20n, regionsId: [9n] };
@@ -145,7 +145,7 @@ test("[KS-012] [KS-001] [KS-002] [KS-005] [KS-015] keys go out and come back as 
   await pd.close();
 });
 
-test("[KS-006] a region outside of the keyspace is undefined, one that reaches beyond it is clamped", async () => {
+test("[KS-006] a region outside the keyspace is undefined, and one that overlaps it is clamped", async () => {
   const { clock, cluster, pd } = await pdSetup();
   const view = pd.with({ keys: v2Codec("raw", 5) });
   cluster.on["GetRegionByID"] = () => region(1n, encodeBytes(Uint8Array.of(0x72, 0, 0, 6)), EMPTY);
@@ -156,18 +156,18 @@ test("[KS-006] a region outside of the keyspace is undefined, one that reaches b
   await pd.close();
 });
 
-test("[KS-006] borders that cannot be read are an error that is not retried", async () => {
+test("[KS-006] undecodable region boundaries fail without a retry", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["GetRegion"] = () => region(1n, key("raw"), EMPTY);
   await rejectsKind(clock.run(pd.with({ keys: v2Codec("raw", 5) }).region("k")), "codec");
-  // Trap 38: in API version 1 it is the sign of raw and transactional data side by side.
+  // On API V1, an undecodable boundary means that raw and transactional data are mixed.
   const error = await rejectsKind(clock.run(pd.with({ keys: v1Codec("txn") }).region("k")), "mixed-mode");
   assert.equal(error.context.regionId, 1n);
   assert.equal(cluster.callsOf("GetRegion").length, 2);
   await pd.close();
 });
 
-test("[PD-052] regions() pages through a range, over gaps, and ends with its reader", async () => {
+test("[PD-052] regions() paginates across gaps and stops when the consumer exits", async () => {
   const { clock, cluster, pd } = await pdSetup();
   const all = splitRegions(["b", "d", "f", "h"]).filter((_, index) => index !== 2);
   cluster.on["ScanRegions"] = ({ request: { startKey, endKey, limit } }) => {
@@ -194,7 +194,7 @@ test("[PD-052] regions() pages through a range, over gaps, and ends with its rea
   await pd.close();
 });
 
-test("[PD-053] batchScanRegions() asks once for all ranges", async () => {
+test("[PD-053] batchScanRegions() sends one request for all ranges", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["BatchScanRegions"] = () => ({ regions: splitRegions(["b", "d"]) });
   const call = { deadline: Deadline.after(clock, 1_000) };
@@ -206,13 +206,13 @@ test("[PD-053] batchScanRegions() asks once for all ranges", async () => {
   const found = await clock.run(pd.meta().batchScanRegions(ranges, scan, call));
   assert.deepEqual(found.map(({ id }) => id), [10n, 20n, 30n]);
   const { request } = cluster.callsOf("BatchScanRegions")[0] ?? {};
-  assert.equal(request.ranges.length, 2, "an empty range is not asked for");
+  assert.equal(request.ranges.length, 2, "an empty range is omitted");
   assert.deepEqual([request.limit, request.needBuckets, request.containAllKeyRange], [9, true, true]);
   assert.deepEqual(await pd.meta().batchScanRegions([], {}, call), []);
   await pd.close();
 });
 
-test("[PD-053] batchScanRegions() asks range by range where PD has no such call, and remembers it", async () => {
+test("[PD-053] batchScanRegions() falls back to ScanRegions permanently if BatchScanRegions is unimplemented", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["BatchScanRegions"] = () => ({
     grpc: GRPC.UNIMPLEMENTED,
@@ -232,7 +232,7 @@ test("[PD-053] batchScanRegions() asks range by range where PD has no such call,
   await pd.close();
 });
 
-test("[PD-051] regionsByKeys() asks once for all keys, and of a PD that has no such request only once ever", async () => {
+test("[PD-051] regionsByKeys() sends one QueryRegion for all keys, and stops using it if it is unimplemented", async () => {
   const { clock, cluster, pd } = await pdSetup({ addresses: ["pd-1:2379", "pd-2:2379"] });
   const [first, , third] = splitRegions(["b", "d"]);
   cluster.on["QueryRegion"] = () => ({
@@ -245,7 +245,7 @@ test("[PD-051] regionsByKeys() asks once for all keys, and of a PD that has no s
   const [{ request, address } = { request: undefined, address: "" }] = cluster.callsOf("QueryRegion");
   assert.deepEqual([request.keys.length, request.header.clusterId, address], [4, 7n, "pd-1:2379"]);
 
-  // One attempt: whoever needs a region asks for it then, and finds out who leads.
+  // No retry: each caller falls back to GetRegion, which also discovers the leader.
   cluster.on["QueryRegion"] = () => ({ grpc: GRPC.UNAVAILABLE, text: "server not started" });
   await rejectsKind(ask(), "connection");
   assert.deepEqual(await ask(), []);
@@ -258,7 +258,7 @@ test("[PD-051] regionsByKeys() asks once for all keys, and of a PD that has no s
   await pd.close();
 });
 
-test("[PD-055] store() and stores() leave out what was removed", async () => {
+test("[PD-055] store() and stores() omit tombstone stores", async () => {
   const { clock, cluster, pd } = await pdSetup();
   const stores = [
     {
@@ -292,7 +292,7 @@ test("[PD-055] store() and stores() leave out what was removed", async () => {
   await pd.close();
 });
 
-test("a store comes with what it has reported last", async () => {
+test("store() includes the stats of the store's last heartbeat", async () => {
   const { clock, cluster, pd } = await pdSetup();
   const store = { id: 1n, address: "s1:20160" };
   const stats = {
@@ -321,13 +321,13 @@ test("a store comes with what it has reported last", async () => {
     isBusy: true,
     slowScore: 3,
   });
-  // PD has zeros for a store that has said nothing since it was added.
+  // PD returns empty stats for a store that has not sent a heartbeat yet.
   cluster.on["GetStore"] = () => ({ store, stats: {} });
   assert.equal((await clock.run(pd.store(1n)))?.report, undefined);
   await pd.close();
 });
 
-test("[TRAP-48] a store that PD never had is undefined; any other unknown error is one", async () => {
+test("[TRAP-48] store() returns undefined for an unknown store ID, and throws other UNKNOWN errors", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["GetStore"] = () => ({ refuse: "UNKNOWN", text: "invalid store ID 5, not found" });
   assert.equal(await clock.run(pd.store(5n)), undefined);
@@ -340,7 +340,7 @@ test("[TRAP-48] a store that PD never had is undefined; any other unknown error 
   await pd.close();
 });
 
-test("[PD-056] [PD-058] scatter() and operator() tell what PD does", async () => {
+test("[PD-056] [PD-058] scatterRegions() returns its progress, and operator() the region's operator", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["ScatterRegion"] = () => ({ finishedPercentage: 50n, failedRegionsId: [3n] });
   assert.deepEqual(await clock.run(pd.scatterRegions([2n, 3n], { group: "g" })), {
@@ -371,7 +371,7 @@ test("[PD-056] [PD-058] scatter() and operator() tell what PD does", async () =>
   await pd.close();
 });
 
-test("[PD-075] [KS-013] keyspaces are found by name, by id and as a list", async () => {
+test("[PD-075] [KS-013] keyspaces are loaded by name, by ID and as a list", async () => {
   const { clock, cluster, pd } = await pdSetup();
   const all = Array.from({ length: 250 }, (_, id) => ({
     // An old PD leaves out the id of the default keyspace.
@@ -412,7 +412,7 @@ test("[PD-075] [KS-013] keyspaces are found by name, by id and as a list", async
   });
   assert.equal((await clock.run(pd.keyspaces.getById(5)))?.name, "ks5");
   assert.equal(await clock.run(pd.keyspaces.getById(251)), undefined);
-  assert.equal(cluster.callsOf("LoadKeyspaceByID").length, 3, "asked once after it was found missing");
+  assert.equal(cluster.callsOf("LoadKeyspaceByID").length, 3, "not called again after UNIMPLEMENTED");
   assert.equal(await clock.run(pd.keyspaces.get("nowhere")), undefined);
   assert.equal((await clock.run(pd.keyspaces.getEnabled("ks4"))).id, 4);
   for (
@@ -434,7 +434,7 @@ test("[PD-075] [KS-013] keyspaces are found by name, by id and as a list", async
   await pd.close();
 });
 
-test("[PD-057] split() scatters the regions that came of it, and none when none did", async () => {
+test("[PD-057] splitRegions() with scatter sends ScatterRegion only if it created regions", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["SplitRegions"] = () => ({ finishedPercentage: 100n, regionsId: [8n, 9n] });
   await clock.run(pd.splitRegions(["a", "b"], { scatter: true, group: "g" }));
@@ -462,7 +462,7 @@ test("[PD-075] setState() moves a keyspace to another state", async () => {
   await pd.close();
 });
 
-test("[TRAP-37] a keyspace with an identity of API version 3 is unsupported", async () => {
+test("[TRAP-37] a keyspace with an API V3 identity is unsupported", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["LoadKeyspace"] = () => ({
     keyspace: { keyspace: { case: "keyspaceIdentity", value: {} }, name: "v3" },
@@ -524,7 +524,7 @@ test("[PD-078] the global configuration is loaded and stored", async () => {
   await pd.close();
 });
 
-test("[PD-014] clusterInfo() tells how PD is deployed, and that an old one does everything itself", async () => {
+test("[PD-014] clusterInfo() returns the service mode, and defaults to PD mode if GetClusterInfo is unimplemented", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["GetClusterInfo"] = () => ({ serviceModes: [2], tsoUrls: ["http://tso:1"] });
   assert.deepEqual(await clock.run(pd.clusterInfo()), { serviceModes: ["api"], tsoUrls: ["http://tso:1"] });

@@ -28,7 +28,7 @@ interface Scene {
   readonly clock: ManualClock;
 }
 
-/** A client that keeps to a group of 100 units a second, on a clock that is moved by hand. */
+/** Runs `body` in virtual time, on a cluster with the resource group "slow" (100 RU/s). */
 async function inGroup(options: ClientOptions, body: (scene: Scene) => Promise<void>): Promise<void> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ stores: 1, clock });
@@ -45,7 +45,7 @@ async function inGroup(options: ClientOptions, body: (scene: Scene) => Promise<v
   }
 }
 
-/** Writes of 1 KiB with their keys, one after the other; each costs 2.7 units. */
+/** Sends sequential 1 KiB writes of 2.7 RU each and returns the elapsed virtual time. */
 async function putMany({ client, clock }: Scene, count: number): Promise<number> {
   const value = new Uint8Array(1_020);
   const beganAt = clock.now();
@@ -55,29 +55,29 @@ async function putMany({ client, clock }: Scene, count: number): Promise<number>
   return clock.now() - beganAt;
 }
 
-test("[RC-005] [RC-009] [RC-010] a group that has used up its units goes on as fast as it gets new ones", async () => {
+test("[RC-005] [RC-009] [RC-010] a group that has exhausted its tokens is throttled to its fill rate", async () => {
   await inGroup({ resourceGroup: "slow" }, async (scene) => {
     const tookMs = await putMany(scene, 1_000);
-    // 2700 units, of which the first second's are there at once.
+    // 2,700 RU at 100 RU/s; the first second's tokens are available immediately.
     assert.ok(tookMs > 15_000 && tookMs < 35_000, `${tookMs} ms`);
   });
 });
 
-test("[RC-001] [KV-018] requests that name no group wait for nothing, and ask PD for nothing", async () => {
+test("[RC-001] [KV-018] requests without a resource group are not throttled and acquire no tokens", async () => {
   await inGroup({}, async (scene) => {
     assert.equal(await putMany(scene, 500), 0);
     assert.equal(scene.cluster.calls.get("AcquireTokenBuckets"), 0);
   });
 });
 
-test("[RC-003] [RC-004] [RC-006] PD hears what a group has used, of raw data as well", async () => {
+test("[RC-003] [RC-004] [RC-006] raw reads and writes are reported to PD as the group's consumption", async () => {
   await inGroup({}, async ({ client, clock }) => {
     const raw = client.raw.with({ resourceGroup: "slow" });
     await clock.run(raw.put("key", new Uint8Array(1_021)));
     await clock.run(raw.get("key"));
     await clock.advance(30_000);
     const group = await clock.run(client.pd.resourceGroups.get("slow", { consumption: true }));
-    const { readUnits, writeUnits, ...counts } = group?.consumption ?? assert.fail("there is none");
+    const { readUnits, writeUnits, ...counts } = group?.consumption ?? assert.fail("no consumption");
     const others = { otherZoneBytes: 0, version2Units: 0 };
     assert.deepEqual(counts, {
       readBytes: 1_021,
@@ -87,13 +87,13 @@ test("[RC-003] [RC-004] [RC-006] PD hears what a group has used, of raw data as 
       writes: 1,
       ...others,
     });
-    // A write: 1 and 0.7 for its batch, and 1 for 1 KiB. A read: 1/8 and 0.7 of 1/2, and 1 for 64 KiB.
+    // Write: 1 base + 0.7 per batch + 1 per KiB. Read: 1/8 base + 0.7 * 1/2 per batch + 1 per 64 KiB.
     assert.equal(writeUnits.toFixed(6), "2.700000");
     assert.equal(readUnits.toFixed(6), (0.475 + 1_021 / 65_536).toFixed(6));
   });
 });
 
-test("[RC-006] [RC-013] the weights are those that PD has", async () => {
+test("[RC-006] [RC-013] RU weights are loaded from PD's controller config", async () => {
   await inGroup({ resourceGroup: "slow" }, async ({ client, cluster, clock }) => {
     const config = { "request-unit": { "write-base-cost": 10, "write-per-batch-base-cost": 0 } };
     const { put } = MetaStorage.method;
@@ -108,7 +108,7 @@ test("[RC-006] [RC-013] the weights are those that PD has", async () => {
   });
 });
 
-test("[RC-003] [RC-006] [REG-052] what goes to other zones is reported: requests, answers, and the copies of writes", async () => {
+test("[RC-003] [RC-006] [REG-052] cross-zone request and response bytes are reported to PD", async () => {
   await inGroup({ resourceGroup: "slow", zone: "a" }, async ({ client, cluster, clock }) => {
     const [first] = cluster.stores();
     cluster.labelStore(first?.id ?? 0n, { zone: "b" });
@@ -117,12 +117,12 @@ test("[RC-003] [RC-006] [REG-052] what goes to other zones is reported: requests
     await clock.advance(30_000);
     const group = await clock.run(client.pd.resourceGroups.get("slow", { consumption: true }));
     const bytes = group?.consumption?.otherZoneBytes ?? 0;
-    // The value went there and came back; there is one copy only.
+    // The value crossed zones twice, and there are no other replicas.
     assert.ok(bytes > 2_000 && bytes < 2_500, `${bytes}`);
   });
 });
 
-test("[RPC-026] [RC-007] [CFG-019] units of version 2 follow what stores count, and hold nobody back", async () => {
+test("[RPC-026] [RC-007] [CFG-019] RU v2 is computed from the stores' counters and reported to PD", async () => {
   const version2 = { scale: 10, key: 1, write: 0, writeByte: 0 };
   await inGroup({ resourceControl: { version2 } }, async ({ client, cluster, clock }) => {
     const details = new TransactionDetails();
@@ -149,7 +149,7 @@ test("[RPC-026] [RC-007] [CFG-019] units of version 2 follow what stores count, 
   await assert.rejects(connect("127.0.0.1:1", { resourceControl: { version2: { key: -1 } } }), RangeError);
 });
 
-test("[RC-007] a read and a write cost in version 2 what client-go takes for them", async () => {
+test("[RC-007] RU v2 costs of a read and a write match client-go's default weights", async () => {
   await inGroup({}, async ({ client, clock }) => {
     const details = new TransactionDetails();
     await clock.run(client.transaction(async (txn) => {
@@ -157,13 +157,13 @@ test("[RC-007] a read and a write cost in version 2 what client-go takes for the
       txn.put("a", new Uint8Array(1_000));
     }, { resourceGroup: "slow", details }));
     assert.equal(details.reads.units.version2.toFixed(6), (2.1 * 0.01416829).toFixed(6));
-    // One request, and some more than the value in the log.
+    // One request, plus a Raft log entry slightly larger than the value.
     const bytes = (details.units.version2 / 2.1 - 0.09642181) / 0.000061;
     assert.ok(bytes > 1_000 && bytes < 1_200, `${bytes}`);
   });
 });
 
-test("[RC-016] use that is no request of the client is added to that of a group", async () => {
+test("[RC-016] report() adds external consumption to a group", async () => {
   await inGroup({}, async ({ client, clock }) => {
     const { resourceGroups } = client.pd;
     await clock.run(resourceGroups.report("slow", { readUnits: 5, cpuMs: 2.5 }));
@@ -171,13 +171,13 @@ test("[RC-016] use that is no request of the client is added to that of a group"
     const group = await clock.run(resourceGroups.get("slow", { consumption: true }));
     const { readUnits, cpuMs, version2Units, otherZoneBytes } = group?.consumption ?? assert.fail("none");
     assert.deepEqual([readUnits, cpuMs, version2Units, otherZoneBytes], [6, 2.5, 3, 10]);
-    await rejectsKind(clock.run(resourceGroups.report("nobody", { readUnits: 1 })), "misuse");
+    await rejectsKind(clock.run(resourceGroups.report("missing", { readUnits: 1 })), "misuse");
     await assert.rejects(clock.run(resourceGroups.report("slow", { readUnits: -1 })), RangeError);
     await assert.rejects(clock.run(resourceGroups.report("slow", { units: 1 } as object)), TypeError);
   });
 });
 
-test("[RC-015] a store is told what the group has used at others since it was asked last", async () => {
+test("[RC-015] the penalty in a request is the group's consumption on other stores since its last request to that store", async () => {
   const clock = new ManualClock();
   const group = {
     name: "g",
@@ -189,7 +189,7 @@ test("[RC-015] a store is told what the group has used at others since it was as
   const budget = new GroupBudget(group, { clock, onLow: () => {} });
   const told: [bigint, number | undefined][] = [];
   const sender = budgetedSender({
-    request: () => assert.fail("nothing is made here"),
+    request: () => assert.fail("unexpected request()"),
     send: (region, { penalty }) => {
       const used = penalty === undefined ? undefined : fromBinary(ConsumptionSchema, penalty);
       told.push([region.leader.storeId, used?.writeBytes]);
@@ -215,7 +215,7 @@ test("[RC-015] a store is told what the group has used at others since it was as
     );
   };
   for (const storeId of [1n, 2n, 1n, 1n, 2n]) await put(storeId);
-  // The first request to a store tells nothing, and a store knows its own part.
+  // The first request to a store has no penalty, and a store's own consumption is excluded.
   assert.deepEqual(told, [[1n, undefined], [2n, undefined], [1n, 10], [1n, undefined], [2n, 20]]);
 
   const fields = {
@@ -226,7 +226,7 @@ test("[RC-015] a store is told what the group has used at others since it was as
   assert.equal(sent?.penalty?.wRU, 3);
 });
 
-test("[OBS-063] [RC-005] details tell what transactions cost their group, and how long they waited for it", async () => {
+test("[OBS-063] [RC-005] TransactionDetails records the RU consumed and the time spent waiting for tokens", async () => {
   await inGroup({}, async ({ client, clock }) => {
     const details = new TransactionDetails();
     const options = { resourceGroup: "slow", details, timeoutMs: 600_000 };
@@ -237,7 +237,7 @@ test("[OBS-063] [RC-005] details tell what transactions cost their group, and ho
       }, options));
     }
     const { units, reads } = details;
-    // 1.7 and some for 10 kB each.
+    // Each write costs 1.7 RU plus about 10 RU for its 10 kB.
     assert.ok(units.write > 1_100 && units.write < 1_300, `${units.write}`);
     assert.ok(reads.units.read > 47.5 && reads.units.read < 80, `${reads.units.read}`);
     assert.ok(units.waitMs + reads.units.waitMs > 1_000, `${units.waitMs} ms`);
@@ -245,22 +245,22 @@ test("[OBS-063] [RC-005] details tell what transactions cost their group, and ho
   });
 });
 
-test("[RC-012] [RC-017] a group that PD does not know is a mistake of the program", async () => {
+test("[RC-012] [RC-017] an unknown resource group fails with misuse", async () => {
   await inGroup({ dataMode: "mixed" }, async ({ client, clock }) => {
-    const raw = client.raw.with({ resourceGroup: "nobody" });
+    const raw = client.raw.with({ resourceGroup: "missing" });
     await rejectsKind(clock.run(raw.put("a", "1")), "misuse");
     await rejectsKind(
-      clock.run(client.transaction((txn) => txn.put("a", "1"), { resourceGroup: "nobody" })),
+      clock.run(client.transaction((txn) => txn.put("a", "1"), { resourceGroup: "missing" })),
       "misuse",
     );
   });
 });
 
-test("[RC-009] [RC-017] a call that cannot get its turn in time fails at once, and costs nothing", async () => {
+test("[RC-009] [RC-017] a call that cannot get tokens before its deadline fails immediately and is not sent", async () => {
   await inGroup({ resourceGroup: "slow" }, async (scene) => {
     const { client, cluster, clock } = scene;
     await putMany(scene, 500);
-    // Of 200 KiB: more than the group gets in two seconds.
+    // Costs more tokens than the group gets in two seconds.
     await clock.run(client.raw.put("large", new Uint8Array(1_000_000), { timeoutMs: 600_000 }));
     const [before, writes] = [clock.now(), cluster.calls.get("RawPut")];
     await rejectsKind(clock.run(client.raw.put("small", "1", { timeoutMs: 1_000 })), "overloaded");
@@ -268,7 +268,7 @@ test("[RC-009] [RC-017] a call that cannot get its turn in time fails at once, a
   });
 });
 
-test("[RC-011] a group goes on with its own rate while PD cannot be asked", async () => {
+test("[RC-011] a group keeps its fill rate while AcquireTokenBuckets times out", async () => {
   await inGroup({ resourceGroup: "slow" }, async (scene) => {
     await putMany(scene, 10);
     const rule = scene.cluster.faults.add({ method: "AcquireTokenBuckets" }, fault.dropRequest());
@@ -278,7 +278,7 @@ test("[RC-011] a group goes on with its own rate while PD cannot be asked", asyn
   });
 });
 
-test("[RC-002] [RC-014] background work does not wait, nor what TiDB does for itself", async () => {
+test("[RC-002] [RC-014] background jobs and internal requests are neither throttled nor charged", async () => {
   await inGroup({}, async ({ client, cluster, clock }) => {
     await clock.run(client.pd.resourceGroups.change("default", { backgroundJobs: ["report"] }));
     const beganAt = clock.now();
@@ -295,7 +295,7 @@ test("[RC-002] [RC-014] background work does not wait, nor what TiDB does for it
   });
 });
 
-test("[RC-005] requests that wait for units end with their signal, and with the client", async () => {
+test("[RC-005] a request that waits for tokens is cancelled by its signal or by close()", async () => {
   await inGroup({ resourceGroup: "slow" }, async (scene) => {
     const { client, clock } = scene;
     await putMany(scene, 500);
@@ -313,7 +313,7 @@ test("[RC-005] requests that wait for units end with their signal, and with the 
   });
 });
 
-test("[RC-012] [RC-013] a client in work hears of changed weights, and that its group was deleted", async () => {
+test("[RC-012] [RC-013] a running client picks up changed RU weights and the deletion of its group", async () => {
   await inGroup({ resourceGroup: "slow" }, async (scene) => {
     const { client, cluster, clock } = scene;
     await putMany(scene, 1);

@@ -21,7 +21,7 @@ async function withGroups(
   }
 }
 
-test("[PD-076] a group that was deleted while the answer was lost counts as deleted", async () => {
+test("[PD-076] delete() returns true if it is retried after a lost response", async () => {
   await withGroups(async (groups, cluster) => {
     await groups.add("reports", { unitsPerSecond: 100 });
     cluster.faults.add({ method: "DeleteResourceGroup", times: 1 }, fault.cutStream({ isExecuted: true }));
@@ -30,7 +30,7 @@ test("[PD-076] a group that was deleted while the answer was lost counts as dele
   });
 });
 
-test("[PD-076] change() gives back what it does not name, and adds no tokens", async () => {
+test("[PD-076] change() preserves unspecified settings and adds no tokens", async () => {
   await withGroups(async (groups, cluster) => {
     const { transport } = cluster.connectOptions();
     const address = "pd-1.playground:2379";
@@ -60,7 +60,7 @@ test("[PD-076] change() gives back what it does not name, and adds no tokens", a
   });
 });
 
-test("[PD-076] each keyspace has groups of its own", async () => {
+test("[PD-076] resource groups are scoped to a keyspace", async () => {
   const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one", "two"] });
   const one = await connect(cluster, { keyspace: "one" });
   const two = await connect(cluster, { keyspace: "two" });
@@ -77,7 +77,7 @@ test("[PD-076] each keyspace has groups of its own", async () => {
   }
 });
 
-test("[PD-076] what cannot be a group is refused before PD is asked", async () => {
+test("[PD-076] invalid group names and settings are rejected without an RPC", async () => {
   await withGroups(async (groups, cluster) => {
     const ok = { unitsPerSecond: 1 };
     const wrong: readonly [() => Promise<unknown>, typeof RangeError | typeof TypeError][] = [

@@ -17,13 +17,13 @@ interface Scene {
   readonly cluster: Playground;
   readonly pd: Pd;
   readonly events: readonly ClientEvent[];
-  /** Takes a timestamp, and checks that it is larger than all before it. */
+  /** Fetches a timestamp and asserts that it is larger than the previous one. */
   take(): Promise<Timestamp>;
-  /** Who answered how many requests for timestamps since the last look. */
+  /** Returns the number of Tso requests per server since the last call. */
   answers(): Record<string, number>;
 }
 
-/** Runs a test with a client of a cluster whose PD leaves work to others, and checks that nothing is left. */
+/** Runs `body` against PD in microservice mode, then asserts that no timers leak. */
 async function withServices(
   body: (scene: Scene) => Promise<void>,
   { seed = 1, cluster: more, pd: options }: {
@@ -63,11 +63,11 @@ async function withServices(
   assert.equal(clock.pendingTimers, 0);
 }
 
-test("[PD-014] [PD-015] [PD-030] timestamps come from the primary of the service, without a detour over PD", () =>
+test("[PD-014] [PD-015] [PD-030] timestamps come directly from the TSO service's primary, also after it changes", () =>
   withServices(async ({ clock, cluster, pd, take, answers }) => {
     const { serviceModes, tsoUrls } = await clock.run(pd.clusterInfo());
     assert.deepEqual([serviceModes, tsoUrls.length], [["api"], 2]);
-    // PD passes the first ones on, so that nobody waits until it is known who has them.
+    // PD forwards the first requests while the client discovers the primary.
     for (let i = 0; i < 4; i++) await take();
     answers();
     await take();
@@ -81,13 +81,13 @@ test("[PD-014] [PD-015] [PD-030] timestamps come from the primary of the service
     await cluster.services.start("tso-2");
     cluster.services.cut("tso-1");
     await take();
-    assert.equal(clock.now(), before, "nobody waited");
+    assert.equal(clock.now(), before, "no call was delayed");
     answers();
     await take();
     assert.deepEqual(answers(), { "tso-1": 1 });
   }));
 
-test("[PD-015] an election is waited for, and the leader of PD may go without a call noticing", () =>
+test("[PD-015] a timestamp waits for a TSO primary election and is unaffected by the loss of the PD leader", () =>
   withServices(async ({ clock, cluster, take, answers }) => {
     for (let i = 0; i < 4; i++) await take();
     const stopped = cluster.services.stop("tso-1", { electionMs: 3_000 });
@@ -104,7 +104,7 @@ test("[PD-015] an election is waited for, and the leader of PD may go without a 
     assert.deepEqual(answers(), { "tso-2": 3 });
   }));
 
-test("[PD-015] a primary that only this client cannot reach is reached through PD, and later directly again", () =>
+test("[PD-015] TSO requests go through PD while the primary is unreachable, then directly again", () =>
   withServices(async ({ clock, cluster, take, answers }) => {
     for (let i = 0; i < 4; i++) await take();
     const address = addressOf(cluster, "tso-1");
@@ -113,7 +113,7 @@ test("[PD-015] a primary that only this client cannot reach is reached through P
     answers();
     for (let i = 0; i < 3; i++) await take();
     assert.deepEqual(answers(), { "pd-1": 3 });
-    // PD passes them on until the primary has answered by itself.
+    // PD forwards requests until the primary has responded directly.
     await clock.advance(10_000);
     for (let i = 0; i < 3; i++) await take();
     assert.deepEqual(answers(), { "pd-1": 3 });
@@ -125,13 +125,13 @@ test("[PD-015] a primary that only this client cannot reach is reached through P
     assert.deepEqual(answers(), { "tso-1": 1 });
   }));
 
-test("[PD-015] nobody waits for a primary that has been silent, whoever is it by now", () =>
+test("[PD-015] an unresponsive TSO primary delays only the first call", () =>
   withServices(async ({ clock, cluster, take, answers }) => {
     for (let i = 0; i < 4; i++) await take();
     cluster.network.setLink(addressOf(cluster, "tso-1"), "silent");
     let before = clock.now();
     await take();
-    // One request, and one look for another primary.
+    // One request timeout, plus one attempt to discover another primary.
     assert.equal(clock.now() - before, 4_000);
     await cluster.services.movePrimary();
     before = clock.now();
@@ -145,7 +145,7 @@ test("[PD-015] nobody waits for a primary that has been silent, whoever is it by
     assert.deepEqual(answers(), { "tso-2": 1 });
   }));
 
-test("[PD-043] timestamps go on increasing while they move from PD to a service and back, and no call is lost", () =>
+test("[PD-043] timestamps increase and no call fails while TSO switches between PD and the TSO service", () =>
   withServices(async ({ clock, cluster, pd, take, answers }) => {
     const { services } = cluster;
     const rounds: Record<string, number>[] = [];
@@ -158,7 +158,7 @@ test("[PD-043] timestamps go on increasing while they move from PD to a service 
       await take();
       rounds.push(answers());
       for (const name of ["tso-1", "tso-2"]) await services.start(name);
-      // PD says so when it is asked next, and passes requests on until then.
+      // PD forwards requests until the next GetClusterInfo reports the new mode.
       await take();
       await clock.advance(60_000);
       for (let i = 0; i < 3; i++) await take();
@@ -170,7 +170,7 @@ test("[PD-043] timestamps go on increasing while they move from PD to a service 
     assert.deepEqual(rounds, [own, served, own, served, own, served]);
   }));
 
-test("[PD-043] a service that takes over with a clock that is behind is waited for", () =>
+test("[PD-043] timestamps do not regress if a TSO service with a lagging clock takes over", () =>
   withServices(async ({ clock, cluster, pd, take }) => {
     for (const name of ["tso-1", "tso-2"]) await cluster.services.stop(name);
     await take();
@@ -183,7 +183,7 @@ test("[PD-043] a service that takes over with a clock that is behind is waited f
     await take();
   }));
 
-test("[PD-015] a keyspace has the timestamps of its group, through splits, moves and merges", () =>
+test("[PD-015] a keyspace gets timestamps from its keyspace group across splits, primary changes and merges", () =>
   withServices(async ({ clock, cluster, pd, answers }) => {
     const view = pd.with({ keys: v2Codec("txn", cluster.createKeyspace("shop").id) });
     let last = 0n;
@@ -192,7 +192,7 @@ test("[PD-015] a keyspace has the timestamps of its group, through splits, moves
       assert.ok(timestamp > last);
       last = timestamp;
     };
-    // PD would pass it on to the first group, so the group is looked for first.
+    // PD would forward to the default group, so the client discovers the keyspace group first.
     await take();
     assert.deepEqual(answers(), { "tso-1": 1 });
 
@@ -204,7 +204,7 @@ test("[PD-015] a keyspace has the timestamps of its group, through splits, moves
     await take();
     assert.deepEqual(answers(), { "tso-2": 1 });
 
-    // Who is none of the group knows its members, but not who of them serves.
+    // A server outside the group returns the group's members but not its primary.
     await cluster.services.movePrimary(groupId);
     await take();
     await cluster.services.stop("tso-2");
@@ -223,7 +223,7 @@ test("[PD-015] a keyspace has the timestamps of its group, through splits, moves
     assert.deepEqual(answers(), { "tso-1": 1 });
   }, { cluster: { apiVersion: "v2", services: { tso: 3 } } }));
 
-test("[PD-015] a keyspace with a group of its own gets no timestamps of PD when its servers are away", () =>
+test("[PD-015] a keyspace in a dedicated group does not fall back to PD when its TSO servers are down", () =>
   withServices(async ({ clock, cluster, pd }) => {
     const view = pd.with({ keys: v2Codec("txn", cluster.createKeyspace("shop").id) });
     cluster.services.splitGroup(["shop"]);
@@ -235,7 +235,7 @@ test("[PD-015] a keyspace with a group of its own gets no timestamps of PD when 
     assert.equal(cluster.calls.get("Tso"), 0);
   }, { cluster: { apiVersion: "v2" } }));
 
-test("[PD-043] a keyspace that rests while it gets a group of its own takes no timestamp of another one", () =>
+test("[PD-043] a keyspace that moves to a dedicated group while idle gets no more timestamps from PD", () =>
   withServices(async ({ clock, cluster, pd }) => {
     const names = ["tso-1", "tso-2"];
     for (const name of names) await cluster.services.stop(name);
@@ -249,7 +249,7 @@ test("[PD-043] a keyspace that rests while it gets a group of its own takes no t
     assert.equal(cluster.calls.get("Tso", "pd-1"), 1);
   }, { cluster: { apiVersion: "v2" } }));
 
-test("[PD-016] questions about regions go to the servers that answer them, and to PD when those fail", () =>
+test("[PD-016] region lookups go to the router service and fall back to PD", () =>
   withServices(async ({ clock, cluster, pd }) => {
     const ask = (leaderOnly: boolean) =>
       clock.run(pd.meta().regionByKey(new Uint8Array(1), { deadline: deadlineOf(clock), leaderOnly }));
@@ -259,14 +259,14 @@ test("[PD-016] questions about regions go to the servers that answer them, and t
       return counts;
     };
     await clock.run(pd.storage.put(`/ms/${cluster.clusterId}/router/registry/a`, "no JSON"));
-    // Nobody waits for the look at who there is.
+    // Routers are discovered in the background.
     for (let i = 0; i < 3; i++) await ask(false);
     asked();
     for (let i = 0; i < 4; i++) assert.equal((await ask(false))?.id, cluster.regions()[0]?.id);
     assert.deepEqual(asked(), [0, 2, 2]);
     await ask(true);
     await clock.run(pd.region("a"));
-    assert.deepEqual(asked(), [2, 0, 0], "who must not get an old answer asks the leader");
+    assert.deepEqual(asked(), [2, 0, 0], "leader-only lookups bypass the routers");
 
     cluster.faults.add({ method: "GetRegion", member: "router-1" }, fault.grpcStatus());
     await cluster.services.stop("router-2");
@@ -274,10 +274,10 @@ test("[PD-016] questions about regions go to the servers that answer them, and t
     assert.deepEqual(asked(), [4, 1, 0]);
   }, { cluster: { services: { routers: 2 } } }));
 
-test("[PD-016] one question finds out that a server is silent, and PD has time to answer it", () =>
+test("[PD-016] only one lookup probes an unresponsive router, and it falls back to PD within its deadline", () =>
   withServices(async ({ clock, cluster, pd }) => {
     const keys = [new Uint8Array(1), new Uint8Array(2)];
-    /** How long questions took that were asked at the same time. */
+    /** Runs `count` concurrent lookups and returns their durations. */
     const ask = (count: number): Promise<number[]> =>
       clock.run(Promise.all(Array.from({ length: count }, async () => {
         const deadline = Deadline.after(clock, 3_000);
@@ -292,13 +292,13 @@ test("[PD-016] one question finds out that a server is silent, and PD has time t
     assert.deepEqual(await ask(3), [1_500, 0, 0]);
   }, { cluster: { services: { routers: 1 } } }));
 
-test("[PD-017] request units come from the servers that hand them out, and settings from PD", async () => {
+test("[PD-017] tokens come from the resource manager primary, and group settings from PD", async () => {
   const clock = new ManualClock();
   const cluster = await Playground.start({ clock, services: { resourceManagers: 2 } });
   const client = await clock.run(connect(cluster, { resourceControl: true }));
   await clock.run(client.pd.resourceGroups.add("slow", { unitsPerSecond: 1_000 }));
   const raw = client.raw.with({ resourceGroup: "slow" });
-  /** Who was asked for units while the group was in use for a minute. */
+  /** Uses the group for a minute and returns the servers that received AcquireTokenBuckets. */
   const asked = async (): Promise<string[]> => {
     cluster.calls.clear();
     for (let i = 0; i < 60; i++) {
@@ -314,13 +314,13 @@ test("[PD-017] request units come from the servers that hand them out, and setti
   await asked();
   assert.deepEqual(await asked(), ["resource-manager-2"]);
   const group = await clock.run(client.pd.resourceGroups.get("slow", { consumption: true }));
-  assert.ok((group?.consumption?.writes ?? 0) > 200, "both have told PD what was used");
+  assert.ok((group?.consumption?.writes ?? 0) > 200, "both resource managers reported consumption");
   await clock.run(client.close());
   await cluster.close();
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("[PD-017] request units come from PD when the server that hands them out is silent", async () => {
+test("[PD-017] tokens come from PD if the resource manager is unresponsive", async () => {
   const clock = new ManualClock();
   const cluster = await Playground.start({ clock, services: { resourceManagers: 1 } });
   const client = await clock.run(connect(cluster, { resourceControl: true }));
@@ -342,14 +342,14 @@ test("[PD-017] request units come from PD when the server that hands them out is
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("[PD-017] PD is asked for the units of a group that the servers have not heard of", async () => {
+test("[PD-017] tokens come from PD if the resource manager rejects the request", async () => {
   const clock = new ManualClock();
   const cluster = await Playground.start({ clock, services: {} });
   const client = await clock.run(connect(cluster, { resourceControl: true }));
   await clock.run(client.pd.resourceGroups.add("slow", { unitsPerSecond: 1_000 }));
   cluster.faults.add(
     { method: "AcquireTokenBuckets", member: "resource-manager-1" },
-    fault.grpcStatus(2, "it knows nothing"),
+    fault.grpcStatus(2, "unknown group"),
   );
   const raw = client.raw.with({ resourceGroup: "slow" });
   for (let i = 0; i < 120; i++) {
@@ -362,7 +362,7 @@ test("[PD-017] PD is asked for the units of a group that the servers have not he
   await cluster.close();
 });
 
-test("[PD-043] [PD-015] timestamps increase through any order of elections, stops, cuts and switches", async () => {
+test("[PD-043] [PD-015] timestamps increase under random elections, restarts and network faults", async () => {
   for (let seed = 1; seed <= 40; seed++) {
     const random = new SeededRandom(seed);
     await withServices(async ({ clock, cluster, pd }) => {
@@ -382,7 +382,7 @@ test("[PD-043] [PD-015] timestamps increase through any order of elections, stop
       ] as const;
       for (let step = 0; step < 40; step++) {
         ends.push(pd.timestamp({ timeoutMs: 60_000 }).then((timestamp) => void got.push(timestamp)));
-        // What cannot be done now is left out: nobody can lead when all are stopped.
+        // Ignore impossible actions, such as moving the primary while all servers are stopped.
         Promise.resolve().then(random.pick(actions)).catch(() => {});
         await clock.advance(random.int(600));
       }

@@ -31,7 +31,7 @@ for (const [name, read] of Object.entries(READS)) {
       }));
       try {
         cluster.freezePdRegions(true);
-        // The store's error lists the region that kept the ID and its neighbor, but not the one of "a".
+        // EpochNotMatch lists the region that kept the ID and its neighbor, but not the region of "a".
         for (const key of "frwl") await cluster.split(key);
         const callers = Array.from(
           { length: 3 },

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The storage of PD, and the watches of it and of the global configuration.
+// PD's meta storage and global config, including watches.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -32,7 +32,7 @@ async function start(): Promise<Setup> {
   };
 }
 
-/** The next one of an iterable, with its changes as text. */
+/** Returns the changes of the next watch event as strings. */
 async function told(
   iterator: AsyncIterator<{ revision: bigint; changes: readonly { value?: Uint8Array | undefined }[] }>,
 ): Promise<unknown[]> {
@@ -42,7 +42,7 @@ async function told(
   ) => [name ?? text(key), text(value), ...(previous === undefined ? [] : [text(previous)])]);
 }
 
-test("[PD-077] keys of PD's storage are read, listed, written and deleted", async () => {
+test("[PD-077] meta storage keys can be read, listed, written and deleted", async () => {
   await using setup = await start();
   const { clock, client: { pd: { storage } } } = setup;
   assert.equal(await clock.run(storage.get("/a")), undefined);
@@ -72,7 +72,7 @@ test("[PD-077] keys of PD's storage are read, listed, written and deleted", asyn
   assert.equal(await clock.run(storage.get("/a")), undefined);
 });
 
-test("[PD-077] what PD's storage refuses fails at once, and says why", async () => {
+test("[PD-077] compacted or future revisions, unknown leases and invalid arguments fail without a retry", async () => {
   await using setup = await start();
   const { clock, cluster, client: { pd: { storage } } } = setup;
   const { revision } = await clock.run(storage.put("/a", "1"));
@@ -83,7 +83,7 @@ test("[PD-077] what PD's storage refuses fails at once, and says why", async () 
   await assert.rejects(clock.run(storage.list({}, { revision })), PdCompactedError);
   await rejectsKind(clock.run(storage.list({}, { revision: revision + 9n })), "server");
   await rejectsKind(clock.run(storage.put("/a", "3", { leaseId: 7n })), "server");
-  assert.deepEqual([cluster.calls.get("Get"), cluster.calls.get("Put")], [3, 1], "none is tried again");
+  assert.deepEqual([cluster.calls.get("Get"), cluster.calls.get("Put")], [3, 1], "no call is retried");
   await assert.rejects(clock.run(storage.get("")), RangeError);
   await assert.rejects(clock.run(storage.list({}, { limit: 0 })), RangeError);
   await assert.rejects(clock.run(storage.get("/a", { revision: 1 as never })), TypeError);
@@ -92,7 +92,7 @@ test("[PD-077] what PD's storage refuses fails at once, and says why", async () 
   assert.equal(text(await clock.run(storage.get("/a"))), "2");
 });
 
-test("[PD-077] a write whose first answer was lost does not pass its own value for the previous one", async () => {
+test("[PD-077] put() after a lost response is undetermined with withPrevious, and retried without it", async () => {
   await using setup = await start();
   const { clock, cluster, client: { pd: { storage } } } = setup;
   await clock.run(storage.put("/a", "1"));
@@ -103,7 +103,7 @@ test("[PD-077] a write whose first answer was lost does not pass its own value f
   assert.equal((await clock.run(storage.list({}))).revision, revision);
 });
 
-test("[PD-077] a watch tells each change once while PD's leader moves, stops, and is away", async () => {
+test("[PD-077] a watch delivers each change once across PD leader transfers, crashes and elections", async () => {
   await using setup = await start();
   const { clock, cluster, client: { pd: { storage } } } = setup;
   const { revision } = await clock.run(storage.put("/w/0", "old"));
@@ -132,7 +132,7 @@ test("[PD-077] a watch tells each change once while PD's leader moves, stops, an
   await changes.return?.();
 });
 
-test("[PD-077] a watch ends with its signal, its loop and its client, and leaves nothing behind", async () => {
+test("[PD-077] a watch ends on abort, return or close(), and leaks no timers", async () => {
   const { clock, cluster, client } = await start();
   const { storage } = client.pd;
   const controller = new AbortController();
@@ -159,13 +159,13 @@ test("[PD-077] a watch ends with its signal, its loop and its client, and leaves
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("[PD-077] a reader that stays far behind gets every change all the same", async () => {
+test("[PD-077] a slow consumer receives every change after its buffer overflows", async () => {
   await using setup = await start();
   const { clock, cluster, client: { pd: { storage } } } = setup;
   const { revision } = await clock.run(storage.put("/w/0", "first"));
   const changes = storage.watch({ prefix: "/w/" }, { afterRevision: revision - 1n })[Symbol.asyncIterator]();
   await clock.run(changes.next());
-  // More than may wait for a reader (64 MiB).
+  // Exceeds the 64 MiB buffer limit.
   const names = Array.from({ length: 18 }, (_, index) => `/w/${index + 1}`);
   const value = new Uint8Array(4_000_000);
   for (const name of names) await clock.run(storage.put(name, value));
@@ -173,11 +173,11 @@ test("[PD-077] a reader that stays far behind gets every change all the same", a
   const seen: (string | undefined)[] = [];
   for (const _ of names) seen.push(text((await clock.run(changes.next())).value?.changes[0]?.key));
   assert.deepEqual(seen, names);
-  assert.equal(cluster.calls.get("Watch"), 2, "the first stream was given up");
+  assert.equal(cluster.calls.get("Watch"), 2, "the first stream was cancelled");
   await changes.return?.();
 });
 
-test("[PD-077] a watch that is behind what PD keeps says so, and a quiet one is not behind", async () => {
+test("[PD-077] a watch from a compacted revision fails, but an idle watch survives compaction", async () => {
   await using setup = await start();
   const { clock, cluster, client: { pd: { storage } } } = setup;
   const { revision } = await clock.run(storage.put("/w/1", "1"));
@@ -199,7 +199,7 @@ test("[PD-077] a watch that is behind what PD keeps says so, and a quiet one is 
   await quiet.return?.();
 });
 
-test("[PD-078] a watch of the global configuration tells what is stored at once together", async () => {
+test("[PD-078] a global config watch delivers the items of one store() in one event", async () => {
   await using setup = await start();
   const { clock, cluster, client: { pd: { config } } } = setup;
   const value = new TextEncoder().encode("1");

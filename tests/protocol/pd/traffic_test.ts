@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// What GC barriers and resource groups send to PD over time, and how barriers survive races.
+// PD traffic of GC barriers and resource groups, and barrier races.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, connect, type ConnectOptions } from "../../../mod.ts";
 import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
-// Loading these lazily takes real time, during which virtual time must not pass.
+// Preloaded, because a dynamic import takes real time, during which virtual time must not pass.
 import "../../../src/changes/feed_streams.ts";
 import "../../../src/changes/reader.ts";
 
@@ -51,7 +51,7 @@ test("advance() reaches PD with the next renewal, even with a long TTL", () =>
     await assert.rejects(history.detach(), TypeError);
   }));
 
-test("a hold that is too old does not affect the others on its barrier", () =>
+test("a hold before the safe point is rejected without affecting other holds on the shared barrier", () =>
   withClock(async (client) => {
     const ts = await client.pd.timestamp();
     await client.gc(await client.pd.timestamp(), NOW);
@@ -61,7 +61,7 @@ test("a hold that is too old does not affect the others on its barrier", () =>
     assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, history.ts);
   }));
 
-test("a hold taken while the barrier moves past it pulls the barrier back", () =>
+test("a hold added while the shared barrier advances past it moves the barrier back", () =>
   withClock(async (client, cluster, sleep) => {
     const first = await client.holdHistory();
     await client.holdHistory();
@@ -110,7 +110,7 @@ test("a split whose response is lost is undetermined", () =>
     await rejectsKind(client.pd.splitRegions(["k"], { timeoutMs: 500 }), "undetermined");
   }));
 
-test("an idle resource group stops asking PD for tokens, and resumes when it is used", () =>
+test("an idle resource group stops acquiring tokens, and resumes on its next use", () =>
   withClock(async (client, { calls }, sleep) => {
     await client.pd.resourceGroups.add("reports", { unitsPerSecond: 500 });
     const use = () => client.transaction((txn) => txn.put("a", "1"), { resourceGroup: "reports" });

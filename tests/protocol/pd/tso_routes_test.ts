@@ -6,7 +6,7 @@ import { Pd } from "../../../src/pd/mod.ts";
 import { ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { SeededRandom } from "../../../src/testing/mod.ts";
 
-test("[PD-038] [PD-002] tsoFollowerProxy spreads clients over all members, and survives their ends", async () => {
+test("[PD-038] [PD-002] tsoFollowerProxy spreads clients over all members and fails over when one stops", async () => {
   const clock = new ManualClock();
   const cluster = await Playground.start({ clock, pdMembers: 3 });
   const { transport, pd: addresses } = cluster.connectOptions();

@@ -17,7 +17,7 @@ function assertIncreasing(timestamps: readonly Timestamp[]): void {
   });
 }
 
-test("[PD-031] callers that wait at the same time share one request", async () => {
+test("[PD-031] concurrent callers share one TSO request", async () => {
   const { clock, cluster, pd } = await pdSetup();
   const got = await clock.run(Promise.all(Array.from({ length: 100 }, () => pd.timestamp())));
   assert.deepEqual(cluster.tsoCounts, [100]);
@@ -25,7 +25,7 @@ test("[PD-031] callers that wait at the same time share one request", async () =
   await pd.close();
 });
 
-test("[PD-032] [ORA-001] [TRAP-24] the answer is the last of the batch", async () => {
+test("[PD-032] [ORA-001] [TRAP-24] the response's timestamp is the last of the batch", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.onTso = () => ({ timestamp: { physical: 1_234_567n, logical: 10n } });
   const got = await clock.run(Promise.all([pd.timestamp(), pd.timestamp(), pd.timestamp()]));
@@ -35,7 +35,7 @@ test("[PD-032] [ORA-001] [TRAP-24] the answer is the last of the batch", async (
   await pd.close();
 });
 
-test("[PD-032] suffix bits of the answer stay the same within the batch", async () => {
+test("[PD-032] all timestamps of a batch keep the response's suffix bits", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.onTso = () => ({ timestamp: { physical: 5n, logical: 27n, suffixBits: 2 } });
   const got = await clock.run(Promise.all([pd.timestamp(), pd.timestamp(), pd.timestamp()]));
@@ -43,7 +43,7 @@ test("[PD-032] suffix bits of the answer stay the same within the batch", async 
   await pd.close();
 });
 
-test("[PD-031] callers that come while a request is under way share the next, 10 000 at most", async () => {
+test("[PD-031] callers that arrive while a request is in flight share the next one, up to 10,000", async () => {
   const { clock, network, cluster, pd } = await pdSetup();
   await clock.run(pd.timestamp());
   network.setLink("pd-1:2379", "silent");
@@ -58,7 +58,7 @@ test("[PD-031] callers that come while a request is under way share the next, 10
   await pd.close();
 });
 
-test("[PD-033] tsoConcurrency lets as many requests be under way, on one stream", async () => {
+test("[PD-033] tsoConcurrency limits the requests in flight on one stream", async () => {
   const rows = [
     [{ tsoConcurrency: 3 }, [1, 1, 1, 1, 2]],
     [{}, [1, 1, 4]],
@@ -81,7 +81,7 @@ test("[PD-033] tsoConcurrency lets as many requests be under way, on one stream"
   await assert.rejects(pdSetup({ pd: { tsoConcurrency: 11 } }), RangeError);
 });
 
-test("[PD-033] [PD-032] after a wrong answer the requests behind it are sent anew", async () => {
+test("[PD-033] [PD-032] after an invalid response, later in-flight requests are resent on a new stream", async () => {
   const { clock, network, cluster, pd } = await pdSetup({ pd: { tsoConcurrency: 3 } });
   const before = await clock.run(pd.timestamp());
   network.setLink("pd-1:2379", "silent");
@@ -101,7 +101,7 @@ test("[PD-033] [PD-032] after a wrong answer the requests behind it are sent ane
   await pd.close();
 });
 
-test("[PD-003] tsoBatchWaitMs lets the first caller wait for others", async () => {
+test("[PD-003] tsoBatchWaitMs delays a request to batch more callers", async () => {
   const { clock, cluster, pd } = await pdSetup({ pd: { tsoBatchWaitMs: 5 } });
   const first = pd.timestamp();
   await clock.advance(4);
@@ -123,12 +123,12 @@ test("[PD-032] a wrong count fails its batch only, with a protocol error", async
   await rejectsKind(clock.run(a), "protocol");
   await rejectsKind(clock.run(b), "protocol");
   assert.ok(await clock.run(pd.timestamp()) > 0n);
-  // What else comes on a stream that lost count cannot be trusted.
+  // After a count mismatch, later responses on the stream cannot be trusted.
   assert.equal(cluster.tsoStreams, 2);
   await pd.close();
 });
 
-test("[PD-032] counters that cannot be are a protocol error", async () => {
+test("[PD-032] out-of-range physical or logical parts are a protocol error", async () => {
   const { clock, cluster, pd } = await pdSetup();
   for (
     const timestamp of [{ physical: 1n, logical: 0x40000n }, { physical: 0n, logical: 5n }, {
@@ -143,7 +143,7 @@ test("[PD-032] counters that cannot be are a protocol error", async () => {
   await pd.close();
 });
 
-test("[PD-039] [TRAP-24] a timestamp that goes backwards is never handed out", async () => {
+test("[PD-039] [TRAP-24] a timestamp that regresses is never returned", async () => {
   const { clock, cluster, pd, events } = await pdSetup();
   const first = await clock.run(pd.timestamp());
   const physical = BigInt(physicalMsOf(first));
@@ -153,7 +153,7 @@ test("[PD-039] [TRAP-24] a timestamp that goes backwards is never handed out", a
   assert.ok(second > first);
   assert.equal(answers, 3);
   assert.equal(events.filter(({ type }) => type === "warning").length, 2);
-  // The very same one, and a batch that begins with it, are as bad.
+  // A batch that starts at the last returned timestamp is rejected too.
   answers = 0;
   cluster.onTso = (count) =>
     ++answers === 1 ? { timestamp: { physical, logical: BigInt(logicalOf(second) + count - 1) } } : undefined;
@@ -165,7 +165,7 @@ test("[PD-039] [TRAP-24] a timestamp that goes backwards is never handed out", a
   await pd.close();
 });
 
-test("[PD-035] [PD-030] a stream that breaks is opened again, and who waits is asked for anew", async () => {
+test("[PD-035] [PD-030] a broken stream is reopened and its pending requests are resent", async () => {
   const ends = [
     "cut",
     "end",
@@ -192,7 +192,7 @@ test("[PD-035] [PD-030] a stream that breaks is opened again, and who waits is a
   }
 });
 
-test("[PD-035] the wrong cluster and a refused call end the wait at once", async () => {
+test("[PD-035] a cluster ID mismatch or a non-retryable status fails immediately", async () => {
   const rows = [
     [{ grpc: GRPC.FAILED_PRECONDITION, text: "mismatch cluster id" }, "cluster-mismatch"],
     [{ header: { clusterId: 8n }, timestamp: { physical: 1n, logical: 1n } }, "cluster-mismatch"],
@@ -209,7 +209,7 @@ test("[PD-035] the wrong cluster and a refused call end the wait at once", async
   await pd.close();
 });
 
-test("all who wait get their timestamps when the service for them has no primary for a while", async () => {
+test("pending requests are retried while the TSO service has no primary", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.onTso = () =>
     cluster.tsoCounts.length < 4 ? { grpc: GRPC.NOT_FOUND, text: "not found tso address" } : undefined;
@@ -218,7 +218,7 @@ test("all who wait get their timestamps when the service for them has no primary
   await pd.close();
 });
 
-test("[PD-036] timestamps come from the new leader at once after a change, and go on increasing", async () => {
+test("[PD-036] timestamps come from the new leader without backoff and keep increasing", async () => {
   const { clock, cluster, pd } = await pdSetup({ addresses: TWO });
   const got = [await clock.run(pd.timestamp())];
   cluster.leader = "pd-2:2379";
@@ -226,7 +226,7 @@ test("[PD-036] timestamps come from the new leader at once after a change, and g
   got.push(await clock.run(pd.timestamp()));
   assert.equal(clock.now(), before);
   cluster.leader = "pd-1:2379";
-  // The client hears of it while nobody waits: the stream to the old one is given up.
+  // A member refresh finds the change while idle and closes the stream to the old leader.
   await clock.run(pd.members());
   got.push(await clock.run(pd.timestamp()));
   assert.equal(cluster.tsoStreams, 3);
@@ -235,7 +235,7 @@ test("[PD-036] timestamps come from the new leader at once after a change, and g
   await pd.close();
 });
 
-test("[PD-034] a batch that is not answered in time breaks the stream, and is asked for at the new leader", async () => {
+test("[PD-034] a batch that times out closes the stream and is resent to the new leader", async () => {
   const { clock, network, cluster, pd } = await pdSetup({ addresses: TWO });
   await clock.run(pd.timestamp());
   network.setLink("pd-1:2379", "silent");
@@ -248,7 +248,7 @@ test("[PD-034] a batch that is not answered in time breaks the stream, and is as
   await pd.close();
 });
 
-test("[TRAP-25] [PD-042] [ORA-002] each caller ends by its own time and signal, and takes nothing from the others", async () => {
+test("[TRAP-25] [PD-042] [ORA-002] one caller's timeout or abort does not affect the others in its batch", async () => {
   const { clock, network, cluster, pd } = await pdSetup({ pd: { pdTimeoutMs: 3_000 } });
   await clock.run(pd.timestamp());
   network.setLink("pd-1:2379", "silent");
@@ -270,7 +270,7 @@ test("[TRAP-25] [PD-042] [ORA-002] each caller ends by its own time and signal, 
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("a timeout of a timestamp tells what went wrong meanwhile", async () => {
+test("a timestamp timeout has the last connection error as its cause", async () => {
   const { clock, network, pd } = await pdSetup();
   network.isolate("pd-1:2379");
   const before = clock.now();
@@ -296,7 +296,7 @@ test("a stream is kept until idleCloseMs, and one that ended while idle is repla
   await pd.close();
 });
 
-test("[PD-040] [ORA-011] [TXN-005] [ORA-002] minTimestamp() asks PD, and takes an ordinary timestamp from one that cannot tell", async () => {
+test("[PD-040] [ORA-011] [TXN-005] [ORA-002] minTimestamp() calls GetMinTS, and falls back to TSO if it returns zero or is unimplemented", async () => {
   const { clock, cluster, pd } = await pdSetup();
   cluster.on["GetMinTS"] = () => ({ timestamp: { physical: 9n, logical: 3n } });
   assert.equal(await clock.run(pd.minTimestamp()), (9n << 18n) + 3n);
@@ -310,7 +310,7 @@ test("[PD-040] [ORA-011] [TXN-005] [ORA-002] minTimestamp() asks PD, and takes a
   await pd.close();
 });
 
-test("[PD-033] timestamps increase through any order of breaks, leader changes and silences", async () => {
+test("[PD-033] timestamps increase under random disconnects, leader changes and unresponsive members", async () => {
   for (let seed = 1; seed <= 60; seed++) {
     const random = new SeededRandom(seed);
     const tsoConcurrency = seed % 2 === 0 ? 1 : 4;
@@ -320,8 +320,7 @@ test("[PD-033] timestamps increase through any order of breaks, leader changes a
     const ends: Promise<void>[] = [];
     for (let step = 0; step < 40; step++) {
       const timeoutMs = 200 + random.int(8_000);
-      // In the order in which they were asked for: of two calls the earlier one has the smaller one
-      // unless it had to be asked for again.
+      // Recorded in completion order, because a retried call can get a larger timestamp than a later call.
       ends.push(pd.timestamp({ timeoutMs }).then((timestamp) => void got.push(timestamp), () => {}));
       const action = random.int(8);
       if (action === 0) cluster.leader = random.pick(TWO);

@@ -24,7 +24,7 @@ test("[PD-003] connect() accepts tsoBatchWaitMs", async () => {
 test("[PD-003] updateOptions() changes TSO batching, and keeps the options that are not given", async () => {
   const { clock, network, cluster, pd } = await pdSetup();
   await clock.run(pd.timestamp());
-  /** The batch sizes for four callers, 1 ms apart, while PD does not respond. */
+  /** Returns the batch sizes for four callers, 1 ms apart, while PD does not respond. */
   const batches = async (): Promise<number[]> => {
     const from = cluster.tsoCounts.length;
     network.setLink("pd-1:2379", "silent");

@@ -28,7 +28,7 @@ test("an RPC that PD lacks fails with the required and the actual version", asyn
   await clock.run(pd.close());
 });
 
-test("resource group fields that PD would ignore are unsupported without a request", async () => {
+test("resource group fields that an older PD would ignore are rejected without an RPC", async () => {
   const { clock, cluster, pd } = await connectTo("v7.5.7");
   const { resourceGroups: groups } = pd;
   const calls = [

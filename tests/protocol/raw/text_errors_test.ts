@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Errors that stores send as a text only, in the words of TiKV.
+// Errors that TiKV returns only as strings. The messages are TiKV's.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -25,7 +25,7 @@ async function withClient(
   await clock.run(cluster.close());
 }
 
-test("raw writes wait for the timestamps that stores cannot get while PD is away", async () => {
+test("raw writes are retried while the store cannot get a causal timestamp from PD", async () => {
   await withClient(async (client, cluster) => {
     const { raw } = client;
     const calls: readonly [method: string, text: string, write: () => Promise<unknown>][] = [
@@ -51,7 +51,7 @@ test("raw writes wait for the timestamps that stores cannot get while PD is away
   });
 });
 
-test("a raw write that never got a timestamp fails as what can be tried again", async () => {
+test("a raw write fails as retryable if the store never gets a causal timestamp", async () => {
   await withClient(async (client, cluster) => {
     cluster.faults.add({ method: "RawPut" }, fault.requestError(NO_TS));
     const error = await rejectsKind(client.raw.put("a", "1", { timeoutMs: 5_000 }), "connection", "timeout");
@@ -60,7 +60,7 @@ test("a raw write that never got a timestamp fails as what can be tried again", 
   });
 });
 
-test("a raw write whose result the store does not know is undetermined", async () => {
+test("a raw write is undetermined if the store reports an undetermined result or a stale command", async () => {
   await withClient(async (client, cluster) => {
     for (const text of [LOST, 'unknown error "[src/storage/mod.rs:2484]: stale command"']) {
       cluster.faults.add({ method: "RawPut", times: 1 }, fault.requestError(text, { isExecuted: true }));
@@ -70,7 +70,7 @@ test("a raw write whose result the store does not know is undetermined", async (
   });
 });
 
-test("a raw write stays in doubt when its answer was lost and the next attempt only failed", async () => {
+test("a raw write stays undetermined if its response is lost and the retry fails", async () => {
   await withClient(async (client, cluster) => {
     cluster.faults.add({ method: "RawPut", times: 1 }, fault.cutStream({ isExecuted: true }));
     cluster.faults.add({ method: "RawPut" }, fault.requestError("unknown error"));
@@ -78,7 +78,7 @@ test("a raw write stays in doubt when its answer was lost and the next attempt o
   });
 });
 
-test("a read that found no leader with a quorum in time is tried again", async () => {
+test("a read that times out inside the store is retried", async () => {
   await withClient(async (client, cluster) => {
     await client.raw.put("a", "1");
     const text = "timeout after 1.999183s";
@@ -92,7 +92,7 @@ test("a read that found no leader with a quorum in time is tried again", async (
   });
 });
 
-test("the words of a coprocessor plugin are its own", async () => {
+test("a coprocessor plugin's error string is not classified as a TiKV error", async () => {
   await withClient(async (client, cluster) => {
     cluster.faults.add({ method: "RawCoprocessor" }, fault.requestError("timeout after 3 rows"));
     const request = { version: "*", ranges: [{}], data: new Uint8Array() };

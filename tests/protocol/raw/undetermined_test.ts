@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Raw writes of which the answer was lost, or does not say what became of them.
+// Raw writes whose response is lost or leaves their outcome unknown.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -15,7 +15,7 @@ import type { CallOptions } from "../../../src/types.ts";
 import { abortReasons } from "../../helpers/abort_reasons.ts";
 import { hasKind, rejectsKind } from "../../helpers/error_kind.ts";
 
-/** A client of a cluster with raw data, and a clock that both go by. */
+/** A client of a three-store cluster, in virtual time. */
 class World implements AsyncDisposable {
   readonly clock: ManualClock;
   readonly cluster: Playground;
@@ -27,7 +27,6 @@ class World implements AsyncDisposable {
     this.client = client;
   }
 
-  /** Starts both. */
   static async start(options: ClientOptions = {}): Promise<World> {
     const clock = new ManualClock();
     const cluster = await Playground.start({ clock, seed: 1, stores: 3 });
@@ -53,7 +52,7 @@ async function failureOf(promise: Promise<unknown>): Promise<unknown> {
   return await promise.then((value) => assert.fail(`it did not fail: ${value}`), (error: unknown) => error);
 }
 
-/** Each way to write, with the command that it sends. */
+/** Each raw write, by its RPC. */
 const WRITES: Readonly<Record<string, (client: Client, options?: CallOptions) => Promise<unknown>>> = {
   RawPut: ({ raw }, options) => raw.put("k", "v", options),
   RawDelete: ({ raw }, options) => raw.delete("k", options),
@@ -64,7 +63,7 @@ const WRITES: Readonly<Record<string, (client: Client, options?: CallOptions) =>
 };
 
 for (const [method, write] of Object.entries(WRITES)) {
-  test(`whatever kind of error ${method} is aborted with, it says nothing of what became of it`, async () => {
+  test(`aborting an in-flight ${method} is undetermined for any abort reason`, async () => {
     await using world = await World.start();
     for (const reason of abortReasons()) {
       const caller = new AbortController();
@@ -80,25 +79,25 @@ for (const [method, write] of Object.entries(WRITES)) {
   });
 }
 
-/** What stores also answer to writes that they had proposed. */
-const LOST_SIGHT = { staleCommand: fault.staleCommand, regionNotFound: fault.regionNotFound } as const;
+/** Region errors that TiKV can also return after it has proposed a write. */
+const AMBIGUOUS_ERRORS = { staleCommand: fault.staleCommand, regionNotFound: fault.regionNotFound } as const;
 
-for (const [name, lostSight] of Object.entries(LOST_SIGHT)) {
-  test(`a swap that has happened is never answered with "not swapped" (${name})`, async () => {
+for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
+  test(`an applied compare-and-swap is undetermined, not reported as unswapped (${name})`, async () => {
     await using world = await World.start();
     const { client, cluster } = world;
-    cluster.faults.add({ method: "RawCompareAndSwap", times: 1 }, lostSight({ isExecuted: true }));
+    cluster.faults.add({ method: "RawCompareAndSwap", times: 1 }, regionError({ isExecuted: true }));
     await rejectsKind(world.run(client.raw.atomic().putIfAbsent("k", "mine")), "undetermined");
     assert.equal(await world.read("k"), "mine");
   });
 
-  test(`a counter of compare-and-swap has each step that was told of, whoever comes in between (${name})`, async () => {
+  test(`a contended compare-and-swap counter includes every acknowledged increment (${name})`, async () => {
     await using world = await World.start();
     const { client, cluster } = world;
     const counter = client.raw.sub("n/", { key: codec.utf8, value: codec.uint64 }).atomic();
-    cluster.faults.add({ method: "RawCompareAndSwap", probability: 0.3 }, lostSight({ isExecuted: true }));
+    cluster.faults.add({ method: "RawCompareAndSwap", probability: 0.3 }, regionError({ isExecuted: true }));
     let steps = 0n;
-    let doubts = 0n;
+    let undetermined = 0n;
     await world.run(Promise.all(Array.from({ length: 8 }, async () => {
       for (let round = 0; round < 20; round++) {
         const before = await counter.get("k");
@@ -107,34 +106,37 @@ for (const [name, lostSight] of Object.entries(LOST_SIGHT)) {
           if ((await counter.compareAndSwap("k", swap)).swapped) steps++;
         } catch (error) {
           hasKind("undetermined")(error);
-          doubts++;
+          undetermined++;
         }
       }
     })));
     const value = await world.run(counter.get("k")) ?? 0n;
-    assert.ok(doubts > 0n && steps <= value && value <= steps + doubts, `${steps} ${doubts} ${value}`);
+    assert.ok(
+      undetermined > 0n && steps <= value && value <= steps + undetermined,
+      `${steps} ${undetermined} ${value}`,
+    );
   });
 
-  test(`a plain write that its region lost sight of is sent again (${name})`, async () => {
+  test(`an idempotent write is retried after an ambiguous region error (${name})`, async () => {
     await using world = await World.start();
     for (const [method, write] of Object.entries(WRITES)) {
       if (method === "RawCompareAndSwap") continue;
       for (const isExecuted of [true, false]) {
-        const rule = world.cluster.faults.add({ method, times: 1 }, lostSight({ isExecuted }));
+        const rule = world.cluster.faults.add({ method, times: 1 }, regionError({ isExecuted }));
         await world.run(write(world.client));
         assert.equal(rule.hits, 1);
       }
     }
   });
 
-  test(`a plain write that its region loses sight of again and again is in doubt (${name})`, async () => {
+  test(`an idempotent write is undetermined if ambiguous region errors persist (${name})`, async () => {
     await using world = await World.start();
-    world.cluster.faults.add({ method: "RawPut" }, lostSight({ isExecuted: true }));
+    world.cluster.faults.add({ method: "RawPut" }, regionError({ isExecuted: true }));
     await rejectsKind(world.run(world.client.raw.put("k", "v", { timeoutMs: 1_000 })), "undetermined");
   });
 }
 
-test("a swap whose answer was lost is not done again, also where its old value is back", async () => {
+test("a compare-and-swap whose response is lost is not retried, even if the old value is restored", async () => {
   await using world = await World.start();
   const { client, clock, cluster } = world;
   const raw = client.raw.atomic();
@@ -147,7 +149,7 @@ test("a swap whose answer was lost is not done again, also where its old value i
   assert.equal(await world.read("k"), "old");
 });
 
-test("a swap leaves no doubt where its region was split, merged or moved away before", async () => {
+test("a compare-and-swap succeeds after an earlier split, merge or peer removal", async () => {
   const errors = new Set<string>();
   await using world = await World.start({
     observe: (event) => {
@@ -181,7 +183,7 @@ test("a swap leaves no doubt where its region was split, merged or moved away be
   assert.ok(errors.has("regionNotFound"), [...errors].join());
 });
 
-test("a swap whose region was gone for longer than an election takes is not sent again", async () => {
+test("a compare-and-swap is undetermined if RegionNotFound arrives after an election timeout", async () => {
   await using world = await World.start();
   const { client, cluster } = world;
   const match = { method: "RawCompareAndSwap", times: 1 } as const;
@@ -192,7 +194,7 @@ test("a swap whose region was gone for longer than an election takes is not sent
   assert.equal(await world.read("k"), undefined);
 });
 
-test("load() leaves no write behind when its source fails, and tells of the last one", async () => {
+test("if its source throws, load() waits for in-flight writes and reports their progress", async () => {
   await using world = await World.start();
   const { cluster, client } = world;
   await world.run(client.raw.put("before", "1"));

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Regions of gigabytes have buckets, by which work that reads them is cut.
+// Range operations split large regions at their bucket boundaries.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,7 +13,7 @@ interface Scene {
   readonly clock: ManualClock;
 }
 
-/** Two regions, of which the first has three buckets. */
+/** Starts two regions; the first has three buckets. */
 async function withBuckets(mode: "raw" | "txn", work: (scene: Scene) => Promise<void>): Promise<void> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ stores: 1, clock, dataMode: mode, splitKeys: ["m"] });
@@ -29,7 +29,7 @@ async function withBuckets(mode: "raw" | "txn", work: (scene: Scene) => Promise<
 
 const KEYS = ["a", "c", "d", "f", "k", "m", "z"];
 
-test("[REG-015] a checksum of raw data asks for each bucket, and is that of the whole", async () => {
+test("[REG-015] a raw checksum sends one request per bucket and equals the checksum without buckets", async () => {
   await withBuckets("raw", async ({ client, cluster, clock }) => {
     await clock.run(client.raw.batchPut(KEYS.map((key) => [key, `of ${key}`] as const)));
     const cut = await clock.run(client.raw.checksum({ start: "b", end: "n" }));
@@ -44,7 +44,7 @@ test("[REG-015] a checksum of raw data asks for each bucket, and is that of the 
   });
 });
 
-test("[REG-015] [KS-010] work over a range has a task for each bucket if it wants to, and the regions once", async () => {
+test("[REG-015] [KS-010] ranges.run() with byBuckets runs one task per bucket and counts each region once", async () => {
   await withBuckets("txn", async ({ client, clock }) => {
     const seen: string[] = [];
     const work = ({ range: { start, end } }: { range: { start: Uint8Array; end: Uint8Array } }): void => {
@@ -61,7 +61,7 @@ test("[REG-015] [KS-010] work over a range has a task for each bucket if it want
   });
 });
 
-test("[REG-015] answers keep the buckets of a region fresh", async () => {
+test("[REG-015] responses refresh a region's cached buckets", async () => {
   await withBuckets("txn", async ({ client, cluster, clock }) => {
     await clock.run(client.transaction((txn) => KEYS.forEach((key) => txn.put(key, "1"))));
     const asked = async (): Promise<number> => {
@@ -70,11 +70,11 @@ test("[REG-015] answers keep the buckets of a region fresh", async () => {
       return cluster.calls.get("Coprocessor") - before;
     };
     assert.equal(await asked(), 4);
-    // The store knows newer ones, refuses what was cut by the old ones, and sends them along.
+    // The store rejects requests with the old bucket version and returns the new buckets.
     await cluster.splitBuckets("a", ["c"]);
     assert.ok(await asked() > 3);
     assert.equal(await asked(), 3);
-    // Of these the client knows nothing, so that it is not refused: the region is loaded again in time.
+    // A region cached without buckets is not rejected; the client reloads it in the background.
     await cluster.splitBuckets("z", ["p", "r"]);
     assert.equal(await asked(), 3);
     await clock.advance(2_000);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A network that is cut in part: the leader of a region lives, and this client cannot reach it.
+// A partial network partition: the region's leader is alive but unreachable from this client.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,8 +8,8 @@ import { MemoryNetwork, Playground } from "../../../src/playground/mod.ts";
 import { ManualClock, SeededRandom } from "../../../src/testing/mod.ts";
 
 for (const allowForwarding of [true, false]) {
-  const what = allowForwarding ? "is asked through another one with" : "stays out of reach without";
-  test(`[RPC-012] [CFG-029] [REG-073] a store that cannot be reached ${what} "allowForwarding"`, async () => {
+  const what = allowForwarding ? "is reached through a follower with" : "fails requests without";
+  test(`[RPC-012] [CFG-029] [REG-073] an unreachable leader ${what} "allowForwarding"`, async () => {
     const clock = new ManualClock();
     const network = new MemoryNetwork({ clock, random: new SeededRandom(1) });
     await using cluster = await Playground.start({ clock, seed: 1, stores: 3, network });

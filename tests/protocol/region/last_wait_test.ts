@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What comes back before a call's time is up is used, however long the wait for it would have been; and a call
-// whose time is up says what it waited for.
+// Backoff is capped so that a call retries just before its deadline, and a timeout names what blocked the
+// call.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,7 +12,7 @@ interface Scene extends AsyncDisposable {
   readonly clock: ManualClock;
   readonly cluster: Playground;
   readonly client: Client;
-  /** Lets another transaction have a key. */
+  /** Locks a key from another client. */
   hold(key: string): Promise<{ readonly startTs: bigint; release(): Promise<void> }>;
 }
 
@@ -48,7 +48,7 @@ async function failureOf(clock: ManualClock, work: Promise<unknown>): Promise<Ti
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
   for (let seed = 1; seed <= 5; seed++) {
-    test(`[TXN-014] five ${mode} writers get a key that is free after 3 of their 4 seconds (seed ${seed})`, async () => {
+    test(`[TXN-014] five ${mode} writers commit if the lock is released 3 s into a 4 s timeout (seed ${seed})`, async () => {
       await using world = await scene({ seed });
       const { clock, client } = world;
       const { release } = await world.hold("k");
@@ -65,16 +65,19 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
   }
 }
 
-const TROUBLES: Readonly<Record<string, readonly [FaultMatch, FaultEffect]>> = {
-  "a busy store": [{ method: "RawPut" }, fault.serverIsBusy()],
-  "a full disk": [{ method: "RawPut" }, fault.diskFull()],
-  "a region without a leader": [{ method: "RawPut" }, fault.notLeader()],
-  "a region that recovers": [{ method: "RawPut" }, fault.recoveryInProgress()],
-  "PD without regions": [{ method: ["GetRegion", "ScanRegions", "BatchScanRegions"] }, fault.grpcStatus()],
+const FAULTS: Readonly<Record<string, readonly [FaultMatch, FaultEffect]>> = {
+  "ServerIsBusy": [{ method: "RawPut" }, fault.serverIsBusy()],
+  "DiskFull": [{ method: "RawPut" }, fault.diskFull()],
+  "NotLeader": [{ method: "RawPut" }, fault.notLeader()],
+  "RecoveryInProgress": [{ method: "RawPut" }, fault.recoveryInProgress()],
+  "a region lookup failure": [
+    { method: ["GetRegion", "ScanRegions", "BatchScanRegions"] },
+    fault.grpcStatus(),
+  ],
 };
 
-for (const [name, [match, effect]] of Object.entries(TROUBLES)) {
-  test(`a write gets through ${name} that is over after 3 of its 4 seconds`, async () => {
+for (const [name, [match, effect]] of Object.entries(FAULTS)) {
+  test(`a write succeeds if ${name} clears 3 s into a 4 s timeout`, async () => {
     await using world = await scene();
     const { clock, client, cluster } = world;
     const rule = cluster.faults.add(match, effect);
@@ -84,7 +87,7 @@ for (const [name, [match, effect]] of Object.entries(TROUBLES)) {
   });
 }
 
-test("a transaction begins when PD is back after 3 of its 4 seconds", async () => {
+test("a transaction commits if PD restarts 3 s into a 4 s timeout", async () => {
   await using world = await scene();
   const { clock, client, cluster } = world;
   await cluster.stopPd("pd-1");
@@ -92,7 +95,7 @@ test("a transaction begins when PD is back after 3 of its 4 seconds", async () =
   await clock.run(client.transaction((txn) => txn.put("k", "v")));
 });
 
-test("a commit whose time is up says whose lock it waited for, and since when that one runs", async () => {
+test("a commit timeout names the blocking transaction and its start time", async () => {
   await using world = await scene();
   const { clock, client } = world;
   const { startTs, release } = await world.hold("secret");
@@ -109,7 +112,7 @@ test("a commit whose time is up says whose lock it waited for, and since when th
   await clock.run(release());
 });
 
-test("a body whose time is up says which lock it waits for; the key only if keys may be shown", async () => {
+test("a transaction timeout names the blocking lock, and shows its key only with revealKeys", async () => {
   for (const [revealKeys, shown] of [[false, "<redacted> (1 byte)"], [true, "6b"]] as const) {
     await using world = await scene({ revealKeys });
     const { clock, client } = world;
@@ -128,7 +131,7 @@ test("a body whose time is up says which lock it waits for; the key only if keys
   }
 });
 
-test("a body that waits for another transaction on a key that it has locked is told so", async () => {
+test("a timeout reports that the callback awaits a nested transaction blocked by its own lock", async () => {
   await using world = await scene();
   const { clock, client } = world;
   let inner = 0n;
@@ -151,7 +154,7 @@ test("a body that waits for another transaction on a key that it has locked is t
   );
 });
 
-test("a commit within the body of a transaction that has its key locked says whose the lock is", async () => {
+test("a nested commit blocked by the outer transaction's lock times out and names that transaction", async () => {
   await using world = await scene();
   const { clock, client } = world;
   let outer = 0n;
@@ -166,7 +169,7 @@ test("a commit within the body of a transaction that has its key locked says who
   assert.match(error.message, new RegExp(`locked by transaction ${outer} `));
 });
 
-test("a body whose time is up says which calls had not ended, or that it had not", async () => {
+test("a transaction timeout names the unfinished call or callback", async () => {
   await using world = await scene();
   const { clock, client, cluster } = world;
   cluster.faults.add({ method: "KvGet" }, fault.dropRequest());
@@ -182,7 +185,7 @@ test("a body whose time is up says which calls had not ended, or that it had not
   );
 });
 
-test("[REG-059] [BO-007] a request whose time is up says what it had waited for before", async () => {
+test("[REG-059] [BO-007] a request timeout includes the last retried error", async () => {
   await using world = await scene();
   const { clock, client, cluster } = world;
   cluster.faults.add({ method: "RawGet", times: 2 }, fault.serverIsBusy({ reason: "compaction" }));

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Plans against the embedded cluster: which stores they ask, and what they must not do to them.
+// Store selection and safety checks of plans, on the emulator.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -30,7 +30,7 @@ async function scene(options: PlaygroundOptions = {}, client: ConnectOptions = {
   };
 }
 
-test("[KV-012] [TXN-182] a plan for stores asks those that are being removed too, but none of TiFlash", async () => {
+test("[KV-012] [TXN-182] toStores() includes offline stores and skips TiFlash", async () => {
   await using stage = await scene({ stores: 4 });
   const { cluster, client } = stage;
   cluster.retireStore(2n);
@@ -40,7 +40,7 @@ test("[KV-012] [TXN-182] a plan for stores asks those that are being removed too
   assert.deepEqual(asked, [1, 2, 4]);
 });
 
-test("a plan for stores fails when one of them cannot be asked", async () => {
+test("toStores() fails if one store is unreachable", async () => {
   await using stage = await scene();
   const { cluster, client } = stage;
   await cluster.stopStore(2n);
@@ -48,7 +48,7 @@ test("a plan for stores fails when one of them cannot be asked", async () => {
   await rejectsKind(plan.run({ timeoutMs: 1_000 }), "connection", "timeout");
 });
 
-test("[KV-012] a range is destroyed only between two keys: without one of them stores end their process", async () => {
+test("[KV-012] UnsafeDestroyRange with an empty bound is rejected, because it crashes TiKV", async () => {
   await using stage = await scene();
   const { cluster, client } = stage;
   for (const range of [{ startKey: key("a"), endKey: EMPTY }, { startKey: EMPTY, endKey: key("b") }, {}]) {
@@ -68,7 +68,7 @@ test("a command built from the public properties keeps the guard of its RPC", as
   assert.equal(cluster.calls.get("UnsafeDestroyRange"), 3);
 });
 
-test("[KV-012] raw data of API version 1 is not destroyed where stores would misread the range", async () => {
+test("[KV-012] UnsafeDestroyRange is rejected for an API V1 raw range that TiKV would misread", async () => {
   await using stage = await scene();
   const { cluster, client } = stage;
   const destroy = (startKey: string, endKey: string): Promise<unknown> =>
@@ -86,7 +86,7 @@ test("[KV-012] raw data of API version 1 is not destroyed where stores would mis
   await other[Symbol.asyncDispose]();
 });
 
-test("a plan for a TTL never reaches stores of plain API version 1", async () => {
+test("RawGetKeyTTL is never sent to API V1 stores without TTL", async () => {
   for (const apiVersion of [1, "v1ttl"] as const) {
     await using stage = await scene({ apiVersion: "v1" }, { apiVersion });
     const { cluster, client } = stage;
@@ -98,7 +98,7 @@ test("a plan for a TTL never reaches stores of plain API version 1", async () =>
   }
 });
 
-test("[KV-012] with API version 2 a range of the client's own kind of data is destroyed", async () => {
+test("[KV-012] on API V2, UnsafeDestroyRange affects only the client's data mode", async () => {
   await using stage = await scene({ apiVersion: "v2" });
   const { cluster, client } = stage;
   const other = await connect(cluster);
@@ -115,7 +115,7 @@ test("[KV-012] with API version 2 a range of the client's own kind of data is de
   await other.close();
 });
 
-test("[KS-003] the last keyspace is read and emptied as a whole like any other", async () => {
+test("[KS-003] the keyspace with the highest ID supports unbounded scans and deletes", async () => {
   await using stage = await scene({ apiVersion: "v2" });
   const { cluster } = stage;
   cluster.createKeyspace("last", { id: 0xff_ffff });
@@ -130,7 +130,7 @@ test("[KS-003] the last keyspace is read and emptied as a whole like any other",
   await last.close();
 });
 
-test("a plan for what no store does any more says so at once", async () => {
+test("a plan for an RPC that TiKV has removed fails as unsupported", async () => {
   await using stage = await scene();
   const { client } = stage;
   const plans = [
@@ -145,7 +145,7 @@ test("a plan for what no store does any more says so at once", async () => {
   }
 });
 
-test("a plan does not take a text that says that it failed for a result", async () => {
+test("a plan fails if a response has an error string", async () => {
   await using stage = await scene();
   const { cluster, client } = stage;
   cluster.faults.add(
@@ -156,7 +156,7 @@ test("a plan does not take a text that says that it failed for a result", async 
   assert.match((await rejectsKind(plan.run(), "server", "undetermined")).message, /gc worker is too busy/);
 });
 
-test("a plan with a mutation that stores cannot read is not sent", async () => {
+test("a prewrite with an invalid mutation op is not sent", async () => {
   await using stage = await scene({}, { dataMode: "txn" });
   const { cluster, client } = stage;
   const startVersion = await client.pd.timestamp();

@@ -13,7 +13,7 @@ async function readAll(clock: ManualClock, { raw }: Client): Promise<void> {
   assert.deepEqual(values.map((value) => value === undefined ? undefined : utf8Decode(value)), KEYS);
 }
 
-/** Reads all keys at once with a new client, and returns how many questions about regions PD got. */
+/** Reads all keys concurrently with a cold region cache and returns the number of PD lookups by RPC. */
 async function coldReads(clock: ManualClock, cluster: Playground): Promise<Record<string, number>> {
   const client = await clock.run(connect(cluster));
   cluster.calls.clear();
@@ -32,14 +32,14 @@ async function filled(clock: ManualClock, pdMembers: 1 | 3): Promise<Playground>
   return cluster;
 }
 
-test("[PD-051] a client that knows no region asks for those of all its reads with two questions", async () => {
+test("[PD-051] concurrent reads with a cold cache load all regions with one GetRegion and one QueryRegion", async () => {
   const clock = new ManualClock();
   const cluster = await filled(clock, 1);
   assert.deepEqual(await coldReads(clock, cluster), { GetRegion: 1, QueryRegion: 1 });
   await cluster.close();
 });
 
-test("[PD-051] [PD-002] where PD does not take several keys, or fails at it, each region is asked for", async () => {
+test("[PD-051] [PD-002] lookups fall back to GetRegion if QueryRegion is unimplemented or fails", async () => {
   const clock = new ManualClock();
   const cluster = await filled(clock, 1);
   const faults = [
@@ -60,7 +60,7 @@ test("[PD-051] [PD-002] where PD does not take several keys, or fails at it, eac
   await cluster.close();
 });
 
-test("[PD-051] a member that has lost the lead answers too, with regions as they were", async () => {
+test("[PD-051] reads succeed if a former PD leader returns stale regions", async () => {
   const clock = new ManualClock();
   const cluster = await filled(clock, 3);
   const client = await clock.run(connect(cluster));
@@ -74,7 +74,7 @@ test("[PD-051] a member that has lost the lead answers too, with regions as they
   await cluster.close();
 });
 
-test("[OBS-066] [PD-051] the wait for a question about many regions is in the account of each call", async () => {
+test("[OBS-066] [PD-051] the latency of a shared QueryRegion is attributed to each waiting call", async () => {
   const clock = new ManualClock();
   const cluster = await filled(clock, 1);
   cluster.faults.add({ method: "QueryRegion" }, fault.delay(100));

@@ -33,14 +33,14 @@ function lookups({ calls }: Playground): number {
   return LOOKUPS.reduce((sum, name) => sum + calls.get(name), 0);
 }
 
-/** Reads every key, and tells how many requests to stores and questions to PD that took. */
+/** Reads every key and returns the number of store requests and PD lookups. */
 async function readAll({ clock, cluster, client }: Setup): Promise<[reads: number, lookups: number]> {
   cluster.calls.clear();
   for (const key of KEYS) await clock.run(client.raw.get(key));
   return [cluster.calls.get("RawGet"), lookups(cluster)];
 }
 
-test("[REG-018] [CFG-027] with regionsRefreshMs no call meets a region that was split or moved since", async () => {
+test("[REG-018] [CFG-027] with regionsRefreshMs, reads after splits and leader transfers need no retry or lookup", async () => {
   for (const regionsRefreshMs of [10_000, undefined]) {
     await withClient({ regionsRefreshMs }, async (setup) => {
       const { clock, cluster, client } = setup;
@@ -55,7 +55,7 @@ test("[REG-018] [CFG-027] with regionsRefreshMs no call meets a region that was 
   }
 });
 
-test("[REG-018] regions that are refreshed live longer than regionCacheTtlMs", async () => {
+test("[REG-018] refreshed regions do not expire after regionCacheTtlMs", async () => {
   await withClient({ regionsRefreshMs: 10_000, regionCacheTtlMs: 1_000 }, async (setup) => {
     await setup.clock.run(setup.client.warmUp());
     await setup.clock.advance(65_000);
@@ -63,7 +63,7 @@ test("[REG-018] regions that are refreshed live longer than regionCacheTtlMs", a
   });
 });
 
-test("[REG-018] a refresh waits until a region was used, and gets over a PD that does not answer", async () => {
+test("[REG-018] refresh starts after the first region is used, and recovers from a PD outage", async () => {
   await withClient({ regionsRefreshMs: 10_000 }, async ({ clock, cluster, client, warnings }) => {
     cluster.calls.clear();
     await clock.advance(30_000);
@@ -82,7 +82,7 @@ test("[REG-018] a refresh waits until a region was used, and gets over a PD that
   });
 });
 
-test("[REG-018] a refresh does not push out what is used when not all regions fit", async () => {
+test("[REG-018] a refresh does not evict regions in use when the cache is full", async () => {
   await withClient({ regionsRefreshMs: 10_000, regionCacheBytes: 3_000 }, async (setup) => {
     const { clock, cluster, client, warnings } = setup;
     for (const key of KEYS) await clock.run(cluster.split(key));

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// A region that answers nothing, beside others on the same store that do.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,7 +7,7 @@ import { fault, Playground } from "../../../src/playground/mod.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
 
-test("[RPC-017] commands that are never answered do not keep a client from the rest of the store", async () => {
+test("[RPC-017] requests to an unresponsive region do not starve other regions on its store", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock, seed: 1, stores: 1, splitKeys: ["m"] });
   const client = await clock.run(connect(cluster, { maxInFlightRequests: 16 }));
@@ -17,7 +16,7 @@ test("[RPC-017] commands that are never answered do not keep a client from the r
   cluster.faults.add({ method: "RawPut", regionId }, fault.dropRequest());
   const stuck = Array.from(
     { length: 8 },
-    () => client.raw.put("z", "1").then(() => assert.fail("it was answered"), hasKind("undetermined")),
+    () => client.raw.put("z", "1").then(() => assert.fail("expected a rejection"), hasKind("undetermined")),
   );
   for (let second = 0; second < 30; second++) {
     await clock.advance(1_000);

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// A cluster with copies for analytics, on stores that take none of the requests of this client.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,14 +7,14 @@ import { fault, Playground } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
 
-test("[REG-033] stores of TiFlash are asked for nothing: reads of replicas, nor writes while there is no leader", async () => {
+test("[REG-033] TiFlash stores receive no replica reads, and no writes while the region has no leader", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock, seed: 1, stores: 3, dataMode: "txn" });
   const flash = await cluster.addStore({ isEmpty: true });
   cluster.labelStore(flash, { engine: "tiflash" });
   const { id } = cluster.regionOf("k");
   await cluster.addPeer(id, flash, "learner");
-  const refusal = cluster.faults.add({ storeId: flash }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
+  const tiflashRule = cluster.faults.add({ storeId: flash }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
   const client = await clock.run(connect(cluster));
   await clock.run(client.transaction((txn) => txn.put("k", "1")));
   await clock.advance(3_000);
@@ -33,6 +32,6 @@ test("[REG-033] stores of TiFlash are asked for nothing: reads of replicas, nor 
   await clock.advance(500);
   await cluster.moveLeader(id);
   await clock.run(writing);
-  assert.equal(refusal.hits, 0);
+  assert.equal(tiflashRule.hits, 0);
   await clock.run(client.close());
 });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A client that says which zone it is in: who answers it, and what goes to other zones.
+// Zone-aware replica selection and cross-zone traffic accounting.
 
 import assert from "node:assert/strict";
 import test from "node:test";
@@ -20,7 +20,7 @@ interface Scene {
   readonly sent: Extract<ClientEvent, { type: "rpc" }>[];
 }
 
-/** Stores in the zones `a`, `b` and `c`; the one in `a` leads. */
+/** Starts stores in zones `a`, `b` and `c`, with the leader in `a`. */
 async function inZones(options: ClientOptions, body: (scene: Scene) => Promise<void>): Promise<void> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ stores: 3, clock });
@@ -40,7 +40,7 @@ async function inZones(options: ClientOptions, body: (scene: Scene) => Promise<v
 
 const value = new Uint8Array(1_000);
 
-test("[CFG-033] [REG-060] reads of the closest replicas stay in the zone, and the others are counted", async () => {
+test("[CFG-033] [REG-060] closest-replica reads stay in the zone, and leader reads count as cross-zone traffic", async () => {
   await inZones({ zone: "b" }, async ({ client, clock, sent }) => {
     await clock.run(client.transaction((txn) => txn.put("key", value)));
     sent.length = 0;
@@ -65,7 +65,7 @@ test("[CFG-033] [REG-060] reads of the closest replicas stay in the zone, and th
   });
 });
 
-test("[OBS-060] details of transactions have the bytes of their writes, and those of their reads apart", async () => {
+test("[OBS-060] TransactionDetails counts write and read traffic separately", async () => {
   await inZones({ labels: { zone: "a" } }, async ({ client, clock }) => {
     const details = new TransactionDetails();
     await clock.run(client.transaction(async (txn) => {
@@ -79,7 +79,7 @@ test("[OBS-060] details of transactions have the bytes of their writes, and thos
   });
 });
 
-test("[REG-060] without a zone nothing is taken for another one", async () => {
+test("[REG-060] no traffic counts as cross-zone if the client has no zone", async () => {
   await inZones({}, async ({ client, clock }) => {
     const details = new ReadDetails();
     const snapshot = await clock.run(client.snapshot({ details }));
@@ -89,10 +89,10 @@ test("[REG-060] without a zone nothing is taken for another one", async () => {
   });
 });
 
-test("[CFG-033] a zone that is none, or two of them, are refused", async () => {
-  const refused = (options: object, kind: typeof TypeError | typeof RangeError): Promise<void> =>
+test("[CFG-033] an invalid zone, or one that conflicts with labels.zone, is rejected", async () => {
+  const rejects = (options: object, kind: typeof TypeError | typeof RangeError): Promise<void> =>
     assert.rejects(connect("127.0.0.1:1", options), kind);
-  await refused({ zone: "" }, RangeError);
-  await refused({ zone: 1 }, TypeError);
-  await refused({ zone: "a", labels: { zone: "b" } }, TypeError);
+  await rejects({ zone: "" }, RangeError);
+  await rejects({ zone: 1 }, TypeError);
+  await rejects({ zone: "a", labels: { zone: "b" } }, TypeError);
 });

@@ -13,7 +13,7 @@ async function rpcError(promise: Promise<unknown>): Promise<RpcError> {
 
 const timers = (store: ScriptedStore): number => store.clock.pendingTimers;
 
-test("each command ends at its own deadline, with one timer for all of them", async () => {
+test("each command times out at its own deadline, using one shared timer", async () => {
   const store = new ScriptedStore();
   const start = store.clock.now();
   const ended: [number, number][] = [];
@@ -32,20 +32,20 @@ test("each command ends at its own deadline, with one timer for all of them", as
   assert.equal(timers(store), 0);
 });
 
-test("no timer is left when everything is answered", async () => {
+test("no timer remains after all responses arrive", async () => {
   const store = new ScriptedStore({ answers: true });
   await Promise.all([store.get(1), store.get(2, { timeoutMs: 5 })]);
   assert.equal(timers(store), 0);
 });
 
-test("a silent store does not hold a command beyond its deadline", async () => {
+test("a command to an unresponsive store times out at its deadline", async () => {
   const store = new ScriptedStore({ answers: true });
   store.network.setLink(ADDRESS, "silent");
   const error = await store.clock.run(rpcError(store.get(1)));
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["timeout", true]);
 });
 
-test("a command that never went out was certainly not executed", async () => {
+test("a command that times out in the queue is reported as not executed", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 1 } });
   const sent = rpcError(store.get(1));
   const waiting = rpcError(store.get(2, { timeoutMs: 500 }));
@@ -56,7 +56,7 @@ test("a command that never went out was certainly not executed", async () => {
   assert.equal(timers(store), 0);
 });
 
-test("a deadline that has passed sends nothing", async () => {
+test("a command with an expired deadline is not sent", async () => {
   const store = new ScriptedStore({ answers: true });
   const error = await rpcError(store.get(1, { timeoutMs: 0 }));
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["timeout", false]);
@@ -64,7 +64,7 @@ test("a deadline that has passed sends nothing", async () => {
   assert.deepEqual([store.streams.length, timers(store)], [0, 0]);
 });
 
-test("[RPC-014] a late answer is dropped silently", async () => {
+test("[RPC-014] a late response is dropped without a warning", async () => {
   const store = new ScriptedStore();
   const late = rpcError(store.get(1, { timeoutMs: 10 }));
   await store.clock.run(late);
@@ -76,12 +76,12 @@ test("[RPC-014] a late answer is dropped silently", async () => {
   assert.deepEqual([store.warnings(), store.client.stats()[0]?.unknownIds], [[], 0]);
 });
 
-test("[RPC-017] a command that was given up gives its place back when the store has answered it", async () => {
+test("[RPC-017] a timed-out command holds its in-flight slot until its response arrives", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 2 } });
   const calls = [rpcError(store.get(1, { timeoutMs: 10 })), store.get(2, { timeoutMs: 900 })];
   const third = store.get(3, { timeoutMs: 900 });
   await store.clock.run(calls[0] as Promise<RpcError>);
-  // The store may still work on the first one: a third at this time would be one too many.
+  // The store may still be executing the first command, so a third would exceed the limit.
   assert.deepEqual(store.stream(0).batches.map(({ length }) => length), [2]);
   assert.deepEqual(store.client.stats().map(({ inFlight, queued }) => [inFlight, queued]), [[2, 1]]);
   store.stream(0).answer(store.stream(0).batches.flat().slice(0, 1));
@@ -91,7 +91,7 @@ test("[RPC-017] a command that was given up gives its place back when the store 
   assert.deepEqual([await calls[1], await third], [2, 3]);
 });
 
-test("[RPC-017] a command that is never answered gives its place back when the store has no time left for it", async () => {
+test("[RPC-017] a command without a response releases its slot after its server-side deadline", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 2 } });
   const caller = new AbortController();
   const reason = new Error("gone");
@@ -110,18 +110,18 @@ test("[RPC-017] a command that is never answered gives its place back when the s
     batches = store.stream(0).batches.length;
     sentAt.push(store.clock.now() - start);
   }
-  // The second one could have taken longer, although its caller left first.
+  // The second slot is held until the command's deadline, although its caller aborted first.
   assert.deepEqual(sentAt, [150, 500]);
   assert.deepEqual([(await stuck[0] as RpcError).kind, await stuck[1]], ["timeout", reason]);
   store.stream(0).answer(store.stream(0).batches.slice(1).flat());
   assert.deepEqual(await Promise.all(waiting), [3, 4]);
-  // An answer is no surprise, however late it is.
+  // Responses that arrive even later cause no warning.
   store.stream(0).answer(store.stream(0).batches[0] ?? []);
   await store.settle();
   assert.deepEqual([store.warnings(), store.client.stats()[0]?.inFlight], [[], 0]);
 });
 
-test("an abort ends the command with its own reason, waiting or sent, and takes its listener along", async () => {
+test("an abort rejects queued and sent commands with its reason and removes the listener", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 1 } });
   const controller = new AbortController();
   const { signal } = controller;
@@ -145,7 +145,7 @@ test("an abort ends the command with its own reason, waiting or sent, and takes 
   assert.equal(await next, 4);
 });
 
-test("an answered command leaves no listener", async () => {
+test("an abort after the response does not affect later commands", async () => {
   const store = new ScriptedStore({ answers: true });
   const controller = new AbortController();
   assert.equal(await store.get(1, { signal: controller.signal }), 1);
@@ -153,7 +153,7 @@ test("an answered command leaves no listener", async () => {
   assert.equal(await store.get(2), 2);
 });
 
-test("a single call has the deadline and the abort of its command", async () => {
+test("a unary call honors its command's deadline and signal", async () => {
   const store = new ScriptedStore({ settings: { maxBatchSize: 0 }, unary: () => {} });
   const error = await store.clock.run(rpcError(store.send("RawGet", { key: new Uint8Array(1) })));
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["timeout", true]);

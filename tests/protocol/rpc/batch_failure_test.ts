@@ -17,7 +17,7 @@ async function rpcError(promise: Promise<unknown>): Promise<RpcError> {
   return error;
 }
 
-test("[RPC-014] a stream that breaks fails all that it carried at once, and nothing of the others", async () => {
+test("[RPC-014] a broken stream immediately fails its commands, and not those of other streams", async () => {
   const store = new ScriptedStore();
   const lost = [1, 2, 3].map((key) => rpcError(store.get(key)));
   const kept = store.get(4, { forwardedHost: "store-9:20160" });
@@ -36,8 +36,8 @@ test("[RPC-014] a stream that breaks fails all that it carried at once, and noth
   assert.equal(await kept, 4);
 });
 
-test("[RPC-014] a stream of the same connection fails its own commands too when the connection is lost", async () => {
-  // In client-go only the stream that notices first does; the others wait for their time to run out.
+test("[RPC-014] a lost connection fails the commands of all its streams", async () => {
+  // In client-go only the first stream to detect it fails its commands; the others time out.
   const store = new ScriptedStore();
   const calls = [rpcError(store.get(1)), rpcError(store.get(2, { forwardedHost: "store-9:20160" }))];
   await store.settle();
@@ -48,7 +48,7 @@ test("[RPC-014] a stream of the same connection fails its own commands too when 
   assert.equal(store.clock.pendingTimers, 0);
 });
 
-test("[RPC-014] the next call after a break opens a new stream", async () => {
+test("[RPC-014] the next call after a disconnect opens a new stream", async () => {
   const store = new ScriptedStore();
   const lost = rpcError(store.get(1));
   await store.settle();
@@ -81,14 +81,14 @@ test("[RPC-003] a late failure of an old connection does not close its successor
   assert.equal((await closed).kind, "connection");
 });
 
-test("commands to an address that refuses were certainly not executed", async () => {
+test("a command is reported as not executed if the connection is refused", async () => {
   const store = new ScriptedStore();
   store.network.setLink(ADDRESS, "refusing");
   const error = await rpcError(store.get(1));
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["connection", false]);
 });
 
-test("whatever status ends a stream, its commands may be tried again, unless the client is refused", async () => {
+test("every stream status is a retryable connection error, except for authentication and permission errors", async () => {
   const kinds = [
     [GRPC.OK, "connection"],
     [GRPC.CANCELLED, "connection"],
@@ -119,9 +119,9 @@ test("a write may have been executed if authentication fails on a stream that ha
   assert.equal((await write).isMaybeExecuted, true);
 });
 
-test("a batch that cannot be read breaks its stream as a protocol error", async () => {
+test("a malformed batch response fails its stream with a protocol error", async () => {
   const answers: ((store: ScriptedStore) => void)[] = [
-    // Garbage, an id too many, an answer too many, an id that no number holds.
+    // Garbage, an extra ID, an extra response, and an ID above MAX_SAFE_INTEGER.
     (store) => store.stream(0).call.send(new Uint8Array([0xff, 0xff])),
     (store) => store.stream(0).answer(store.stream(0).batches.flat(), { requestIds: [1n, 2n, 3n] }),
     (store) => store.stream(0).answer(store.stream(0).batches.flat(), { requestIds: [1n] }),
@@ -141,7 +141,7 @@ test("a batch that cannot be read breaks its stream as a protocol error", async 
   }
 });
 
-test("one answer that cannot be used fails its own command only", async () => {
+test("a malformed response within a batch fails only its command", async () => {
   const store = new ScriptedStore();
   const calls = [
     store.get(1),
@@ -152,7 +152,7 @@ test("one answer that cannot be used fails its own command only", async () => {
   await store.settle();
   const [batch = []] = store.stream(0).batches;
   const responses = batch.map(reply);
-  // Another command's reply, none at all, and one that ends too early.
+  // A response of the wrong type, an empty one and a truncated one.
   responses[1] = create(BatchCommandsResponse_ResponseSchema, { cmd: { case: "RawPut", value: {} } });
   responses[2] = create(BatchCommandsResponse_ResponseSchema);
   const cutOff = create(RawGetResponseSchema);
@@ -167,7 +167,7 @@ test("one answer that cannot be used fails its own command only", async () => {
   assert.equal(store.stream(0).call.signal.aborted, false);
 });
 
-test("a store that is older than a command does not know it, and has done nothing", async () => {
+test("an empty response to a command that the store predates is unsupported and not executed", async () => {
   const store = new ScriptedStore();
   const key = new Uint8Array([1]);
   const mutations = [{ op: Op.Put, key, value: key }];
@@ -181,20 +181,20 @@ test("a store that is older than a command does not know it, and has done nothin
   assert.match(error.message, /TiKV 8.1 or newer/);
 });
 
-test("answers to nothing are counted and told at most once a second", async () => {
+test("responses with unknown IDs are counted, with at most one warning per second", async () => {
   const store = new ScriptedStore();
   const call = store.get(1);
   await store.settle();
   const [command = assert.fail("nothing was sent")] = store.stream(0).batches.flat();
-  const strangers = [100n, 101n, 102n].map((id) => ({ ...command, id }));
-  store.stream(0).answer(strangers.slice(0, 1));
-  store.stream(0).answer(strangers.slice(1));
+  const unknownIds = [100n, 101n, 102n].map((id) => ({ ...command, id }));
+  store.stream(0).answer(unknownIds.slice(0, 1));
+  store.stream(0).answer(unknownIds.slice(1));
   store.stream(0).answer([command]);
   assert.equal(await call, 1);
   assert.equal(store.warnings().length, 1);
   assert.equal(store.client.stats()[0]?.unknownIds, 3);
   await store.clock.advance(1000);
-  store.stream(0).answer(strangers.slice(0, 1));
+  store.stream(0).answer(unknownIds.slice(0, 1));
   await store.settle();
   assert.deepEqual(store.warnings(), [
     `1 responses from ${ADDRESS} match no request`,
@@ -202,7 +202,7 @@ test("answers to nothing are counted and told at most once a second", async () =
   ]);
 });
 
-test("a store that does not know BatchCommands gets commands one by one, from the first on", async () => {
+test("commands fall back to unary calls if BatchCommands is unimplemented", async () => {
   const store = new ScriptedStore({ refuses: { code: GRPC.UNIMPLEMENTED, message: "" } });
   await Promise.all([
     store.send("RawGet", { key: new Uint8Array(1) }),
@@ -219,7 +219,7 @@ test("a store that does not know BatchCommands gets commands one by one, from th
   assert.equal(store.warnings().length, 1);
 });
 
-/** Serves what is called alone, but for deletes, which it does not know. */
+/** A unary handler that implements every RPC except RawDelete. */
 function withoutDeletes(call: ServerCall): void {
   if (call.path.endsWith("/RawDelete")) return call.end({ code: GRPC.UNIMPLEMENTED, message: "" });
   call.send(new Uint8Array());
@@ -229,7 +229,7 @@ function withoutDeletes(call: ServerCall): void {
 const PAIR = { key: new Uint8Array(1), value: new Uint8Array(1) };
 const UNKNOWN_COMMAND = { code: GRPC.UNIMPLEMENTED, message: "" };
 
-test("a command that the store does not know ends the stream for itself only, and never again", async () => {
+test("an unimplemented command fails alone, and is sent as a unary call from then on", async () => {
   const store = new ScriptedStore({ unary: withoutDeletes });
   const first = store.get(1);
   await store.settle();
@@ -243,7 +243,7 @@ test("a command that the store does not know ends the stream for itself only, an
   const error = await unknown;
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["unsupported", false]);
   assert.equal(store.client.stats()[0]?.isBatching, true);
-  // It goes alone for ever; the others go in batches as before.
+  // RawDelete now stays unary, while other commands are still batched.
   assert.equal((await rpcError(store.send("RawDelete", { key: new Uint8Array(1) }))).kind, "unsupported");
   const next = store.get(3);
   await store.settle();
@@ -252,7 +252,7 @@ test("a command that the store does not know ends the stream for itself only, an
   assert.equal(store.streams.length, 2);
 });
 
-test("an unknown command in the first batch does not make a store one without batches", async () => {
+test("an unimplemented command in the first batch does not disable batching", async () => {
   const store = new ScriptedStore({ unary: withoutDeletes });
   const unknown = rpcError(store.send("RawDelete", { key: new Uint8Array(1) }));
   await store.settle();
@@ -261,7 +261,7 @@ test("an unknown command in the first batch does not make a store one without ba
   assert.equal(store.client.stats()[0]?.isBatching, true);
 });
 
-test("beside an unknown command, what must not be sent twice is in doubt, and alone it is not", async () => {
+test("a non-idempotent command is undetermined if UNIMPLEMENTED ends a shared stream, and resent if it was alone", async () => {
   const store = new ScriptedStore({ unary: withoutDeletes });
   const once = () => {
     const command = { ...COMMANDS.RawPut, isIdempotent: false };
@@ -270,11 +270,11 @@ test("beside an unknown command, what must not be sent twice is in doubt, and al
       deadline: Deadline.after(store.clock, 1000),
     });
   };
-  const doubtful = rpcError(once());
+  const nonIdempotent = rpcError(once());
   const unknown = rpcError(store.send("RawDelete", { key: new Uint8Array(1) }));
   await store.settle();
   store.stream(0).end(UNKNOWN_COMMAND);
-  const error = await doubtful;
+  const error = await nonIdempotent;
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["connection", true]);
   assert.equal((await unknown).kind, "unsupported");
   const alone = once();
@@ -283,29 +283,29 @@ test("beside an unknown command, what must not be sent twice is in doubt, and al
   await alone;
 });
 
-test("what must not be sent twice is in doubt too when the one to blame may be a command that was given up", async () => {
+test("a non-idempotent command is undetermined if a timed-out command may have caused UNIMPLEMENTED", async () => {
   const store = new ScriptedStore({ unary: withoutDeletes });
   const command = { ...COMMANDS.RawPut, isIdempotent: false };
   const request = { context: new Uint8Array(), body: command.encode(PAIR), plain: PAIR };
-  const givenUp = rpcError(store.send("RawDelete", { key: new Uint8Array(1) }, { timeoutMs: 50 }));
-  const doubtful = rpcError(store.client.call({ address: ADDRESS }, command, request, {
+  const timedOut = rpcError(store.send("RawDelete", { key: new Uint8Array(1) }, { timeoutMs: 50 }));
+  const nonIdempotent = rpcError(store.client.call({ address: ADDRESS }, command, request, {
     deadline: Deadline.after(store.clock, 1000),
   }));
   await store.clock.advance(60);
-  assert.equal((await givenUp).kind, "timeout");
+  assert.equal((await timedOut).kind, "timeout");
   store.stream(0).end(UNKNOWN_COMMAND);
-  const error = await doubtful;
+  const error = await nonIdempotent;
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["connection", true]);
   assert.equal(store.singles.length, 0);
 });
 
-test("[RAW-027] a request to a plugin of the store always goes alone", async () => {
+test("[RAW-027] RawCoprocessor is always a unary call", async () => {
   const store = new ScriptedStore();
   await store.send("RawCoprocessor", {});
   assert.deepEqual([store.streams.length, store.singles.length], [0, 1]);
 });
 
-test("an answer that is too large fails the only command that it can be for", async () => {
+test("an oversized response fails its command and leaves batching enabled", async () => {
   const store = new ScriptedStore({ settings: { maxResponseBytes: 100 } });
   const call = rpcError(store.send("RawGet", { key: new Uint8Array(200) }));
   await store.settle();
@@ -314,19 +314,19 @@ test("an answer that is too large fails the only command that it can be for", as
   assert.equal(store.client.stats()[0]?.isBatching, true);
 });
 
-test("an answer that is too large for a command that was given up harms nobody", async () => {
+test("an oversized response to a timed-out command does not affect other commands", async () => {
   const store = new ScriptedStore({ settings: { maxResponseBytes: 100 } });
-  const givenUp = rpcError(store.send("RawGet", { key: new Uint8Array(200) }, { timeoutMs: 50 }));
+  const timedOut = rpcError(store.send("RawGet", { key: new Uint8Array(200) }, { timeoutMs: 50 }));
   const call = store.get(1);
   await store.clock.advance(60);
-  assert.equal((await givenUp).kind, "timeout");
+  assert.equal((await timedOut).kind, "timeout");
   const stream = store.stream(0);
   stream.answer(stream.batches.flat().slice(0, 1));
   stream.answer(stream.batches.flat().slice(1));
   assert.equal(await call, 1);
 });
 
-test("an answer that is too large fails its own command, and none of those beside it", async () => {
+test("an oversized response fails only its command, not the rest of the batch", async () => {
   const store = new ScriptedStore({ settings: { maxResponseBytes: 100 } });
   const calls = [1, 2, 3].map((key) => store.get(key));
   const large = rpcError(store.send("RawGet", { key: new Uint8Array(200) }));
@@ -343,7 +343,7 @@ test("an answer that is too large fails its own command, and none of those besid
   assert.equal(store.client.stats()[0]?.transportLayerLoad, 7);
 });
 
-test("answers that are small enough may come in a message that is larger", async () => {
+test("maxResponseBytes applies to each response, not to the batch message", async () => {
   const store = new ScriptedStore({ settings: { maxResponseBytes: 100 } });
   const calls = Array.from({ length: 100 }, (_, key) => store.get(key));
   await store.settle();

@@ -10,7 +10,7 @@ import { ScriptedStore } from "../../helpers/scripted_store.ts";
 const range = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
 const sizes = (batches: readonly (readonly unknown[])[]): number[] => batches.map(({ length }) => length);
 
-test("[RPC-014] commands of one turn go out in one message, those of the next in another", async () => {
+test("[RPC-014] commands of one event loop turn are sent in one message", async () => {
   const store = new ScriptedStore({ answers: true });
   const first = [1, 2, 3].map((key) => store.get(key));
   assert.deepEqual(await Promise.all(first), [1, 2, 3]);
@@ -19,7 +19,7 @@ test("[RPC-014] commands of one turn go out in one message, those of the next in
   assert.equal(store.streams.length, 1);
 });
 
-test("callers that come back some promises apart stay in one message", async () => {
+test("callers that resume a few microtasks apart stay in one batch", async () => {
   const store = new ScriptedStore({ answers: true });
   await Promise.all(
     range(8).map(async (caller) => {
@@ -32,7 +32,7 @@ test("callers that come back some promises apart stay in one message", async () 
   assert.deepEqual(sizes(store.stream(0).batches), [8, 8, 8]);
 });
 
-test("[RPC-014] no message has more commands than the limit, and ids are never given twice", async () => {
+test("[RPC-014] a batch has at most maxBatchSize commands, and request IDs are not reused", async () => {
   const store = new ScriptedStore({ answers: true, settings: { maxBatchSize: 10 } });
   await Promise.all(range(25).map((key) => store.get(key)));
   await Promise.all(range(3).map((key) => store.get(key)));
@@ -42,7 +42,7 @@ test("[RPC-014] no message has more commands than the limit, and ids are never g
   assert.deepEqual(ids, range(28).map((index) => BigInt(index + 1)));
 });
 
-test("[RPC-014] answers find their commands in any order and over any messages", async () => {
+test("[RPC-014] responses are matched by request ID, in any order and across messages", async () => {
   const store = new ScriptedStore();
   const calls = range(6).map((key) => store.get(key));
   await store.settle();
@@ -52,7 +52,7 @@ test("[RPC-014] answers find their commands in any order and over any messages",
   assert.deepEqual(await Promise.all(calls), range(6));
 });
 
-test("[RPC-029] the context is in front of each command's body", async () => {
+test("[RPC-029] each batched command includes its Context", async () => {
   const store = new ScriptedStore({ answers: true });
   const peer = { id: 3n, storeId: 4n, role: "voter" } as const;
   const context = encodeRegionContext({ regionId: 9n, confVer: 1n, version: 2n, peer, apiVersion: 2 });
@@ -66,7 +66,7 @@ test("[RPC-029] the context is in front of each command's body", async () => {
   ]);
 });
 
-test("[RPC-013] [RPC-012] a stream says its lane, and another one which store it is for", async () => {
+test("[RPC-013] [RPC-012] stream metadata has the connection index and the forwarded host", async () => {
   const store = new ScriptedStore({ answers: true });
   await Promise.all([store.get(1), store.get(2, { forwardedHost: "store-9:20160" }), store.get(3)]);
   assert.deepEqual(store.streams.map(({ call, batches }) => [call.metadata, sizes(batches)]), [
@@ -75,11 +75,11 @@ test("[RPC-013] [RPC-012] a stream says its lane, and another one which store it
   ]);
 });
 
-test("[RPC-002] the next connection is used when one is full, and the first again when it is not", async () => {
+test("[RPC-002] commands spill to the next connection when one is full, and return when it drains", async () => {
   const store = new ScriptedStore();
   const calls = range(1500).map((key) => store.get(key & 0xff));
   await store.settle();
-  // Batches stay whole: taking turns would have cut them in four.
+  // Batches stay full; round-robin would have split them four ways.
   assert.deepEqual(store.streams.map(({ batches }) => sizes(batches)), [Array(8).fill(128), [
     128,
     128,
@@ -96,14 +96,14 @@ test("[RPC-002] the next connection is used when one is full, and the first agai
   await Promise.all([...calls, more]);
 });
 
-test("[RPC-002] when all connections are full the one with the least to do is next", async () => {
+test("[RPC-002] the least loaded connection is used when all are full", async () => {
   const store = new ScriptedStore({ settings: { connectionsPerStore: 2 } });
   const calls = range(2 * 1024).map((key) => store.get(key & 0xff));
   await store.settle();
   const [first, second] = [store.stream(0), store.stream(1)];
   second.answer(second.batches[0] ?? []);
   await store.settle();
-  // 896 and 1024: the second has room again, then it is full, then they take turns.
+  // 1,024 and 896 in flight: the second connection fills up, then batches alternate.
   calls.push(...range(128 + 256).map((key) => store.get(key & 0xff)));
   await store.settle();
   assert.deepEqual([first.batches.length, second.batches.length, store.streams.length], [9, 10, 2]);
@@ -129,7 +129,7 @@ test("large commands that do not fit in the queue are unary calls instead of fai
   assert.deepEqual([sizes(store.stream(0).batches), store.singles.length], [[2], 3]);
 });
 
-test("a message takes as many commands as fit in 1 MiB", async () => {
+test("a batch holds at most 1 MiB of commands", async () => {
   const store = new ScriptedStore({ answers: true });
   const value = new Uint8Array(60_000);
   await Promise.all(
@@ -138,7 +138,7 @@ test("a message takes as many commands as fit in 1 MiB", async () => {
   assert.deepEqual(sizes(store.stream(0).batches), [17, 3]);
 });
 
-test("[RPC-009] commands that cannot be batched are called alone, and all of them when batching is off", async () => {
+test("[RPC-009] a command is a unary call if it cannot be batched or batching is off", async () => {
   const batching = new ScriptedStore({ answers: true });
   await batching.send("RawCompareAndSwap", { key: new Uint8Array(1) });
   assert.deepEqual(batching.singles.map(({ call }) => call.path), ["/tikvpb.Tikv/RawCompareAndSwap"]);
@@ -156,13 +156,13 @@ test("[RPC-009] commands that cannot be batched are called alone, and all of the
   assert.deepEqual([request.context?.regionId, request.key[0]], [9n, 7]);
 });
 
-test("[RPC-029] a command to a store as a whole is sent without a context", async () => {
+test("[RPC-029] a store-level command is sent without a Context", async () => {
   const store = new ScriptedStore();
   await store.send("GetStoreSafeTS", {}, { context: new Uint8Array([8, 1]) });
   assert.equal(store.singles[0]?.message.length, 0);
 });
 
-test("the empty command exists in batches only", async () => {
+test("the Empty command requires batching", async () => {
   const store = new ScriptedStore({ answers: true });
   await store.send("Empty", { testId: 1n });
   assert.equal(store.stream(0).batches[0]?.[0]?.cmd.case, "Empty");

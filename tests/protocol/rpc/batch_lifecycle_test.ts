@@ -14,7 +14,7 @@ async function rpcError(promise: Promise<unknown>): Promise<RpcError> {
   return error;
 }
 
-test("[RPC-036] close() fails what waits and what is under way, and refuses what comes later", async () => {
+test("[RPC-036] close() fails queued and in-flight commands and rejects new ones", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 1, idleCloseMs: 60_000 } });
   const [sent, waiting] = [rpcError(store.get(1)), rpcError(store.get(2))];
   await store.settle();
@@ -33,11 +33,11 @@ test("[RPC-036] close() fails what waits and what is under way, and refuses what
   ]);
 });
 
-test("[RPC-008] the streams of a store that is not used are given up, and opened again when it is", async () => {
+test("[RPC-008] an idle store's streams are closed, and reopened on the next call", async () => {
   const store = new ScriptedStore({ answers: true, settings: { idleCloseMs: 60_000 } });
   await store.get(1);
   await store.clock.advance(60_000);
-  // Used since the last look: kept for one more round.
+  // Used since the last idle check, so it is kept for another period.
   assert.equal(store.stream(0).isEnded, false);
   await store.get(2);
   await store.clock.advance(60_000);
@@ -45,12 +45,12 @@ test("[RPC-008] the streams of a store that is not used are given up, and opened
   await store.clock.advance(60_000);
   assert.equal(store.stream(0).isEnded, true);
   assert.deepEqual([store.client.stats(), store.clock.pendingTimers], [[], 0]);
-  // A call that comes while the old stream is going away is not in danger: it has a new one.
+  // A call that races with the close gets a new stream.
   assert.equal(await store.get(3), 3);
   assert.equal(store.streams.length, 2);
 });
 
-test("[RPC-008] a store that still owes an answer is not idle", async () => {
+test("[RPC-008] a store with a command in flight is not idle", async () => {
   const store = new ScriptedStore({ settings: { idleCloseMs: 60_000 } });
   const call = store.get(1, { timeoutMs: 1_000_000 });
   await store.clock.advance(300_000);
@@ -59,7 +59,7 @@ test("[RPC-008] a store that still owes an answer is not idle", async () => {
   assert.equal(await call, 1);
 });
 
-test("[RPC-023] [RPC-024] what a store says of itself is passed on, and its load is kept", async () => {
+test("[RPC-023] [RPC-024] health feedback is forwarded and the transport layer load is recorded", async () => {
   const store = new ScriptedStore();
   const call = store.get(1);
   await store.settle();
@@ -72,7 +72,7 @@ test("[RPC-023] [RPC-024] what a store says of itself is passed on, and its load
   assert.equal(store.client.stats()[0]?.transportLayerLoad, 250);
 });
 
-test("[RPC-023] health feedback that cannot be read does not cost the answers that came with it", async () => {
+test("[RPC-023] malformed health feedback does not fail the responses in its message", async () => {
   const store = new ScriptedStore();
   const call = store.get(1);
   await store.settle();
@@ -83,7 +83,7 @@ test("[RPC-023] health feedback that cannot be read does not cost the answers th
   assert.deepEqual([store.health.length, store.warnings().length], [0, 1]);
 });
 
-test("[RPC-027] [OBS-003] [OBS-007] each attempt is told to the observer, batched or alone", async () => {
+test("[RPC-027] [OBS-003] [OBS-007] each batched or unary attempt emits an rpc event", async () => {
   const store = new ScriptedStore({ network: { latencyMs: () => 5 } });
   const calls = [
     store.get(1),
@@ -99,7 +99,7 @@ test("[RPC-027] [OBS-003] [OBS-007] each attempt is told to the observer, batche
   assert.deepEqual(seen, [["RawCompareAndSwap", 10, false], ["RawGet", 10, false], ["RawGet", 20, true]]);
 });
 
-test("stats() shows what goes on", async () => {
+test("stats() reports streams, in-flight and queued commands, and batch counts", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 2 } });
   const calls = [1, 2, 3].map((key) => store.get(key));
   await store.settle();

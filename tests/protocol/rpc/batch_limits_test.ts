@@ -12,12 +12,12 @@ async function rpcError(promise: Promise<unknown>): Promise<RpcError> {
   return error;
 }
 
-/** The keys that a store was asked for, by message. */
+/** Returns the requested keys of each batch. */
 function keys({ batches }: ScriptedStream): (number | undefined)[][] {
   return batches.map((batch) => batch.map(({ cmd }) => cmd.case === "RawGet" ? cmd.value.key[0] : undefined));
 }
 
-test("[RPC-017] [REG-040] [CFG-013] commands over the limit wait, and go out as soon as there is room, without a new call", async () => {
+test("[RPC-017] [REG-040] [CFG-013] commands above the in-flight limit are queued and sent as slots are released", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 2 } });
   const calls = [1, 2, 3, 4, 5].map((key) => store.get(key));
   await store.settle();
@@ -33,7 +33,7 @@ test("[RPC-017] [REG-040] [CFG-013] commands over the limit wait, and go out as 
   assert.deepEqual(await Promise.all(calls), [1, 2, 3, 4, 5]);
 });
 
-test("[RPC-017] the limit holds for all connections to a store together", async () => {
+test("[RPC-017] the in-flight limit is shared by all connections to a store", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 1100, connectionsPerStore: 2 } });
   const calls = Array.from({ length: 1200 }, (_, index) => store.get(index & 0xff));
   await store.settle();
@@ -44,13 +44,13 @@ test("[RPC-017] the limit holds for all connections to a store together", async 
   await Promise.all(calls);
 });
 
-test("[RPC-016] [RPC-017] an urgent command passes by the limit, lesser ones only by each other", async () => {
+test("[RPC-016] [RPC-017] urgent commands bypass the in-flight limit, and others are queued by priority", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 1 } });
   const stream = () => store.stream(0);
   const priorities = [0, 0, 1, 9, 9, 1];
   const calls = priorities.map((priority, key) => store.get(key, { priority }));
   await store.settle();
-  // All of one turn were sorted before the first went out.
+  // Commands of one event loop turn are sorted before the first is sent.
   assert.deepEqual(keys(stream()), [[3]]);
   calls.push(store.get(6, { priority: 10 }), store.get(7, { priority: 11 }));
   await store.settle();
@@ -65,13 +65,13 @@ test("[RPC-016] [RPC-017] an urgent command passes by the limit, lesser ones onl
   await Promise.all(calls);
 });
 
-test("a queue that is full refuses, and what was refused was certainly not executed", async () => {
+test("a full queue rejects a command as overloaded and not executed", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 1, maxQueuedBytes: 1000 } });
   const put = (length: number) =>
     store.send("RawPut", { key: new Uint8Array(1), value: new Uint8Array(length) });
   const calls = [put(1)];
   await store.settle();
-  // One that is larger than the whole queue is taken when nothing waits.
+  // An empty queue accepts a command larger than its limit.
   calls.push(put(5000));
   const error = await rpcError(put(1));
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["overloaded", false]);
@@ -89,7 +89,7 @@ test("a queue that is full refuses, and what was refused was certainly not execu
   assert.deepEqual(store.client.stats().map(({ queued, queuedBytes }) => [queued, queuedBytes]), [[0, 0]]);
 });
 
-test("a queue of commands that were given up does not grow", async () => {
+test("timed-out commands are removed from the queue", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 1 } });
   const held = rpcError(store.get(0, { timeoutMs: 100_000 }));
   for (let round = 0; round < 50; round++) {
@@ -102,7 +102,7 @@ test("a queue of commands that were given up does not grow", async () => {
   await held;
 });
 
-test("a request over the limit is refused before it is sent, batched or not", async () => {
+test("a batched or unary request above maxRequestBytes is rejected before sending", async () => {
   const store = new ScriptedStore({ answers: true, settings: { maxRequestBytes: 100 } });
   for (const name of ["RawPut", "RawCompareAndSwap"] as const) {
     const error = await rpcError(store.send(name, { key: new Uint8Array(1), value: new Uint8Array(100) }));
@@ -112,7 +112,7 @@ test("a request over the limit is refused before it is sent, batched or not", as
   assert.deepEqual([store.streams.length, store.singles.length], [0, 0]);
 });
 
-test("a stream that is not read makes commands use the next one, then wait for room", async () => {
+test("under stream backpressure, commands use the next connection and then queue", async () => {
   const store = new ScriptedStore({
     answers: true,
     settings: { connectionsPerStore: 2, maxBatchSize: 1 },

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Large calls let others have their turn: they are worked on in slices, whatever the machine.
+// Large calls yield to the event loop between time slices. A simulated clock makes this deterministic.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -14,7 +14,7 @@ const NAMES: readonly string[] = Array.from({ length: ROWS }, (_, i) => `k${Stri
 
 interface Scene extends AsyncDisposable {
   readonly client: Client;
-  /** The requests that went out, by name. */
+  /** The RPC names, in send order. */
   readonly sent: string[];
 }
 
@@ -23,7 +23,7 @@ async function start(options: ConnectOptions = {}): Promise<Scene> {
   const sent: string[] = [];
   const client = await connect(cluster, {
     dataMode: "mixed",
-    // On such a clock most of the time is that of the looks at it.
+    // This clock advances on every read, so the timeouts must be large.
     timeoutMs: 10_000_000,
     attemptTimeoutMs: 1_000_000,
     environment: workEnvironment(),
@@ -43,8 +43,8 @@ async function start(options: ConnectOptions = {}): Promise<Scene> {
   };
 }
 
-/** Does something large, and asks for one key as soon as the program gets to it. */
-async function besideOf<T>({ client, sent }: Scene, large: () => Promise<T>): Promise<T> {
+/** Runs `large` and asserts that a get started in the next event loop turn is sent before it finishes. */
+async function runWithConcurrentGet<T>({ client, sent }: Scene, large: () => Promise<T>): Promise<T> {
   sent.length = 0;
   const [done] = await Promise.all([large(), nextTurn().then(() => client.raw.get("other"))]);
   const at = sent.indexOf("RawGet");
@@ -52,33 +52,33 @@ async function besideOf<T>({ client, sent }: Scene, large: () => Promise<T>): Pr
   return done;
 }
 
-test("[RAW-005] [RAW-008] [RAW-010] another call goes out in the middle of a large batch", async () => {
+test("[RAW-005] [RAW-008] [RAW-010] another call is sent during a large raw batch", async () => {
   await using scene = await start();
   const { raw } = scene.client;
-  await besideOf(scene, () => raw.batchPut(NAMES.map((name) => [name, name] as const)));
-  const found = await besideOf(scene, () => raw.batchGet(NAMES));
+  await runWithConcurrentGet(scene, () => raw.batchPut(NAMES.map((name) => [name, name] as const)));
+  const found = await runWithConcurrentGet(scene, () => raw.batchGet(NAMES));
   assert.equal(found.size, ROWS);
   const texts = Array.from(found.values(), (value) => new TextDecoder().decode(value));
   assert.deepEqual(texts, NAMES);
-  await besideOf(scene, () => raw.batchDelete(NAMES));
+  await runWithConcurrentGet(scene, () => raw.batchDelete(NAMES));
   assert.equal((await raw.batchGet(NAMES)).size, 0);
 });
 
-test("[TXN-071] [TXN-142] another call goes out in the middle of a large commit, and of a large read", async () => {
+test("[TXN-071] [TXN-142] another call is sent during a large commit or batchGet()", async () => {
   await using scene = await start();
   const { client } = scene;
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const txn = await client.begin({ mode });
     for (const name of NAMES) txn.put(name, `${mode} ${name}`);
-    await besideOf(scene, () => txn.commit());
+    await runWithConcurrentGet(scene, () => txn.commit());
     const snapshot = await client.snapshot();
-    const found = await besideOf(scene, () => snapshot.batchGet(NAMES));
+    const found = await runWithConcurrentGet(scene, () => snapshot.batchGet(NAMES));
     const texts = Array.from(found.values(), (value) => new TextDecoder().decode(value));
     assert.deepEqual(texts, NAMES.map((name) => `${mode} ${name}`));
   }
 });
 
-test("very many calls at once leave room for others, and all of them are answered", async () => {
+test("a burst of calls yields to the event loop, and all calls complete", async () => {
   await using scene = await start();
   const { client, sent } = scene;
   await client.raw.batchPut(NAMES.map((name) => [name, name] as const));
@@ -89,7 +89,7 @@ test("very many calls at once leave room for others, and all of them are answere
   assert.deepEqual((await all).map((value) => new TextDecoder().decode(value)), NAMES);
 });
 
-test("[RAW-008] nothing of a large batch is sent when its last entry is a bad one", async () => {
+test("[RAW-008] no part of a large batch is sent if its last entry is invalid", async () => {
   await using scene = await start({ maxEntryBytes: 100 });
   const { client: { raw }, sent } = scene;
   await raw.get("warm");
@@ -102,7 +102,7 @@ test("[RAW-008] nothing of a large batch is sent when its last entry is a bad on
   assert.deepEqual(sent, []);
 });
 
-test("[RAW-008] a large batch is what was given, whatever becomes of the list afterwards", async () => {
+test("[RAW-008] a large batch is unaffected by later mutation of its input", async () => {
   await using scene = await start();
   const raw: Raw = scene.client.raw;
   const list = NAMES.map((name) => [name, "list"] as const);
@@ -113,7 +113,7 @@ test("[RAW-008] a large batch is what was given, whatever becomes of the list af
   const one: [string, string] = ["", ""];
   const generated = function* (): Generator<[string, string]> {
     for (const name of NAMES) {
-      // The same array each time.
+      // Yields the same array each time.
       one[0] = `generated/${name}`;
       one[1] = name;
       yield one;
@@ -126,7 +126,7 @@ test("[RAW-008] a large batch is what was given, whatever becomes of the list af
   assert.deepEqual([...await texts.batchGet(NAMES)], NAMES.map((name) => [name, name]));
 });
 
-test("a large batch ends soon after its signal was aborted", async () => {
+test("a large batch stops sending soon after an abort", async () => {
   await using scene = await start();
   const { client: { raw }, sent } = scene;
   const reason = new Error("enough");

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// When a small batch waits for more commands, in virtual time.
+// Batch wait policies, in virtual time.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,7 +8,7 @@ import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { URGENT } from "../../../src/rpc/batch/lane.ts";
 import { ScriptedStore } from "../../helpers/scripted_store.ts";
 
-/** The batches of 40 gets that start `gapMs` apart, on a store that takes 20 ms for each. */
+/** Returns the batch sizes of 40 gets that start `gapMs` apart, with a store latency of 20 ms. */
 async function batchSizes(options: ClientOptions, gapMs: number): Promise<number[]> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ stores: 1, clock });
@@ -38,7 +38,7 @@ const SINGLES = Array(40).fill(1);
 const sizesOf = (store: ScriptedStore): number[] =>
   store.streams.flatMap(({ batches }) => batches.map(({ length }) => length));
 
-test("[RPC-015] [CFG-008] by default, and for a store that is not overloaded, nothing waits", async () => {
+test("[RPC-015] [CFG-008] commands are not delayed by default, or by the overload policy on an idle store", async () => {
   assert.deepEqual(await batchSizes({ maxBatchWaitMs: 10 }, 1), SINGLES);
   assert.deepEqual(await batchSizes({ batchPolicy: "overload", maxBatchWaitMs: 10 }, 1), SINGLES);
 });
@@ -79,7 +79,7 @@ test("[CFG-008] a custom policy waits according to its parameters", async () => 
 
 test("[RPC-015] under the adaptive policy a sequential caller never waits", async () => {
   const store = new ScriptedStore({ answers: true, settings: { batchPolicy: "adaptive" } });
-  // The clock stands still, so a wait would never end.
+  // The clock does not advance, so any wait would hang.
   for (let key = 0; key < 50; key++) assert.equal(await store.get(key), key);
 });
 

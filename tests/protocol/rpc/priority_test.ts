@@ -6,7 +6,7 @@ import { connect } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
 
-test("[RPC-016] [REG-040] [CFG-013] [CFG-017] requests of high priority pass by a store that has as many as it may have", async () => {
+test("[RPC-016] [REG-040] [CFG-013] [CFG-017] a high-priority request bypasses maxInFlightRequests", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock, seed: 1, stores: 1 });
   const client = await clock.run(connect(cluster, { maxInFlightRequests: 1 }));
@@ -16,7 +16,7 @@ test("[RPC-016] [REG-040] [CFG-013] [CFG-017] requests of high priority pass by 
     await snapshotOf("normal"),
     await snapshotOf("high"),
   ];
-  // Whatever was asked of the store before.
+  // Warm up the region cache and the connection.
   for (const snapshot of [normal, high]) await clock.run(snapshot.get("warm"));
   cluster.faults.add({ method: "KvGet", key: "slow", times: 1 }, fault.delay(1_000));
   const ended: string[] = [];

@@ -15,7 +15,7 @@ interface Stores extends AsyncDisposable {
   open(options?: ClientOptions): Promise<Client>;
 }
 
-/** Three stores of these versions. Store 1 leads the only region. */
+/** Starts three stores with these versions. Store 1 leads the only region. */
 async function start(versions: readonly string[]): Promise<Stores> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ stores: 3, clock, seed: 1 });
@@ -70,7 +70,7 @@ for (const [versions, isRegionWide] of OLD_AND_NEW) {
 }
 
 for (const versions of [["8.5.5", "8.5.5", "8.5.5"], ["8.5.7", "8.5.7", "8.5.5"]]) {
-  test(`a shared lock is unsupported without a request on stores "${versions}"`, async () => {
+  test(`a shared lock is rejected without an RPC on stores "${versions}"`, async () => {
     await using world = await start(versions);
     const { clock, cluster } = world;
     const client = await world.open();
@@ -138,7 +138,7 @@ for (
   });
 }
 
-test("a store before 8.2 that is slow gets no slow score request, and causes no warning", async () => {
+test("GetHealthFeedback is not sent to a slow store older than 8.2", async () => {
   await using world = await start(["8.1.2", "8.1.2", "8.1.2"]);
   const { clock, cluster } = world;
   const problems: unknown[] = [];

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import test from "node:test";
 import { memberUrl, parsePdAddresses, schemeError } from "../../../src/pd/connection/address.ts";
 
-test("parsePdAddresses() reads every form of an address", () => {
+test("parsePdAddresses() accepts URLs, host:port pairs and lists", () => {
   const rows: [string | string[], string[], boolean | undefined][] = [
     ["http://pd:2379", ["pd:2379"], false],
     ["http://pd:2379/", ["pd:2379"], false],
@@ -25,7 +25,7 @@ test("parsePdAddresses() reads every form of an address", () => {
   }
 });
 
-test("parsePdAddresses() refuses what is no address, and says why", () => {
+test("parsePdAddresses() rejects invalid addresses with the reason", () => {
   const rows: [unknown, RegExp][] = [
     [[], /empty/],
     ["", /expected host:port/],
@@ -52,7 +52,7 @@ test("parsePdAddresses() refuses what is no address, and says why", () => {
   }
 });
 
-test("parsePdAddresses() refuses credentials, says that TiKV has none, and does not repeat them", () => {
+test("parsePdAddresses() rejects credentials without echoing them", () => {
   for (
     const endpoint of [
       "http://root:secret@pd:2379",
@@ -70,7 +70,7 @@ test("parsePdAddresses() refuses credentials, says that TiKV has none, and does 
   }
 });
 
-test("[PD-006] memberUrl() takes the URL whose scheme fits", () => {
+test("[PD-006] memberUrl() selects the URL whose scheme matches the TLS setting", () => {
   const clientUrls = ["http://a:1", "https://a:2"];
   assert.deepEqual(memberUrl({ clientUrls }, false), { url: "http://a:1", address: "a:1" });
   assert.deepEqual(memberUrl({ clientUrls }, true), { url: "https://a:2", address: "a:2" });

@@ -29,7 +29,7 @@ function status(
   );
 }
 
-test("[PD-013] each of PD's error types has its row", () => {
+test("[PD-013] each pdpb.ErrorType maps to an error kind and a retry action", () => {
   assert.equal(errorOfHeader(undefined, ABOUT), undefined);
   assert.equal(errorOfHeader({ type: ErrorType.OK, message: "" }, ABOUT), undefined);
   const rows = {
@@ -58,7 +58,7 @@ test("[PD-013] each of PD's error types has its row", () => {
   assert.deepEqual([unknown?.kind, unknown?.code], ["server", "UNKNOWN"]);
 });
 
-test("[PD-035] each status of a call has its action", () => {
+test("[PD-035] each gRPC status maps to a retry action", () => {
   const follow: number[] = [
     GRPC.CANCELLED,
     GRPC.DEADLINE_EXCEEDED,
@@ -68,8 +68,8 @@ test("[PD-035] each status of a call has its action", () => {
   ];
   for (const code of Object.values(GRPC)) {
     if (code === GRPC.OK) continue;
-    const isPassing = code === GRPC.RESOURCE_EXHAUSTED || code === GRPC.NOT_FOUND;
-    const expected = follow.includes(code) ? "follow" : isPassing ? "wait" : "fail";
+    const isTransient = code === GRPC.RESOURCE_EXHAUSTED || code === GRPC.NOT_FOUND;
+    const expected = follow.includes(code) ? "follow" : isTransient ? "wait" : "fail";
     assert.equal(actionOf(status(code)), expected, `status ${code}`);
   }
   assert.equal(actionOf(status(GRPC.UNAVAILABLE, "lost", "transport")), "follow");
@@ -79,7 +79,7 @@ test("[PD-035] each status of a call has its action", () => {
   assert.equal(actionOf(new Error("what")), "fail");
 });
 
-test("[PD-035] [TRAP-48] the texts without a code are looked for only in errors without a code", () => {
+test("[PD-035] [TRAP-48] PD's messages are matched only in errors with the code UNKNOWN", () => {
   for (
     const text of [
       "no leader",
@@ -107,7 +107,7 @@ test("[PD-035] [TRAP-48] the texts without a code are looked for only in errors 
   assert.equal(actionOf(status(GRPC.UNKNOWN, gone)), "fail");
 });
 
-test("what etcd or a service of PD cannot do at the moment passes; only etcd leaves a write in doubt", () => {
+test("transient etcd and microservice errors are retried, and only etcd errors leave a write undetermined", () => {
   const rows = [
     ["[PD:etcd:ErrEtcdKVPut]etcdserver: request timed out", "follow", true],
     ["etcdserver: leader changed", "follow", true],
@@ -117,7 +117,7 @@ test("what etcd or a service of PD cannot do at the moment passes; only etcd lea
     ["rpc error: code = NotFound desc = not found scheduling address", "wait", false],
     ["[PD:gc:ErrDecreasingGCSafePoint]trying to update GC safe point", "fail", false],
   ] as const;
-  for (const [text, action, isDoubtful] of rows) {
+  for (const [text, action, isUndetermined] of rows) {
     for (
       const error of [
         status(GRPC.UNKNOWN, text),
@@ -125,14 +125,14 @@ test("what etcd or a service of PD cannot do at the moment passes; only etcd lea
       ]
     ) {
       assert.equal(actionOf(error), action, text);
-      assert.equal(mayHaveApplied(error), isDoubtful, text);
+      assert.equal(mayHaveApplied(error), isUndetermined, text);
     }
     const coded = errorOfHeader({ type: ErrorType.INVALID_VALUE, message: text }, ABOUT);
     assert.deepEqual([actionOf(coded), mayHaveApplied(coded)], ["fail", false], text);
   }
 });
 
-test("a write counts as perhaps done unless PD or the transport says that it was not looked at", () => {
+test("a write may have been applied unless PD rejected it or it was not sent", () => {
   assert.equal(mayHaveApplied(status(GRPC.UNAVAILABLE, "", "transport", true)), true);
   assert.equal(mayHaveApplied(status(GRPC.UNAVAILABLE, "", "transport", false)), false);
   assert.equal(mayHaveApplied(status(GRPC.DEADLINE_EXCEEDED, "", "caller", true)), true);
@@ -145,7 +145,7 @@ test("a write counts as perhaps done unless PD or the transport says that it was
   assert.equal(mayHaveApplied(errorOfHeader({ type: ErrorType.INVALID_VALUE, message: "" }, ABOUT)), false);
 });
 
-test("[PD-015] a server that is not the one that was meant is no mismatch of clusters", () => {
+test("[PD-015] a callee ID mismatch is retried, not treated as a cluster ID mismatch", () => {
   const text = "mismatch callee id, need http://tso-1:3379 but got tso-2:3379";
   for (const code of [GRPC.FAILED_PRECONDITION, GRPC.UNKNOWN]) {
     const error = withPdKind(status(code, text));
@@ -154,7 +154,7 @@ test("[PD-015] a server that is not the one that was meant is no mismatch of clu
   }
 });
 
-test("[PD-007] a failed precondition of PD is a mismatch of clusters", () => {
+test("[PD-007] FAILED_PRECONDITION from PD is a cluster ID mismatch", () => {
   const mismatch = withPdKind(status(GRPC.FAILED_PRECONDITION, "mismatch cluster id, need 1 but got 2"));
   assert.ok(TikvError.is(mismatch));
   assert.equal(mismatch.kind, "cluster-mismatch");

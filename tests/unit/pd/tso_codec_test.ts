@@ -16,7 +16,7 @@ function u64(random: SeededRandom): bigint {
   return value;
 }
 
-test("encodeTsoRequest() writes what the generated code writes", () => {
+test("encodeTsoRequest() matches the generated encoder", () => {
   const random = new SeededRandom(1);
   for (let n = 0; n < 300; n++) {
     const header = { clusterId: u64(random), callerId: random.pick(["", "tikv", "ä".repeat(80)]) };
@@ -27,7 +27,7 @@ test("encodeTsoRequest() writes what the generated code writes", () => {
   }
 });
 
-test("[PD-030] requests to the timestamp service, and its answers, are what the generated code makes of them", () => {
+test("[PD-030] TSO service requests and responses match the generated codec", () => {
   const random = new SeededRandom(3);
   for (let n = 0; n < 300; n++) {
     const clusterId = u64(random);
@@ -59,7 +59,7 @@ test("[PD-030] requests to the timestamp service, and its answers, are what the 
   }
 });
 
-test("decodeTsoResponse() reads what the generated code reads, unknown fields included", () => {
+test("decodeTsoResponse() matches the generated decoder and skips unknown fields", () => {
   const random = new SeededRandom(2);
   for (let n = 0; n < 300; n++) {
     const hasError = random.int(2) === 0;
@@ -90,7 +90,7 @@ test("decodeTsoResponse() reads what the generated code reads, unknown fields in
   }
 });
 
-test("decodeTsoResponse() takes an empty message for one of zeros, and refuses a cut one", () => {
+test("decodeTsoResponse() decodes an empty message as zeros and rejects a truncated one", () => {
   assert.deepEqual(decodeTsoResponse(new Uint8Array()), {
     clusterId: 0n,
     groupId: 0,

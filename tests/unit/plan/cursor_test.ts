@@ -9,13 +9,13 @@ import { remainingRange } from "../../../src/plan/scan_options.ts";
 
 const RANGE = { start: utf8Encode("a"), end: utf8Encode("m") };
 
-test("a cursor that is in somebody's link goes on working", () => {
+test("the cursor encoding is stable", () => {
   const scope = { range: RANGE, isReverse: false };
   assert.equal(encodeCursor(scope, utf8Encode("key ?")), "AfZu_mJrZXkgPz-vHzc");
   assert.deepEqual(decodeCursor(scope, "AfZu_mJrZXkgPz-vHzc"), utf8Encode("key ?"));
 });
 
-test("a cursor that somebody has made up does not lead out of the range", () => {
+test("a forged cursor outside the range is rejected", () => {
   for (const isReverse of [false, true]) {
     for (const key of ["", "Z", "m", "z"]) {
       const cursor = encodeCursor({ range: RANGE, isReverse }, utf8Encode(key));
@@ -27,7 +27,7 @@ test("a cursor that somebody has made up does not lead out of the range", () => 
   }
 });
 
-test("nothing is before the empty key, and everything else behind it", () => {
+test("resuming after the empty key leaves nothing in reverse, and all other keys forward", () => {
   const back = remainingRange(ROOT_CODING, {}, { after: "", reverse: true }).rest;
   assert.deepEqual(back, { start: Uint8Array.of(0), end: Uint8Array.of(0) });
   const on = remainingRange(ROOT_CODING, {}, { after: "", reverse: false }).rest;

@@ -8,7 +8,7 @@ import { runShards } from "../../../src/plan/shard.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 import { operationOn, untilAborted } from "../../helpers/fake_regions.ts";
 
-test("[RAW-021] runParts() works on all parts, never on more than the concurrency at a time", async () => {
+test("[RAW-021] runShards() runs every shard within the concurrency limit", async () => {
   let running = 0, most = 0;
   const done: number[] = [];
   await runShards([1, 2, 3, 4, 5, 6, 7], async (part) => {
@@ -23,18 +23,18 @@ test("[RAW-021] runParts() works on all parts, never on more than the concurrenc
   assert.deepEqual(done.sort(), [1, 2, 3, 4, 5, 6, 7]);
 });
 
-test("runParts() with nothing to do, or one part, needs no account of its own", async () => {
+test("runShards() does not fork the operation for zero or one shard", async () => {
   const operation = operationOn();
   await runShards([], () => assert.fail("there is no part"), { operation, concurrency: 1 });
   const seen: unknown[] = [];
-  await runShards(["a"], (part, ofPart) => {
-    seen.push(part, ofPart === operation);
+  await runShards(["a"], (part, child) => {
+    seen.push(part, child === operation);
     return Promise.resolve(part === "a" ? ["b"] : undefined);
   }, { operation, concurrency: 1 });
   assert.deepEqual(seen, ["a", true, "b", true]);
 });
 
-test("[RAW-021] runParts() puts parts in the place of one that fell apart, and does them too", async () => {
+test("[RAW-021] runShards() runs the shards that replace a stale one", async () => {
   const done: string[] = [];
   await runShards(["a", "b"], (part) => {
     if (part === "a") return Promise.resolve(["a1", "a2"]);
@@ -45,7 +45,7 @@ test("[RAW-021] runParts() puts parts in the place of one that fell apart, and d
   assert.deepEqual(done.sort(), ["a1x", "a2", "b"]);
 });
 
-test("[RAW-021] runParts() ends the rest at the first failure, and waits for what was under way", async () => {
+test("[RAW-021] runShards() cancels the other shards on the first failure and waits for them", async () => {
   const failure = new TikvError("server", "no");
   const started: string[] = [];
   let ended = 0;
@@ -55,7 +55,7 @@ test("[RAW-021] runParts() ends the rest at the first failure, and waits for wha
     try {
       await untilAborted(operation);
     } finally {
-      // Later than the rejection, as a transport that takes time to let go.
+      // Finish after the rejection, like a transport that cancels asynchronously.
       await Promise.resolve();
       ended++;
     }
@@ -67,12 +67,12 @@ test("[RAW-021] runParts() ends the rest at the first failure, and waits for wha
   assert.equal(ended, 2);
 });
 
-test("runParts() does not blame a failure of one part for what it cut short", async () => {
+test("runShards() throws the first failure, even if it leaves a cancelled shard undetermined", async () => {
   const operation = operationOn();
-  const work = async (part: string, ofPart: Operation): Promise<undefined> => {
+  const work = async (part: string, child: Operation): Promise<undefined> => {
     if (part === "bad") throw new TikvError("unsupported", "no TTL here");
-    await untilAborted(ofPart).catch((error) => {
-      ofPart.markUndetermined("open");
+    await untilAborted(child).catch((error) => {
+      child.markUndetermined("open");
       throw error;
     });
     return undefined;
@@ -84,12 +84,12 @@ test("runParts() does not blame a failure of one part for what it cut short", as
   assert.equal(error.kind, "unsupported");
 });
 
-test("runParts() is in doubt when any part is in doubt as time runs out", async () => {
+test("runShards() is undetermined if any shard is undetermined at the deadline", async () => {
   const clock = new ManualClock();
   const operation = operationOn(clock, { timeoutMs: 100 });
-  const work = async (part: string, ofPart: Operation): Promise<undefined> => {
-    await untilAborted(ofPart).catch((error) => {
-      if (part === "written") ofPart.markUndetermined("open");
+  const work = async (part: string, child: Operation): Promise<undefined> => {
+    await untilAborted(child).catch((error) => {
+      if (part === "written") child.markUndetermined("open");
       throw error;
     });
     return undefined;
@@ -103,13 +103,13 @@ test("runParts() is in doubt when any part is in doubt as time runs out", async 
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("runParts() rethrows the caller's own reason and ends every part", async () => {
+test("runShards() cancels every shard on abort and rethrows the reason", async () => {
   const stop = new AbortController();
   const operation = operationOn(new ManualClock(), { signal: stop.signal });
   const reason = new Error("the caller went away");
   let ended = 0;
-  const run = runShards([1, 2, 3], async (_, ofPart) => {
-    await untilAborted(ofPart).finally(() => ended++);
+  const run = runShards([1, 2, 3], async (_, child) => {
+    await untilAborted(child).finally(() => ended++);
     return undefined;
   }, { operation, concurrency: 2 });
   stop.abort(reason);
@@ -117,11 +117,11 @@ test("runParts() rethrows the caller's own reason and ends every part", async ()
   assert.equal(ended, 2);
 });
 
-test("[BO-006] runParts() gives parts their own waits, and charges the longest to the whole", async () => {
+test("[BO-006] runShards() backs off per shard and charges the longest total to the operation", async () => {
   const clock = new ManualClock();
   const operation = operationOn(clock);
-  await clock.run(runShards([1, 2, 3], async (part, ofPart) => {
-    for (let i = 0; i < part; i++) await ofPart.backoffs.wait("regionMiss", undefined);
+  await clock.run(runShards([1, 2, 3], async (part, child) => {
+    for (let i = 0; i < part; i++) await child.backoffs.wait("regionMiss", undefined);
     return undefined;
   }, { operation, concurrency: 3 }));
   assert.equal(operation.backoffs.totalWaitMs, 2 + 4 + 8);

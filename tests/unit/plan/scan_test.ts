@@ -46,7 +46,7 @@ interface Table {
   scan(options?: Overrides): Pages;
 }
 
-/** A table in regions, and the requests that were sent for it. */
+/** Builds a fake table that is split into regions and records its page requests. */
 function tableOf(
   { borders = [], keys, valueBytes = 0 }: {
     readonly borders?: readonly string[];
@@ -98,13 +98,13 @@ async function drain(pages: AsyncIterable<readonly Entry[]>): Promise<string[]> 
   return found;
 }
 
-test("[RAW-012] a scan reads over regions, empty ones too, and stops at the end of its range", async () => {
+test("[RAW-012] a scan crosses regions, including empty ones, and stops at the end of its range", async () => {
   const table = tableOf({ borders: ["b", "c", "d"], keys: ["a", "a2", "d1", "e"].map(utf8Encode) });
   assert.deepEqual(await drain(table.scan({ range: rangeOf("a", "e") })), ["a", "a2", "d1"]);
   assert.deepEqual(table.requests.map(({ range }) => range), ["a-b", "b-c", "c-d", "d-e"]);
 });
 
-test("[RAW-013] a reverse scan reads the same range from its end, trap 43: unbounded too", async () => {
+test("[RAW-013] a reverse scan starts at the end of a bounded or unbounded range", async () => {
   const table = tableOf({ borders: ["b", "d"], keys: ["", "a", "b", "c", "z"].map(utf8Encode) });
   assert.deepEqual(await drain(table.scan({ reverse: true })), ["z", "c", "b", "a", ""]);
   table.requests.length = 0;
@@ -112,13 +112,13 @@ test("[RAW-013] a reverse scan reads the same range from its end, trap 43: unbou
   assert.deepEqual(table.requests.map(({ range }) => range), ["b-d"]);
 });
 
-test("[RAW-012] a limit ends the scan, is what the last request asks for, and needs no further one", async () => {
+test("[RAW-012] a scan requests only the rest of its limit and sends no extra request", async () => {
   const table = tableOf({ borders: ["k00005"], keys: keysOf(10) });
   assert.deepEqual((await drain(table.scan({ limit: 7 }))).length, 7);
   assert.deepEqual(table.requests.map(({ limit }) => limit), [7, 2]);
 });
 
-test("[RAW-012] a page has as many entries as asked for, and the next begins right behind it", async () => {
+test("[RAW-012] a page has batchSize entries, and the next starts right after its last key", async () => {
   const table = tableOf({ keys: keysOf(5) });
   const sizes: number[] = [];
   for await (const page of table.scan({ batchSize: 2 })) sizes.push(page.length);
@@ -126,7 +126,7 @@ test("[RAW-012] a page has as many entries as asked for, and the next begins rig
   assert.deepEqual(table.requests.map(({ range }) => range), ["-", "k00001\0-", "k00003\0-"]);
 });
 
-test("the size of pages follows the bytes of the entries", async () => {
+test("the page size adapts to the size of the entries", async () => {
   const small = tableOf({ keys: keysOf(6000) });
   await drain(small.scan());
   assert.deepEqual(small.requests.map(({ limit }) => limit), [256, 1024, 4096, 10_240]);
@@ -135,12 +135,12 @@ test("the size of pages follows the bytes of the entries", async () => {
   assert.deepEqual(large.requests.slice(0, 3).map(({ limit }) => limit), [256, 10, 10]);
 });
 
-test("a page that is too large is asked for again with half the entries, and not above that later", async () => {
+test("an oversized page is retried with half the limit, which caps later pages", async () => {
   const table = tableOf({ keys: keysOf(300) });
   const load = (page: PageRequest): Promise<Entry[]> => {
     const entries = table.read(page, false);
     return page.limit > 100
-      ? Promise.reject(new TikvError("too-large", "the answer is too large"))
+      ? Promise.reject(new TikvError("too-large", "the response is too large"))
       : Promise.resolve(entries);
   };
   assert.equal((await drain(table.scan({ load }))).length, 300);
@@ -149,14 +149,15 @@ test("a page that is too large is asked for again with half the entries, and not
 
 test("a single entry that is too large ends the scan with that error", async () => {
   const table = tableOf({ keys: keysOf(3) });
-  const load = (): Promise<Entry[]> => Promise.reject(new TikvError("too-large", "the answer is too large"));
+  const load = (): Promise<Entry[]> =>
+    Promise.reject(new TikvError("too-large", "the response is too large"));
   await assert.rejects(
     drain(table.scan({ load })),
     (error) => TikvError.is(error) && error.kind === "too-large",
   );
 });
 
-test("[RAW-012] a region that has split is looked up again, and nothing is lost or read twice", async () => {
+test("[RAW-012] a scan continues without gaps or duplicates after a region split", async () => {
   const table = tableOf({ borders: ["k00050"], keys: keysOf(100) });
   let isStale = true;
   const load = (page: PageRequest): Promise<Entry[] | typeof STALE> => {
@@ -171,7 +172,7 @@ test("[RAW-012] a region that has split is looked up again, and nothing is lost 
   assert.deepEqual(table.requests.map(({ range }) => range), ["-k00050", "k00050-k00070", "k00070-"]);
 });
 
-test("the next page is read while the caller has one, and not the one after it", async () => {
+test("a scan prefetches exactly one page", async () => {
   const table = tableOf({ keys: keysOf(10) });
   const pages = table.scan({ batchSize: 2 });
   await pages.next();
@@ -180,7 +181,7 @@ test("the next page is read while the caller has one, and not the one after it",
   await pages.return();
 });
 
-test("leaving early cancels the request that is under way", async () => {
+test("exiting a scan early cancels the prefetch", async () => {
   const table = tableOf({ keys: keysOf(10) });
   let cancelled = 0;
   const load = async (page: PageRequest, operation: Operation): Promise<Entry[]> => {
@@ -202,7 +203,7 @@ test("next() during a read throws, instead of ending the scan early", async () =
   assert.deepEqual([(await first).value?.length, (await pages.next()).value?.length], [2, 1]);
 });
 
-test("return() waits for the read in flight, and no other one follows", async () => {
+test("return() waits for the read in flight and starts no other", async () => {
   for (const page of [[], [{ key: new Uint8Array(1), value: new Uint8Array(1) }]]) {
     const table = tableOf({ keys: [] });
     table.regions.cutAt(["m"]);
@@ -220,11 +221,11 @@ test("return() waits for the read in flight, and no other one follows", async ()
   }
 });
 
-test("a page that is refused in another Worker request is reported, with its operation", async () => {
-  const refusal = new TikvError("misuse", "Cannot use a client of another request");
+test("a page read from another Worker request fails and is reported with its operation", async () => {
+  const scopeError = new TikvError("misuse", "Cannot use a client of another request");
   const running = new InFlightCalls();
   running.assertInScope = () => {
-    throw refusal;
+    throw scopeError;
   };
   const table = tableOf({ keys: keysOf(1) });
   const reported: unknown[] = [];
@@ -239,7 +240,7 @@ test("a page that is refused in another Worker request is reported, with its ope
   assert.deepEqual([reported, running.size, table.requests], [["misuse"], 0, []]);
 });
 
-test("an abort ends the scan with the caller's reason, also when the next page is there", async () => {
+test("an abort rejects with its reason even if the next page is prefetched", async () => {
   const table = tableOf({ keys: keysOf(10) });
   const stop = new AbortController();
   const reason = new Error("enough");
@@ -252,7 +253,7 @@ test("an abort ends the scan with the caller's reason, also when the next page i
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("a failure while the caller is busy is not unhandled: it comes when the page is asked for", async () => {
+test("a failed prefetch rejects the next read instead of causing an unhandled rejection", async () => {
   const table = tableOf({ keys: keysOf(10) });
   const failure = new TikvError("server", "broken");
   const load = (page: PageRequest): Promise<Entry[]> =>
@@ -263,7 +264,7 @@ test("a failure while the caller is busy is not unhandled: it comes when the pag
   await assert.rejects(pages.next(), failure);
 });
 
-test("ScanResult reads nothing before it is asked, and each pass anew", async () => {
+test("ScanResult is lazy and rescans on each iteration", async () => {
   const table = tableOf({ keys: keysOf(3) });
   const result = new ScanResult(() => mapEach(table.scan(), (page) => page));
   assert.equal(table.requests.length, 0);
@@ -274,7 +275,7 @@ test("ScanResult reads nothing before it is asked, and each pass anew", async ()
   assert.equal(table.requests.length, 2);
 });
 
-test("ScanResult gives entries in order also to a caller that does not wait for each", async () => {
+test("ScanResult yields entries in order for concurrent next() calls", async () => {
   const table = tableOf({ keys: keysOf(5) });
   const iterator = new ScanResult(() => mapEach(table.scan({ batchSize: 2 }), (page) => page))
     [Symbol.asyncIterator]();

@@ -20,14 +20,14 @@ function shown({ start, end }: { readonly start: Uint8Array; readonly end: Uint8
   return `${utf8Decode(start)}-${utf8Decode(end)}`;
 }
 
-test("[RAW-020] cutByCount() makes pieces of at most the limit, trap 42: not one more", () => {
+test("[RAW-020] batchByCount() never exceeds the limit", () => {
   assert.deepEqual(batchByCount([1, 2, 3, 4, 5], 2), [[1, 2], [3, 4], [5]]);
   assert.deepEqual(batchByCount([1, 2], 2), [[1, 2]]);
   const sizes = batchByCount(Array.from({ length: 1025 }, (_, i) => i), 512).map((piece) => piece.length);
   assert.deepEqual(sizes, [512, 512, 1]);
 });
 
-test("[RAW-020] cutByBytes() cuts before the item that would go over, which is alone if it is too large", () => {
+test("[RAW-020] batchByBytes() splits before the item that exceeds the limit, and isolates an oversized item", () => {
   const size = (item: number): number => item;
   assert.deepEqual(batchByBytes([5, 5, 5, 5], size, 10), [[5, 5], [5, 5]]);
   assert.deepEqual(batchByBytes([9, 9, 1, 9], size, 10), [[9], [9, 1], [9]]);
@@ -35,7 +35,7 @@ test("[RAW-020] cutByBytes() cuts before the item that would go over, which is a
   assert.deepEqual(batchByBytes([], size, 10), []);
 });
 
-test("shardRange() cuts at the borders and leaves what it did not look up in a part of its own", async () => {
+test("shardRange() splits at region boundaries and leaves the unlocated remainder as one shard", async () => {
   const regions = new FakeRegions(["b", "d", "f"], () => reply);
   const parts = await shardRange(rangeOf("a", "e"), regions, operationOn());
   assert.deepEqual(parts.map(({ range }) => shown(range)), ["a-b", "b-d", "d-e"]);
@@ -48,12 +48,12 @@ test("shardRange() cuts at the borders and leaves what it did not look up in a p
   ]);
 });
 
-test("shardRange() of an empty range has no parts", async () => {
+test("shardRange() returns no shards for an empty range", async () => {
   const regions = new FakeRegions(["b"], () => assert.fail("nothing is to be sent"));
   assert.deepEqual(await shardRange(rangeOf("a", "a"), regions, operationOn()), []);
 });
 
-test("sendToKey() looks the region up again when it was stale", async () => {
+test("sendToKey() locates the region again after a stale-region error", async () => {
   let isStale = true;
   const regions = new FakeRegions(["b"], () => {
     if (!isStale) return reply;
@@ -67,7 +67,7 @@ test("sendToKey() looks the region up again when it was stale", async () => {
   assert.deepEqual(regions.targets, ["b-", "-c"]);
 });
 
-test("[RAW-021] sendItems() regroups only the part whose region was stale", async () => {
+test("[RAW-021] sendItems() regroups only the shard whose region was stale", async () => {
   let isStale = true;
   const regions = new FakeRegions(["m"], ({ region }) => {
     if (utf8Decode(region.start) !== "m" || !isStale) return reply;
@@ -87,7 +87,7 @@ test("[RAW-021] sendItems() regroups only the part whose region was stale", asyn
   assert.deepEqual(regions.targets.sort(), ["-m", "m-", "m-t", "t-"]);
 });
 
-test("[RAW-011] sendRange() clamps to each region, trap 43: it does not lean on the store for that", async () => {
+test("[RAW-011] sendRange() clamps the range to each region instead of relying on the store", async () => {
   const sent: string[] = [];
   const regions = new FakeRegions(["b", "d"], () => reply);
   await sendRange(regions.routing, {
@@ -101,7 +101,7 @@ test("[RAW-011] sendRange() clamps to each region, trap 43: it does not lean on 
   assert.deepEqual(sent, ["a-b", "b-d", "d-"]);
 });
 
-test("[RAW-011] sendRange() walks a long range in windows and cuts a stale part anew", async () => {
+test("[RAW-011] sendRange() locates a long range in windows and reshards a stale shard", async () => {
   let isStale = true;
   const regions = new FakeRegions(["b", "d", "f", "h"], ({ region }) => {
     if (utf8Decode(region.start) !== "d" || !isStale) return reply;

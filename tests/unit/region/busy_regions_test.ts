@@ -18,7 +18,7 @@ function contextOf(store: CachedStore): PeerContext {
 }
 
 describe("HotRegions", () => {
-  it("keeps one context for each store of a region, the latest", () => {
+  it("caches the latest context per store of a region", () => {
     const [busy, one] = [new HotRegions(), region()];
     const [first, second] = [new CachedStore(1n), new CachedStore(2n)];
     const contexts = [first, second, first].map(contextOf);
@@ -27,7 +27,7 @@ describe("HotRegions", () => {
     assert.deepEqual([one.start, one.end], [bytes("a"), bytes("b")]);
   });
 
-  it("forgets those of the region that came first when there are too many", () => {
+  it("evicts the contexts of the oldest region when full", () => {
     const busy = new HotRegions();
     const regions = Array.from({ length: 2_050 }, region);
     for (const one of regions) busy.keep(one, contextOf(one.leader.store));
