@@ -139,12 +139,12 @@ export async function loadRegions(
     let count = 0;
     const queue: KeyRange[] = ranges;
     for (let range = queue.pop(); range !== undefined; range = queue.pop()) {
-      for (const part of await shardRange(range, regions, operation)) {
-        if (part.region === undefined) {
-          queue.push(part.range);
+      for (const shard of await shardRange(range, regions, operation)) {
+        if (shard.region === undefined) {
+          queue.push(shard.range);
         } else {
           count++;
-          addresses.add(part.region.leader.store.address);
+          addresses.add(shard.region.leader.store.address);
         }
       }
     }

@@ -85,14 +85,14 @@ export class GuardedTracer implements Tracing {
     return typeof this.#tracer.startActiveSpan === "function" ? this : undefined;
   }
 
-  run<T>(name: string, part: SpanOptions<T>): Promise<T> {
+  run<T>(name: string, options: SpanOptions<T>): Promise<T> {
     const isInCall = this.#isInCall;
-    if (part.isRoot === true && isInCall !== undefined) {
-      return isInCall.run(true, () => this.#run(name, part));
+    if (options.isRoot === true && isInCall !== undefined) {
+      return isInCall.run(true, () => this.#run(name, options));
     }
     return isInCall === undefined || isInCall.getStore() === true
-      ? this.#run(name, part)
-      : this.#during(undefined, part.work);
+      ? this.#run(name, options)
+      : this.#during(undefined, options.work);
   }
 
   #run<T>(name: string, { isClient = false, attributes = {}, work }: SpanOptions<T>): Promise<T> {
@@ -125,7 +125,7 @@ export class GuardedTracer implements Tracing {
       return tracer.startSpan(name, options).end(endTime);
     }
     tracer.startActiveSpan(name, options, (span) => {
-      for (const part of parts) this.add(part);
+      for (const child of parts) this.add(child);
       span.end(endTime);
     });
   }
@@ -205,8 +205,8 @@ class RunningSpan implements ActiveSpan {
     this.#tracer.guarded(() => this.#span?.addEvent?.(name, {}, this.#tracer.wallTimeAt()));
   }
 
-  add(part: FinishedSpan): void {
-    this.#tracer.guarded(() => this.#tracer.add(part));
+  add(child: FinishedSpan): void {
+    this.#tracer.guarded(() => this.#tracer.add(child));
   }
 }
 

@@ -75,7 +75,7 @@ export interface ItemsWork<T, I, O> {
   readonly items: readonly T[];
   readonly keyOf: (item: T) => Uint8Array;
   /** Maximum size of one request, in the unit of `sizeOf`. A larger item is sent alone. */
-  readonly most: number;
+  readonly maxSize: number;
   /** @default {1} for each item */
   readonly sizeOf?: ((item: T) => number) | undefined;
   /** Filters the items; called in reverse order if `isReverse`. */
@@ -94,8 +94,8 @@ export async function sendItems<T, I, O>(
   work: ItemsWork<T, I, O>,
   operation: Operation,
 ): Promise<void> {
-  const { keyOf, most, sizeOf = one, request, take } = work;
-  const cut = (items: readonly T[]) => batchByBytes(items, sizeOf, most);
+  const { keyOf, maxSize, sizeOf = one, request, take } = work;
+  const cut = (items: readonly T[]) => batchByBytes(items, sizeOf, maxSize);
   await runShards(new ItemsSource({ ...work, regions, sizeOf }), async ({ region, items }, child) => {
     let reply: O | typeof STALE;
     try {
@@ -150,7 +150,7 @@ export interface ItemsSourceOptions<T> {
   readonly items: readonly T[];
   readonly keyOf: (item: T) => Uint8Array;
   /** Maximum size of one request, in the unit of `sizeOf`. A larger item is sent alone. */
-  readonly most: number;
+  readonly maxSize: number;
   readonly sizeOf: (item: T) => number;
   /** Filters the items; called once per item, in order. */
   readonly admits?: ((item: T) => boolean) | undefined;
@@ -166,7 +166,7 @@ export class ItemsSource<T> implements ShardSource<ItemsShard<T>> {
   readonly #options: ItemsSourceOptions<T>;
   /** The partly filled batch of each region. */
   readonly #open = new Map<Region, OpenBatch<T>>();
-  #seen = 0;
+  #consumed = 0;
   isDone = false;
 
   constructor(options: ItemsSourceOptions<T>) {
@@ -176,11 +176,11 @@ export class ItemsSource<T> implements ShardSource<ItemsShard<T>> {
   /** Returns the next batches; at least one unless the items are exhausted. */
   async next(operation: Operation): Promise<ItemsShard<T>[]> {
     const { items } = this.#options;
-    if (this.#seen === 0 && items.length > WINDOW) await this.#warmCache(operation);
+    if (this.#consumed === 0 && items.length > WINDOW) await this.#warmCache(operation);
     const slicer = new TimeSlicer(operation.deadline.clock);
     for (;;) {
       const shards = await this.#group(this.#take(), operation);
-      if (this.#seen === items.length) {
+      if (this.#consumed === items.length) {
         this.isDone = true;
         for (const [region, { items }] of this.#open) shards.push({ region, items });
         return shards;
@@ -194,14 +194,14 @@ export class ItemsSource<T> implements ShardSource<ItemsShard<T>> {
   /** Adds items to their regions' batches, and returns the batches that became full. */
   async #group(items: readonly T[], operation: Operation): Promise<ItemsShard<T>[]> {
     if (items.length === 0) return [];
-    const { regions, keyOf, sizeOf, most } = this.#options;
+    const { regions, keyOf, sizeOf, maxSize } = this.#options;
     const full: ItemsShard<T>[] = [];
     for (const { region, indexes } of await regions.groupKeys(items.map(keyOf), operation)) {
       let batch = this.#open.get(region);
       for (const index of indexes) {
         const item = items[index] as T;
         const size = sizeOf(item);
-        if (batch !== undefined && batch.size + size > most) {
+        if (batch !== undefined && batch.size + size > maxSize) {
           full.push({ region, items: batch.items });
           batch = undefined;
         }
@@ -216,19 +216,19 @@ export class ItemsSource<T> implements ShardSource<ItemsShard<T>> {
   /** Returns the next window of items that pass the filter. */
   #take(): readonly T[] {
     const { items, admits, isReverse = false } = this.#options;
-    const from = isReverse ? Math.max(0, items.length - this.#seen - WINDOW) : this.#seen;
-    const some = items.slice(from, isReverse ? items.length - this.#seen : from + WINDOW);
-    this.#seen += some.length;
-    if (admits === undefined) return some;
-    return isReverse ? some.reverse().filter(admits).reverse() : some.filter(admits);
+    const from = isReverse ? Math.max(0, items.length - this.#consumed - WINDOW) : this.#consumed;
+    const chunk = items.slice(from, isReverse ? items.length - this.#consumed : from + WINDOW);
+    this.#consumed += chunk.length;
+    if (admits === undefined) return chunk;
+    return isReverse ? chunk.reverse().filter(admits).reverse() : chunk.filter(admits);
   }
 
   /** Warms the region cache from a sample of the list, so that each window need not wait for a lookup. */
   async #warmCache(operation: Operation): Promise<void> {
     const { regions, items, keyOf } = this.#options;
     const step = items.length / SAMPLES;
-    const some = Array.from({ length: SAMPLES }, (_, index) => keyOf(items[Math.floor(index * step)] as T));
-    await regions.groupKeys(some, operation);
+    const sample = Array.from({ length: SAMPLES }, (_, index) => keyOf(items[Math.floor(index * step)] as T));
+    await regions.groupKeys(sample, operation);
   }
 }
 

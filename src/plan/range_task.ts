@@ -68,9 +68,9 @@ export async function runByRegion(
   operation: Operation,
 ): Promise<void> {
   const whole: RangeShard = { region: undefined, range };
-  await runShards([whole], async ({ region, range: part }, child) => {
-    const done = region === undefined ? STALE : await work(region, part, child);
-    return done === STALE ? await shardRange(part, regions, child) : undefined;
+  await runShards([whole], async ({ region, range: subrange }, child) => {
+    const done = region === undefined ? STALE : await work(region, subrange, child);
+    return done === STALE ? await shardRange(subrange, regions, child) : undefined;
   }, { operation, concurrency: 1 });
 }
 
@@ -98,18 +98,18 @@ class SubrangeSource implements ShardSource<Subrange> {
   async next(operation: Operation): Promise<readonly Subrange[]> {
     if (this.#isDone) return [];
     const { range: { end }, regionsPerTask, isByBucket = false, concurrency, lookUpMs } = this.#options;
-    const part = operation.fork({ deadline: operation.deadline.within(lookUpMs) });
+    const lookup = operation.fork({ deadline: operation.deadline.within(lookUpMs) });
     const limit = regionsPerTask * Math.min(concurrency, MAX_AHEAD);
-    const found = await this.#regions.locateRange({ start: this.#at, end }, part, { limit });
+    const found = await this.#regions.locateRange({ start: this.#at, end }, lookup, { limit });
     const subranges: Subrange[] = [];
     for (let index = 0; index < found.length; index += regionsPerTask) {
       const group = found.slice(index, index + regionsPerTask);
       const last = group.at(-1)?.end ?? end;
       const isLast = compareEnds(last, end) >= 0;
       const whole = { region: group[0], range: { start: this.#at, end: isLast ? end : last } };
-      const parts = isByBucket && group.length === 1 ? splitAtBuckets(whole) : [whole];
-      for (const [at, { range }] of parts.entries()) {
-        const subrange = { range, regions: at === parts.length - 1 ? group.length : 0 };
+      const shards = isByBucket && group.length === 1 ? splitAtBuckets(whole) : [whole];
+      for (const [at, { range }] of shards.entries()) {
+        const subrange = { range, regions: at === shards.length - 1 ? group.length : 0 };
         subranges.push(subrange);
         this.#open.set(subrange, false);
       }

@@ -215,7 +215,7 @@ class PageReader<E extends PageEntry> implements Pages<E> {
       try {
         const loaded = await this.#load({ ...YOUNG, region, range, limit }, operation);
         if (loaded === STALE) continue;
-        return this.#advance(isWhole(loaded) ? pageOf(loaded, limit) : loaded, range, rest);
+        return this.#advance(isEntryList(loaded) ? pageOf(loaded, limit) : loaded, range, rest);
       } catch (error) {
         // Retry with a smaller page.
         if (!TikvError.is(error) || error.kind !== "too-large" || !this.#size.shrink(limit)) throw error;
@@ -227,14 +227,14 @@ class PageReader<E extends PageEntry> implements Pages<E> {
   #advance({ entries, lastKey }: PartialPage<E>, range: KeyRange, rest: KeyRange): readonly E[] {
     this.#remaining -= entries.length;
     if (this.#remaining <= 0) return entries;
-    this.#size.note(entries);
+    this.#size.record(entries);
     const isReverse = this.#isReverse;
     this.#rest = lastKey === undefined ? beyond(range, rest, isReverse) : after(lastKey, rest, isReverse);
     return entries;
   }
 }
 
-function isWhole<E>(loaded: readonly E[] | PartialPage<E>): loaded is readonly E[] {
+function isEntryList<E>(loaded: readonly E[] | PartialPage<E>): loaded is readonly E[] {
   return Array.isArray(loaded);
 }
 
@@ -308,7 +308,7 @@ class PageSize {
   }
 
   /** Retains no entry: V8 may pretenure what refers to this object, and then only a full GC would free the page. */
-  note(entries: readonly PageEntry[]): void {
+  record(entries: readonly PageEntry[]): void {
     if (this.#isFixed || entries.length === 0) return;
     let bytes = 0;
     for (const { key, value } of entries) bytes += key.length + (value?.length ?? 0);

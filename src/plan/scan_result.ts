@@ -21,7 +21,7 @@ export class ScanResult<T> implements AsyncIterable<T> {
   readonly #start: (timing: PageTiming) => AsyncGenerator<readonly T[], void, undefined>;
   readonly #readPage: (() => Promise<ScanPage<T>>) | undefined;
   readonly #readAll: (() => Promise<T[]>) | undefined;
-  readonly #runWhole: (<R>(work: () => Promise<R>) => Promise<R>) | undefined;
+  readonly #track: (<R>(work: () => Promise<R>) => Promise<R>) | undefined;
 
   /**
    * Created by the scan methods.
@@ -41,7 +41,7 @@ export class ScanResult<T> implements AsyncIterable<T> {
     this.#start = start;
     this.#readPage = parts.readPage;
     this.#readAll = parts.readAll;
-    this.#runWhole = parts.run;
+    this.#track = parts.run;
   }
 
   /** Iterates over entries, prefetching the next page. Leaving the loop cancels the prefetch. */
@@ -95,7 +95,7 @@ export class ScanResult<T> implements AsyncIterable<T> {
     const start = this.#start;
     const readPage = this.#readPage;
     return new ScanResult((timing) => mapEach(start(timing), change), {
-      run: this.#runWhole,
+      run: this.#track,
       readPage: readPage && (async () => {
         const { items, cursor } = await readPage();
         return { items: [...await change(items)], cursor };
@@ -115,7 +115,7 @@ export class ScanResult<T> implements AsyncIterable<T> {
         throw withCallerFrames(error);
       }
     };
-    return this.#runWhole === undefined ? withFrames() : this.#runWhole(withFrames);
+    return this.#track === undefined ? withFrames() : this.#track(withFrames);
   }
 }
 

@@ -31,7 +31,7 @@ export async function getValues(
     items: keys,
     keyOf: identity,
     admits: (key) => found.add(key, undefined),
-    most: KEYS_PER_REQUEST,
+    maxSize: KEYS_PER_REQUEST,
     request: (items) => {
       const body = { keys: items, cf: scope.columnFamily };
       return routing.sender.request(COMMANDS.RawBatchGet, body);
@@ -61,7 +61,7 @@ export async function putValues(
     // Iterate backwards so that deduplication keeps the last entry of each key.
     isReverse: true,
     admits: ({ key }) => sent.tryAdd(key),
-    most: PUT_BYTES_PER_REQUEST,
+    maxSize: PUT_BYTES_PER_REQUEST,
     sizeOf: ({ key, value }) => key.length + value.length,
     request: (items) =>
       routing.sender.request(writeCommandsOf(scope).RawBatchPut, {
@@ -87,7 +87,7 @@ export async function deleteKeys(
     items: keys,
     keyOf: identity,
     admits: (key) => sent.tryAdd(key),
-    most: KEYS_PER_REQUEST,
+    maxSize: KEYS_PER_REQUEST,
     request: (items) =>
       routing.sender.request(writeCommandsOf(scope).RawBatchDelete, {
         keys: items,

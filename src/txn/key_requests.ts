@@ -19,12 +19,12 @@ export type SendKeys = (batch: RegionKeys, operation: Operation) => Promise<Stal
 function batchingOf(
   { session }: Pick<TxnIdentity, "session">,
 ): Omit<ItemsSourceOptions<Uint8Array>, "items"> {
-  const most = session.limits?.batchBytes ?? COMMIT_LIMITS.batchBytes;
+  const maxSize = session.limits?.batchBytes ?? COMMIT_LIMITS.batchBytes;
   return {
     regions: session.routing.regions,
     keyOf: (key) => key,
-    most,
-    sizeOf: (key) => Math.max(key.length, most / MAX_KEYS),
+    maxSize,
+    sizeOf: (key) => Math.max(key.length, maxSize / MAX_KEYS),
   };
 }
 
@@ -34,8 +34,13 @@ function groupKeys(
   keys: readonly Uint8Array[],
   operation: Operation,
 ): Promise<RegionKeys[]> {
-  const { regions, keyOf, most, sizeOf } = batchingOf(txn);
-  return shardItems(keys, { regions, operation, keyOf, cut: (group) => batchByBytes(group, sizeOf, most) });
+  const { regions, keyOf, maxSize, sizeOf } = batchingOf(txn);
+  return shardItems(keys, {
+    regions,
+    operation,
+    keyOf,
+    cut: (group) => batchByBytes(group, sizeOf, maxSize),
+  });
 }
 
 /**

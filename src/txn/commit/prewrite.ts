@@ -151,7 +151,7 @@ class LazyBatches implements ShardSource<PrewriteBatch> {
       regions: txn.session.routing.regions,
       items: mutations.filter((mutation) => !done.has(mutation)),
       keyOf: ({ key }) => key,
-      most: run.limits.batchBytes,
+      maxSize: run.limits.batchBytes,
       sizeOf: sizerOf(run),
     });
     return first === undefined ? [] : [{ ...first, txnSize: MAX_TXN_SIZE }];
@@ -421,7 +421,7 @@ async function preSplit(run: CommitRun, operation: Operation): Promise<void> {
     regions,
     items: mutations,
     keyOf: ({ key }) => key,
-    most: Infinity,
+    maxSize: Infinity,
     sizeOf: () => 1,
   });
   const keys: Uint8Array[] = [];

@@ -296,7 +296,7 @@ function identity<T>(value: T): T {
  * this batch size in one region.
  */
 const KEY_LIMIT = {
-  most: 1024 * 1024,
+  maxSize: 1024 * 1024,
   // 256 is the approximate size of a lock without its key.
   sizeOf: (key: Uint8Array): number => key.length + 256,
 } as const;

@@ -31,7 +31,7 @@ export async function readFlushed(
   await sendItems(routing, {
     items: keys,
     keyOf: (key) => key,
-    most: KEYS_PER_REQUEST,
+    maxSize: KEYS_PER_REQUEST,
     request: (items) => {
       const body = { keys: [...items], version: txn.startTs };
       return routing.sender.request(COMMANDS.KvBufferBatchGet, body, { context: txn.context });

@@ -98,7 +98,7 @@ export function batchGetFromStores(
     keys.every((key) => regions.peek(key) === region);
   const parts = isOneRequest
     ? [{ region, items: keys }]
-    : new ItemsSource({ regions, items: keys, keyOf, most: KEYS_PER_REQUEST, sizeOf });
+    : new ItemsSource({ regions, items: keys, keyOf, maxSize: KEYS_PER_REQUEST, sizeOf });
   return runShards<KeyBatch>(
     parts,
     (part, batchOperation) =>

@@ -79,7 +79,7 @@ test("[RAW-021] sendItems() regroups only the shard whose region was stale", asy
   await sendItems(regions.routing, {
     items: ["a", "n", "z"],
     keyOf: utf8Encode,
-    most: 10,
+    maxSize: 10,
     request: (items) => regions.request(COMMANDS.RawBatchDelete, { keys: items.map(utf8Encode) }),
     take: (_, items) => taken.push(items.join()),
   }, operationOn());
