@@ -68,7 +68,7 @@ test("collections and expiry work with connectTxn(), which reports a sweeper's f
   await until(() => warnings.some((message) => /sweep/i.test(message)), "the sweeper's warning");
 });
 
-test("connectTxn() refuses what only a full client has", async () => {
+test("connectTxn() rejects options that need the full client", async () => {
   await using cluster = await Playground.start({ dataMode: "txn" });
   const meter = { createHistogram: () => assert.fail("used"), createCounter: () => assert.fail("used") };
   for (
@@ -90,7 +90,7 @@ test("connectTxn() refuses what only a full client has", async () => {
   });
 
   await using client = await connectTxn(cluster, { resourceControl: false } as object);
-  const refusal = { name: "TypeError", message: /^Cannot use "pipelined" with connectTxn/ };
-  await assert.rejects(client.begin({ pipelined: true }), refusal);
-  await assert.rejects(client.transaction(() => assert.fail("called"), { pipelined: true }), refusal);
+  const expected = { name: "TypeError", message: /^Cannot use "pipelined" with connectTxn/ };
+  await assert.rejects(client.begin({ pipelined: true }), expected);
+  await assert.rejects(client.transaction(() => assert.fail("called"), { pipelined: true }), expected);
 });

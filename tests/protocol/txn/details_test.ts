@@ -8,7 +8,7 @@ import { bytes, text } from "../../helpers/fake_store.ts";
 import { CommitWorld } from "../../helpers/commit_world.ts";
 import { startScene } from "./call_fixture.ts";
 
-test("[TXN-042] [ORA-012] [OBS-027] [OBS-066] [OBS-001] [OBS-060] [OBS-062] details tell the steps, requests and regions of a transaction, also of what follows it", async () => {
+test("[TXN-042] [ORA-012] [OBS-027] [OBS-066] [OBS-001] [OBS-060] [OBS-062] details record a transaction's steps, requests and regions, including background commits", async () => {
   await using scene = await startScene({}, { splitKeys: ["m"] });
   const { client, cluster, clock, run } = scene;
   using _far = cluster.faults.add({}, fault.delay(2));
@@ -41,7 +41,7 @@ test("[TXN-042] [ORA-012] [OBS-027] [OBS-066] [OBS-001] [OBS-060] [OBS-062] deta
   assert.ok((details.steps.get("lock")?.totalMs ?? 0) > 0);
 });
 
-test("[TXN-042] [OBS-062] details of several runs add up: attempts, conflicts waited for, locks that were met", async () => {
+test("[TXN-042] [OBS-062] details accumulate attempts, backoffs and encountered locks across retries", async () => {
   await using scene = await startScene();
   const { client, cluster, run } = scene;
   const details = new TransactionDetails();
@@ -56,7 +56,6 @@ test("[TXN-042] [OBS-062] details of several runs add up: attempts, conflicts wa
   const other = await scene.open();
   const holder = await run(other.begin({ mode: "pessimistic" }));
   await run(holder.lock(["k"]));
-  // The store tells of the lock at once, as when its queue is full.
   using _busy = cluster.faults.add({ method: "KvCommit", times: 1 }, fault.delay(1));
   const committing = client.transaction((txn) => txn.put("k", "again"), { details });
   await scene.clock.advance(300);
@@ -67,7 +66,7 @@ test("[TXN-042] [OBS-062] details of several runs add up: attempts, conflicts wa
   assert.ok((details.waits.get("txnLock")?.count ?? 0) >= 1);
 });
 
-test("[TXN-042] a turn at a local latch is a step of its own", async () => {
+test("[TXN-042] details record the wait for a local latch as a step", async () => {
   await using scene = await startScene({ localLatches: 16 });
   const { client, cluster, run } = scene;
   const details = new TransactionDetails();
@@ -82,24 +81,24 @@ test("[TXN-042] a turn at a local latch is a step of its own", async () => {
   assert.ok(totalMs >= 40);
 });
 
-test("[TXN-042] details that are none are refused", async () => {
+test("[TXN-042] a details option that is not a TransactionDetails is rejected", async () => {
   await using scene = await startScene();
   const wrong = {} as unknown as TransactionDetails;
   await assert.rejects(scene.run(scene.client.begin({ details: wrong })), TypeError);
 });
 
-test("[TXN-041] a transaction tells what memory its writes take; what the callback throws is a warning", async () => {
+test("[TXN-041] onMemoryChange reports buffer growth, and its exceptions become warnings", async () => {
   const events: ClientEvent[] = [];
   await using scene = await startScene({ observe: (event) => events.push(event) });
   const { client, run } = scene;
-  const told: number[] = [];
-  const txn = await run(client.begin({ onMemoryChange: (memoryBytes) => told.push(memoryBytes) }));
+  const reported: number[] = [];
+  const txn = await run(client.begin({ onMemoryChange: (memoryBytes) => reported.push(memoryBytes) }));
   assert.equal(txn.memoryBytes, 0);
   for (let index = 0; index < 2_000; index++) txn.put(`key-${index}`, "x".repeat(100));
-  assert.ok(told.length >= 2 && told.length < 200);
-  assert.equal(told.at(-1), txn.memoryBytes);
+  assert.ok(reported.length >= 2 && reported.length < 200);
+  assert.equal(reported.at(-1), txn.memoryBytes);
   assert.ok(txn.memoryBytes >= txn.sizeBytes);
-  assert.deepEqual([...told].sort((a, b) => a - b), told);
+  assert.deepEqual([...reported].sort((a, b) => a - b), reported);
   await run(txn.rollback());
   const broken = await run(client.begin({
     onMemoryChange: () => {
@@ -112,7 +111,7 @@ test("[TXN-041] a transaction tells what memory its writes take; what the callba
   assert.ok(events.some((event) => event.type === "warning" && /onMemoryChange/.test(event.message)));
 });
 
-test("[TXN-038] [TXN-017] [OBS-067] [OBS-068] every request that a transaction makes says what it is for, to its last one", async () => {
+test("[TXN-038] [TXN-017] [OBS-067] [OBS-068] heartbeats and rollbacks carry the transaction's priority, request source and resource group", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.begin({
     mode: "pessimistic",

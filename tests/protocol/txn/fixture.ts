@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Snapshots and a resolver on stores whose every answer is written by the test.
+// Snapshots and a lock resolver on fake regions with scripted responses.
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Action, type KeyError, KeyErrorSchema, LockInfoSchema } from "../../../gen/kvrpcpb_pb.ts";
@@ -26,12 +26,11 @@ import { type Timestamp, timestampOf } from "../../../src/types.ts";
 import { FakeRegions, type SentRequest } from "../../helpers/fake_regions.ts";
 import { bytes } from "../../helpers/fake_store.ts";
 
-/** Keeps the options of requests, which say what goes into their context. */
+/** Also records the options of each request. */
 export class Regions extends FakeRegions {
-  /** Of each that was sent. */
+  /** In the order of `sent`. */
   readonly optionsOf: RegionRequest<unknown, unknown>["options"][] = [];
 
-  /** The options of the requests of one kind. */
   optionsOfAll(method: string): RegionRequest<unknown, unknown>["options"][] {
     return this.optionsOf.filter((_, index) => this.sent[index]?.method === method);
   }
@@ -55,7 +54,6 @@ export class Regions extends FakeRegions {
   }
 }
 
-/** What a test has of it. */
 export interface Scene {
   readonly clock: ManualClock;
   readonly regions: Regions;
@@ -63,7 +61,7 @@ export interface Scene {
   readonly timestamps: { asked: number; fails: boolean };
   readonly safePoint: { ts: bigint; asked: number; fails: boolean; isCollecting: boolean };
   readonly locks: LockResolver;
-  /** What transactions are made with. */
+  /** Dependencies for `Transactions`. */
   readonly parts: SnapshotDependencies & { readonly session: TxnSession };
   operation(timeoutMs?: number): Operation;
   snapshot(options?: SnapshotOptions): Promise<Snapshot>;
@@ -74,13 +72,13 @@ export const READ_TS = timestampOf(START_MS, 500n);
 export const LOCK_TS = timestampOf(START_MS, 1n);
 
 export function scene(
-  answer: (sent: SentRequest, round: number) => unknown,
+  respond: (sent: SentRequest, round: number) => unknown,
   client: ClientOptions = {},
 ): Scene {
   const clock = new ManualClock(Number(START_MS));
   const events: ClientEvent[] = [];
   let round = 0;
-  const regions = new Regions([], (sent) => answer(sent, ++round));
+  const regions = new Regions([], (sent) => respond(sent, ++round));
   const settings = resolveSettings({
     ...client,
     environment: { clock, random: new SeededRandom(1) },
@@ -93,7 +91,7 @@ export function scene(
   const lockClock = new LockClock({
     timestamp: () => {
       timestamps.asked++;
-      if (timestamps.fails) return Promise.reject(new TikvError("connection", "PD is away"));
+      if (timestamps.fails) return Promise.reject(new TikvError("connection", "PD is unreachable"));
       return Promise.resolve(timestampOf(BigInt(Math.floor(clock.now())), 1_000n));
     },
   }, settings.observe);
@@ -101,7 +99,7 @@ export function scene(
   const safePoint = new SafePoint({
     load: () => {
       point.asked++;
-      if (point.fails) return Promise.reject(new TikvError("connection", "PD is away"));
+      if (point.fails) return Promise.reject(new TikvError("connection", "PD is unreachable"));
       return Promise.resolve({ ts: point.ts as Timestamp, isCollecting: point.isCollecting });
     },
     background,
@@ -144,16 +142,16 @@ export function scene(
     },
     snapshot: (options = {}) =>
       openSnapshot(parts, {
-        ...momentOf(options),
+        ...defaultTsOf(options),
         ...options,
       }, {
         defaults: {},
-        timestamp: () => Promise.reject(new Error("not asked")),
+        timestamp: () => Promise.reject(new Error("unexpected TSO request")),
       }),
   };
 }
 
-function momentOf({ staleMs, maxStaleMs }: SnapshotOptions): SnapshotOptions {
+function defaultTsOf({ staleMs, maxStaleMs }: SnapshotOptions): SnapshotOptions {
   return staleMs === undefined && maxStaleMs === undefined ? { ts: READ_TS } : {};
 }
 

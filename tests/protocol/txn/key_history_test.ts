@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What is told of one key: who has written it, when, and who has locked it.
+// `keyHistory()`: the MVCC versions and the lock of a key.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,7 +13,7 @@ import { hasKind } from "../../helpers/error_kind.ts";
 interface Scene extends AsyncDisposable {
   readonly cluster: Playground;
   readonly client: Client;
-  /** Moves the clock until the promise is settled. */
+  /** Advances the clock until the promise settles. */
   run<T>(promise: Promise<T>): Promise<T>;
 }
 
@@ -33,7 +33,7 @@ async function scene(apiVersion: 1 | 2 = 1): Promise<Scene> {
 }
 
 for (const apiVersion of [1, 2] as const) {
-  test(`[TXN-188] keyHistory() has every version, the newest first (API version ${apiVersion})`, async () => {
+  test(`[TXN-188] keyHistory() returns every version, newest first (API version ${apiVersion})`, async () => {
     await using world = await scene(apiVersion);
     const { client, run } = world;
     const done: unknown[] = [];
@@ -47,7 +47,7 @@ for (const apiVersion of [1, 2] as const) {
       const { commitTs } = await run(txn.commit());
       done.unshift({ kind, startTs: txn.startTs, commitTs, value });
     };
-    // A long value is kept apart from the record of its version.
+    // A long value goes to the default CF instead of the write record.
     for (const value of [Uint8Array.of(1), new Uint8Array(1_000).fill(7)]) {
       await write("put", (txn) => txn.put("k", value), value);
     }
@@ -59,11 +59,11 @@ for (const apiVersion of [1, 2] as const) {
     const { versions, lock } = await run(client.keyHistory("k"));
     assert.deepEqual(versions.map((version) => ({ ...version })), done);
     assert.equal(lock, undefined);
-    assert.deepEqual({ ...await run(client.keyHistory("nobody")) }, { versions: [], lock: undefined });
+    assert.deepEqual({ ...await run(client.keyHistory("missing")) }, { versions: [], lock: undefined });
   });
 }
 
-test("[TXN-188] keyHistory() has the lock, with what it is about to write", async () => {
+test("[TXN-188] keyHistory() returns the lock and its pending value", async () => {
   await using world = await scene();
   const { client, cluster, run } = world;
   const open = await run(client.begin({ mode: "pessimistic" }));
@@ -83,7 +83,7 @@ test("[TXN-188] keyHistory() has the lock, with what it is about to write", asyn
   assert.deepEqual(versions, []);
 });
 
-test("[TXN-188] keyHistory() has rollbacks, also one that shares its place with a version", async () => {
+test("[TXN-188] keyHistory() returns rollbacks, including an overlapped rollback", async () => {
   await using world = await scene();
   const { client, run } = world;
   const txn = await run(client.begin());
@@ -92,10 +92,10 @@ test("[TXN-188] keyHistory() has rollbacks, also one that shares its place with 
   assert.ok(commitTs !== undefined);
   let later = commitTs;
   while (later <= commitTs) later = await run(client.pd.timestamp());
-  // As if these transactions had failed; one of them began at the moment when the first was committed.
+  // Writes two rollback records; the first has the commitTs of the version as its startTs.
   for (const startVersion of [commitTs, later]) {
-    const asked = client.plan(Rpc.kvCleanup, { startVersion }).toKeys(["k"], ([key = EMPTY]) => ({ key }));
-    await run(asked.run());
+    const cleanup = client.plan(Rpc.kvCleanup, { startVersion }).toKeys(["k"], ([key = EMPTY]) => ({ key }));
+    await run(cleanup.run());
   }
   const { versions } = await run(client.keyHistory("k"));
   const rollback = { kind: "rollback", commitTs: undefined, value: undefined };
@@ -106,7 +106,7 @@ test("[TXN-188] keyHistory() has rollbacks, also one that shares its place with 
   ]);
 });
 
-test("[TXN-188] keyHistory() can be written as JSON, follows its region, and refuses bad input", async () => {
+test("[TXN-188] keyHistory() serializes to JSON, retries region errors and rejects invalid input", async () => {
   await using world = await scene();
   const { client, cluster, run } = world;
   await run(client.transaction((txn) => txn.put("k", "1")));
@@ -120,7 +120,7 @@ test("[TXN-188] keyHistory() can be written as JSON, follows its region, and ref
   await assert.rejects(run(client.keyHistory("k")), hasKind("server"));
 });
 
-test("[TXN-188] plan() asks stores who waits for locks, and for a key of a transaction", async () => {
+test("[TXN-188] plan() can send GetLockWaitInfo and MvccGetByStartTs", async () => {
   await using world = await scene();
   const { client, run } = world;
   const holder = await run(client.begin({ mode: "pessimistic" }));

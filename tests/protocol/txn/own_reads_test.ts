@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a transaction reads of what it has written itself.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -7,7 +6,7 @@ import { startWorld } from "../../helpers/txn_world.ts";
 
 const TEXT = new TextDecoder();
 
-test("[TXN-031] a key that the transaction has deleted is missing, however often a batch names it", async () => {
+test("[TXN-031] batchGet() omits a key deleted in the transaction, even if it is listed repeatedly", async () => {
   await using world = await startWorld({ splitKeys: ["m"] });
   const { clock } = world;
   const { txns } = await world.open();

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What reads promise whatever a store answers: emptiness, first attempts, moments, and what they cost.
+// Snapshot reads against scripted responses: empty values, first-attempt timeouts, timestamp validation and
+// `ReadDetails`.
 
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
@@ -19,7 +20,7 @@ function keysOf({ body }: SentRequest): string[] {
   return (body as { keys: Uint8Array[] }).keys.map(text);
 }
 
-test("[TXN-141] [TXN-144] only what the store calls missing is missing, and both are remembered", async () => {
+test("[TXN-141] [TXN-144] an empty value differs from a missing key, and both are cached", async () => {
   const { snapshot, clock, regions } = scene(({ body }) => {
     const notFound = text((body as { key: Uint8Array }).key) === "missing";
     return { ...FOUND, value: bytes(""), notFound };
@@ -34,7 +35,7 @@ test("[TXN-141] [TXN-144] only what the store calls missing is missing, and both
   assert.equal(regions.sent.length, 2);
 });
 
-test("[T-57] [TXN-153] the limit of the first attempt is not that of a part whose region has split", async () => {
+test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to batches retried after a split", async () => {
   let isSplit = false;
   const { snapshot, clock, regions } = scene((sent) => {
     if (isSplit) return { ...NOTHING, pairs: keysOf(sent).map((key) => pair(key)) };
@@ -50,7 +51,7 @@ test("[T-57] [TXN-153] the limit of the first attempt is not that of a part whos
   assert.deepEqual(limits, [50, undefined, undefined]);
 });
 
-test("[T-57] [TXN-153] each page of a scan has a first attempt, and no second one", async () => {
+test("[T-57] [TXN-153] firstAttemptTimeoutMs applies to each scan page but not to its retries", async () => {
   const { snapshot, clock, regions } = scene((_, round) => {
     if (round === 1) return STALE;
     return { ...NOTHING, pairs: round === 2 ? [pair("a"), pair("b")] : [pair("c")] };
@@ -62,7 +63,7 @@ test("[T-57] [TXN-153] each page of a scan has a first attempt, and no second on
   assert.deepEqual(limits, [50, undefined, 50]);
 });
 
-test("[T-48] [T-50] [TXN-149] what one read of the latest data looks past, the next one may have to see", async () => {
+test('[T-48] [T-50] [TXN-149] locks ignored by one "latest" read are not ignored by the next', async () => {
   const other = LOCK_TS + 1n;
   const alive = { ...NOTHING, lockTtl: 60_000n, commitVersion: 0n, action: Action.NoAction };
   const { snapshot, clock, regions } = scene(({ method }, round) => {
@@ -75,11 +76,11 @@ test("[T-48] [T-50] [TXN-149] what one read of the latest data looks past, the n
   await clock.run(latest.get("k"));
   const contexts = regions.optionsOfAll("KvGet").map(({ context }) => context?.resolvedLocks);
   assert.deepEqual(contexts, [undefined, undefined, [other], undefined]);
-  // Only the first of the two was asked about.
+  // Only the first lock's status is checked.
   assert.equal(regions.sent.filter(({ method }) => method === "KvCheckTxnStatus").length, 1);
 });
 
-test("[TXN-149] what is known of locks is bounded: the oldest is forgotten first", () => {
+test("[TXN-149] ResolvedLocks is bounded and evicts the oldest entry", () => {
   const known = new ResolvedLocks({ priority: 2 });
   assert.deepEqual({ ...known.context }, { priority: 2 });
   known.ignore(Array.from({ length: 1_030 }, (_, index) => BigInt(index)));
@@ -90,13 +91,13 @@ test("[TXN-149] what is known of locks is bounded: the oldest is forgotten first
   assert.deepEqual([known.context?.committedLocks, known.context?.priority], [[5n, 6n], 2]);
 });
 
-test("[TXN-010] [ORA-009] a moment that the cluster has not reached is refused, at once or at the first read", async () => {
+test("[TXN-010] [ORA-009] a future timestamp is rejected when the snapshot opens or at its first read", async () => {
   const { snapshot, clock, timestamps, regions } = scene(() => FOUND);
   const future = timestampOf(START_MS + 10_000n, 0n);
   await assert.rejects(snapshot({ ts: future }), RangeError);
   assert.equal(timestamps.asked, 1);
   const now = await snapshot();
-  // What this client has seen needs no question.
+  // A timestamp below one already seen needs no TSO request.
   assert.equal(timestamps.asked, 1);
   const ahead = now.at(future);
   await assert.rejects(clock.run(ahead.get("k")), RangeError);
@@ -112,7 +113,7 @@ test("[TXN-010] [ORA-009] a moment that the cluster has not reached is refused, 
   assert.equal(timestamps.asked, asked);
 });
 
-test("[TXN-010] [ORA-009] one timestamp tells all that read at a moment which is new to the client", async () => {
+test("[TXN-010] [ORA-009] concurrent reads share one TSO request to validate their timestamp", async () => {
   const { snapshot, clock, timestamps } = scene(() => FOUND);
   const one = await snapshot();
   await clock.run(Promise.all(["a", "b", "c"].map((key) => one.get(key))));
@@ -124,7 +125,7 @@ test("[TXN-010] [ORA-009] one timestamp tells all that read at a moment which is
   );
 });
 
-test("[TXN-154] waits are counted once, however many requests the operation has", async () => {
+test("[TXN-154] ReadDetails counts a backoff once, regardless of the number of requests", async () => {
   const { snapshot, clock, regions } = scene(({ method }, round) => {
     if (method === "KvCheckTxnStatus") {
       return { ...NOTHING, lockTtl: 40n, commitVersion: 0n, action: Action.NoAction };
@@ -142,7 +143,7 @@ test("[TXN-154] waits are counted once, however many requests the operation has"
   assert.deepEqual([details.locks, details.requests.has("KvCheckTxnStatus")], [1, false]);
 });
 
-test("[TXN-154] what stores measured is added up, and shown in a line", async () => {
+test("[TXN-154] ReadDetails sums the stores' exec details and formats them in one line", async () => {
   const execDetailsV2Bytes = toBinary(
     ExecDetailsV2Schema,
     create(ExecDetailsV2Schema, {
@@ -177,7 +178,7 @@ test("[TXN-154] what stores measured is added up, and shown in a line", async ()
   );
 });
 
-test("[TXN-149] a transaction that is committed later than the read is looked past, not through", async () => {
+test("[TXN-149] a transaction committed after the read goes in resolved_locks, not committed_locks", async () => {
   const later = { ...COMMITTED, commitVersion: READ_TS + 1n };
   const { snapshot, clock, regions } = scene(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return later;
@@ -188,7 +189,7 @@ test("[TXN-149] a transaction that is committed later than the read is looked pa
   assert.deepEqual([second?.context?.resolvedLocks, second?.context?.committedLocks], [[LOCK_TS], []]);
 });
 
-test("[TXN-149] a read that needs the timestamps of commits says so, and reads what the lock was made", async () => {
+test("[TXN-149] getVersioned() sets need_commit_ts and resolves a committed lock before it retries", async () => {
   const { snapshot, clock, regions } = scene(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     if (method === "KvResolveLock") return NOTHING;
@@ -196,12 +197,12 @@ test("[TXN-149] a read that needs the timestamps of commits says so, and reads w
   });
   const found = await clock.run((await snapshot()).getVersioned("k"));
   assert.equal(found?.commitTs, (LOCK_TS + 1n) as Timestamp);
-  const asked = regions.sent.map(({ method }) => method);
-  assert.deepEqual(asked, ["KvGet", "KvCheckTxnStatus", "KvResolveLock", "KvGet"]);
+  const methods = regions.sent.map(({ method }) => method);
+  assert.deepEqual(methods, ["KvGet", "KvCheckTxnStatus", "KvResolveLock", "KvGet"]);
   assert.equal((regions.sent[0]?.body as { needCommitTs: boolean }).needCommitTs, true);
 });
 
-test("[TXN-155] [TXN-153] [TXN-148] every request of a snapshot says what it is for, and how it is to be read", async () => {
+test("[TXN-155] [TXN-153] [TXN-148] every request of a snapshot carries its context options", async () => {
   const { snapshot, clock, regions } = scene(({ method }) =>
     method === "KvGet" ? FOUND : { ...NOTHING, pairs: [pair("a")] }
   );
@@ -232,12 +233,12 @@ test("[TXN-155] [TXN-153] [TXN-148] every request of a snapshot says what it is 
   };
   assert.deepEqual(regions.sent.map(({ method }) => method), ["KvGet", "KvBatchGet", "KvScan", "KvGet"]);
   for (const { context } of regions.optionsOf) assert.deepEqual({ ...context }, expected);
-  // Nothing is said where nothing was asked for: such requests have a context that is kept.
+  // Without options the context is undefined, so the cached default is used.
   await clock.run((await snapshot()).get("k"));
   assert.equal(regions.optionsOf.at(-1)?.context, undefined);
 });
 
-test("[TXN-155] what a snapshot says of itself is checked", async () => {
+test("[TXN-155] context options of the wrong type are rejected", async () => {
   const { snapshot } = scene(() => FOUND);
   for (
     const wrong of [{ resourceGroupTag: "tag" }, { requestSource: 5 }, { resourceGroup: {} }, { taskId: 1 }]
@@ -246,7 +247,7 @@ test("[TXN-155] what a snapshot says of itself is checked", async () => {
   }
 });
 
-test("[TXN-154] attempts count, those that found the region changed and those that failed included", async () => {
+test("[TXN-154] ReadDetails counts attempts that fail or get a region error", async () => {
   const { snapshot, clock } = scene(({ method }, round) => {
     if (method === "KvBatchGet") throw new TikvError("connection", "away");
     return round === 1 ? STALE : FOUND;
@@ -259,12 +260,12 @@ test("[TXN-154] attempts count, those that found the region changed and those th
   assert.deepEqual(counts, [["KvGet", 2], ["KvBatchGet", 1]]);
 });
 
-test("[TXN-163] the locks of many transactions are taken away side by side", async () => {
+test("[TXN-163] the locks of several transactions are resolved concurrently", async () => {
   let most = 0;
   const world = scene(async ({ method, operation }) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     most = Math.max(most, world.regions.inFlight);
-    await operation.deadline.sleep(10, "take it away");
+    await operation.deadline.sleep(10, "resolve the lock");
     return NOTHING;
   });
   const locks = Array.from({ length: 8 }, (_, index) => {

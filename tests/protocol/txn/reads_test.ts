@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Reads against stores whose every answer is written by the test.
+// Snapshot reads against scripted responses.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -11,7 +11,7 @@ import type { Timestamp } from "../../../src/types.ts";
 import { bytes, text } from "../../helpers/fake_store.ts";
 import { COMMITTED, FOUND, LOCK_TS, locked, NOTHING, pair, READ_TS, scene } from "./fixture.ts";
 
-test("[TXN-149] what the resolver found goes along with the next request, for reading through", async () => {
+test("[TXN-149] a read retried after resolving a committed lock sends committed_locks", async () => {
   const { snapshot, regions, clock } = scene(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     if (method === "KvGet") return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
@@ -23,7 +23,7 @@ test("[TXN-149] what the resolver found goes along with the next request, for re
   assert.deepEqual(gets.map(({ context }) => context?.committedLocks), [undefined, [LOCK_TS]]);
 });
 
-test("[T-49] [T-50] at another moment nothing is known of locks", async () => {
+test("[T-49] [T-50] at() does not inherit the resolved locks of another timestamp", async () => {
   const { snapshot, regions, clock } = scene(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     if (method === "KvGet") return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
@@ -35,7 +35,7 @@ test("[T-49] [T-50] at another moment nothing is known of locks", async () => {
   assert.equal(regions.optionsOfAll("KvGet").at(-1)?.context, undefined);
 });
 
-test("[T-51] [TXN-142] an error of the whole answer has every key asked again, one of a pair only that key", async () => {
+test("[T-51] [TXN-142] batchGet() retries all keys after a response-level lock, and one key after a pair-level lock", async () => {
   const { snapshot, regions, clock } = scene(({ method, body }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     if (method !== "KvBatchGet") return NOTHING;
@@ -49,12 +49,12 @@ test("[T-51] [TXN-142] an error of the whole answer has every key asked again, o
   });
   const found = await clock.run((await snapshot()).batchGet(["a", "b", "c"]));
   assert.deepEqual([...found.values()].map(text), ["a!", "b!", "c!"]);
-  const asked = regions.sent.filter(({ method }) => method === "KvBatchGet")
+  const batches = regions.sent.filter(({ method }) => method === "KvBatchGet")
     .map(({ body }) => (body as { keys: Uint8Array[] }).keys.map(text));
-  assert.deepEqual(asked, [["a", "b", "c"], ["a", "b", "c"], ["b"]]);
+  assert.deepEqual(batches, [["a", "b", "c"], ["a", "b", "c"], ["b"]]);
 });
 
-test("[T-54] [TXN-146] an error of a whole page is resolved, and the same page is asked for again", async () => {
+test("[T-54] [TXN-146] a scan resolves a response-level lock and retries the same page", async () => {
   const { snapshot, regions, clock } = scene(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     if (method !== "KvScan") return NOTHING;
@@ -70,7 +70,7 @@ test("[T-54] [TXN-146] an error of a whole page is resolved, and the same page i
   assert.deepEqual(starts, ["a", "a"]);
 });
 
-test("[TXN-146] a pair that could not be read and is not locked fails the scan", async () => {
+test("[TXN-146] a pair with an error other than a lock fails the scan", async () => {
   const broken = create(KeyErrorSchema, { abort: "engine is broken" });
   const { snapshot, clock } = scene(() => ({ ...NOTHING, pairs: [pair("a"), pair("b", broken)] }));
   await assert.rejects(
@@ -79,7 +79,7 @@ test("[TXN-146] a pair that could not be read and is not locked fails the scan",
   );
 });
 
-test("[T-58] [TXN-145] a value without the timestamp that was asked for is an error, not a value", async () => {
+test("[T-58] [TXN-145] getVersioned() is unsupported if the store returns no commitTs", async () => {
   const { snapshot, clock } = scene(() => FOUND);
   await assert.rejects(
     clock.run((await snapshot()).getVersioned("k")),
@@ -87,7 +87,7 @@ test("[T-58] [TXN-145] a value without the timestamp that was asked for is an er
   );
 });
 
-test("[T-57] [TXN-153] the limit of the first attempt is not that of the try after a lock", async () => {
+test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to the retry after a lock", async () => {
   const { snapshot, regions, clock } = scene(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     return method === "KvGet" && round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
@@ -100,7 +100,7 @@ test("[T-57] [TXN-153] the limit of the first attempt is not that of the try aft
   assert.deepEqual([priority, taskId, notFillCache], [2, 7n, true]);
 });
 
-test("[TXN-141] a store that shows the same lock for ever is not asked without end", async () => {
+test("[TXN-141] a read backs off and times out if the store keeps returning the same lock", async () => {
   const { snapshot, regions, clock } = scene(({ method }) =>
     method === "KvGet"
       ? { ...FOUND, error: locked("k") }
@@ -110,13 +110,13 @@ test("[TXN-141] a store that shows the same lock for ever is not asked without e
   );
   const reading = (await snapshot()).get("k", { timeoutMs: 2_000 });
   const failed = assert.rejects(reading, (error) => TikvError.is(error) && error.kind === "timeout");
-  // The first rounds need no time, and more turns than a step of the clock has.
+  // The first retries have no backoff and need more event loop turns than one clock step runs.
   for (let turn = 0; turn < 20; turn++) await clock.advance(0);
   await clock.run(failed);
   assert.ok(regions.sent.length < 100, String(regions.sent.length));
 });
 
-test("[TXN-160] a lock that is not pessimistic and whose primary is another key is a protocol error", async () => {
+test("[TXN-160] PrimaryMismatch for a prewrite lock is a protocol error", async () => {
   const mismatch = create(KeyErrorSchema, { primaryMismatch: {} });
   const { snapshot, clock } = scene(({ method }) =>
     method === "KvGet" ? { ...FOUND, error: locked("k") } : { ...COMMITTED, error: mismatch }
@@ -127,7 +127,7 @@ test("[TXN-160] a lock that is not pessimistic and whose primary is another key 
   );
 });
 
-test("[TXN-163] the region of a primary may move while it is asked", async () => {
+test("[TXN-163] CheckTxnStatus is retried after a region error", async () => {
   let isMoved = false;
   const { snapshot, clock, regions } = scene(({ method }, round) => {
     if (method === "KvGet") return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
@@ -140,7 +140,7 @@ test("[TXN-163] the region of a primary may move while it is asked", async () =>
   assert.equal(regions.sent.filter(({ method }) => method === "KvCheckTxnStatus").length, 2);
 });
 
-test("[T-31] [TXN-164] locks that cannot be cleaned up behind a reader are a warning, not its error", async () => {
+test("[T-31] [TXN-164] a failed background ResolveLock is a warning, not a read error", async () => {
   const failed = { ...NOTHING, error: create(KeyErrorSchema, { abort: "no" }) };
   const { snapshot, clock, events } = scene(({ method }, round) => {
     if (method === "KvResolveLock") return failed;
@@ -152,7 +152,7 @@ test("[T-31] [TXN-164] locks that cannot be cleaned up behind a reader are a war
   assert.equal(events.filter(({ type }) => type === "warning").length, 1);
 });
 
-test("[TXN-007] [ORA-006] locks are judged by an older timestamp while PD does not answer", async () => {
+test("[TXN-007] [ORA-006] lock expiry uses the last known timestamp while PD is unreachable", async () => {
   const { snapshot, clock, timestamps, events } = scene(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     return method === "KvGet" && round % 4 === 1 ? { ...FOUND, error: locked("k") } : FOUND;
@@ -166,7 +166,7 @@ test("[TXN-007] [ORA-006] locks are judged by an older timestamp while PD does n
   assert.ok(!events.some((event) => event.type === "warning" && /background/.test(event.message)));
 });
 
-test("[TXN-012] the safe point is read once for many reads, again when it is old, and waited for when too old", async () => {
+test("[TXN-012] the safe point is cached, refreshed in the background, and awaited once it is too stale", async () => {
   const { snapshot, clock, safePoint } = scene(() => FOUND);
   const one = await snapshot({ cacheBytes: 0 });
   await clock.run(Promise.all([one.get("a"), one.get("b"), one.get("c")]));
@@ -176,7 +176,7 @@ test("[TXN-012] the safe point is read once for many reads, again when it is old
   assert.equal(safePoint.asked, 1);
   await clock.advance(2_000);
   safePoint.fails = true;
-  // Old, but good enough: the read does not wait for PD, nor fail with it.
+  // Stale but usable: the read neither waits for PD nor fails with it.
   await clock.run(one.get("a"));
   assert.equal(safePoint.asked, 2);
   await clock.advance(90_000);
@@ -194,7 +194,7 @@ test("[TXN-012] the safe point is read once for many reads, again when it is old
   assert.equal(text(await clock.run(latest.get("a")) ?? bytes("")), "v");
 });
 
-test("[TXN-147] [TXN-146] keys only, samples and page sizes reach the store; a reverse scan names its upper bound", async () => {
+test("[TXN-147] [TXN-146] scans send key_only, sample_step and limit, and a reverse scan sends an upper bound", async () => {
   const { snapshot, regions, clock } = scene(() => ({ ...NOTHING, pairs: [] }), { maxKeyBytes: 4 });
   const one = await snapshot();
   await clock.run(one.scanKeys({ start: "a", end: "c" }, { sampleStep: 10, batchSize: 7 }).toArray());

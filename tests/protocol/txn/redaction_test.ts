@@ -9,7 +9,7 @@ import { startScene } from "./call_fixture.ts";
 const SECRET = "secret-customer-4711";
 const OTHER = "secret-customer-4712";
 
-/** Ways to an error that is about a key, by its kind. */
+/** Provokes each kind of error that names a key. */
 const WAYS: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
   "write-conflict": async (client) => {
     const txn = await client.begin();
@@ -57,7 +57,7 @@ const WAYS: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
 
 for (const [kind, way] of Object.entries(WAYS)) {
   for (const revealKeys of [false, true]) {
-    test(`[TXN-191] [OBS-073] an error of kind "${kind}" shows its keys only where that was asked for (${revealKeys})`, async () => {
+    test(`[TXN-191] [OBS-073] a "${kind}" error shows keys only with revealKeys (${revealKeys})`, async () => {
       const events: ClientEvent[] = [];
       await using scene = await startScene({ revealKeys, observe: (event) => events.push(event) });
       await scene.run(scene.client.transaction((txn) => txn.put(SECRET, "before")));

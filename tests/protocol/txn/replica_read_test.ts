@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Where the requests of a snapshot or a transaction are sent, by its options and by what it meets.
+// Replica selection for snapshot and transaction reads.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,7 +13,6 @@ const SHARED = { isStale: false, labels: new Map(), storeIds: new Set(), busyThr
 const CLIENT = { labels: { zone: "a" } };
 const ZONE = new Map([["zone", "a"]]);
 
-/** The route of a read with these options. */
 async function routeWith(options: SnapshotOptions, client = {}): Promise<ReadRoute | undefined> {
   const { snapshot, clock, regions } = scene(() => FOUND, client);
   const one = await clock.run(snapshot(options));
@@ -21,7 +20,7 @@ async function routeWith(options: SnapshotOptions, client = {}): Promise<ReadRou
   return regions.optionsOf[0]?.route;
 }
 
-test("[TXN-150] each way of reading goes along with the request; the leader needs no word", async () => {
+test("[TXN-150] replicaRead sets the request's route, and leader reads have none", async () => {
   assert.equal(await routeWith({}), undefined);
   assert.equal(await routeWith({ replicaRead: "leader" }, CLIENT), undefined);
   for (const mode of ["follower", "mixed", "learner", "prefer-leader"] as const) {
@@ -29,7 +28,7 @@ test("[TXN-150] each way of reading goes along with the request; the leader need
   }
 });
 
-test("[TXN-150] [TXN-152] [REG-076] [CFG-033] the closest replicas are those with the labels of the client", async () => {
+test('[TXN-150] [TXN-152] [REG-076] [CFG-033] "closest" matches the client\'s labels unless matchLabels overrides them', async () => {
   const closest = { ...SHARED, mode: "mixed", labels: ZONE };
   assert.deepEqual(await routeWith({ replicaRead: "closest" }, CLIENT), closest);
   assert.deepEqual(
@@ -42,7 +41,7 @@ test("[TXN-150] [TXN-152] [REG-076] [CFG-033] the closest replicas are those wit
   await assert.rejects(routeWith({ replicaRead: "closest" }), TypeError);
 });
 
-test("[TXN-152] labels, stores and the longest wait go along", async () => {
+test("[TXN-152] matchLabels, matchStores and busyThresholdMs are part of the route", async () => {
   const options = {
     replicaRead: "follower",
     matchLabels: { zone: "b" },
@@ -63,10 +62,10 @@ test("[TXN-152] labels, stores and the longest wait go along", async () => {
   });
 });
 
-test("[TXN-150] a function picks for each request by its keys", async () => {
-  const asked: number[] = [];
+test("[TXN-150] a replicaRead function chooses per request by the number of keys", async () => {
+  const keyCounts: number[] = [];
   const replicaRead = (keys: number): "leader" | "closest" => {
-    asked.push(keys);
+    keyCounts.push(keys);
     return keys > 1 ? "closest" : "leader";
   };
   const { snapshot, clock, regions } = scene(
@@ -77,11 +76,11 @@ test("[TXN-150] a function picks for each request by its keys", async () => {
   await clock.run(one.get("k"));
   await clock.run(one.batchGet(["a", "b"]));
   await clock.run(one.scan({}, { batchSize: 7 }).toArray());
-  assert.deepEqual(asked, [1, 2, 7]);
+  assert.deepEqual(keyCounts, [1, 2, 7]);
   assert.deepEqual(regions.optionsOf.map(({ route }) => route?.labels.get("zone")), [undefined, "a", "a"]);
 });
 
-test("[TXN-151] reads of the past are stale, and go to the closest replicas or to any", async () => {
+test("[TXN-151] stale reads go to the closest replica, or to any if the client has no labels", async () => {
   const stale = { ...SHARED, isStale: true };
   const mixed = { ...stale, mode: "mixed" };
   for (const past of [{ staleMs: 5_000 }, { maxStaleMs: 5_000 }, { ts: READ_TS, staleRead: true }]) {
@@ -91,13 +90,13 @@ test("[TXN-151] reads of the past are stale, and go to the closest replicas or t
       ...stale,
       mode: "follower",
     });
-    // What is asked of the leader need not be asked as of a replica.
+    // Leader reads do not need the stale read flag.
     assert.equal(await routeWith({ ...past, replicaRead: "leader" }), undefined);
     assert.equal(await routeWith({ ...past, staleRead: false }), undefined);
   }
 });
 
-test("[T-56] [TXN-151] a stale get that met a lock goes on at the leader, without a limit to its wait", async () => {
+test("[T-56] [TXN-151] a stale get retries on the leader after a lock, without the busy threshold", async () => {
   const { snapshot, clock, regions } = scene(({ method }, round) => {
     if (method === "KvCheckTxnStatus" || method === "KvResolveLock") return COMMITTED;
     return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
@@ -107,12 +106,12 @@ test("[T-56] [TXN-151] a stale get that met a lock goes on at the leader, withou
   const routes = regions.optionsOfAll("KvGet").map(({ route }) => route);
   assert.deepEqual(routes.map((route) => route?.isStale), [true, undefined]);
   assert.equal(routes[1], undefined);
-  // The next read begins anew.
+  // The next read is stale again.
   await clock.run(one.get("k"));
   assert.equal(regions.optionsOfAll("KvGet")[2]?.route?.isStale, true);
 });
 
-test("[T-56] [TXN-151] so do the keys of a stale batch that were locked, and no others", async () => {
+test("[T-56] [TXN-151] a stale batchGet retries its locked keys on the leader", async () => {
   const { snapshot, clock, regions } = scene(({ method }, round) => {
     if (method !== "KvBatchGet") return COMMITTED;
     if (round === 1) return { ...NOTHING, pairs: [pair("a"), pair("", locked("b"))] };
@@ -125,7 +124,7 @@ test("[T-56] [TXN-151] so do the keys of a stale batch that were locked, and no 
   assert.deepEqual(routes, [true, undefined]);
 });
 
-test("[T-56] [TXN-151] so do the locked keys of a stale scan, and a page that met one as a whole", async () => {
+test("[T-56] [TXN-151] a stale scan retries a locked key or page on the leader", async () => {
   for (const isWhole of [true, false]) {
     const { snapshot, clock, regions } = scene(({ method }, round) => {
       if (method === "KvBatchGet") return { ...NOTHING, pairs: [pair("b")] };
@@ -144,7 +143,7 @@ test("[T-56] [TXN-151] so do the locked keys of a stale scan, and a page that me
   }
 });
 
-test("[TXN-150] a read of a replica that is not stale stays with replicas after a lock", async () => {
+test("[TXN-150] a follower read stays on followers after a lock", async () => {
   const { snapshot, clock, regions } = scene(({ method }, round) => {
     if (method !== "KvGet") return COMMITTED;
     return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
@@ -153,7 +152,7 @@ test("[TXN-150] a read of a replica that is not stale stays with replicas after 
   assert.deepEqual(regions.optionsOfAll("KvGet").map(({ route }) => route?.mode), ["follower", "follower"]);
 });
 
-test("[TXN-151] another moment of a stale snapshot is stale as well, but the latest is not of the past", async () => {
+test("[TXN-151] at() on a stale snapshot stays stale and rejects the maximum timestamp", async () => {
   const { snapshot, clock, regions } = scene(() => FOUND);
   const one = await snapshot({ staleRead: true });
   await clock.run(one.at(LOCK_TS).get("k"));
@@ -161,7 +160,7 @@ test("[TXN-151] another moment of a stale snapshot is stale as well, but the lat
   assert.throws(() => one.at(0xffff_ffff_ffff_ffffn as typeof LOCK_TS), RangeError);
 });
 
-test("[TXN-150] [TXN-151] [TXN-152] what makes no sense is refused before anything is sent", async () => {
+test("[TXN-150] [TXN-151] [TXN-152] invalid replica and stale read options are rejected before any request", async () => {
   const wrong: readonly [options: unknown, error: typeof TypeError | typeof RangeError][] = [
     [{ replicaRead: "nearest" }, RangeError],
     [{ replicaRead: 1 }, TypeError],
@@ -194,7 +193,7 @@ test("[TXN-150] [TXN-151] [TXN-152] what makes no sense is refused before anythi
   }
 });
 
-test("[TXN-150] [TXN-152] a transaction reads like a snapshot, but never stale", () => {
+test("[TXN-150] [TXN-152] a transaction supports replica reads but never stale reads", () => {
   const own = { maxEntryBytes: 1, labels: ZONE, isolation: "snapshot" } as const;
   const request = { keys: 1, hasMetLock: true };
   assert.equal(checkBeginOptions({}, own).routes, undefined);

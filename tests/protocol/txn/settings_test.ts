@@ -23,7 +23,7 @@ test("[CFG-023] heartbeats keep the locks of a transaction until maxTransactionT
   await clock.run(client.close());
 });
 
-test("[BO-008] [CFG-036] [BO-002] lockBackoffMs is the first wait of a read that meets a lock", async () => {
+test("[BO-008] [CFG-036] [BO-002] lockBackoffMs sets the initial backoff of a read that hits a lock", async () => {
   for (const [lockBackoffMs, expected] of [[undefined, [5, 10, 20]], [100, [50, 100, 200]]] as const) {
     const clock = new ManualClock();
     await using cluster = await Playground.start({ clock });
@@ -31,7 +31,7 @@ test("[BO-008] [CFG-036] [BO-002] lockBackoffMs is the first wait of a read that
     const readerIsDone = Promise.withResolvers<void>();
     const client = await clock.run(connect(cluster, {
       lockBackoffMs,
-      // Without jitter, a wait is half of its step.
+      // With zero jitter, each backoff is half its nominal value.
       environment: { clock, random: { next: () => 0 } },
       observe: (event) =>
         event.type === "retry" && event.reason === "txnLockFast" && waits.push(event.waitMs),

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions that read an older moment than their start.
+// Transactions that read at an older timestamp, given by the `startTs` option.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -11,8 +11,8 @@ import { type CallScene, startScene } from "./call_fixture.ts";
 const MODES = ["optimistic", "pessimistic"] as const;
 const PATHS = ["1pc", "async", "2pc"] as const;
 
-/** A moment at which "k" is "old", "gone" is there and "new" is not. */
-async function momentOf({ client, run }: CallScene): Promise<Timestamp> {
+/** Writes "k" and "gone", and returns a timestamp after that commit. */
+async function seedOldData({ client, run }: CallScene): Promise<Timestamp> {
   await run(client.transaction((txn) => {
     txn.put("k", "old");
     txn.put("gone", "1");
@@ -21,11 +21,11 @@ async function momentOf({ client, run }: CallScene): Promise<Timestamp> {
 }
 
 for (const mode of MODES) {
-  test(`[TXN-004] two transactions that read one moment are two: no write is lost (${mode})`, async () => {
+  test(`[TXN-004] two transactions with the same read timestamp conflict instead of losing a write (${mode})`, async () => {
     for (const commit of PATHS) {
       await using scene = await startScene();
       const { client, run } = scene;
-      const startTs = await momentOf(scene);
+      const startTs = await seedOldData(scene);
       const [one, two] = [
         await run(client.begin({ startTs, mode, commit })),
         await run(client.begin({ startTs, mode, commit })),
@@ -51,10 +51,10 @@ for (const mode of MODES) {
   });
 }
 
-test("[TXN-004] an exclusive lock is held by one of the transactions that read one moment", async () => {
+test("[TXN-004] transactions with the same read timestamp do not share an exclusive lock", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
-  const startTs = await momentOf(scene);
+  const startTs = await seedOldData(scene);
   const one = await run(client.begin({ startTs, mode: "pessimistic" }));
   const two = await run(client.begin({ startTs, mode: "pessimistic" }));
   await run(one.lock(["k"]));
@@ -64,10 +64,10 @@ test("[TXN-004] an exclusive lock is held by one of the transactions that read o
   await run(two.rollback());
 });
 
-test("[TXN-004] the locks of a transaction live from its start, however old the moment is", async () => {
+test("[TXN-004] the lock TTL counts from the real start, not from the read timestamp", async () => {
   await using scene = await startScene();
   const { client, clock, run } = scene;
-  const startTs = await momentOf(scene);
+  const startTs = await seedOldData(scene);
   await clock.advance(60_000);
   const one = await run(client.begin({ startTs, mode: "pessimistic" }));
   await run(one.lock(["k"]));
@@ -79,19 +79,18 @@ test("[TXN-004] the locks of a transaction live from its start, however old the 
   assert.equal(await scene.valueOf("k"), "one");
 });
 
-/** What others do between the moment and the start, and whether it changes a key for good. */
+/** Changes by other transactions between the read timestamp and the start. */
 const CHANGES: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
   "wrote it": (client) => client.transaction((txn) => txn.put("k", "new")),
   "deleted it": (client) => client.transaction((txn) => txn.delete("k")),
-  "locked it to the end": (client) =>
+  "committed a lock on it": (client) =>
     client.transaction((txn) => txn.lock(["k"]).then(() => txn.put("x", "1"))),
-  "made it and took it away again": async (client) => {
+  "created and deleted it": async (client) => {
     await client.transaction((txn) => txn.put("new", "1"));
     await client.transaction((txn) => txn.delete("new"));
   },
 };
 
-/** What the transaction does with the key. */
 const USES: Readonly<Record<string, (txn: Transaction, key: string) => unknown>> = {
   "puts": (txn, key) => txn.put(key, "mine"),
   "deletes": (txn, key) => txn.delete(key),
@@ -103,19 +102,19 @@ const USES: Readonly<Record<string, (txn: Transaction, key: string) => unknown>>
 
 for (const [change, make] of Object.entries(CHANGES)) {
   for (const [use, write] of Object.entries(USES)) {
-    test(`[TXN-004] who reads a moment after which others ${change} and ${use} the key has a conflict`, async () => {
+    test(`[TXN-004] a transaction that ${use} a key conflicts if another ${change} after its read timestamp`, async () => {
       await using scene = await startScene({}, { splitKeys: ["n"] });
       const { client, run } = scene;
-      const startTs = await momentOf(scene);
+      const startTs = await seedOldData(scene);
       await run(make(client));
-      const key = change.startsWith("made") ? "new" : "k";
+      const key = change.startsWith("created") ? "new" : "k";
       for (const options of [{}, { commit: "2pc" }, { causalConsistency: true }] satisfies BeginOptions[]) {
         const txn = await run(client.begin({ startTs, ...options }));
         await run(Promise.resolve(write(txn, key)));
         txn.put("z", "far away");
         await assert.rejects(run(txn.commit()), { kind: "write-conflict", key: utf8Encode(key) });
       }
-      // What a pessimistic transaction locks by itself is as of now.
+      // An explicit pessimistic lock is acquired at the current timestamp, so it does not conflict.
       if (use !== "locks") {
         const txn = await run(client.begin({ startTs, mode: "pessimistic" }));
         write(txn, key);
@@ -127,11 +126,11 @@ for (const [change, make] of Object.entries(CHANGES)) {
   }
 }
 
-test("[TXN-004] what nobody has touched since the moment is committed, inserts and assertions included", async () => {
+test("[TXN-004] keys unchanged since the read timestamp commit, including inserts and assertions", async () => {
   for (const mode of MODES) {
     await using scene = await startScene({ localLatches: 64 }, { splitKeys: ["n"] });
     const { client, run } = scene;
-    const startTs = await momentOf(scene);
+    const startTs = await seedOldData(scene);
     await run(client.transaction((txn) => txn.put("unrelated", "1")));
     const txn = await run(client.begin({ startTs, mode }));
     txn.put("k", "mine");
@@ -160,12 +159,12 @@ test("[TXN-004] what nobody has touched since the moment is committed, inserts a
   }
 });
 
-test("[TXN-004] a write from before the start is noticed that took the place of a lock which was lost", async () => {
+test("[TXN-004] a write committed before the start is detected even if the pessimistic lock was lost", async () => {
   for (const mode of MODES) {
     await using scene = await startScene();
     const { client, cluster, run, clock } = scene;
-    const startTs = await momentOf(scene);
-    // It has its timestamp from before the start, and is that fast that its commit is there as well.
+    const startTs = await seedOldData(scene);
+    // With causal consistency and 1PC, the rival's commitTs is below the other transaction's startTs.
     const rival = await run(client.begin({ commit: "1pc", causalConsistency: true }));
     rival.put("k", "rival");
     await run(client.pd.timestamp());
@@ -174,7 +173,7 @@ test("[TXN-004] a write from before the start is noticed that took the place of 
     using _slow = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(1_000));
     const failing = assert.rejects(txn.commit(), { kind: "txn-aborted" });
     await clock.advance(10);
-    // As a store that has answered before the lock was written, and then could not write it.
+    // Simulates a pipelined pessimistic lock that the store acknowledged but failed to write.
     const release = client.plan(Rpc.kvPessimisticRollback, {
       startVersion: txn.startTs,
       forUpdateTs: txn.startTs,
@@ -192,10 +191,10 @@ test("[TXN-004] a write from before the start is noticed that took the place of 
   }
 });
 
-test('[TXN-004] with onLock "conflict" a lock in the way of an older moment is a conflict at once', async () => {
+test('[TXN-004] with onLock "conflict" and an older read timestamp, a lock is an immediate conflict', async () => {
   await using scene = await startScene();
   const { client, run, clock } = scene;
-  const startTs = await momentOf(scene);
+  const startTs = await seedOldData(scene);
   const holder = await run(client.begin({ mode: "pessimistic" }));
   await run(holder.lock(["k"]));
   const txn = await run(client.begin({ startTs, onLock: "conflict" }));
@@ -206,10 +205,10 @@ test('[TXN-004] with onLock "conflict" a lock in the way of an older moment is a
   await run(holder.rollback());
 });
 
-test("[TXN-004] reading an older moment costs its timestamp, and nothing else", async () => {
+test("[TXN-004] a read-only transaction at an older timestamp sends no extra store request", async () => {
   await using scene = await startScene();
   const { client, run, calls } = scene;
-  const startTs = await momentOf(scene);
+  const startTs = await seedOldData(scene);
   calls.length = 0;
   const txn = await run(client.begin({ startTs }));
   assert.deepEqual(await run(txn.get("k")), utf8Encode("old"));

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a statement can read that must not see its own writes.
+// The reader passed to `statement()`, which hides the statement's own writes.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,7 +9,7 @@ import { startScene } from "./call_fixture.ts";
 const texts = { key: codec.utf8, value: codec.utf8 };
 type Texts = Reader<typeof texts.key, typeof texts.value>;
 
-/** All that there is to see. */
+/** Returns all entries, and asserts that every read method agrees. */
 async function contentOf(kv: Texts): Promise<string> {
   const entries = await kv.scan({}).toArray();
   const back = await kv.scan({}, { reverse: true, batchSize: 1 }).toArray();
@@ -25,7 +25,7 @@ async function contentOf(kv: Texts): Promise<string> {
 }
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
-  test(`[TXN-056] the reader of a statement sees what was there when it began (${mode})`, async () => {
+  test(`[TXN-056] a statement's reader sees the state at the start of the statement (${mode})`, async () => {
     await using scene = await startScene({}, { splitKeys: ["c"] });
     const { client, run } = scene;
     await run(client.transaction((txn) => {
@@ -60,7 +60,7 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
   });
 }
 
-test("[TXN-056] a statement that writes what it reads does not meet its own writes", async () => {
+test("[TXN-056] a scan through a statement's reader skips keys that the statement writes", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   await run(client.transaction(async (txn) => {
@@ -78,7 +78,7 @@ test("[TXN-056] a statement that writes what it reads does not meet its own writ
   }));
 });
 
-test("[TXN-056] the reader ends with its statement, whether that was kept or undone", async () => {
+test("[TXN-056] a statement's reader is invalid after the statement succeeds or fails", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   await run(client.transaction(async (txn) => {
@@ -99,7 +99,7 @@ test("[TXN-056] the reader ends with its statement, whether that was kept or und
   }));
 });
 
-test("[TXN-056] [TXN-121] in a statement on current data it sees that, without the statement's writes", async () => {
+test("[TXN-056] [TXN-121] in a current-read statement, the reader sees the latest data without the statement's writes", async () => {
   await using scene = await startScene();
   const { client, run } = scene;
   await run(client.transaction((txn) => txn.put("a", "0")));

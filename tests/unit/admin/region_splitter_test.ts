@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// How long a region is waited for that PD moves.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -17,8 +16,8 @@ function operator(description: string, status: PdOperator["status"]): PdOperator
   return { regionId: REGION, description, kind: "leader,region", status };
 }
 
-/** Waits with what PD answers one time after the other, the last one for ever; returns how often it was asked. */
-async function asked(answers: readonly (PdOperator | undefined)[], timeoutMs = Infinity): Promise<number> {
+/** Runs `waitForScatter` on scripted operators (the last one repeats) and returns the number of polls. */
+async function polls(responses: readonly (PdOperator | undefined)[], timeoutMs = Infinity): Promise<number> {
   const clock = new ManualClock();
   const deadline = Deadline.after(clock, timeoutMs);
   const operation = new Operation("ranges.scatter", {
@@ -27,16 +26,16 @@ async function asked(answers: readonly (PdOperator | undefined)[], timeoutMs = I
   });
   let count = 0;
   const next = (): Promise<PdOperator | undefined> =>
-    Promise.resolve(answers[Math.min(count++, answers.length - 1)]);
+    Promise.resolve(responses[Math.min(count++, responses.length - 1)]);
   await clock.run(waitForScatter(next, REGION, operation));
   return count;
 }
 
-test("[KV-009] a region is waited for while it is being scattered, and no longer", async () => {
+test("[KV-009] waitForScatter() polls only while the scatter operator is running", async () => {
   const running = operator("scatter-region", "running");
-  assert.equal(await asked([running, running, operator("scatter-region", "success")]), 3);
-  assert.equal(await asked([running, operator("scatter-region", "timeout")]), 2);
-  assert.equal(await asked([operator("balance-leader", "running")]), 1);
-  assert.equal(await asked([undefined]), 1);
-  await assert.rejects(asked([running], 5_000), hasKind("region-unavailable"));
+  assert.equal(await polls([running, running, operator("scatter-region", "success")]), 3);
+  assert.equal(await polls([running, operator("scatter-region", "timeout")]), 2);
+  assert.equal(await polls([operator("balance-leader", "running")]), 1);
+  assert.equal(await polls([undefined]), 1);
+  await assert.rejects(polls([running], 5_000), hasKind("region-unavailable"));
 });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions that write to stores while they still run.
+// Pipelined transactions, which flush their writes before they commit.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -22,13 +22,13 @@ import { freeHeap } from "../../../helpers/heap.ts";
 import { until } from "../../../helpers/until.ts";
 import { lockedKeys, startWorld, type World } from "../../../helpers/txn_world.ts";
 
-/** Each write goes to the stores at once. */
+/** Flushes after every write. */
 const EACH = { pipelined: { flushBytes: 1 } } as const satisfies BeginOptions;
 
 interface Scene extends World {
   readonly parts: ClientLayers;
   readonly txns: Transactions;
-  /** Reads everything, as somebody who comes now. */
+  /** Reads all entries in a new transaction. */
   all(): Promise<Record<string, string>>;
   run<T>(work: Promise<T>): Promise<T>;
 }
@@ -52,11 +52,10 @@ async function allOf(txn: Transaction): Promise<Record<string, string>> {
   return Object.fromEntries(entries.map(({ key, value }) => [utf8Decode(key), utf8Decode(value)]));
 }
 
-/** Writes, and waits until all of it is in the stores. */
+/** Runs `write` and waits for its flush to complete. */
 async function flushed(scene: Scene, txn: Transaction, write: () => void): Promise<void> {
   const before = scene.cluster.calls.get("KvFlush");
   write();
-  // A read is answered behind the flush that is on its way.
   await scene.run((async () => {
     while (scene.cluster.calls.get("KvFlush") === before || txn.memoryBytes > 0) {
       await new Promise<void>((resolve) => scene.clock.timer(1, resolve));
@@ -64,7 +63,7 @@ async function flushed(scene: Scene, txn: Transaction, write: () => void): Promi
   })());
 }
 
-test("[TXN-130] [TXN-131] [TXN-134] what was flushed is committed as a whole, with what was not", async () => {
+test("[TXN-130] [TXN-131] [TXN-134] flushed and buffered writes commit atomically", async () => {
   await using scene = await startScene();
   const infos: CommitInfo[] = [];
   const txn = await scene.run(scene.txns.begin({ ...EACH, onCommit: (info) => void infos.push(info) }));
@@ -86,11 +85,11 @@ test("[TXN-130] [TXN-131] [TXN-134] what was flushed is committed as a whole, wi
   await scene.clock.advance(1_000);
   assert.deepEqual(await lockedKeys(scene, scene.parts), []);
   assert.equal(scene.cluster.calls.get("KvPrewrite"), 0);
-  // Just the primary: the others are committed by their range.
+  // Only the primary gets a Commit; ResolveLock commits the other keys by range.
   assert.equal(scene.cluster.calls.get("KvCommit"), 1);
 });
 
-test("[TXN-131] what fits into one flush is committed like any other transaction", async () => {
+test("[TXN-131] a pipelined transaction that never flushes commits like a regular one", async () => {
   await using scene = await startScene();
   const txn = await scene.run(scene.txns.begin({ pipelined: true }));
   txn.put("a", "1");
@@ -100,7 +99,7 @@ test("[TXN-131] what fits into one flush is committed like any other transaction
   assert.deepEqual(await scene.all(), { a: "1" });
 });
 
-test("[TXN-131] [TXN-143] [T-59] it reads what it has flushed, deletes included, over what was there", async () => {
+test("[TXN-131] [TXN-143] [T-59] reads see the transaction's flushed puts and deletes over the snapshot", async () => {
   await using scene = await startScene();
   await scene.run(scene.txns.run((txn) => ["a", "b", "c", "x"].forEach((key) => txn.put(key, "old"))));
   const txn = await scene.run(scene.txns.begin(EACH));
@@ -130,13 +129,13 @@ test("[TXN-131] [TXN-143] [T-59] it reads what it has flushed, deletes included,
   assert.deepEqual(limited.map(({ key }) => utf8Decode(key)), ["a", "c"]);
   const keys = await scene.run(txn.scanKeys({}).toArray());
   assert.deepEqual(keys.map((key) => utf8Decode(key)), ["a", "c", "x", "y"]);
-  // Nobody else sees any of it, nor has to wait for it.
+  // Other transactions neither see the flushed writes nor wait for them.
   assert.deepEqual(await scene.all(), { a: "old", b: "old", c: "old", x: "old" });
   await scene.run(txn.commit());
   assert.deepEqual(await scene.all(), { a: "newer", c: "old", x: "old", y: "new" });
 });
 
-test("[TXN-131] [TXN-132] the newest of many writes of a key counts, whichever flush it is in", async () => {
+test("[TXN-131] [TXN-132] the last write of a key wins across flushes", async () => {
   await using scene = await startScene();
   const txn = await scene.run(scene.txns.begin(EACH));
   for (let round = 0; round < 20; round++) {
@@ -149,7 +148,7 @@ test("[TXN-131] [TXN-132] the newest of many writes of a key counts, whichever f
   assert.deepEqual(await scene.all(), { a: "19" });
 });
 
-test("[TXN-132] an insert finds what is there, in the cluster and in its own flushes, and not what it has deleted", async () => {
+test("[TXN-132] an insert fails on a committed or flushed key, and succeeds after a flushed delete", async () => {
   await using scene = await startScene();
   await scene.run(scene.txns.run((txn) => ["a", "b"].forEach((key) => txn.put(key, "old"))));
   const fails = async (
@@ -177,7 +176,7 @@ test("[TXN-132] an insert finds what is there, in the cluster and in its own flu
   assert.deepEqual(await scene.all(), { b: "newest" });
 });
 
-test("[TXN-132] a conflict ends it: every call says so, and nothing is left", async () => {
+test("[TXN-132] a write conflict in a flush fails every later call and leaves no locks", async () => {
   await using scene = await startScene();
   const txn = await scene.run(scene.txns.begin(EACH));
   await flushed(scene, txn, () => txn.put("a", "1"));
@@ -194,7 +193,7 @@ test("[TXN-132] a conflict ends it: every call says so, and nothing is left", as
   assert.deepEqual(await scene.all(), { z: "other" });
 });
 
-test("[TXN-132] client.transaction() runs the body again after conflicts in flushes, however many", async () => {
+test("[TXN-132] transaction() retries after repeated write conflicts in flushes", async () => {
   await using scene = await startScene();
   let runs = 0;
   await scene.run(scene.txns.run(async (txn) => {
@@ -207,7 +206,7 @@ test("[TXN-132] client.transaction() runs the body again after conflicts in flus
   assert.deepEqual(await scene.all(), { a: "5", z: "5" });
 });
 
-test("[TXN-132] locks of somebody who is gone are resolved, and those of who lives are waited for", async () => {
+test("[TXN-132] a flush waits for the lock of a live transaction", async () => {
   await using scene = await startScene();
   const other = await scene.run(scene.txns.begin({ mode: "pessimistic" }));
   await scene.run(other.lock(["a"]));
@@ -221,7 +220,7 @@ test("[TXN-132] locks of somebody who is gone are resolved, and those of who liv
   assert.deepEqual(await scene.all(), { a: "1" });
 });
 
-test("[TXN-132] of two that wait for each other the pipelined one gives up", async () => {
+test("[TXN-132] in a deadlock with a pessimistic transaction, the pipelined one aborts", async () => {
   await using scene = await startScene();
   const other = await scene.run(scene.txns.begin({ mode: "pessimistic", timeoutMs: 60_000 }));
   await scene.run(other.lock(["b"]));
@@ -238,7 +237,7 @@ test("[TXN-132] of two that wait for each other the pipelined one gives up", asy
   assert.deepEqual(await scene.all(), { a: "other" });
 });
 
-test("[TXN-133] with a throttle it waits before it flushes again", async () => {
+test("[TXN-133] writeThrottleRatio delays the next flush", async () => {
   const waited = async (writeThrottleRatio: number): Promise<number> => {
     await using scene = await startScene();
     const txn = await scene.run(scene.txns.begin({ pipelined: { flushBytes: 1, writeThrottleRatio } }));
@@ -254,7 +253,7 @@ test("[TXN-133] with a throttle it waits before it flushes again", async () => {
   assert.ok(await waited(0.75) >= await waited(0) + 300);
 });
 
-test("[TXN-134] [T-63] a lost answer to the commit is undetermined, and its fate can be asked", async () => {
+test("[TXN-134] [T-63] a lost Commit request or response is undetermined, and resolve() returns the outcome", async () => {
   for (const effect of [fault.dropReply(), fault.dropRequest()]) {
     await using scene = await startScene();
     const txn = await scene.run(scene.txns.begin(EACH));
@@ -270,7 +269,7 @@ test("[TXN-134] [T-63] a lost answer to the commit is undetermined, and its fate
   }
 });
 
-test("[TXN-134] a reader that has pushed the primary makes the commit take a later timestamp", async () => {
+test("[TXN-134] a pipelined transaction commits after a reader has pushed its min_commit_ts", async () => {
   await using scene = await startScene();
   const txn = await scene.run(scene.txns.begin(EACH));
   await flushed(scene, txn, () => txn.put("a", "1"));
@@ -282,12 +281,12 @@ test("[TXN-134] a reader that has pushed the primary makes the commit take a lat
   assert.deepEqual(await scene.all(), { a: "1" });
 });
 
-test("[TXN-134] a commit that the caller refuses, or that comes too late, leaves nothing", async () => {
-  const refusals: readonly (readonly [BeginOptions, kind: ErrorKind])[] = [
+test("[TXN-134] a commit that fails acceptsCommitTs or the commit wait rolls back all flushed locks", async () => {
+  const cases: readonly (readonly [BeginOptions, kind: ErrorKind])[] = [
     [{ acceptsCommitTs: () => false }, "txn-aborted"],
     [{ commitWait: { untilTs: timestampOf(BigInt(Date.UTC(2200, 0)), 0n), timeoutMs: 0 } }, "timeout"],
   ];
-  for (const [options, kind] of refusals) {
+  for (const [options, kind] of cases) {
     await using scene = await startScene();
     const errors: unknown[] = [];
     const onCommit = ({ error }: CommitInfo): void => void errors.push(error);
@@ -301,7 +300,7 @@ test("[TXN-134] a commit that the caller refuses, or that comes too late, leaves
   }
 });
 
-test("[TXN-135] [T-62] a rollback takes every lock away: of a single key, and of a region that begins with the last", async () => {
+test("[TXN-135] [T-62] rollback removes all locks, also for a single key or a last key that starts a region", async () => {
   for (const keys of [["a"], ["a", "m"], ["m"], ["a", "b", "m", "z"]]) {
     await using scene = await startScene();
     const txn = await scene.run(scene.txns.begin(EACH));
@@ -314,7 +313,7 @@ test("[TXN-135] [T-62] a rollback takes every lock away: of a single key, and of
   }
 });
 
-test("[TXN-135] [T-62] a commit reaches the region that begins with the last key", async () => {
+test("[TXN-135] [T-62] commit resolves the region that starts at the last flushed key", async () => {
   for (const keys of [["m"], ["a", "m"]]) {
     await using scene = await startScene();
     const txn = await scene.run(scene.txns.begin(EACH));
@@ -325,10 +324,10 @@ test("[TXN-135] [T-62] a commit reaches the region that begins with the last key
   }
 });
 
-test("[TXN-123] [TXN-136] it is kept alive, and stores hear of it", async () => {
+test("[TXN-123] [TXN-136] heartbeats keep a long pipelined transaction alive and broadcast its status", async () => {
   await using scene = await startScene();
   const txn = await scene.run(scene.txns.begin(EACH));
-  // Its lock counts from its start: it is not over when it is written.
+  // The TTL counts from startTs, so a late first flush must not write an expired lock.
   await scene.clock.advance(30_000);
   await flushed(scene, txn, () => txn.put("a", "1"));
   await scene.clock.advance(4_000_000);
@@ -339,12 +338,12 @@ test("[TXN-123] [TXN-136] it is kept alive, and stores hear of it", async () => 
   assert.deepEqual(await scene.all(), { a: "1" });
 });
 
-test("[T-61] a transaction that was rolled back by somebody else flushes no more", async () => {
+test("[T-61] a transaction that was rolled back by another client stops flushing", async () => {
   await using scene = await startScene();
   const txn = await scene.run(scene.txns.begin(EACH));
   await flushed(scene, txn, () => txn.put("a", "1"));
-  // As garbage collection ends it, whether it lives or not.
-  assert.equal(await scene.run(endNow(scene, txn)), "rolled-back");
+  // Rolls it back despite its TTL, as GC does.
+  assert.equal(await scene.run(forceRollback(scene, txn)), "rolled-back");
   await scene.clock.advance(15_000);
   const flushes = scene.cluster.calls.get("KvFlush");
   assert.throws(() => txn.put("b", "1"), hasKind("txn-aborted"));
@@ -353,7 +352,7 @@ test("[T-61] a transaction that was rolled back by somebody else flushes no more
   assert.deepEqual(await scene.all(), {});
 });
 
-async function endNow({ parts, clock }: Scene, txn: Transaction): Promise<string> {
+async function forceRollback({ parts, clock }: Scene, txn: Transaction): Promise<string> {
   const { locks, session } = parts.txn();
   const { environment } = session.settings;
   const operation = new Operation("test", { deadline: Deadline.after(clock, 60_000), environment });
@@ -361,7 +360,7 @@ async function endNow({ parts, clock }: Scene, txn: Transaction): Promise<string
   return (await locks.outcomeOf({ startTs: txn.startTs, primary, isAbandoned: true }, operation)).state;
 }
 
-test("a body that throws, is aborted or runs out of time leaves nothing in the stores", async () => {
+test("a callback that throws, is aborted or times out leaves no locks or data", async () => {
   const ends: readonly ((caller: AbortController) => Promise<void> | void)[] = [
     () => Promise.reject(new Error("enough")),
     (caller) => caller.abort(new Error("enough")),
@@ -386,7 +385,7 @@ test("a body that throws, is aborted or runs out of time leaves nothing in the s
   }
 });
 
-test("a closed client takes the locks of a pipelined transaction away", async () => {
+test("close() rolls back a pipelined transaction", async () => {
   await using scene = await startScene();
   const { parts, txns } = await scene.open();
   const txn = await scene.run(txns.begin(EACH));
@@ -396,7 +395,7 @@ test("a closed client takes the locks of a pipelined transaction away", async ()
   assert.equal(txn.state, "rolled-back");
 });
 
-test("[TXN-130] what nobody can commit any more is undone, and what somebody can is not", async () => {
+test("[TXN-130] an unreachable pipelined transaction is rolled back, but not one that a view references", async () => {
   await using cluster = await Playground.start({ stores: 1 });
   const warnings: string[] = [];
   const observe = (event: ClientEvent): void =>
@@ -428,7 +427,7 @@ test("[TXN-130] what nobody can commit any more is undone, and what somebody can
   await client.close();
 });
 
-test("updates of a key that run at the same time do not lose each other over a flush", async () => {
+test("concurrent update() calls on one key lose no update across flushes", async () => {
   await using scene = await startScene();
   const txn = await scene.run(scene.txns.begin(EACH));
   const add = () =>
@@ -443,7 +442,7 @@ test("updates of a key that run at the same time do not lose each other over a f
   assert.deepEqual(await scene.all(), { n: "9" });
 });
 
-test("an update sees what a scan or a flush has taken out of the buffer meanwhile", async () => {
+test("update() sees a write that was flushed while its callback ran", async () => {
   await using scene = await startScene();
   const txn = await scene.run(scene.txns.begin(EACH));
   const one = txn.update("n", async () => {
@@ -457,34 +456,34 @@ test("an update sees what a scan or a flush has taken out of the buffer meanwhil
   assert.equal(utf8Decode(await scene.run(txn.get("n")) ?? new Uint8Array()), "6");
 });
 
-test("[TXN-131] it sees its own writes wherever they are, like one that keeps them in memory", async () => {
+test("[TXN-131] random reads and writes match an in-memory model across flushes", async () => {
   for (let seed = 1; seed <= 6; seed++) {
     await using scene = await startScene({}, ["2", "5"]);
     const random = new SeededRandom(seed);
     const key = (): string => `${random.int(100)}`;
-    const truth = new Map<string, string>();
+    const model = new Map<string, string>();
     await scene.run(scene.txns.run((txn) => {
       for (let at = 0; at < 30; at++) {
-        const there = key();
-        truth.set(there, "old");
-        txn.put(there, "old");
+        const name = key();
+        model.set(name, "old");
+        txn.put(name, "old");
       }
     }));
-    // Each write by itself, some twenty, some sixty.
+    // Flushes after 1, about 20 or about 60 writes.
     const flushBytes = [1, 2_500, 3_500][seed % 3] ?? 1;
     const txn = await scene.run(scene.txns.begin({ pipelined: { flushBytes } }));
     const write = (): void => {
       const [name, value] = [key(), `${random.int(1_000)}`];
       if (random.int(3) === 0) {
         txn.delete(name);
-        truth.delete(name);
+        model.delete(name);
       } else {
         txn.put(name, value);
-        truth.set(name, value);
+        model.set(name, value);
       }
     };
     const sorted = (start = "", end = "~"): [string, string][] =>
-      [...truth].filter(([name]) => name >= start && name < end).sort(([a], [b]) => a < b ? -1 : 1);
+      [...model].filter(([name]) => name >= start && name < end).sort(([a], [b]) => a < b ? -1 : 1);
     for (let step = 0; step < 60; step++) {
       const what = `seed ${seed}, step ${step}`;
       const kind = random.int(8);
@@ -493,13 +492,13 @@ test("[TXN-131] it sees its own writes wherever they are, like one that keeps th
       else if (kind === 4) {
         const name = key();
         const value = await scene.run(txn.get(name));
-        assert.equal(value && utf8Decode(value), truth.get(name), what);
+        assert.equal(value && utf8Decode(value), model.get(name), what);
       } else if (kind === 5) {
         const names = Array.from({ length: 10 }, key);
         const found = await scene.run(txn.batchGet(names));
         for (const name of names) {
           const value = found.get(name);
-          assert.equal(value && utf8Decode(value), truth.get(name), what);
+          assert.equal(value && utf8Decode(value), model.get(name), what);
         }
       } else if (kind === 6) {
         const [start, limit] = [key(), 1 + random.int(20)];
@@ -507,16 +506,16 @@ test("[TXN-131] it sees its own writes wherever they are, like one that keeps th
         const texts = found.map(({ key, value }) => [utf8Decode(key), utf8Decode(value)]);
         assert.deepEqual(texts, sorted(start).slice(0, limit), what);
       } else {
-        // Writes that are made on the way change nothing of what is further on.
+        // Writes during the scan must not affect the remaining keys.
         const seen: string[] = [];
         await scene.run((async () => {
           for await (const { key: at, value } of txn.scan({}, { batchSize: 3 })) {
             const name = utf8Decode(at);
-            assert.equal(utf8Decode(value), truth.get(name), `${what} at ${name}`);
+            assert.equal(utf8Decode(value), model.get(name), `${what} at ${name}`);
             seen.push(name);
             if (random.int(3) > 0) continue;
             txn.put(name, "passed");
-            truth.set(name, "passed");
+            model.set(name, "passed");
           }
         })());
         assert.deepEqual(seen, [...seen].sort(), what);
@@ -527,7 +526,7 @@ test("[TXN-131] it sees its own writes wherever they are, like one that keeps th
   }
 });
 
-test("[TXN-086] what is said of a key counts for a write that comes after the next flush", async () => {
+test("[TXN-086] an assertion applies to a write of the key after the next flush", async () => {
   await using scene = await startScene();
   const txn = await scene.run(scene.txns.begin({ ...EACH, assertions: "strict" }));
   txn.assertExists("z");
@@ -537,9 +536,9 @@ test("[TXN-086] what is said of a key counts for a write that comes after the ne
   await rejectsKind(scene.run(txn.commit()), "assertion-failed");
 });
 
-test("[TXN-130] what a pipelined transaction cannot do is refused at once, and says why", async () => {
+test("[TXN-130] unsupported options and methods are rejected with an explanation", async () => {
   await using scene = await startScene();
-  const refused: readonly [BeginOptions, RegExp][] = [
+  const unsupported: readonly [BeginOptions, RegExp][] = [
     [{ pipelined: true, mode: "pessimistic" }, /"pipelined" together with "mode/],
     [{ pipelined: true, startTs: 1n as never }, /"startTs"/],
     [{ pipelined: true, filter: () => true }, /"filter"/],
@@ -549,7 +548,7 @@ test("[TXN-130] what a pipelined transaction cannot do is refused at once, and s
     [{ pipelined: { flushBytes: 0 } }, /flushBytes/],
     [{ pipelined: { writeThrottleRatio: 1 } }, /never write/],
   ];
-  for (const [options, message] of refused) {
+  for (const [options, message] of unsupported) {
     await assert.rejects(scene.run(scene.txns.begin(options)), message);
   }
   await assert.rejects(
@@ -575,7 +574,7 @@ test("[TXN-130] what a pipelined transaction cannot do is refused at once, and s
   assert.deepEqual(await scene.all(), { a: "1" });
 });
 
-test("[TXN-131] what was written without a wait can be taken back, what has been flushed since cannot", async () => {
+test("[TXN-131] rollbackTo() undoes buffered writes and fails after a flush", async () => {
   await using scene = await startScene();
   const txn = await scene.run(scene.txns.begin(EACH));
   txn.put("a", "1");
@@ -589,7 +588,7 @@ test("[TXN-131] what was written without a wait can be taken back, what has been
   assert.deepEqual(await scene.all(), { a: "1", c: "1" });
 });
 
-test("a collection keeps its indexes in a pipelined transaction", async () => {
+test("a collection maintains its indexes in a pipelined transaction", async () => {
   await using scene = await startScene();
   const cars = defineCollection({
     prefix: "car/",
@@ -610,7 +609,7 @@ test("a collection keeps its indexes in a pipelined transaction", async () => {
   }));
 });
 
-test("[TXN-131] [T-34] a scan finds its writes behind keys that others have locked in share mode", async () => {
+test("[TXN-131] [T-34] a scan finds flushed writes after a key with shared locks", async () => {
   await using scene = await startScene();
   for (let reader = 0; reader < 3; reader++) {
     const other = await scene.run(scene.txns.begin({ mode: "pessimistic" }));
@@ -626,7 +625,7 @@ test("[TXN-131] [T-34] a scan finds its writes behind keys that others have lock
   await scene.run(txn.rollback());
 });
 
-test("[TXN-051] a transaction that is full says how it can be larger, if it can", async () => {
+test("[TXN-051] the too-large error suggests pipelining only for optimistic transactions", async () => {
   await using scene = await startScene();
   const messageOf = async (mode: "optimistic" | "pessimistic"): Promise<string> => {
     const txn = await scene.run(scene.txns.begin({ mode, maxKeys: 1 }));
@@ -637,7 +636,7 @@ test("[TXN-051] a transaction that is full says how it can be larger, if it can"
   assert.doesNotMatch(await messageOf("pessimistic"), /pipelined/);
 });
 
-test("writes that come faster than stores take them are refused with the way out", async () => {
+test("writes that outpace flushes are rejected with a hint to await ready()", async () => {
   await using scene = await startScene();
   const txn = await scene.run(scene.txns.begin({ pipelined: { flushBytes: 100 }, maxKeys: 50 }));
   const write = () => {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What comes of the answers to a prewrite: locks in the way, keys that exist, assertions, lost answers.
+// Prewrite errors: conflicting locks, existing keys, failed assertions and lost responses.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -16,18 +16,18 @@ function keysOf(mutations: readonly { readonly key: Uint8Array }[]): string {
   return textOf(mutations.map(({ key }) => key)).join("");
 }
 
-test("[TXN-076] an insert of a key that exists fails with the key, and the value that was to be written", async () => {
+test("[TXN-076] inserting an existing key fails with the key and the attempted value", async () => {
   await using world = await CommitWorld.start();
   await world.world.put("a");
   const txn = await world.begin();
   txn.insert("a", "mine");
   const error = await failureOf(world.run(txn.commit())) as KeyExistsError;
   assert.deepEqual([error.kind, error.key, error.value], ["key-exists", bytes("a"), bytes("mine")]);
-  // Neither is among what is printed of it.
+  // The value is not serialized with the error.
   assert.ok(!JSON.stringify(error).includes("mine"));
 });
 
-test("[TXN-076] a store that says of a key that exists although it was not to be inserted is not believed", async () => {
+test("[TXN-076] AlreadyExist for a key that was not inserted is a protocol error", async () => {
   await using world = await CommitWorld.start({
     client: {
       interceptors: [async (call, next) => {
@@ -42,7 +42,7 @@ test("[TXN-076] a store that says of a key that exists although it was not to be
   await assert.rejects(world.run(txn.commit()), { kind: "protocol" });
 });
 
-test("[TXN-076] an optimistic transaction does not wait for one that began later", async () => {
+test("[TXN-076] a prewrite fails with a write conflict on the lock of a younger transaction", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a"], { commit: "2pc" });
   const later = await world.world.ts();
@@ -56,7 +56,7 @@ test("[TXN-076] an optimistic transaction does not wait for one that began later
   assert.deepEqual(world.bodies("CheckTxnStatus"), []);
 });
 
-test("[TXN-076] an older lock is waited for as long as it lives, and what is over is taken away", async () => {
+test("[TXN-076] a prewrite waits for an older lock until it expires, then resolves it", async () => {
   await using world = await CommitWorld.start();
   await world.writing(["a"]);
   const older = await world.world.ts();
@@ -66,15 +66,15 @@ test("[TXN-076] an older lock is waited for as long as it lives, and what is ove
   await world.run(txn.commit());
   const waitedMs = world.clock.now() - before;
   assert.ok(waitedMs >= 1_000 && waitedMs < 4_000, String(waitedMs));
-  const asked = world.bodies("CheckTxnStatus").map((
+  const checks = world.bodies("CheckTxnStatus").map((
     one,
   ) => [textOf([one.primaryKey])[0], one.lockTs, one.callerStartTs, one.resolvingPessimisticLock]);
-  assert.ok(asked.length > 1);
-  for (const one of asked) assert.deepEqual(one, ["a", older, txn.startTs, false]);
+  assert.ok(checks.length > 1);
+  for (const one of checks) assert.deepEqual(one, ["a", older, txn.startTs, false]);
   assert.deepEqual(await world.read("a"), ["a"]);
 });
 
-test("[TXN-087] with that policy a lock is a conflict at once, also an older one", async () => {
+test('[TXN-087] with onLock "conflict", an older lock is an immediate write conflict', async () => {
   await using world = await CommitWorld.start();
   const older = await world.world.ts();
   await world.world.prewrite(["a"], { startTs: older, ttlMs: 1n });
@@ -88,7 +88,7 @@ test("[TXN-087] with that policy a lock is a conflict at once, also an older one
   }
 });
 
-test("[TXN-076] [T-34] locks in share mode are told apart, and each is resolved by its own primary", async () => {
+test("[TXN-076] [T-34] a prewrite checks each shared lock on a key against that lock's primary", async () => {
   await using world = await CommitWorld.start();
   const holders = [];
   for (const primary of ["p", "q"]) {
@@ -97,19 +97,19 @@ test("[TXN-076] [T-34] locks in share mode are told apart, and each is resolved 
     await world.run(holder.lock(["s"], { shared: true }));
     holders.push(holder);
   }
-  // One lets go after a while; the other is waited for until then as well.
+  // The commit waits until both holders have released their locks.
   const txn = await world.writing(["s"], { commit: "2pc" });
   const committing = txn.commit();
   await world.settle(500);
   assert.equal(txn.state, "committing");
-  const asked = new Set(world.bodies("CheckTxnStatus").map(({ primaryKey }) => textOf([primaryKey])[0]));
-  assert.deepEqual(asked, new Set(["p", "q"]));
+  const checks = new Set(world.bodies("CheckTxnStatus").map(({ primaryKey }) => textOf([primaryKey])[0]));
+  assert.deepEqual(checks, new Set(["p", "q"]));
   for (const holder of holders) await world.run(holder.rollback());
   await world.run(committing);
   assert.deepEqual(await world.read("s"), ["s"]);
 });
 
-test("[TXN-076] [TXN-086] an assertion that fails ends nothing else, and is what is told if nothing else went wrong", async () => {
+test("[TXN-076] [TXN-086] a failed assertion lets other batches finish and is reported if they succeed", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "x"], { commit: "2pc" });
   txn.assertExists("a");
@@ -120,7 +120,7 @@ test("[TXN-076] [TXN-086] an assertion that fails ends nothing else, and is what
   assert.deepEqual(await world.locked(), []);
 });
 
-test("[TXN-076] [TXN-086] [T-46] any other failure says more than an assertion that came before it", async () => {
+test("[TXN-076] [TXN-086] [T-46] a write conflict takes precedence over an earlier failed assertion", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "x"], { commit: "2pc" });
   txn.assertExists("a");
@@ -129,7 +129,7 @@ test("[TXN-076] [TXN-086] [T-46] any other failure says more than an assertion t
   await assert.rejects(world.run(txn.commit()), { kind: "write-conflict" });
 });
 
-test("[TXN-071] [TXN-076] the first failure ends the other requests", async () => {
+test("[TXN-071] [TXN-076] the first failed batch cancels the others", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "x"], { commit: "2pc" });
   await world.world.put("a");
@@ -139,7 +139,7 @@ test("[TXN-071] [TXN-076] the first failure ends the other requests", async () =
   assert.ok(world.clock.now() - before < 5_000);
 });
 
-test("[TXN-086] [T-46] what a lock has told against an assertion is told when the prewrite finds nothing worse", async () => {
+test("[TXN-086] [T-46] an assertion that failed at lock time is reported only if the prewrite succeeds", async () => {
   await using world = await CommitWorld.start();
   await world.world.put("a", "b");
   const locked = async (): Promise<Awaited<ReturnType<typeof world.begin>>> => {
@@ -154,7 +154,7 @@ test("[TXN-086] [T-46] what a lock has told against an assertion is told when th
   const txn = await locked();
   await assert.rejects(world.run(txn.commit()), { kind: "assertion-failed" });
   await world.settle();
-  // It could not be committed before this was found out: neither in one phase nor as an async commit.
+  // 1PC and async commit are disabled, because they would commit in the prewrite.
   assert.deepEqual(
     world.bodies("Prewrite").map(({ tryOnePc, useAsyncCommit }) => [tryOnePc, useAsyncCommit]),
     [[false, false]],
@@ -162,14 +162,14 @@ test("[TXN-086] [T-46] what a lock has told against an assertion is told when th
   assert.deepEqual(world.order(), ["Prewrite", "BatchRollback"]);
   assert.deepEqual(await world.locked(), []);
 
-  // Its locks were lost, and somebody else was there: that is the reason for all of it.
+  // A lost pessimistic lock may have caused the assertion failure, so it takes precedence.
   const lost = await locked();
   world.cluster.losePessimisticLocks("a");
   await world.world.put("a");
   await assert.rejects(world.run(lost.commit()), { kind: "txn-aborted" });
 });
 
-test("[TXN-086] with assertions off nothing is asserted", async () => {
+test('[TXN-086] assertions "off" ignores a false assertion', async () => {
   await using world = await CommitWorld.start();
   const txn = await world.begin({ mode: "pessimistic", assertions: "off" });
   await world.run(txn.lock(["a"]));
@@ -179,7 +179,7 @@ test("[TXN-086] with assertions off nothing is asserted", async () => {
   assert.deepEqual(await world.read("a"), ["1"]);
 });
 
-test("[TXN-077] [T-05] after a lost answer every further request with these keys says that it is not the first", async () => {
+test("[TXN-077] [T-05] after a lost response, every prewrite of those keys sets is_retry_request", async () => {
   await using world = await CommitWorld.start({ client: { attemptTimeoutMs: 1_000 } });
   const txn = await world.writing(["a", "f"], { commit: "2pc" });
   world.fault("KvPrewrite", fault.dropReply());
@@ -194,7 +194,7 @@ test("[TXN-077] [T-05] after a lost answer every further request with these keys
   );
 });
 
-test("[TXN-077] what a store has refused unseen is the first request when it is sent elsewhere", async () => {
+test("[TXN-077] a prewrite regrouped after a region error does not set is_retry_request", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "f"], { commit: "2pc" });
   await world.cluster.split("e");
@@ -205,7 +205,7 @@ test("[TXN-077] what a store has refused unseen is the first request when it is 
   );
 });
 
-test("[TXN-035] [TXN-082] [T-13] [T-15] a key that is only checked is not the primary, no secondary, and not committed", async () => {
+test("[TXN-035] [TXN-082] [T-13] [T-15] a CheckNotExists key is neither the primary nor a secondary, and is not committed", async () => {
   await using world = await CommitWorld.start();
   for (const commit of ["async", "2pc"] as const) {
     const txn = await world.writing(["b", "c", "x"], { commit });
@@ -219,7 +219,7 @@ test("[TXN-035] [TXN-082] [T-13] [T-15] a key that is only checked is not the pr
       [Op.Put, Op.Put, Op.Put, Op.CheckNotExists].sort(),
     );
     assert.deepEqual(new Set(prewrites.map(({ primaryLock }) => textOf([primaryLock])[0])), new Set(["b"]));
-    // Recovery could not see whether the check has passed.
+    // Async commit is disabled, because recovery could not tell whether the check passed.
     assert.deepEqual(prewrites.map((one) => [one.useAsyncCommit, one.secondaries]), [[false, []], [
       false,
       [],
@@ -230,7 +230,7 @@ test("[TXN-035] [TXN-082] [T-13] [T-15] a key that is only checked is not the pr
 });
 
 for (const commit of ["2pc", "async", "1pc"] as const) {
-  test(`[TXN-035] [TXN-082] a transaction that only checks is committed when the keys do not exist (${commit})`, async () => {
+  test(`[TXN-035] [TXN-082] a transaction with only CheckNotExists keys succeeds if they are absent (${commit})`, async () => {
     await using world = await CommitWorld.start();
     await world.world.put("y");
     world.forget();
@@ -244,14 +244,14 @@ for (const commit of ["2pc", "async", "1pc"] as const) {
     };
     await only("a", "x");
     await world.settle();
-    // The first one stands for a primary that nobody will ever look for.
+    // The first key serves as a placeholder primary; no lock refers to it.
     assert.deepEqual(textOf([world.bodies("Prewrite")[0]?.primaryLock ?? bytes("none")]), ["a"]);
     assert.deepEqual([world.bodies("Commit"), await world.locked()], [[], []]);
     await assert.rejects(only("a", "y"), { kind: "key-exists" });
   });
 }
 
-test("[TXN-035] [T-15] a key in share mode is never the primary, whatever else the transaction has", async () => {
+test("[TXN-035] [T-15] a key with a shared lock is never the primary", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.begin({ mode: "pessimistic" });
   await assert.rejects(world.run(txn.lock(["a"], { shared: true })), { kind: "misuse" });
@@ -270,7 +270,7 @@ test("[TXN-035] [T-15] a key in share mode is never the primary, whatever else t
   assert.deepEqual(await world.locked(), []);
 });
 
-test("[TXN-035] the primary of a pessimistic transaction is the first key of its first lock", async () => {
+test("[TXN-035] the primary of a pessimistic transaction is the smallest key of its first lock call", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.begin({ mode: "pessimistic", commit: "2pc" });
   await world.run(txn.lock(["y", "x"]));
@@ -282,7 +282,7 @@ test("[TXN-035] the primary of a pessimistic transaction is the first key of its
   );
 });
 
-test("[TXN-034] [TXN-037] [T-44] a write that is filtered out releases the lock of its key, and writes nothing", async () => {
+test("[TXN-034] [TXN-037] [T-44] a filtered write is dropped, and its pessimistic lock is released", async () => {
   await using world = await CommitWorld.start();
   const seen: unknown[] = [];
   const txn = await world.begin({
@@ -314,13 +314,13 @@ test("[TXN-034] [TXN-037] [T-44] a write that is filtered out releases the lock 
     ),
     [[Op.Lock, "a"], [Op.Lock, "c"], [Op.Put, "d"]],
   );
-  // What is not written is not locked for the commit either.
+  // The commit does not lock filtered keys.
   assert.deepEqual(world.bodies("PessimisticLock").map(({ mutations }) => keysOf(mutations)), ["d"]);
   assert.deepEqual(await world.locked(), []);
   assert.deepEqual(await world.read("a", "b", "c", "d"), [undefined, undefined, undefined, "4"]);
 });
 
-test("[TXN-037] a filter that throws fails the commit, and one that takes everything leaves nothing to do", async () => {
+test("[TXN-037] a filter that throws fails the commit, and one that drops every write sends no request", async () => {
   await using world = await CommitWorld.start();
   const reason = new Error("no");
   const failing = await world.writing(["a"], {
@@ -335,7 +335,7 @@ test("[TXN-037] a filter that throws fails the commit, and one that takes everyt
   assert.deepEqual(world.order(), []);
 });
 
-test("[TXN-123] the primary is kept alive while the commit takes long, and no longer", async () => {
+test("[TXN-123] heartbeats keep the primary alive during a slow commit and stop afterwards", async () => {
   for (const [method, key] of [["KvPrewrite", "x"], ["KvCommit", "a"]] as const) {
     await using world = await CommitWorld.start({ client: { attemptTimeoutMs: 30_000 } });
     const txn = await world.writing(["a", "x"], { commit: "2pc" });
@@ -343,13 +343,13 @@ test("[TXN-123] the primary is kept alive while the commit takes long, and no lo
     world.fault({ method, key, times: 1 }, fault.delay(15_000));
     await world.run(txn.commit());
     await world.settle(60_000);
-    const signs = world.sent("TxnHeartBeat");
-    // As short as the lock itself lives: nobody waits longer for a client that is gone.
+    const heartbeats = world.sent("TxnHeartBeat");
+    // Each heartbeat extends the TTL by only 3 s, which bounds the wait after a client crash.
     assert.deepEqual(
-      signs.map(({ at }) => at - beganAt),
+      heartbeats.map(({ at }) => at - beganAt),
       Array.from({ length: 9 }, (_, n) => 1_500 * (n + 1)),
     );
-    for (const { at, body: { primaryLock, startVersion, adviseLockTtl } } of signs) {
+    for (const { at, body: { primaryLock, startVersion, adviseLockTtl } } of heartbeats) {
       assert.deepEqual([textOf([primaryLock])[0], startVersion], ["a", txn.startTs]);
       assert.equal(Number(adviseLockTtl) + physicalMsOf(txn.startTs) - at, 3_000);
     }
@@ -357,13 +357,13 @@ test("[TXN-123] the primary is kept alive while the commit takes long, and no lo
   }
 });
 
-test("[TXN-123] a commit that waits for a lock is not kept alive, so that its owner need not wait for ever", async () => {
+test("[TXN-123] a commit that waits for a lock sends no heartbeats, so a deadlock ends with its TTL", async () => {
   for (const commit of ["auto", "2pc"] as const) {
     await using world = await CommitWorld.start();
     const locking = await world.begin({ mode: "pessimistic" });
     await world.run(locking.getForUpdate("x"));
     locking.put("x", "locked");
-    // It gets its first key, and waits for the other one, whose owner then wants the first.
+    // Prewrites "a" and waits for "x", whose holder then requests "a".
     const committing = await world.writing(["a", "x"], { commit });
     const before = world.clock.now();
     const failed = failureOf(committing.commit());
@@ -380,12 +380,12 @@ test("[TXN-123] a commit that waits for a lock is not kept alive, so that its ow
   }
 });
 
-test("[TXN-076] [T-36] two huge transactions that have each other's keys do not keep each other waiting", async () => {
+test("[TXN-076] [T-36] of two transactions that prewrite each other's keys, the older fails and the younger commits", async () => {
   await using world = await CommitWorld.start();
   const older = await world.writing(["a", "x"], { commit: "2pc" });
   const younger = await world.begin({ commit: "2pc" });
   for (const key of ["a", "x"]) younger.put(key, "younger");
-  // Each gets one key, and meets the other at the second one.
+  // Each locks one key and encounters the other's lock on the second.
   const [first, second] = ["a", "x"].map((key) => world.cluster.regionOf(key).id);
   world.fault({ method: "KvPrewrite", regionId: second, times: 1 }, fault.delay(1_000));
   world.fault({ method: "KvPrewrite", regionId: first, skip: 1, times: 1 }, fault.delay(1_000));

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The first phase of a commit, as stores see it: what goes in one request, and what is in it.
+// Batching and fields of Prewrite requests.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -21,7 +21,7 @@ function keysOf(mutations: readonly { readonly key: Uint8Array }[]): string {
   return textOf(mutations.map(({ key }) => key)).join("");
 }
 
-test("[TXN-071] [TXN-090] the sizes of commits are those of client-go", () => {
+test("[TXN-071] [TXN-090] the commit limits match client-go", () => {
   assert.deepEqual(COMMIT_LIMITS, {
     batchBytes: 16_384,
     asyncMaxKeys: 256,
@@ -32,24 +32,24 @@ test("[TXN-071] [TXN-090] the sizes of commits are those of client-go", () => {
   });
 });
 
-test("[TXN-071] [T-78] keys are grouped by region in their order, and cut by the bytes of keys and values", async () => {
+test("[TXN-071] [T-78] prewrite batches are grouped by region, sorted, and split by key and value size", async () => {
   await using world = await CommitWorld.start({ limits: { batchBytes: 10 } });
   const txn = await world.writing([], { commit: "2pc" });
-  // Each is 5 bytes: a request is full with the second one.
+  // Each mutation is 5 bytes, so two fill a batch.
   for (const key of ["x", "d", "a", "c", "b", "z", "y"]) txn.put(key, `${key}${key}${key}${key}`);
-  // Reaches beyond the limit as the last one, and is not cut itself.
+  // A mutation above the limit is not split.
   txn.put("e", "e".repeat(50));
   txn.put("f", "f");
   await world.run(txn.commit());
   await world.settle();
-  const parts = world.bodies("Prewrite").map(({ mutations }) => keysOf(mutations)).sort();
-  assert.deepEqual(parts, ["ab", "cd", "e", "f", "xy", "z"]);
-  // Commits are cut by the bytes of keys alone.
+  const batches = world.bodies("Prewrite").map(({ mutations }) => keysOf(mutations)).sort();
+  assert.deepEqual(batches, ["ab", "cd", "e", "f", "xy", "z"]);
+  // Commit batches are split by key size only.
   const commits = world.bodies("Commit").map(({ keys }) => textOf(keys).join("")).sort();
   assert.deepEqual(commits, ["abcdef", "xyz"]);
 });
 
-test("[TXN-071] short keys with large values do not end up in one request", async () => {
+test("[TXN-071] value sizes count toward the prewrite batch limit", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing([], { commit: "2pc" });
   for (const key of ["a", "b", "c", "d"]) txn.put(key, new Uint8Array(8_000).fill(1));
@@ -57,7 +57,7 @@ test("[TXN-071] short keys with large values do not end up in one request", asyn
   assert.deepEqual(world.bodies("Prewrite").map(({ mutations }) => keysOf(mutations)), ["ab", "cd"]);
 });
 
-test("[TXN-071] [TXN-072] the part with the primary goes out first, and all parts at the same time", async () => {
+test("[TXN-071] [TXN-072] the primary's batch is sent first, and all batches run concurrently", async () => {
   await using world = await CommitWorld.start({ limits: { batchBytes: 1 } });
   const txn = await world.begin({ mode: "pessimistic", commit: "2pc" });
   await world.run(txn.lock(["x"]));
@@ -71,7 +71,7 @@ test("[TXN-071] [TXN-072] the part with the primary goes out first, and all part
   assert.equal(new Set(sent.map(({ at }) => at)).size, 1);
 });
 
-test("[TXN-071] a region that has split gets its keys in as many requests as there are regions now", async () => {
+test("[TXN-071] a batch is regrouped after its region splits", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "f", "x"], { commit: "2pc" });
   await world.cluster.split("e");
@@ -84,7 +84,7 @@ test("[TXN-071] a region that has split gets its keys in as many requests as the
   assert.deepEqual(await world.read("a", "f", "x"), ["a", "f", "x"]);
 });
 
-test("[TXN-074] a prewrite of an optimistic transaction has these fields, and no others", async () => {
+test("[TXN-074] an optimistic prewrite has exactly the expected fields", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.begin({ commit: "2pc", assertions: "strict" });
   txn.put("a", "1");
@@ -129,7 +129,7 @@ test("[TXN-074] a prewrite of an optimistic transaction has these fields, and no
   });
 });
 
-test("[TXN-074] a pessimistic prewrite says of each key whether its lock is to be found", async () => {
+test("[TXN-074] a pessimistic prewrite sets the pessimistic action of each key", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.begin({ mode: "pessimistic", commit: "2pc" });
   await world.run(txn.lock(["b"]));
@@ -147,14 +147,14 @@ test("[TXN-074] a pessimistic prewrite says of each key whether its lock is to b
   assert.ok(request.forUpdateTs > txn.startTs);
   assert.equal(request.minCommitTs, request.forUpdateTs + 1n);
   assert.deepEqual(textOf([request.primaryLock]), ["b"]);
-  // Only what has no lock and is not lazy was locked for the commit.
+  // The commit locks only keys that are neither locked nor lazy inserts.
   assert.deepEqual(
     world.bodies("PessimisticLock").map(({ mutations }) => keysOf(mutations)),
     ["b", "a"],
   );
 });
 
-test("[TXN-074] [T-72] with nothing but lazy inserts all parts of a prewrite are pessimistic ones", async () => {
+test("[TXN-074] [T-72] a pessimistic transaction with only lazy inserts sets for_update_ts in every batch", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.begin({ mode: "pessimistic", commit: "2pc" });
   txn.insert("a", "1", { lazy: true });
@@ -177,13 +177,13 @@ test("[TXN-074] [T-72] with nothing but lazy inserts all parts of a prewrite are
   await assert.rejects(world.run(third.commit()), { kind: "key-exists" });
 });
 
-test("[TXN-074] [T-16] the size is that of the transaction in the region, and unknown after a split", async () => {
+test("[TXN-074] [T-16] txn_size is the number of the transaction's keys in the region", async () => {
   await using world = await CommitWorld.start({ limits: { batchBytes: 4 } });
   const txn = await world.writing(["a", "b", "f", "x"], { commit: "2pc" });
   await world.cluster.split("e");
   await world.run(txn.commit());
   const sizes = world.bodies("Prewrite").map(({ mutations, txnSize }) => [keysOf(mutations), txnSize]);
-  // Two requests go to the region that was one; one of them has only keys of one of its parts.
+  // Two batches go to the split region, and each fits in one of the new regions.
   assert.deepEqual(sizes.slice(0, 3), [["ab", 3n], ["f", 3n], ["x", 1n]]);
   for (const [keys, size] of sizes.slice(3)) {
     assert.ok(keys === "ab" || keys === "f");
@@ -191,7 +191,7 @@ test("[TXN-074] [T-16] the size is that of the transaction in the region, and un
   }
 });
 
-test("[TXN-074] [T-16] keys that a split has torn apart are of a transaction of unknown size", async () => {
+test("[TXN-074] [T-16] txn_size is the maximum if a split divides a batch", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "b", "f"], { commit: "2pc" });
   await world.cluster.split("e");
@@ -202,7 +202,7 @@ test("[TXN-074] [T-16] keys that a split has torn apart are of a transaction of 
   );
 });
 
-test("[TXN-038] [TXN-074] [TXN-079] contexts of writes carry how they are written; the others do not", async () => {
+test("[TXN-038] [TXN-074] [TXN-079] Prewrite and Commit carry disk_full_opt and txn_source, and PessimisticLock does not", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.begin({
     mode: "pessimistic",
@@ -237,7 +237,7 @@ test("[TXN-038] [TXN-074] [TXN-079] contexts of writes carry how they are writte
   assert.deepEqual(read("PessimisticLock")[0], [2, true, 0, 0n, "leader_test", "group", "tag", true]);
 });
 
-test("[TXN-038] what a rollback sends does not say how data is written", async () => {
+test("[TXN-038] BatchRollback carries neither disk_full_opt nor txn_source", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "x"], { commit: "2pc", onFullDisk: "write-full", txnSource: 9n });
   await world.world.put("x");
@@ -249,17 +249,17 @@ test("[TXN-038] what a rollback sends does not say how data is written", async (
   assert.deepEqual(contexts, [[0, 0n], [0, 0n]]);
 });
 
-test("[TXN-038] a full disk rejects commits whatever onFullDisk says", async () => {
+test("[TXN-038] a full disk rejects commits regardless of onFullDisk", async () => {
   await using world = await CommitWorld.start({ client: { timeoutMs: 3_000 } });
   for (const { id } of world.cluster.stores()) world.cluster.fillDisk(id);
-  const refused = await world.writing(["a"], { commit: "2pc" });
-  await assert.rejects(world.run(refused.commit()), { kind: "server-busy" });
+  const rejected = await world.writing(["a"], { commit: "2pc" });
+  await assert.rejects(world.run(rejected.commit()), { kind: "server-busy" });
   const allowed = await world.writing(["b"], { commit: "2pc", onFullDisk: "write-full" });
   await assert.rejects(world.run(allowed.commit()), { kind: "server-busy" });
   assert.deepEqual(await world.read("a", "b"), [undefined, undefined]);
 });
 
-test("[TXN-075] locks live as long as the transaction took so far, and longer the larger it is", async () => {
+test("[TXN-075] the lock TTL grows with the transaction's age and size", async () => {
   await using world = await CommitWorld.start();
   const ttlOf = async (valueBytes: number, waitMs = 0): Promise<bigint | undefined> => {
     const txn = await world.writing(["a"], { commit: "2pc" });
@@ -273,14 +273,14 @@ test("[TXN-075] locks live as long as the transaction took so far, and longer th
   await ttlOf(0);
   assert.equal(await ttlOf(0), 3_000n);
   assert.equal(await ttlOf(0, 700), 3_700n);
-  // From 16 KiB on it is 6 s for a MiB, times the square root of the size, within [3 s, 20 s].
+  // From 16 KiB, the TTL is 6 s * sqrt(size in MiB), clamped to [3 s, 20 s].
   assert.equal(await ttlOf(16 * 1024 - 3 - 1), 3_000n);
   assert.equal(await ttlOf(200 * 1024), 3_000n);
   assert.equal(await ttlOf(1024 * 1024 - 3), 6_000n);
   assert.equal(await ttlOf(4 * 1024 * 1024 - 3), 12_000n);
 });
 
-test("[TXN-075] [T-12] a pessimistic async commit cannot be resolved before the last moment it may be committed at", async () => {
+test("[TXN-075] [T-12] the lock TTL of a pessimistic async commit extends past max_commit_ts", async () => {
   await using world = await CommitWorld.start({ limits: { safeWindowMs: 30_000 } });
   const txn = await world.begin({ mode: "pessimistic", commit: "async" });
   await world.run(txn.lock(["a"]));

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Two clients that vanish: one in its commit, after any of its requests, and the one that comes next and
-// meets the locks, after any of its own. What a third one finds is all of each transaction, or nothing.
+// Crashes one client after each request of its commit, and a second one after each request of its lock
+// resolution. A third client must see all of each transaction or none of it.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -8,14 +8,14 @@ import { sharding } from "../../../helpers/shard.ts";
 import { type HelperKind, play } from "./fault_points.ts";
 
 const LEAVE_LOCKS = [
-  "optimistic in two phases",
+  "optimistic 2PC",
   "optimistic async commit",
-  "pessimistic in two phases",
+  "pessimistic 2PC",
   "pessimistic async commit",
 ];
 const KINDS: readonly HelperKind[] = ["reads", "writes", "locks"];
 
-/** Requests that are looked at from both ends. */
+/** Crash points tested at each end of the second client's requests. */
 const EDGE = 10;
 
 const isInShard = sharding();
@@ -26,7 +26,7 @@ for (const path of LEAVE_LOCKS) {
   for (const kind of KINDS) {
     if (!isInShard()) continue;
     sweeps++;
-    test(`[T-21] [T-28] [T-29] ${path} is all or nothing though who ${kind} next vanishes as well`, async () => {
+    test(`[T-21] [T-28] [T-29] ${path} is atomic if the next client, which ${kind}, also crashes`, async () => {
       const whole = { path, event: "nothing", eventAt: 0 } as const;
       const { requests } = await play({ ...whole, diesAfter: Infinity });
       for (let diesAfter = 0; diesAfter < requests; diesAfter++) {
@@ -37,7 +37,7 @@ for (const path of LEAVE_LOCKS) {
         });
         played++;
         for (let helperDies = 0; helperDies < helperRequests; helperDies++) {
-          // In between it only tries the same again, until the time of a lock is up.
+          // The requests in between are identical retries until the lock expires.
           if (helperDies >= EDGE && helperDies < helperRequests - EDGE) continue;
           await play({ ...whole, diesAfter, helper: { kind, diesAfter: helperDies } });
           played++;
@@ -47,8 +47,8 @@ for (const path of LEAVE_LOCKS) {
   }
 }
 
-test("the points that were played with two clients are many", () => {
+test("the fault points with two clients are numerous", () => {
   console.log(`${played} points were played`);
-  // More than 300 in all, of which each shard plays its share.
+  // More than 300 across all shards.
   assert.ok(played > 300 * sweeps / (LEAVE_LOCKS.length * KINDS.length));
 });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The requests, waits, limits and reports of serializable commits, in virtual time.
+// Requests, lock waits, limits and telemetry of serializable commits, in virtual time.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -26,20 +26,20 @@ import { ManualClock, SeededRandom } from "../../../../src/testing/mod.ts";
 import { rejectsKind } from "../../../helpers/error_kind.ts";
 import { allIn } from "../../../helpers/span_tree.ts";
 
-interface World {
+interface Fixture {
   readonly cluster: Playground;
   /** Serializable by default. */
   readonly client: Client;
-  /** With snapshot isolation; its requests are not noted. */
+  /** Uses snapshot isolation; its requests are not recorded. */
   readonly other: Client;
   readonly sent: (InterceptedCall & { readonly at: number })[];
   readonly clock: ManualClock;
 }
 
-/** Regions begin at "h" and "p". A message takes 1 ms each way. */
-async function inWorld(
+/** Regions start at "h" and "p". One-way latency is 1 ms. */
+async function withFixture(
   options: ConnectOptions,
-  body: (world: World) => Promise<void>,
+  body: (world: Fixture) => Promise<void>,
   seed = 1,
 ): Promise<void> {
   const clock = new ManualClock();
@@ -51,7 +51,7 @@ async function inWorld(
     dataMode: "txn",
     splitKeys: ["h", "p"],
   });
-  const sent: World["sent"] = [];
+  const sent: Fixture["sent"] = [];
   await clock.run(
     (async () => {
       await using other = await connect(cluster);
@@ -75,7 +75,7 @@ function sleep(clock: ManualClock, ms: number): Promise<void> {
 }
 
 /** Commits, and returns the protocol and the requests of each round trip. */
-async function commitOf({ sent }: World, txn: Transaction): Promise<string[]> {
+async function commitOf({ sent }: Fixture, txn: Transaction): Promise<string[]> {
   sent.length = 0;
   const { path } = await txn.commit();
   const rounds = Map.groupBy(sent, ({ at }) => at).values();
@@ -90,7 +90,7 @@ async function conflictOf(commit: Promise<unknown>): Promise<WriteConflictError>
 }
 
 test("a transaction that only reads, or writes all that it reads, is not validated", () =>
-  inWorld({}, async (world) => {
+  withFixture({}, async (world) => {
     for (const mode of ["optimistic", "pessimistic"] as const) {
       const reader = await world.client.begin({ mode, maxReadSetBytes: 1 });
       await Promise.all([reader.get("a"), reader.scan({}).toArray(), reader.count({})]);
@@ -103,7 +103,7 @@ test("a transaction that only reads, or writes all that it reads, is not validat
   }));
 
 test("validation is one round trip to the leaders of all regions", () =>
-  inWorld({}, async (world) => {
+  withFixture({}, async (world) => {
     await world.other.transaction((txn) => ["a", "b", "i", "q"].forEach((key) => txn.put(key, "1")));
     const txn = await world.client.begin({ replicaRead: "follower" });
     await txn.batchGet(["c", "r"]);
@@ -117,7 +117,7 @@ test("validation is one round trip to the leaders of all regions", () =>
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
   test(`readers wait for a validated ${mode} commit, and do not push it`, () =>
-    inWorld({}, async (world) => {
+    withFixture({}, async (world) => {
       const txn = await world.client.begin({ mode });
       await txn.get("q");
       txn.put("a", "new");
@@ -130,7 +130,7 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
 }
 
 test("of two commits that wait for each other's locks, the younger one succeeds", () =>
-  inWorld({}, async ({ client }) => {
+  withFixture({}, async ({ client }) => {
     const [older, younger] = [await client.begin(), await client.begin()];
     await Promise.all([older.get("a"), younger.get("q")]);
     older.put("q", "1");
@@ -140,7 +140,7 @@ test("of two commits that wait for each other's locks, the younger one succeeds"
   }));
 
 test("validation does not wait for a younger commit whose primary is blocked by its own lock", () =>
-  inWorld({}, async ({ cluster, client, other, clock }) => {
+  withFixture({}, async ({ cluster, client, other, clock }) => {
     const [older, younger] = [await client.begin(), await other.begin({ commit: "2pc" })];
     await older.get("q");
     older.put("a", "older");
@@ -152,8 +152,8 @@ test("validation does not wait for a younger commit whose primary is blocked by 
     assert.equal((await failing).conflictTs, younger.startTs);
   }));
 
-test("validation gives up on the lock of an older commit that does not finish", () =>
-  inWorld({}, async ({ cluster, client, clock }) => {
+test("validation stops waiting for the lock of a stalled older commit", () =>
+  withFixture({}, async ({ cluster, client, clock }) => {
     const [older, younger] = [await client.begin(), await client.begin()];
     await Promise.all([older.get("i"), younger.get("q")]);
     older.put("q", "1");
@@ -167,7 +167,7 @@ test("validation gives up on the lock of an older commit that does not finish", 
 
 test("a validated commit is above a version whose timestamp PD has not allocated yet", () => {
   let ahead = 0n;
-  return inWorld({
+  return withFixture({
     // As if the key had been committed in one phase at a timestamp ahead of PD.
     interceptors: [async (call, next) => {
       const reply = await next(call);
@@ -187,8 +187,8 @@ test("a validated commit is above a version whose timestamp PD has not allocated
   });
 });
 
-test("an insert that is deleted again is validated", () =>
-  inWorld({}, async ({ cluster, client, other, clock }) => {
+test("an insert followed by a delete is validated", () =>
+  withFixture({}, async ({ cluster, client, other, clock }) => {
     const txn = await client.begin();
     txn.insert("q", "1");
     txn.delete("q");
@@ -202,7 +202,7 @@ test("an insert that is deleted again is validated", () =>
 
 test("a conflict names its key and range, redacted unless keys are revealed", async () => {
   for (const revealKeys of [false, true]) {
-    await inWorld({ revealKeys }, async ({ client, other }) => {
+    await withFixture({ revealKeys }, async ({ client, other }) => {
       const txn = await client.begin();
       await txn.scan({ start: "a", end: "c" }).toArray();
       await other.transaction((txn) => txn.put("bb", "1"));
@@ -222,7 +222,7 @@ test("a conflict names its key and range, redacted unless keys are revealed", as
 });
 
 test("a read set above its limit fails the commit before any write; repeated reads count once", () =>
-  inWorld({}, async ({ client, other, sent }) => {
+  withFixture({}, async ({ client, other, sent }) => {
     await other.transaction((txn) => ["a", "b"].forEach((key) => txn.put(key, new Uint8Array(1_000))));
     const copy = (...keys: string[]): Promise<void> =>
       client.transaction(async (txn) => {
@@ -237,8 +237,8 @@ test("a read set above its limit fails the commit before any write; repeated rea
     assert.deepEqual(sent.map(({ method }) => method), ["KvGet", "KvGet"]);
   }));
 
-test("unsupported combinations are refused, and a transaction overrides the client's default", () =>
-  inWorld({}, async ({ cluster, client, other }) => {
+test("unsupported combinations are rejected, and a transaction overrides the client's default", () =>
+  withFixture({}, async ({ cluster, client, other }) => {
     await assert.rejects(client.begin({ pipelined: true }), /"pipelined" in a serializable transaction/);
     await assert.rejects(
       other.transaction(() => {}, { pipelined: true, isolation: "serializable" }),
@@ -262,7 +262,7 @@ test("unsupported combinations are refused, and a transaction overrides the clie
   }));
 
 test("a slow writer of a range is not starved by a stream of fast ones", () =>
-  inWorld({}, async ({ client, clock }) => {
+  withFixture({}, async ({ client, clock }) => {
     let [id, isDone] = [0, false];
     const extend = (ms: number): Promise<void> =>
       client.transaction(async (txn) => {
@@ -280,7 +280,7 @@ test("a slow writer of a range is not starved by a stream of fast ones", () =>
 
 test("the library's own transactions ignore a serializable default", () => {
   const events: string[] = [];
-  return inWorld({ observe: ({ type }) => void events.push(type) }, async ({ client }) => {
+  return withFixture({ observe: ({ type }) => void events.push(type) }, async ({ client }) => {
     const kv = openKv(client, { sweepEveryMs: 0 });
     const delivered = Promise.withResolvers<unknown>();
     const listening = kv.listenQueue(delivered.resolve);
@@ -305,7 +305,7 @@ test("the library's own transactions ignore a serializable default", () => {
 test("metrics, spans and details show validation", () => {
   const metrics = createMetrics();
   const tracer = new SpanRecorder();
-  return inWorld({ observe: metrics.observe, tracer }, async ({ client, other }) => {
+  return withFixture({ observe: metrics.observe, tracer }, async ({ client, other }) => {
     const details = new TransactionDetails();
     await client.transaction(async (txn) => {
       if (await txn.get("a") === undefined) await other.transaction((txn) => txn.put("a", "1"));

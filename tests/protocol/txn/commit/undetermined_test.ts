@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Answers that are lost on the way of a commit: when nobody can know how it ended, and when somebody can.
+// Lost requests and responses during a commit: when the outcome is undetermined, and when it is not.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,26 +10,30 @@ import type { Transaction } from "../../../../src/txn/transaction/api.ts";
 import { bytes } from "../../../helpers/fake_store.ts";
 import { CommitWorld, failureOf, textOf } from "../../../helpers/commit_world.ts";
 
-const IMPATIENT = { client: { attemptTimeoutMs: 1_000 } } as const;
+const SHORT_ATTEMPTS = { client: { attemptTimeoutMs: 1_000 } } as const;
 
-/** Commits, and expects that nobody knows how that ended. */
-async function doubtOf(world: CommitWorld, txn: Transaction, timeoutMs = 3_000): Promise<UndeterminedError> {
+/** Commits and expects an `UndeterminedError`. */
+async function commitUndetermined(
+  world: CommitWorld,
+  txn: Transaction,
+  timeoutMs = 3_000,
+): Promise<UndeterminedError> {
   const error = await failureOf(world.run(txn.commit({ timeoutMs })));
   assert.ok(error instanceof UndeterminedError, String(error));
   assert.equal(error.startTs, txn.startTs);
   assert.equal(txn.state, "undetermined");
   await world.settle();
-  // What may be committed is never taken away.
+  // A transaction that may be committed is never rolled back.
   assert.deepEqual([world.bodies("BatchRollback"), world.bodies("PessimisticRollback")], [[], []]);
   return error;
 }
 
-/** Prewrites of the region of a key: others name the key too, as their primary. */
+/** Matches prewrites by region, because a match by key would also hit `primary_lock`. */
 function ofRegion(world: CommitWorld, key: string): { readonly method: string; readonly regionId: bigint } {
   return { method: "KvPrewrite", regionId: world.cluster.regionOf(key).id };
 }
 
-/** The timestamp at which a key has its newest version. */
+/** Asserts that the key's first version starts at `around`, and returns it. */
 async function versionOf(world: CommitWorld, key: string, around: Timestamp): Promise<bigint> {
   const valueAt = async (ts: bigint): Promise<Uint8Array | undefined> =>
     await world.run((await world.world.snapshot({ ts: ts as Timestamp })).get(key));
@@ -38,36 +42,38 @@ async function versionOf(world: CommitWorld, key: string, around: Timestamp): Pr
   return around;
 }
 
-for (const [what, effect] of [["answer", fault.dropReply()], ["request", fault.dropRequest()]] as const) {
-  test(`[TXN-079] [T-01] [T-21] when each ${what} of the primary's commit is lost nobody knows, but it can be asked`, async () => {
-    await using world = await CommitWorld.start(IMPATIENT);
+for (const [what, effect] of [["response", fault.dropReply()], ["request", fault.dropRequest()]] as const) {
+  test(`[TXN-079] [T-01] [T-21] commit is undetermined but resolvable if every ${what} of the primary's Commit is lost`, async () => {
+    await using world = await CommitWorld.start(SHORT_ATTEMPTS);
     const txn = await world.writing(["a", "x"], { commit: "2pc" });
     const rule = world.fault({ method: "KvCommit" }, effect);
-    const error = await doubtOf(world, txn);
+    const error = await commitUndetermined(world, txn);
     assert.deepEqual(error.primary, bytes("a"));
     assert.equal((error.cause as { kind?: string }).kind, "timeout");
     rule.remove();
-    const fate = await world.run(error.resolve());
-    assert.equal(fate.state, what === "answer" ? "committed" : "rolled-back");
-    if (fate.state === "committed") assert.ok(fate.commitTs !== undefined && fate.commitTs > txn.startTs);
-    const expected = what === "answer" ? ["a", "x"] : [undefined, undefined];
+    const outcome = await world.run(error.resolve());
+    assert.equal(outcome.state, what === "response" ? "committed" : "rolled-back");
+    if (outcome.state === "committed") {
+      assert.ok(outcome.commitTs !== undefined && outcome.commitTs > txn.startTs);
+    }
+    const expected = what === "response" ? ["a", "x"] : [undefined, undefined];
     assert.deepEqual(await world.read("a", "x"), expected);
   });
 }
 
-test("[TXN-079] [T-02] an answer of the region after a lost answer of the store proves nothing", async () => {
-  await using world = await CommitWorld.start(IMPATIENT);
+test("[TXN-079] [T-02] a region error after a lost Commit response leaves the commit undetermined", async () => {
+  await using world = await CommitWorld.start(SHORT_ATTEMPTS);
   const txn = await world.writing(["a"], { commit: "2pc" });
   world.fault("KvCommit", fault.dropReply());
-  // From the second one on: each rule is asked when those before it have had enough.
+  // Applies from the second attempt, once the previous rule is used up.
   const rule = world.fault({ method: "KvCommit" }, fault.staleCommand());
-  await doubtOf(world, txn);
+  await commitUndetermined(world, txn);
   rule.remove();
   assert.deepEqual(await world.read("a"), ["a"]);
 });
 
-test("[TXN-079] [T-02] a success after a lost answer is a success, at the same timestamp", async () => {
-  await using world = await CommitWorld.start(IMPATIENT);
+test("[TXN-079] [T-02] a Commit retried after a lost response succeeds at the same commitTs", async () => {
+  await using world = await CommitWorld.start(SHORT_ATTEMPTS);
   const txn = await world.writing(["a"], { commit: "2pc" });
   world.fault("KvCommit", fault.dropReply());
   const { commitTs } = await world.run(txn.commit());
@@ -76,13 +82,13 @@ test("[TXN-079] [T-02] a success after a lost answer is a success, at the same t
   assert.equal(world.bodies("Commit").length, 2);
 });
 
-test("[TXN-079] [T-02] an answer about the key ends the doubt: it is not committed, and cleaned up", async () => {
-  await using world = await CommitWorld.start(IMPATIENT);
+test("[TXN-079] [T-02] a key error after a lost Commit request is a definite failure and rolls back", async () => {
+  await using world = await CommitWorld.start(SHORT_ATTEMPTS);
   const txn = await world.writing(["a", "x"], { commit: "2pc" });
   world.fault("KvCommit", fault.dropRequest());
   const committing = failureOf(txn.commit());
   await world.settle(500);
-  // Meanwhile somebody has rolled it back.
+  // A reader rolls back the expired transaction.
   world.cluster.jumpTso(60_000);
   assert.deepEqual(await world.read("a"), [undefined]);
   const error = await world.run(committing) as { kind: string };
@@ -92,15 +98,15 @@ test("[TXN-079] [T-02] an answer about the key ends the doubt: it is not committ
   assert.deepEqual(await world.locked(), []);
 });
 
-test("[TXN-079] [T-71] a store that does not know itself is not asked again about the primary", async () => {
+test("[TXN-079] [T-71] UndeterminedResult on the primary's Commit is not retried", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a"], { commit: "2pc" });
   world.fault("KvCommit", fault.undeterminedResult());
-  await doubtOf(world, txn);
+  await commitUndetermined(world, txn);
   assert.equal(world.bodies("Commit").length, 1);
 });
 
-test("[TXN-080] [T-71] what a store does not know of secondaries is done again", async () => {
+test("[TXN-080] [T-71] UndeterminedResult on a secondary's Commit is retried", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "x"], { commit: "2pc" });
   world.fault({ method: "KvCommit", key: "x", times: 2 }, fault.undeterminedResult());
@@ -109,7 +115,7 @@ test("[TXN-080] [T-71] what a store does not know of secondaries is done again",
   assert.deepEqual(await world.locked(), []);
 });
 
-test("[TXN-081] [T-71] what a store does not know of a rollback is done again", async () => {
+test("[TXN-081] [T-71] UndeterminedResult on a BatchRollback is retried", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "x"], { commit: "2pc" });
   await world.world.put("x");
@@ -121,8 +127,8 @@ test("[TXN-081] [T-71] what a store does not know of a rollback is done again", 
   assert.ok(world.bodies("BatchRollback").length >= 3);
 });
 
-test("[TXN-096] [T-71] a prewrite of two phases is simply done again, whatever became of the first", async () => {
-  await using world = await CommitWorld.start(IMPATIENT);
+test("[TXN-096] [T-71] a 2PC prewrite is retried after UndeterminedResult or a lost request or response", async () => {
+  await using world = await CommitWorld.start(SHORT_ATTEMPTS);
   for (const effect of [fault.undeterminedResult(), fault.dropReply(), fault.dropRequest()]) {
     const txn = await world.writing(["a", "x"], { commit: "2pc" });
     world.fault("KvPrewrite", effect);
@@ -136,8 +142,8 @@ test("[TXN-096] [T-71] a prewrite of two phases is simply done again, whatever b
   }
 });
 
-test("[TXN-096] a prewrite of two phases that never gets an answer has failed, and is cleaned up", async () => {
-  await using world = await CommitWorld.start(IMPATIENT);
+test("[TXN-096] a 2PC prewrite that never gets a response fails and rolls back", async () => {
+  await using world = await CommitWorld.start(SHORT_ATTEMPTS);
   const txn = await world.writing(["a", "x"], { commit: "2pc" });
   const rule = world.fault({ method: "KvPrewrite", key: "x" }, fault.dropReply());
   await assert.rejects(world.run(txn.commit({ timeoutMs: 3_000 })), { kind: "timeout" });
@@ -147,29 +153,29 @@ test("[TXN-096] a prewrite of two phases that never gets an answer has failed, a
 });
 
 for (const commit of ["async", "1pc"] as const) {
-  test(`[TXN-096] [T-71] a store that does not know itself how a prewrite ended that decides: nobody does (${commit})`, async () => {
+  test(`[TXN-096] [T-71] UndeterminedResult on the deciding prewrite makes the commit undetermined (${commit})`, async () => {
     await using world = await CommitWorld.start();
     const txn = await world.writing(["a"], { commit });
     world.fault("KvPrewrite", fault.undeterminedResult());
-    await doubtOf(world, txn);
+    await commitUndetermined(world, txn);
     assert.equal(world.bodies("Prewrite").length, 1);
   });
 
-  for (const [what, effect] of [["answer", fault.dropReply()], ["request", fault.dropRequest()]] as const) {
-    test(`[TXN-096] [T-03] when each ${what} of a prewrite that decides is lost nobody knows, but it can be asked (${commit})`, async () => {
-      await using world = await CommitWorld.start(IMPATIENT);
+  for (const [what, effect] of [["response", fault.dropReply()], ["request", fault.dropRequest()]] as const) {
+    test(`[TXN-096] [T-03] commit is undetermined but resolvable if every ${what} of the deciding prewrite is lost (${commit})`, async () => {
+      await using world = await CommitWorld.start(SHORT_ATTEMPTS);
       const txn = await world.writing(commit === "async" ? ["a", "x"] : ["a", "b"], { commit });
       const rule = world.fault(ofRegion(world, "a"), effect);
-      const error = await doubtOf(world, txn);
+      const error = await commitUndetermined(world, txn);
       rule.remove();
-      const fate = await world.run(error.resolve());
-      assert.equal(fate.state, what === "answer" ? "committed" : "rolled-back");
-      assert.deepEqual(await world.read("a"), [what === "answer" ? "a" : undefined]);
+      const outcome = await world.run(error.resolve());
+      assert.equal(outcome.state, what === "response" ? "committed" : "rolled-back");
+      assert.deepEqual(await world.read("a"), [what === "response" ? "a" : undefined]);
     });
   }
 
-  test(`[TXN-095] [TXN-096] an answer that came at the second try is that of the first (${commit})`, async () => {
-    await using world = await CommitWorld.start(IMPATIENT);
+  test(`[TXN-095] [TXN-096] a prewrite retried after a lost response returns the original commitTs (${commit})`, async () => {
+    await using world = await CommitWorld.start(SHORT_ATTEMPTS);
     const txn = await world.writing(["a", "b"], { commit });
     world.fault("KvPrewrite", fault.dropReply());
     const { commitTs, path } = await world.run(txn.commit());
@@ -178,10 +184,10 @@ for (const commit of ["async", "1pc"] as const) {
     assert.equal(await versionOf(world, "a", commitTs), commitTs);
   });
 
-  test(`[TXN-096] [T-03] a lock in the way of the second try says nothing about the first (${commit})`, async () => {
-    await using world = await CommitWorld.start(IMPATIENT);
+  test(`[TXN-096] [T-03] a lock that blocks the retry leaves the first prewrite undetermined (${commit})`, async () => {
+    await using world = await CommitWorld.start(SHORT_ATTEMPTS);
     const txn = await world.writing(["a"], { commit });
-    // The first request is late, and the second one meets a lock that is gone when the first arrives.
+    // The first request is delayed. The retry hits a lock that is gone when the first arrives.
     const lockTs = txn.startTs - 1n;
     world.fault("KvPrewrite", fault.delay(6_000));
     const caller = new AbortController();
@@ -200,8 +206,8 @@ for (const commit of ["async", "1pc"] as const) {
     assert.deepEqual(await world.read("a"), ["a"]);
   });
 
-  test(`[TXN-096] [T-03] a conflict at the second try is one for the first as well (${commit})`, async () => {
-    await using world = await CommitWorld.start(IMPATIENT);
+  test(`[TXN-096] [T-03] a conflict, existing key or failed assertion on the retry is a definite failure (${commit})`, async () => {
+    await using world = await CommitWorld.start(SHORT_ATTEMPTS);
     const txn = await world.writing(["a"], { commit });
     await world.world.put("a");
     world.fault("KvPrewrite", fault.dropReply());
@@ -218,8 +224,8 @@ for (const commit of ["async", "1pc"] as const) {
   });
 }
 
-test("[TXN-096] [T-03] a conflict at the second try on a key that was only checked leaves a 1PC undetermined", async () => {
-  await using world = await CommitWorld.start(IMPATIENT);
+test("[TXN-096] [T-03] a conflict on a CheckNotExists key on the retry leaves 1PC undetermined", async () => {
+  await using world = await CommitWorld.start(SHORT_ATTEMPTS);
   const txn = await world.writing(["b"], { commit: "1pc" });
   txn.insert("a", "1");
   txn.delete("a");
@@ -229,12 +235,12 @@ test("[TXN-096] [T-03] a conflict at the second try on a key that was only check
   await world.world.put("a");
   const error = await world.run(committing);
   assert.ok(error instanceof UndeterminedError);
-  const fate = await world.run(error.resolve());
-  assert.equal(fate.state, "committed");
+  const outcome = await world.run(error.resolve());
+  assert.equal(outcome.state, "committed");
 });
 
-test("[TXN-096] [T-03] a pessimistic lock that is not found at the second try may be there for the first", async () => {
-  await using world = await CommitWorld.start(IMPATIENT);
+test("[TXN-096] [T-03] a missing pessimistic lock on the retry leaves 1PC undetermined", async () => {
+  await using world = await CommitWorld.start(SHORT_ATTEMPTS);
   const txn = await world.begin({ mode: "pessimistic", commit: "1pc" });
   await world.run(txn.lock(["a"]));
   txn.put("a", "1");
@@ -248,7 +254,7 @@ test("[TXN-096] [T-03] a pessimistic lock that is not found at the second try ma
   assert.ok(error instanceof UndeterminedError, String(error));
 });
 
-test("[TXN-096] [T-04] requests that are given up because another one has failed leave no doubt", async () => {
+test("[TXN-096] [T-04] batches canceled by a write conflict in another batch do not make async commit undetermined", async () => {
   await using world = await CommitWorld.start();
   const txn = await world.writing(["a", "x"], { commit: "async" });
   await world.world.put("x");
@@ -260,8 +266,8 @@ test("[TXN-096] [T-04] requests that are given up because another one has failed
   assert.deepEqual([txn.state, await world.locked()], ["rolled-back", []]);
 });
 
-test("[TXN-096] [T-04] a key that is not as asserted leaves no doubt either, whatever else was lost", async () => {
-  await using world = await CommitWorld.start(IMPATIENT);
+test("[TXN-096] [T-04] a failed assertion makes async commit a definite failure despite lost responses", async () => {
+  await using world = await CommitWorld.start(SHORT_ATTEMPTS);
   const txn = await world.writing(["a", "x"], { commit: "async" });
   txn.assertExists("x");
   const rule = world.fault(ofRegion(world, "a"), fault.dropReply());
@@ -272,7 +278,7 @@ test("[TXN-096] [T-04] a key that is not as asserted leaves no doubt either, wha
   assert.deepEqual(await world.read("a", "x"), [undefined, undefined]);
 });
 
-test("[TXN-096] [T-04] a key that was not sent anywhere leaves no doubt, whatever a store says of others", async () => {
+test("[TXN-096] [T-04] async commit is a definite failure if one batch was never sent", async () => {
   await using world = await CommitWorld.start({ client: { regionConcurrency: 1 } });
   const txn = await world.writing(["a", "x"], { commit: "async" });
   world.fault("KvPrewrite", fault.undeterminedResult());
@@ -282,8 +288,8 @@ test("[TXN-096] [T-04] a key that was not sent anywhere leaves no doubt, whateve
   assert.deepEqual([txn.state, await world.locked()], ["rolled-back", []]);
 });
 
-test("[TXN-091] [TXN-095] [T-06] one phase that was answered to nobody, before the region split, is found out", async () => {
-  await using world = await CommitWorld.start(IMPATIENT);
+test("[TXN-091] [TXN-095] [T-06] 1PC detects its commit if the response is lost and the region then splits", async () => {
+  await using world = await CommitWorld.start(SHORT_ATTEMPTS);
   const txn = await world.writing(["a", "f"], { commit: "1pc" });
   world.fault("KvPrewrite", fault.dropReply());
   const committing = txn.commit();
@@ -291,22 +297,22 @@ test("[TXN-091] [TXN-095] [T-06] one phase that was answered to nobody, before t
   await world.cluster.split("e");
   const { commitTs, path } = await world.run(committing);
   await world.settle();
-  // It is the timestamp at which the first request has committed it, and no commit is sent.
+  // The commitTs is that of the first request, and no Commit is sent.
   assert.ok(commitTs !== undefined && path === "1pc");
   assert.equal(await versionOf(world, "a", commitTs), commitTs);
   assert.equal(await versionOf(world, "f", commitTs), commitTs);
   assert.deepEqual(world.bodies("Commit"), []);
-  const [question] = world.bodies("CheckTxnStatus");
-  assert.ok(question !== undefined);
+  const [check] = world.bodies("CheckTxnStatus");
+  assert.ok(check !== undefined);
   assert.deepEqual(
-    [textOf([question.primaryKey])[0], question.lockTs, question.callerStartTs, question.currentTs],
+    [textOf([check.primaryKey])[0], check.lockTs, check.callerStartTs, check.currentTs],
     ["a", txn.startTs, 0n, 0n],
   );
-  assert.equal(question.rollbackIfNotExist, false);
+  assert.equal(check.rollbackIfNotExist, false);
 });
 
-test("[TXN-091] [T-06] one phase that never arrived, before the region split, goes on in two", async () => {
-  await using world = await CommitWorld.start(IMPATIENT);
+test("[TXN-091] [T-06] 1PC falls back to 2PC if the request is lost and the region then splits", async () => {
+  await using world = await CommitWorld.start(SHORT_ATTEMPTS);
   const txn = await world.writing(["a", "f"], { commit: "1pc" });
   world.fault("KvPrewrite", fault.dropRequest());
   const committing = txn.commit();
@@ -319,8 +325,8 @@ test("[TXN-091] [T-06] one phase that never arrived, before the region split, go
   assert.equal(await versionOf(world, "f", commitTs), commitTs);
 });
 
-test("[TXN-096] [T-06] a conflict after the split is one for the request before it as well", async () => {
-  await using world = await CommitWorld.start(IMPATIENT);
+test("[TXN-096] [T-06] a write conflict after a lost 1PC request and a split is a definite failure", async () => {
+  await using world = await CommitWorld.start(SHORT_ATTEMPTS);
   const txn = await world.writing(["a", "f"], { commit: "1pc" });
   world.fault("KvPrewrite", fault.dropRequest());
   const committing = failureOf(txn.commit());
@@ -332,8 +338,8 @@ test("[TXN-096] [T-06] a conflict after the split is one for the request before 
   assert.deepEqual([txn.state, await world.locked()], ["rolled-back", []]);
 });
 
-test("[TXN-096] [T-03] [T-06] a lock in the way after the split says nothing about the request before it", async () => {
-  await using world = await CommitWorld.start(IMPATIENT);
+test("[TXN-096] [T-03] [T-06] a blocking lock after a lost 1PC request and a split leaves the commit undetermined", async () => {
+  await using world = await CommitWorld.start(SHORT_ATTEMPTS);
   const txn = await world.writing(["a", "f"], { commit: "1pc" });
   world.fault("KvPrewrite", fault.dropRequest());
   const caller = new AbortController();
@@ -346,20 +352,20 @@ test("[TXN-096] [T-03] [T-06] a lock in the way after the split says nothing abo
   assert.ok(await world.run(committing) instanceof UndeterminedError);
 });
 
-test("[TXN-095] [TXN-096] when that cannot be found out nobody knows", async () => {
-  await using world = await CommitWorld.start(IMPATIENT);
+test("[TXN-095] [TXN-096] 1PC is undetermined after a lost response and a split if CheckTxnStatus times out", async () => {
+  await using world = await CommitWorld.start(SHORT_ATTEMPTS);
   const txn = await world.writing(["a", "f"], { commit: "1pc" });
   world.fault("KvPrewrite", fault.dropReply());
   world.fault({ method: "KvCheckTxnStatus" }, fault.dropRequest());
-  const committing = doubtOf(world, txn, 10_000);
+  const committing = commitUndetermined(world, txn, 10_000);
   await world.settle(500);
   await world.cluster.split("e");
   await committing;
   assert.deepEqual(world.bodies("Commit"), []);
 });
 
-test("[TXN-094] an async commit that somebody else has finished meanwhile has the timestamp that he found", async () => {
-  await using world = await CommitWorld.start(IMPATIENT);
+test("[TXN-094] an async commit that a reader has recovered returns the recovered commitTs", async () => {
+  await using world = await CommitWorld.start(SHORT_ATTEMPTS);
   const txn = await world.writing(["a", "x"], { commit: "async" });
   world.fault({ ...ofRegion(world, "a"), times: 1 }, fault.dropReply());
   const committing = txn.commit();

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Callers that give a lock call up, while its request goes on: it may get the lock all the same.
+// Abandoned lock calls, whose in-flight request may still acquire the lock.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -18,10 +18,10 @@ import {
 import { startWorld, type World } from "../../../helpers/txn_world.ts";
 
 for (const fairLocking of [true, false]) {
-  const how = fairLocking ? "in line" : "by races";
+  const how = fairLocking ? "fair locking" : "no fair locking";
 
-  for (const moment of ["before", "while"] as const) {
-    test(`what others write ${moment} a lock call is given up is not overwritten (${how})`, async () => {
+  for (const timing of ["before", "while"] as const) {
+    test(`what others write ${timing} a lock call is given up is not overwritten (${how})`, async () => {
       await using world = await startWorld();
       const { clock, cluster } = world;
       const client = await openWatched(world);
@@ -29,11 +29,11 @@ for (const fairLocking of [true, false]) {
       await seed(world, other, { a: "0" });
       const txn = await begin(world, client, { fairLocking });
       const before = Number(text(await clock.run(txn.get("a"))));
-      if (moment === "before") await seed(world, other, { a: "100" });
+      if (timing === "before") await seed(world, other, { a: "100" });
       cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.delay(300));
       await assert.rejects(clock.run(txn.getForUpdate("a", { timeoutMs: 100 })), TimeoutError);
-      if (moment === "while") await seed(world, other, { a: "100" });
-      // By then the lock is there, and nobody has said so.
+      if (timing === "while") await seed(world, other, { a: "100" });
+      // The delayed request has now acquired the lock, unknown to the caller.
       await clock.advance(500);
       txn.put("a", String(before + 1));
       const error = await clock.run(txn.commit()).catch((error) => error);
@@ -41,16 +41,16 @@ for (const fairLocking of [true, false]) {
       assert.equal(await valueOf(world, other, "a"), "100");
     });
 
-    test(`an insert does not replace what is written ${moment} a lock call is given up (${how})`, async () => {
+    test(`an insert does not replace what is written ${timing} a lock call is given up (${how})`, async () => {
       await using world = await startWorld();
       const { clock, cluster } = world;
       const client = await openWatched(world);
       const other = await openWatched(world);
       const txn = await begin(world, client, { fairLocking });
-      if (moment === "before") await seed(world, other, { a: "theirs" });
+      if (timing === "before") await seed(world, other, { a: "theirs" });
       cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.delay(300));
       await assert.rejects(clock.run(txn.lock(["a"], { timeoutMs: 100 })), TimeoutError);
-      if (moment === "while") await seed(world, other, { a: "theirs" });
+      if (timing === "while") await seed(world, other, { a: "theirs" });
       await clock.advance(500);
       txn.insert("a", "mine");
       await assert.rejects(clock.run(txn.commit()));
@@ -59,18 +59,18 @@ for (const fairLocking of [true, false]) {
   }
 }
 
-interface Scene {
+interface Context {
   readonly world: World;
-  /** Who gives up. */
+  /** The client that abandons the lock call. */
   readonly client: Watched;
 }
 
 const OPTIONS = { mode: "pessimistic" } as const;
 const SOON = { ...OPTIONS, timeoutMs: 100 };
 
-/** How lock calls are given up while their request needs another 100 ms to its store. */
-const WAYS: Readonly<Record<string, (scene: Scene, fairLocking: boolean) => Promise<void>>> = {
-  "a transaction that runs out of time": ({ client: { txns } }, fairLocking) =>
+/** Ways to abandon a lock call after 100 ms, while its request is in flight. */
+const WAYS: Readonly<Record<string, (context: Context, fairLocking: boolean) => Promise<void>>> = {
+  "a transaction that times out": ({ client: { txns } }, fairLocking) =>
     txns.run((txn) => txn.getForUpdate("a"), { ...SOON, fairLocking }).then(() => {}),
   "a transaction that is aborted": ({ world, client: { txns } }, fairLocking) => {
     const controller = new AbortController();
@@ -79,7 +79,7 @@ const WAYS: Readonly<Record<string, (scene: Scene, fairLocking: boolean) => Prom
   },
   "a commit that locks what was written": ({ client: { txns } }, fairLocking) =>
     txns.run((txn) => txn.put("a", "1"), { ...SOON, fairLocking }),
-  "a statement on current data": ({ client: { txns } }, fairLocking) =>
+  "a current-read statement": ({ client: { txns } }, fairLocking) =>
     txns.run((txn) =>
       txn.statement(async () => {
         await txn.get("a");
@@ -107,10 +107,10 @@ const WAYS: Readonly<Record<string, (scene: Scene, fairLocking: boolean) => Prom
   },
 };
 
-for (const [way, giveUp] of Object.entries(WAYS)) {
+for (const [way, abandon] of Object.entries(WAYS)) {
   for (const fairLocking of [true, false]) {
-    test(`${way} does not keep others from the key (${fairLocking ? "in line" : "by races"})`, async () => {
-      // Free and late; asked for in vain, and then handed over to nobody; or so late that no answer is heard.
+    test(`${way} leaves no lock that blocks others (${fairLocking ? "fair locking" : "no fair locking"})`, async () => {
+      // The request is delayed, queued behind a holder, or delayed beyond its RPC timeout.
       for (const [isHeld, delayMs] of [[false, 200], [true, 0], [false, 12_000]] as const) {
         await using world = await startWorld();
         const { clock, cluster } = world;
@@ -123,8 +123,8 @@ for (const [way, giveUp] of Object.entries(WAYS)) {
         if (delayMs > 0) {
           cluster.faults.add({ method: "KvPessimisticLock", key: "a", times: 1 }, fault.delay(delayMs));
         }
-        await assert.rejects(clock.run(giveUp({ world, client }, fairLocking)));
-        // The holder leaves when the request of whoever gave up may still be in line.
+        await assert.rejects(clock.run(abandon({ world, client }, fairLocking)));
+        // The holder releases the key while the abandoned request may still be queued.
         await clock.run(holder?.rollback() ?? Promise.resolve());
         await clock.advance(delayMs > 5_000 ? delayMs : 50);
         const what = `${isHeld ? "held" : "free"}, ${delayMs} ms late`;
@@ -141,13 +141,13 @@ for (const [way, giveUp] of Object.entries(WAYS)) {
   }
 }
 
-test("a key that many give up without an answer is free when their requests come", async () => {
+test("delayed lock requests of several closed clients acquire no lock", async () => {
   await using world = await startWorld();
   const { clock, cluster } = world;
   const other = await openWatched(world);
   cluster.faults.add({ method: "KvPessimisticLock" }, fault.delay(12_000));
   for (let i = 0; i < 3; i++) {
-    // Each leaves a record that it was rolled back. None of them may hide the one before.
+    // Each leaves a rollback record, which must not collapse the previous one.
     await assert.rejects(
       clock.run(
         WAYS["a client that is closed"]?.({ world, client: await openWatched(world) }, true) as Promise<void>,
@@ -160,7 +160,7 @@ test("a key that many give up without an answer is free when their requests come
 });
 
 for (const commit of ["1pc", "async", "2pc"] as const) {
-  test(`a commit without an answer does not keep others from the keys that it has not written (${commit})`, async () => {
+  test(`a commit whose prewrite is lost releases its pessimistic locks (${commit})`, async () => {
     await using world = await startWorld();
     const { clock, cluster } = world;
     const client = await openWatched(world);
@@ -183,7 +183,7 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
     }
   });
 
-  test(`a commit that comes late is not stopped by its own end (${commit})`, async () => {
+  test(`cleanup after a commit timeout does not prevent a delayed 1PC or async commit (${commit})`, async () => {
     await using world = await startWorld();
     const { clock, cluster } = world;
     const client = await openWatched(world);
@@ -195,7 +195,7 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
     const error = await rejectsKind(clock.run(txn.commit({ timeoutMs: 300 })), "undetermined", "timeout");
     await clock.advance(1_000);
     const isCommitted = await valueOf(world, await openWatched(world), "a") === "mine";
-    // In two phases it is the client that commits, and that has left.
+    // 2PC needs the client to send Commit, and it has timed out.
     assert.equal(isCommitted, commit !== "2pc");
     if (error instanceof UndeterminedError) {
       assert.equal((await clock.run(error.resolve())).state, "committed");
@@ -204,13 +204,13 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
 }
 
 for (const fairLocking of [true, false]) {
-  test(`who gives a lock up and writes the key all the same is not in the way of itself (${fairLocking})`, async () => {
+  test(`an abandoned lock request does not block the transaction's own write of the key (${fairLocking})`, async () => {
     await using world = await startWorld();
     const { clock, cluster } = world;
     const client = await openWatched(world);
     const txn = await begin(world, client, { fairLocking });
     cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.delay(150));
-    // The late request comes between the lock that the commit takes and its prewrite.
+    // The delayed request arrives between the commit's PessimisticLock and its Prewrite.
     cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(200));
     await assert.rejects(clock.run(txn.lock(["a"], { timeoutMs: 100 })), TimeoutError);
     txn.put("a", "1");
@@ -219,7 +219,7 @@ for (const fairLocking of [true, false]) {
   });
 }
 
-test("a store that owes an answer for long does not hold up the next lock of the key", async () => {
+test("a long-delayed abandoned request does not block the next lock call on the key", async () => {
   await using world = await startWorld();
   const { clock, cluster } = world;
   const client = await openWatched(world);

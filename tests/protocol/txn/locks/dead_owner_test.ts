@@ -6,7 +6,7 @@ import { connect } from "../../../../mod.ts";
 import { Playground } from "../../../../src/playground/mod.ts";
 import { ManualClock, SeededRandom } from "../../../../src/testing/mod.ts";
 
-test("who comes right after a client has died gets its locks within the usual time of a call", async () => {
+test("the locks of a crashed client expire within the default timeout of the next caller", async () => {
   const clock = new ManualClock();
   const cluster = await clock.run(Playground.start({ environment: { clock, random: new SeededRandom(1) } }));
   let isDead = false;

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Faults at each request of transactions that lock: with a client that lives on, it commits what it
-// should and leaves no lock; with one that vanishes, others get its keys within bounded time. The points
-// are found by running each path once and counting its requests.
+// Injects a fault at each request of a pessimistic transaction. A surviving client must commit and leave no
+// lock; after a crash, others must get the keys in bounded time. A fault-free run of each path counts its
+// requests.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -41,31 +41,31 @@ const EVENTS = {
 
 type EventName = keyof typeof EVENTS;
 
-/** Adds one to each key, in different ways. `interfere` adds ten to "a", once. */
+/** Increments each key. `interfere` adds ten to "a" in another transaction, once. */
 type Path = (txn: Transaction, interfere: () => Promise<void>) => Promise<void>;
 
 const PATHS: Readonly<Record<string, { readonly run: Path; readonly options?: TransactionOptions }>> = {
-  "single keys in line": {
+  "single keys with fair locking": {
     run: async (txn, interfere) => {
       await interfere();
       for (const key of KEYS) txn.put(key, plus(await txn.getForUpdate(key)));
     },
   },
-  "single keys by races": {
+  "single keys without fair locking": {
     options: { fairLocking: false },
     run: async (txn, interfere) => {
       await interfere();
       for (const key of KEYS) txn.put(key, plus(await txn.getForUpdate(key)));
     },
   },
-  "many keys at once": {
+  "a batch of keys": {
     run: async (txn, interfere) => {
       await interfere();
       const all = await txn.batchGetForUpdate(KEYS);
       for (const key of KEYS) txn.put(key, plus(all.get(key)));
     },
   },
-  "a statement that is run again": {
+  "in a retried statement": {
     run: (txn, interfere) =>
       txn.statement(async () => {
         const values = await txn.batchGet(KEYS);
@@ -76,7 +76,7 @@ const PATHS: Readonly<Record<string, { readonly run: Path; readonly options?: Tr
         }
       }, { current: true }),
   },
-  "a statement that locks what it wrote": {
+  "the writes of a statement": {
     run: (txn, interfere) =>
       txn.statement(async () => {
         const values = await txn.batchGet(KEYS);
@@ -89,13 +89,13 @@ const PATHS: Readonly<Record<string, { readonly run: Path; readonly options?: Tr
 interface Point {
   readonly path: (typeof PATHS)[string];
   readonly event: EventName;
-  /** The event comes before the request with this number; 0 is the first. */
+  /** Zero-based index of the request that the event precedes. */
   readonly eventAt: number;
-  /** The client sends nothing after this many requests. */
+  /** The client crashes after this many requests. */
   readonly diesAfter: number;
 }
 
-/** Plays one point. Returns how many requests the transaction sent. */
+/** Runs one fault point and returns the number of requests sent. */
 async function play({ path, event, eventAt, diesAfter }: Point): Promise<number> {
   await using world = await startWorld({ splitKeys: ["m"] });
   const { clock } = world;
@@ -116,7 +116,7 @@ async function play({ path, event, eventAt, diesAfter }: Point): Promise<number>
       return requests > diesAfter ? await dead : reply;
     }],
   });
-  // Connections and regions are known before, so that only the transaction itself is counted.
+  // Warms the connections and region cache, so that only the transaction's requests are counted.
   await clock.run(writer.txns.run(async (txn) => void await txn.batchGet(KEYS)));
   isArmed = true;
   let hasInterfered = false;
@@ -140,7 +140,7 @@ async function play({ path, event, eventAt, diesAfter }: Point): Promise<number>
   if (diesAfter === Infinity) assert.equal(end, "committed", what);
   if (end === "committed") assert.deepEqual(values, after, what);
   else assert.ok([after, before].some((all) => all.join() === values.join()), what);
-  // Whoever comes now has the keys, within the time that locks of the dead live.
+  // A new transaction must get the locks within their TTL.
   await clock.run(
     other.txns.run((txn) => txn.lock(KEYS), { mode: "pessimistic", timeoutMs: 60_000 }),
     60_000,
@@ -171,13 +171,13 @@ let played = 0;
 
 for (const [name, path] of Object.entries(PATHS)) {
   for (const event of Object.keys(EVENTS) as EventName[]) {
-    test(`[TXN-116] [TXN-121] [T-35] [T-38] [T-39] [T-70] ${name}, with faults at each request (${event})`, async () => {
+    test(`[TXN-116] [TXN-121] [T-35] [T-38] [T-39] [T-70] locking ${name} is atomic with a fault at each request (${event})`, async () => {
       const all = await play({ path, event, eventAt: 0, diesAfter: Infinity });
       assert.ok(all > 0);
       for (let eventAt = 0; eventAt < (event === "nothing" ? 1 : all); eventAt++) {
         const requests = await play({ path, event, eventAt, diesAfter: Infinity });
         played++;
-        // A client that vanishes does so after each request in turn; with other events, after some.
+        // Crashes after every request without an event, and after every fourth with one.
         const step = event === "nothing" ? 1 : 4;
         for (let diesAfter = eventAt % step; diesAfter < requests; diesAfter += step) {
           await play({ path, event, eventAt, diesAfter });
@@ -188,7 +188,7 @@ for (const [name, path] of Object.entries(PATHS)) {
   }
 }
 
-test("the points that were played are many", () => {
+test("the fault points are numerous", () => {
   console.log(`${played} points were played`);
   assert.ok(played > 500);
 });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Locks that a dead client left, in the way of one that locks.
+// Pessimistic locking of keys that a crashed client left locked.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,14 +9,14 @@ import { startWorld } from "../../../helpers/txn_world.ts";
 const TEXT = new TextDecoder();
 const KEYS = Array.from({ length: 40 }, (_, i) => `k${String(i).padStart(2, "0")}`);
 
-/** Above the life of any lock that nobody keeps alive. */
+/** Longer than the TTL of any lock without heartbeats. */
 const EXPIRY_MS = 30_000;
 
 for (
   const [end, lost, expected] of [["rolled back", KEYS[0], "old"], ["committed", KEYS[20], "new"]] as const
 ) {
-  // Stores tell of one lock at a time, after a second of waiting for it: forty would take forty seconds.
-  test(`[TXN-117] [TXN-163] many locks of one transaction that is ${end} are not met one by one`, async () => {
+  // TiKV reports one lock per request, after a 1 s wait, so 40 locks would take 40 s.
+  test(`[TXN-117] [TXN-163] the leftover locks of a ${end} transaction are resolved in bulk`, async () => {
     await using world = await startWorld({ splitKeys: ["k20"] });
     const { clock, cluster } = world;
     const dead = await world.open();
@@ -34,7 +34,7 @@ for (
     const found = await clock.run(txn.batchGetForUpdate(KEYS), 60_000);
     assert.deepEqual([...found.values()].map((value) => TEXT.decode(value)), KEYS.map(() => expected));
     assert.equal(clock.now() - before < 6_000, true, `${clock.now() - before} ms`);
-    // In each region: the first lock, another one, and then there is none.
+    // At most three requests per region: two hit a lock, and the third succeeds.
     assert.equal(cluster.calls.get("KvPessimisticLock") <= 6, true);
     await clock.run(txn.rollback());
   });

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the resolver promises besides its table: bounded work behind readers, recovery over regions
-// that move, collection of garbage, and clocks.
+// Lock resolution beyond the cases of `lock_decisions_test.ts`: background cleanup, async commit recovery
+// across splits, the status cache and GC.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -42,7 +42,7 @@ function keysOf({ body }: SentRequest): string[] {
   return ((body as { keys?: Uint8Array[] }).keys ?? []).map(text);
 }
 
-test("[TXN-164] [T-69] work behind a reader keeps the source of its request, and not who pays for it", async () => {
+test("[TXN-164] [T-69] background ResolveLock keeps the reader's request source but not its resource group", async () => {
   const { snapshot, regions, clock } = scene(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     if (method === "KvGet" && round === 1) return { ...FOUND, error: locked("k") };
@@ -51,17 +51,17 @@ test("[TXN-164] [T-69] work behind a reader keeps the source of its request, and
   const one = await snapshot({ requestSource: "report", resourceGroup: "analysts", priority: "low" });
   await clock.run(one.get("k"));
   await clock.advance(0);
-  const [ask] = regions.optionsOfAll("KvCheckTxnStatus");
-  assert.deepEqual([ask?.context?.requestSource, ask?.context?.resourceGroup], ["report", "analysts"]);
+  const [check] = regions.optionsOfAll("KvCheckTxnStatus");
+  assert.deepEqual([check?.context?.requestSource, check?.context?.resourceGroup], ["report", "analysts"]);
   const [resolve] = regions.optionsOfAll("KvResolveLock");
   assert.deepEqual(resolve?.context, { requestSource: "report" });
 });
 
-test("[TXN-164] [T-69] what is done behind a reader does not end with its time, a writer's own work does", async () => {
+test("[TXN-164] [T-69] lock cleanup outlives a reader's deadline but not a writer's", async () => {
   for (const options of [READ, WRITE]) {
     const world = scene(({ method, operation }) => {
       if (method === "KvCheckTxnStatus") return COMMITTED;
-      return operation.deadline.sleep(1_000, "take it away").then(() => NOTHING);
+      return operation.deadline.sleep(1_000, "resolve the lock").then(() => NOTHING);
     });
     const resolving = world.locks.resolve([lockOf("s")], options, world.operation(500));
     if (options.mode === "read") {
@@ -75,12 +75,12 @@ test("[TXN-164] [T-69] what is done behind a reader does not end with its time, 
   }
 });
 
-test("[TXN-163] a writer waits for a region with very many locks as long as its own time lasts", async () => {
+test("[TXN-163] a writer retries a slow region-wide ResolveLock until its deadline", async () => {
   let requests = 0;
   const world = scene(({ method, operation }) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     requests++;
-    return operation.deadline.sleep(requests < 3 ? 60_000 : 1_000, "take them away").then(() => NOTHING);
+    return operation.deadline.sleep(requests < 3 ? 60_000 : 1_000, "resolve the locks").then(() => NOTHING);
   });
   const many = lockOf("s", { txnSize: 100_000n });
   await world.clock.run(world.locks.resolve([many], WRITE, world.operation(120_000)));
@@ -93,7 +93,7 @@ test("[TXN-163] a writer waits for a region with very many locks as long as its 
   assert.equal(world.clock.now() - before, 30_000);
 });
 
-test("[TXN-164] readers that meet the same lock at the same time have it taken away once", async () => {
+test("[TXN-164] concurrent readers of one lock share one ResolveLock", async () => {
   let release: () => void = () => {};
   const held = new Promise<void>((resolve) => release = resolve);
   const world = scene(async ({ method }) => {
@@ -106,18 +106,18 @@ test("[TXN-164] readers that meet the same lock at the same time have it taken a
   await resolve("s");
   await resolve("s");
   await resolve("t");
-  const taken = (): string[][] =>
+  const resolved = (): string[][] =>
     world.regions.sent.filter(({ method }) => method === "KvResolveLock").map(keysOf);
-  assert.deepEqual(taken(), [["s"], ["t"]]);
-  // The status is known: nobody asked twice.
+  assert.deepEqual(resolved(), [["s"], ["t"]]);
+  // The status is cached.
   assert.equal(world.regions.sent.filter(({ method }) => method === "KvCheckTxnStatus").length, 1);
   release();
   await world.clock.advance(0);
   await resolve("s");
-  assert.deepEqual(taken(), [["s"], ["t"], ["s"]]);
+  assert.deepEqual(resolved(), [["s"], ["t"], ["s"]]);
 });
 
-test("[TXN-164] so many clean-ups are under way at a time, further ones are done by the readers themselves", async () => {
+test("[TXN-164] beyond 256 background cleanups, readers resolve locks inline", async () => {
   const clock = new ManualClock();
   const environment = { clock, random: new SeededRandom(1) };
   const events: ClientEvent[] = [];
@@ -136,7 +136,7 @@ test("[TXN-164] so many clean-ups are under way at a time, further ones are done
     return Promise.reject(new TikvError("connection", "away"));
   });
   assert.deepEqual([isDone, background.size], [true, 256]);
-  // It could not be done, which is no error of a reader.
+  // The failure is a warning, not a read error.
   assert.equal(events.filter(({ type }) => type === "warning").length, 1);
   release();
   await clock.advance(0);
@@ -145,11 +145,11 @@ test("[TXN-164] so many clean-ups are under way at a time, further ones are done
   assert.deepEqual([events.filter(({ type }) => type !== "lock-resolution").length, background.size], [1, 1]);
   release();
   await clock.run(background.close(Deadline.after(clock, 1_000)));
-  // A client that is being closed leaves locks to whoever meets them.
+  // A closing client skips the cleanup.
   await job(258, () => Promise.reject(new Error("not called")));
 });
 
-test("[TXN-165] the keys of an async commit are asked region by region, at the same time, also when one moves", async () => {
+test("[TXN-165] async commit recovery checks secondaries per region, concurrently and across a split", async () => {
   let isMoved = false;
   const gate: (() => void)[] = [];
   const world = scene(async (sent) => {
@@ -183,29 +183,29 @@ test("[TXN-165] the keys of an async commit are asked region by region, at the s
   for (const open of gate) open();
   assert.deepEqual((await world.clock.run(resolving)).readThrough, [OLD_TS]);
   await world.clock.advance(0);
-  const asked = world.regions.sent.filter(({ method }) => method === "KvCheckSecondaryLocks").map(keysOf);
-  assert.deepEqual(asked.map((keys) => keys.join("")).sort(), ["a", "ab", "b", "nx"]);
-  const ended = world.regions.sent.filter(({ method }) => method === "KvResolveLock");
-  assert.deepEqual(ended.flatMap(keysOf).sort(), ["a", "b", "n", "p", "x"]);
-  const commits = ended.map(({ body }) => (body as BodyOf<"KvResolveLock">).commitVersion);
+  const checked = world.regions.sent.filter(({ method }) => method === "KvCheckSecondaryLocks").map(keysOf);
+  assert.deepEqual(checked.map((keys) => keys.join("")).sort(), ["a", "ab", "b", "nx"]);
+  const resolved = world.regions.sent.filter(({ method }) => method === "KvResolveLock");
+  assert.deepEqual(resolved.flatMap(keysOf).sort(), ["a", "b", "n", "p", "x"]);
+  const commits = resolved.map(({ body }) => (body as BodyOf<"KvResolveLock">).commitVersion);
   assert.deepEqual([...new Set(commits)], [OLD_TS + 9n]);
 });
 
-test("[T-30] [TXN-161] a transaction that ends otherwise than before is a protocol error, not a second opinion", async () => {
+test("[T-30] [TXN-161] two different final statuses for one transaction are a protocol error", async () => {
   const world = scene(({ method }, round) =>
     method === "KvCheckTxnStatus" ? { ...COMMITTED, commitVersion: LOCK_TS + BigInt(round) } : NOTHING
   );
-  const askTwice = (): Promise<unknown> =>
+  const checkTwice = (): Promise<unknown> =>
     world.clock.run(Promise.all([
       world.locks.outcomeOf({ startTs: LOCK_TS, primary: bytes("p") }, world.operation()),
       world.locks.resolve([lockOf("s")], WRITE, world.operation()),
     ]));
-  await assert.rejects(askTwice(), hasKind("protocol"));
-  // What came first is what counts from then on.
-  await askTwice();
+  await assert.rejects(checkTwice(), hasKind("protocol"));
+  // The first status stays cached.
+  await checkTwice();
 });
 
-test("[T-30] [TXN-161] what is not final is asked for again every time", async () => {
+test("[T-30] [TXN-161] a status that is not final is not cached", async () => {
   const world = scene(() => ({ ...NOTHING, lockTtl: 9_000n, commitVersion: 0n, action: Action.NoAction }));
   for (let round = 0; round < 3; round++) {
     await world.clock.run(world.locks.resolve([lockOf("s")], READ, world.operation()));
@@ -213,7 +213,7 @@ test("[T-30] [TXN-161] what is not final is asked for again every time", async (
   assert.equal(world.regions.sent.length, 3);
 });
 
-test("[TXN-168] [T-23] collection asks at the end of time and has rollbacks left, for each transaction once", async () => {
+test("[TXN-168] [T-23] forceResolve() checks each status with the maximum current_ts and rollback_if_not_exist", async () => {
   const commitTs = OLD_TS + 4n;
   const world = scene(({ method, body }) => {
     if (method !== "KvCheckTxnStatus") return { ...NOTHING, errors: [] };
@@ -262,7 +262,7 @@ test("[TXN-168] [T-23] collection asks at the end of time and has rollbacks left
   ]);
 });
 
-test("[TXN-168] [TXN-165] collection recovers async commits, and forces those that are none to decide", async () => {
+test("[TXN-168] [TXN-165] forceResolve() recovers an async commit, and sets force_sync_commit after a fallback", async () => {
   const lockInfo = lockOf("p", {
     useAsyncCommit: true,
     secondaries: [bytes("s")],
@@ -295,21 +295,21 @@ test("[TXN-168] [TXN-165] collection recovers async commits, and forces those th
   assert.deepEqual(forced, [false]);
 });
 
-test("[TXN-168] collection tells when the region has changed, and fails where a transaction does not end", async () => {
+test("[TXN-168] forceResolve() returns false on a region error and fails if a transaction stays alive", async () => {
   const moved = scene(({ method }) => method === "KvCheckTxnStatus" ? COMMITTED : STALE);
   const region = await moved.regions.locate(bytes("s"));
   const operation = moved.operation();
   assert.equal(await moved.clock.run(moved.locks.forceResolve([lockOf("s")], region, { operation })), false);
-  const stubborn = scene(() => ({ ...NOTHING, lockTtl: 9n, commitVersion: 0n, action: Action.NoAction }));
+  const alive = scene(() => ({ ...NOTHING, lockTtl: 9n, commitVersion: 0n, action: Action.NoAction }));
   await assert.rejects(
-    stubborn.clock.run(
-      stubborn.locks.forceResolve([lockOf("s")], region, { operation: stubborn.operation() }),
+    alive.clock.run(
+      alive.locks.forceResolve([lockOf("s")], region, { operation: alive.operation() }),
     ),
     hasKind("protocol"),
   );
 });
 
-test("[T-34] [TXN-168] the wrapper of shared locks is never asked about, its locks are, each for itself", async () => {
+test("[T-34] [TXN-168] each shared lock is resolved separately, and their wrapper is ignored", async () => {
   const shared = { lockType: Op.SharedPessimisticLock, lockForUpdateTs: LOCK_TS };
   const wrapper = lockOf("s", {
     lockVersion: 77n,
@@ -320,7 +320,7 @@ test("[T-34] [TXN-168] the wrapper of shared locks is never asked about, its loc
       lockOf("s", { ...shared, primaryLock: bytes("p2"), lockVersion: LOCK_TS + 1n }),
     ],
   });
-  for (const isCollection of [false, true]) {
+  for (const isGc of [false, true]) {
     const world = scene(({ method }) =>
       method === "KvCheckTxnStatus"
         ? { ...NOTHING, lockTtl: 0n, commitVersion: 0n, action: Action.TTLExpirePessimisticRollback }
@@ -328,7 +328,7 @@ test("[T-34] [TXN-168] the wrapper of shared locks is never asked about, its loc
     );
     const region = await world.regions.locate(bytes("s"));
     const operation = world.operation();
-    if (isCollection) await world.clock.run(world.locks.forceResolve([wrapper], region, { operation }));
+    if (isGc) await world.clock.run(world.locks.forceResolve([wrapper], region, { operation }));
     else await world.clock.run(world.locks.resolve([wrapper], WRITE, operation));
     const of = (method: string): Record<string, unknown>[] =>
       world.regions.sent.filter((one) => one.method === method).map(({ body }) =>
@@ -343,7 +343,7 @@ test("[T-34] [TXN-168] the wrapper of shared locks is never asked about, its loc
   }
 });
 
-test("[TXN-170] who asks how a transaction ended waits no longer than it may, and is told why", async () => {
+test("[TXN-170] outcomeOf() times out on a live transaction and reports that it is still running", async () => {
   const world = scene(() => ({ ...NOTHING, lockTtl: 60_000n, commitVersion: 0n, action: Action.NoAction }));
   const before = world.clock.now();
   await assert.rejects(
@@ -353,7 +353,7 @@ test("[TXN-170] who asks how a transaction ended waits no longer than it may, an
   assert.ok(world.clock.now() - before <= 2_000);
 });
 
-test("[TXN-160] a primary that answers with another error fails the caller, with that as the cause", async () => {
+test("[TXN-160] an unexpected key error from CheckTxnStatus is a protocol error with that cause", async () => {
   const world = scene(() => ({ ...COMMITTED, error: create(KeyErrorSchema, { abort: "broken" }) }));
   await assert.rejects(
     world.clock.run(world.locks.resolve([lockOf("s")], WRITE, world.operation())),
@@ -361,12 +361,12 @@ test("[TXN-160] a primary that answers with another error fails the caller, with
   );
 });
 
-test("[T-33] a lock that was just changed is neither resolved nor taken for free: its owner is at work", async () => {
+test("[T-33] a pessimistic lock updated less than 300 ms ago is retried without resolution", async () => {
   const held = (durationToLastUpdateMs: bigint): unknown => {
     const lock = { lockType: Op.PessimisticLock, lockForUpdateTs: LOCK_TS, durationToLastUpdateMs };
     return { ...NOTHING, errors: [locked("k", lock)], results: [], values: [], notFounds: [] };
   };
-  const answers = [held(1n), held(299n), held(300n), {
+  const responses = [held(1n), held(299n), held(300n), {
     ...NOTHING,
     errors: [],
     results: [],
@@ -374,7 +374,7 @@ test("[T-33] a lock that was just changed is neither resolved nor taken for free
     notFounds: [false],
   }];
   const world = scene(({ method }) => {
-    if (method === "KvPessimisticLock") return answers.shift();
+    if (method === "KvPessimisticLock") return responses.shift();
     const released = {
       ...NOTHING,
       lockTtl: 0n,
@@ -395,7 +395,7 @@ test("[T-33] a lock that was just changed is neither resolved nor taken for free
     "KVPessimisticRollback",
     "KvPessimisticLock",
   ]);
-  // It was waited for shortly, and not asked for without end.
+  // The retries used a short backoff.
   assert.ok(clock.now() > before && clock.now() - before < 200);
   await clock.run(txn.rollback());
 });

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What is done about a lock, row by row: the answers of its primary are written by the test, and
-// every request of the resolver is compared.
+// Table-driven lock resolution: each row scripts the CheckTxnStatus responses and lists the expected requests
+// and result.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,9 +13,9 @@ import type { ResolveOptions, ResolveResult } from "../../../../src/txn/locks/lo
 import { bytes, text } from "../../../helpers/fake_store.ts";
 import { COMMITTED, LOCK_TS, NOTHING, READ_TS, type Scene, scene, START_MS } from "../fixture.ts";
 
-/** A transaction whose locks of 3 s are over. */
+/** A startTs whose 3 s locks have expired. */
 const OLD_TS = timestampOf(START_MS - 10_000n, 1n);
-/** What the cluster's clock says. */
+/** The current TSO time. */
 const NOW = timestampOf(START_MS, 1_000n);
 
 type LockInit = MessageInitShape<typeof LockInfoSchema>;
@@ -37,7 +37,7 @@ const MISSING = { ...NOTHING, error: create(KeyErrorSchema, { txnNotFound: {} })
 const MISMATCH = { ...NOTHING, error: create(KeyErrorSchema, { primaryMismatch: {} }) };
 const ENDED = { ...NOTHING, lockTtl: 0n, commitVersion: 0n };
 const ROLLED_BACK = { ...ENDED, action: Action.TTLExpireRollback };
-const NEVER_THERE = { ...ENDED, action: Action.LockNotExistRollback };
+const NOT_EXIST_ROLLBACK = { ...ENDED, action: Action.LockNotExistRollback };
 const RELEASED = { ...ENDED, action: Action.TTLExpirePessimisticRollback };
 const NOTHING_DONE = { ...ENDED, action: Action.LockNotExistDoNothing };
 
@@ -63,287 +63,287 @@ function held(key: string, lockVersion: bigint, init: LockInit = {}): LockInfo {
 
 interface Row {
   readonly what: string;
-  /** Of the inventory, besides those that all rows have. */
+  /** Parity tags in addition to the common ones. */
   readonly ids?: string;
   readonly lock: LockInfo;
-  /** Of the primary, one after the other; the last one for ever. */
-  readonly answers: readonly unknown[];
-  /** Of the other keys. */
+  /** CheckTxnStatus responses, in order; the last one repeats. */
+  readonly responses: readonly unknown[];
+  /** The CheckSecondaryLocks response. */
   readonly secondaries?: unknown;
   readonly options?: Partial<ResolveOptions>;
-  /** The requests, in order. */
+  /** Expected requests, in order. */
   readonly requests: readonly string[];
-  /** What the caller is told; the kind of the error where there is one. */
+  /** The expected result or error kind. */
   readonly result: Partial<ResolveResult> | string;
 }
 
 const ROWS: readonly Row[] = [
   {
-    what: "missing, the lock's time is up: asked again, with the order to leave a rollback",
+    what: "primary missing, lock expired: retries with rollback_if_not_exist",
     ids: "[TXN-162] [T-24]",
     lock: lockOf(OLD),
-    answers: [MISSING, NEVER_THERE],
-    requests: ["ask p now", "ask p now, roll back", "resolve s as rolled back"],
+    responses: [MISSING, NOT_EXIST_ROLLBACK],
+    requests: ["status p now", "status p now, roll back", "resolve s as rolled back"],
     result: { ignored: [OLD_TS] },
   },
   {
-    what: "missing, the lock's time is up, pessimistic: released, and no end of the transaction",
+    what: "primary missing, pessimistic lock expired: releases only that lock",
     ids: "[TXN-162] [T-24] [TXN-167] [T-26]",
     lock: lockOf({ ...OLD, ...PESSIMISTIC }),
-    answers: [MISSING, NOTHING_DONE],
-    requests: ["ask p now, pessimistic", "ask p now, roll back, pessimistic", "release s at +5"],
+    responses: [MISSING, NOTHING_DONE],
+    requests: ["status p now, pessimistic", "status p now, roll back, pessimistic", "release s at +5"],
     result: {},
   },
   {
-    what: "missing, pessimistic: the lock's own time is waited for",
+    what: "primary missing, pessimistic lock alive: waits for the lock's TTL",
     ids: "[TXN-162] [T-24] [TXN-167]",
     lock: lockOf(PESSIMISTIC),
-    answers: [MISSING],
-    requests: ["ask p now, pessimistic"],
+    responses: [MISSING],
+    requests: ["status p now, pessimistic"],
     result: { waitMs: 3_001 },
   },
   {
-    what: "missing, prewritten: asked again after a short wait, until it is there",
+    what: "primary missing, prewrite lock alive: retries with backoff until the primary appears",
     ids: "[TXN-162] [T-24]",
     lock: lockOf(),
-    answers: [MISSING, MISSING, COMMITTED],
-    requests: ["ask p now", "ask p now", "ask p now", "resolve s as committed"],
+    responses: [MISSING, MISSING, COMMITTED],
+    requests: ["status p now", "status p now", "status p now", "resolve s as committed"],
     result: { readThrough: [LOCK_TS] },
   },
   {
-    what: "another primary, pessimistic: the lock is released, the transaction is left alone",
+    what: "PrimaryMismatch, pessimistic lock: releases only that lock",
     ids: "[TXN-167] [T-26] [T-25]",
     lock: lockOf(PESSIMISTIC),
-    answers: [MISMATCH],
-    requests: ["ask p now, pessimistic", "release s at +5"],
+    responses: [MISMATCH],
+    requests: ["status p now, pessimistic", "release s at +5"],
     result: {},
   },
   {
-    what: "another primary, prewritten: TiKV does not do that",
+    what: "PrimaryMismatch, prewrite lock: protocol error",
     ids: "[T-25]",
     lock: lockOf(),
-    answers: [MISMATCH],
-    requests: ["ask p now"],
+    responses: [MISMATCH],
+    requests: ["status p now"],
     result: "protocol",
   },
   {
-    what: "alive: the primary's time is waited for, not the lock's",
+    what: "primary alive: waits for the primary's TTL, not the secondary's",
     ids: "[T-77]",
     lock: lockOf({ lockTtl: 1n }),
-    answers: [alive(5_000n)],
-    requests: ["ask p now"],
+    responses: [alive(5_000n)],
+    requests: ["status p now"],
     result: { waitMs: 5_001 },
   },
   {
-    what: "alive and pushed behind the reader: looked past",
+    what: "min_commit_ts pushed: a reader ignores the lock",
     ids: "[TXN-149]",
     lock: lockOf(),
-    answers: [alive(5_000n, {}, Action.MinCommitTSPushed)],
-    requests: ["ask p now"],
+    responses: [alive(5_000n, {}, Action.MinCommitTSPushed)],
+    requests: ["status p now"],
     result: { ignored: [LOCK_TS] },
   },
   {
-    what: "alive and pushed, for a writer: waited for all the same",
+    what: "min_commit_ts pushed: a writer still waits",
     lock: lockOf(),
-    answers: [alive(5_000n, {}, Action.MinCommitTSPushed)],
+    responses: [alive(5_000n, {}, Action.MinCommitTSPushed)],
     options: { mode: "write" },
-    requests: ["ask p now"],
+    requests: ["status p now"],
     result: { waitMs: 5_001 },
   },
   {
-    what: "alive, async commit, its time is not up: waited for",
+    what: "async commit, not expired: waits for the TTL",
     ids: "[TXN-165]",
     lock: lockOf(),
-    answers: [asyncPrimary(LOCK_TS)],
-    requests: ["ask p now"],
+    responses: [asyncPrimary(LOCK_TS)],
+    requests: ["status p now"],
     result: { waitMs: 3_001 },
   },
   {
-    what: "alive, async commit, its time is up, all keys there: committed at the largest demand",
+    what: "async commit expired, all keys locked: commits at the largest min_commit_ts",
     ids: "[TXN-165]",
     lock: lockOf(OLD),
-    answers: [asyncPrimary(OLD_TS)],
+    responses: [asyncPrimary(OLD_TS)],
     secondaries: { ...NOTHING, locks: [held("s", OLD_TS), held("t", OLD_TS)], commitTs: 0n },
-    requests: ["ask p now", "check s t", "resolve p s t as committed at +9"],
+    requests: ["status p now", "check s t", "resolve p s t as committed at +9"],
     result: { readThrough: [OLD_TS] },
   },
   {
-    what: "alive, async commit, its time is up, a key lacks: rolled back",
+    what: "async commit expired, a lock missing: rolls back",
     ids: "[TXN-165]",
     lock: lockOf(OLD),
-    answers: [asyncPrimary(OLD_TS)],
+    responses: [asyncPrimary(OLD_TS)],
     secondaries: { ...NOTHING, locks: [held("s", OLD_TS)], commitTs: 0n },
-    requests: ["ask p now", "check s t", "resolve p s t as rolled back"],
+    requests: ["status p now", "check s t", "resolve p s t as rolled back"],
     result: { ignored: [OLD_TS] },
   },
   {
-    what: "alive, async commit, its time is up, a key is committed already: committed as that one",
+    what: "async commit expired, a key committed: commits at that key's commitTs",
     ids: "[TXN-165]",
     lock: lockOf(OLD),
-    answers: [asyncPrimary(OLD_TS)],
+    responses: [asyncPrimary(OLD_TS)],
     secondaries: { ...NOTHING, locks: [held("s", OLD_TS)], commitTs: OLD_TS + 12n },
-    requests: ["ask p now", "check s t", "resolve p s t as committed at +12"],
+    requests: ["status p now", "check s t", "resolve p s t as committed at +12"],
     result: { readThrough: [OLD_TS] },
   },
   {
-    what: "alive, async commit, its time is up, one lock is none of that: the primary alone decides",
+    what: "async commit expired, a secondary fell back to 2PC: retries with force_sync_commit",
     ids: "[TXN-165] [T-28]",
     lock: lockOf(OLD),
-    answers: [asyncPrimary(OLD_TS), ROLLED_BACK],
+    responses: [asyncPrimary(OLD_TS), ROLLED_BACK],
     secondaries: {
       ...NOTHING,
       locks: [held("s", OLD_TS, { useAsyncCommit: false, minCommitTs: 0n }), held("t", OLD_TS)],
       commitTs: 0n,
     },
-    requests: ["ask p now", "check s t", "ask p now, force sync", "resolve s as rolled back"],
+    requests: ["status p now", "check s t", "status p now, force sync", "resolve s as rolled back"],
     result: { ignored: [OLD_TS] },
   },
   {
-    what: "alive, async commit, its keys contradict each other: nobody is told anything",
+    what: "async commit expired, commitTs below a min_commit_ts: protocol error",
     ids: "[TXN-165]",
     lock: lockOf(OLD),
-    answers: [asyncPrimary(OLD_TS)],
+    responses: [asyncPrimary(OLD_TS)],
     secondaries: { ...NOTHING, locks: [held("s", OLD_TS)], commitTs: OLD_TS + 8n },
-    requests: ["ask p now", "check s t"],
+    requests: ["status p now", "check s t"],
     result: "protocol",
   },
   {
-    what: "committed before the read: looked through",
+    what: "committed before the read: reads through the lock",
     ids: "[TXN-149]",
     lock: lockOf(),
-    answers: [COMMITTED],
-    requests: ["ask p now", "resolve s as committed"],
+    responses: [COMMITTED],
+    requests: ["status p now", "resolve s as committed"],
     result: { readThrough: [LOCK_TS] },
   },
   {
-    what: "committed after the read: looked past",
+    what: "committed after the read: ignores the lock",
     ids: "[TXN-149]",
     lock: lockOf(),
-    answers: [{ ...COMMITTED, commitVersion: READ_TS + 1n }],
-    requests: ["ask p now", "resolve s as committed at 501"],
+    responses: [{ ...COMMITTED, commitVersion: READ_TS + 1n }],
+    requests: ["status p now", "resolve s as committed at 501"],
     result: { ignored: [LOCK_TS] },
   },
   {
-    what: "committed, a large transaction: all of its locks in the region",
+    what: "committed, large transaction: resolves the whole region",
     ids: "[T-76]",
     lock: lockOf({ txnSize: 512n }),
-    answers: [COMMITTED],
-    requests: ["ask p now", "resolve region as committed"],
+    responses: [COMMITTED],
+    requests: ["status p now", "resolve region as committed"],
     result: { readThrough: [LOCK_TS] },
   },
   {
-    what: "committed, a large transaction, one key read: that key",
+    what: "committed, large transaction, point read: resolves only that key",
     ids: "[T-76]",
     lock: lockOf({ txnSize: MAX_TS }),
-    answers: [COMMITTED],
+    responses: [COMMITTED],
     options: { isLite: true },
-    requests: ["ask p now", "resolve s as committed"],
+    requests: ["status p now", "resolve s as committed"],
     result: { readThrough: [LOCK_TS] },
   },
   {
-    what: "committed, met at its primary: the question has resolved it",
+    what: "committed, lock on the primary: sends no ResolveLock",
     lock: lockOf({ key: bytes("p") }),
-    answers: [COMMITTED],
-    requests: ["ask p now"],
+    responses: [COMMITTED],
+    requests: ["status p now"],
     result: { readThrough: [LOCK_TS] },
   },
   {
-    what: "committed, a large transaction met at its primary: the rest of the region is resolved",
+    what: "committed, large transaction, lock on the primary: resolves the whole region",
     ids: "[T-76]",
     lock: lockOf({ key: bytes("p"), txnSize: 600n }),
-    answers: [COMMITTED],
-    requests: ["ask p now", "resolve region as committed"],
+    responses: [COMMITTED],
+    requests: ["status p now", "resolve region as committed"],
     result: { readThrough: [LOCK_TS] },
   },
   {
-    what: "rolled back",
+    what: "rolled back: resolves and ignores the lock",
     lock: lockOf(),
-    answers: [ROLLED_BACK],
-    requests: ["ask p now", "resolve s as rolled back"],
+    responses: [ROLLED_BACK],
+    requests: ["status p now", "resolve s as rolled back"],
     result: { ignored: [LOCK_TS] },
   },
   {
-    what: "only released, but prewritten: TiKV does not answer so",
+    what: "TTLExpirePessimisticRollback, prewrite lock: protocol error",
     ids: "[T-26]",
     lock: lockOf(),
-    answers: [RELEASED],
-    requests: ["ask p now"],
+    responses: [RELEASED],
+    requests: ["status p now"],
     result: "protocol",
   },
   {
-    what: "only released, pessimistic: released, and nothing is concluded",
+    what: "TTLExpirePessimisticRollback, pessimistic lock: releases only that lock",
     ids: "[TXN-167] [T-26]",
     lock: lockOf(PESSIMISTIC),
-    answers: [RELEASED],
-    requests: ["ask p now, pessimistic", "release s at +5"],
+    responses: [RELEASED],
+    requests: ["status p now, pessimistic", "release s at +5"],
     result: {},
   },
   {
-    what: "committed, pessimistic: the lock was none of its writes",
+    what: "committed, pessimistic lock: releases the lock instead of committing it",
     ids: "[TXN-167]",
     lock: lockOf(PESSIMISTIC),
-    answers: [COMMITTED],
+    responses: [COMMITTED],
     options: { mode: "write" },
-    requests: ["ask p now, pessimistic", "release s at +5"],
+    requests: ["status p now, pessimistic", "release s at +5"],
     result: {},
   },
   {
-    what: "rolled back, pessimistic, without a timestamp of its own: all that there is",
+    what: "rolled back, pessimistic lock without for_update_ts: releases at the maximum timestamp",
     ids: "[TXN-167] [T-27]",
     lock: lockOf({ ...PESSIMISTIC, lockForUpdateTs: 0n }),
-    answers: [ROLLED_BACK],
-    requests: ["ask p now, pessimistic", "release s at the end of time"],
+    responses: [ROLLED_BACK],
+    requests: ["status p now, pessimistic", "release s at max"],
     result: { ignored: [LOCK_TS] },
   },
   {
-    what: "rolled back, pessimistic, all that the region has",
+    what: "rolled back, pessimistic lock, releasesRegion: releases the whole region",
     ids: "[TXN-167]",
     lock: lockOf(PESSIMISTIC),
-    answers: [ROLLED_BACK],
+    responses: [ROLLED_BACK],
     options: { mode: "write", releasesRegion: true },
-    requests: ["ask p now, pessimistic", "release region at +5"],
+    requests: ["status p now, pessimistic", "release region at +5"],
     result: {},
   },
   {
-    what: "pessimistic and its primary: the question has released it",
+    what: "expired pessimistic lock on the primary: sends no PessimisticRollback",
     ids: "[TXN-167] [T-26]",
     lock: lockOf({ ...PESSIMISTIC, key: bytes("p") }),
-    answers: [RELEASED],
-    requests: ["ask p now, pessimistic"],
+    responses: [RELEASED],
+    requests: ["status p now, pessimistic"],
     result: {},
   },
   {
-    what: "shared, pessimistic: as any other of that kind",
+    what: "shared pessimistic lock: releases it like an exclusive one",
     ids: "[TXN-167]",
     lock: lockOf({ ...PESSIMISTIC, lockType: Op.SharedPessimisticLock }),
-    answers: [RELEASED],
-    requests: ["ask p now, pessimistic", "release s at +5"],
+    responses: [RELEASED],
+    requests: ["status p now, pessimistic", "release s at +5"],
     result: {},
   },
   {
-    what: "a time to live of 0: asked for at the end of time, the only case for who is no collector",
+    what: "TTL of 0: checks with the maximum current_ts, as otherwise only GC does",
     ids: "[TXN-162] [T-23]",
     lock: lockOf({ lockTtl: 0n }),
-    answers: [MISSING, NEVER_THERE],
+    responses: [MISSING, NOT_EXIST_ROLLBACK],
     options: { mode: "write" },
-    requests: ["ask p max", "ask p max, roll back", "resolve s as rolled back"],
+    requests: ["status p max", "status p max, roll back", "resolve s as rolled back"],
     result: {},
   },
 ];
 
-/** The requests in words. */
+/** Formats the requests sent. */
 function requestsOf({ regions }: Scene, startTs: bigint): string[] {
   return regions.sent.map(({ method, body }) => {
     switch (method) {
       case "KvCheckTxnStatus":
-        return askText(body as BodyOf<"KvCheckTxnStatus">, startTs);
+        return statusRequestText(body as BodyOf<"KvCheckTxnStatus">, startTs);
       case "KvResolveLock": {
         const { keys, commitVersion = 0n } = body as BodyOf<"KvResolveLock">;
-        return `resolve ${keysText(keys)} as ${endText(commitVersion, startTs)}`;
+        return `resolve ${keysText(keys)} as ${outcomeText(commitVersion, startTs)}`;
       }
       case "KVPessimisticRollback": {
         const { keys, forUpdateTs = 0n } = body as BodyOf<"KVPessimisticRollback">;
-        const until = forUpdateTs === MAX_TS ? "the end of time" : `+${forUpdateTs - LOCK_TS}`;
+        const until = forUpdateTs === MAX_TS ? "max" : `+${forUpdateTs - LOCK_TS}`;
         return `release ${keysText(keys)} at ${until}`;
       }
       case "KvCheckSecondaryLocks":
@@ -354,12 +354,12 @@ function requestsOf({ regions }: Scene, startTs: bigint): string[] {
   });
 }
 
-function askText(body: BodyOf<"KvCheckTxnStatus">, startTs: bigint): string {
-  // Always, or a secondary could be taken for the primary.
+function statusRequestText(body: BodyOf<"KvCheckTxnStatus">, startTs: bigint): string {
+  // Without it, a secondary could be mistaken for the primary.
   assert.equal(body.verifyIsPrimary, true);
   assert.deepEqual([body.lockTs, body.callerStartTs], [startTs, READ_TS]);
   const { currentTs = 0n } = body;
-  // The cluster's time, never the end of it, and never the local one.
+  // `current_ts` is the TSO time or the maximum, never the local time.
   assert.ok(currentTs >= NOW && (currentTs === MAX_TS || currentTs < timestampOf(START_MS + 1_000n, 0n)));
   const flags = [
     body.rollbackIfNotExist === true ? ", roll back" : "",
@@ -367,14 +367,14 @@ function askText(body: BodyOf<"KvCheckTxnStatus">, startTs: bigint): string {
     body.resolvingPessimisticLock === true ? ", pessimistic" : "",
   ];
   const primary = text(body.primaryKey ?? bytes(""));
-  return `ask ${primary} ${currentTs === MAX_TS ? "max" : "now"}${flags.join("")}`;
+  return `status ${primary} ${currentTs === MAX_TS ? "max" : "now"}${flags.join("")}`;
 }
 
 function keysText(keys: readonly Uint8Array[] | undefined): string {
   return keys === undefined || keys.length === 0 ? "region" : keys.map(text).join(" ");
 }
 
-function endText(commitTs: bigint, startTs: bigint): string {
+function outcomeText(commitTs: bigint, startTs: bigint): string {
   if (commitTs === 0n) return "rolled back";
   if (commitTs === READ_TS + 1n) return "committed at 501";
   return commitTs === startTs + 1n ? "committed" : `committed at +${commitTs - startTs}`;
@@ -383,11 +383,11 @@ function endText(commitTs: bigint, startTs: bigint): string {
 for (const row of ROWS) {
   const name = ["[C3] [TXN-160] [TXN-163]", row.ids, row.what].filter((part) => part !== undefined);
   test(name.join(" "), async () => {
-    const answers = [...row.answers];
+    const responses = [...row.responses];
     const world = scene(({ method }) => {
       switch (method) {
         case "KvCheckTxnStatus":
-          return answers.length > 1 ? answers.shift() : answers[0];
+          return responses.length > 1 ? responses.shift() : responses[0];
         case "KvCheckSecondaryLocks":
           return row.secondaries;
         case "KVPessimisticRollback":

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a transaction reads of keys that it has locked: nobody can have written them since.
+// A pessimistic transaction reads the latest value of the keys that it has locked.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,7 +9,7 @@ import { startWorld, type World } from "../../../helpers/txn_world.ts";
 
 const READS = {
   get: async (txn, key) => text(await txn.get(key)),
-  has: async (txn, key) => await txn.has(key) ? "there" : undefined,
+  has: async (txn, key) => await txn.has(key) ? "present" : undefined,
   batchGet: async (txn, key) => text((await txn.batchGet([key, "other"])).get(key)),
   scan: async (txn, key) => {
     const found = await txn.scan({ start: "a", end: "z" }).toArray();
@@ -17,12 +17,12 @@ const READS = {
   },
   scanKeys: async (txn, key) => {
     const found = await txn.scanKeys({ start: "a", end: "z" }, { reverse: true }).toArray();
-    return found.some((one) => text(one) === key) ? "there" : undefined;
+    return found.some((one) => text(one) === key) ? "present" : undefined;
   },
 } as const satisfies Record<string, (txn: Transaction, key: string) => Promise<string | undefined>>;
 
 for (const [name, read] of Object.entries(READS)) {
-  test(`txn.${name}() shows a locked key as of its lock, and others as of the start`, async () => {
+  test(`txn.${name}() reads locked keys at their lock timestamp, and other keys at startTs`, async () => {
     await using world = await startWorld();
     const { clock } = world;
     const client = await openWatched(world);
@@ -36,7 +36,7 @@ for (const [name, read] of Object.entries(READS)) {
     for (const key of ["changed", "deleted", "made", "unlocked", "made/unlocked"]) {
       seen[key] = await clock.run(read(txn, key));
     }
-    const [fresh, old] = name === "has" || name === "scanKeys" ? ["there", "there"] : ["new", "old"];
+    const [fresh, old] = name === "has" || name === "scanKeys" ? ["present", "present"] : ["new", "old"];
     assert.deepEqual(seen, {
       changed: fresh,
       deleted: undefined,
@@ -48,7 +48,7 @@ for (const [name, read] of Object.entries(READS)) {
   });
 }
 
-test("an update of a key that was locked and then read is not lost", async () => {
+test("a read-modify-write of a locked key loses no update", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -61,7 +61,7 @@ test("an update of a key that was locked and then read is not lost", async () =>
   assert.equal(await valueOf(world, client, "stock"), "101");
 });
 
-test("what the transaction has written is what it sees of a locked key", async () => {
+test("buffered writes take precedence over the locked value", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -76,7 +76,7 @@ test("what the transaction has written is what it sees of a locked key", async (
   await clock.run(txn.rollback());
 });
 
-test("a scan with a limit counts what locked keys have become", async () => {
+test("a scan's limit accounts for locked keys that were created or deleted after startTs", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -101,7 +101,7 @@ test("a scan with a limit counts what locked keys have become", async () => {
   await clock.run(txn.rollback());
 });
 
-test("in an optimistic transaction a lock is one of the commit, and reads stay as of the start", async () => {
+test("lock() in an optimistic transaction does not change the read timestamp", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);

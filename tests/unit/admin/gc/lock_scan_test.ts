@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Which locks are asked for, and what becomes of answers that are no page of locks.
+// ScanLock pagination and error handling in `forceResolveRange`.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -15,34 +15,34 @@ import { rejectsKind } from "../../../helpers/error_kind.ts";
 import { FakeRegions, operationOn } from "../../../helpers/fake_regions.ts";
 
 interface Seen {
-  /** Where each scan began and ended. */
-  readonly asked: string[];
-  /** Keys whose transactions were ended. */
-  readonly ended: string[];
-  /** Keys of locks that were waited for. */
+  /** The range of each ScanLock request. */
+  readonly scanned: string[];
+  /** Keys whose locks were force-resolved. */
+  readonly resolved: string[];
+  /** Keys of in-memory locks that were awaited. */
   readonly awaited: string[];
 }
 
-/** Ends the locks of two regions, with a border at "m". A region that `isChanged` keeps its locks once. */
+/** Resolves the locks of two regions split at "m". `isChanged` simulates a region error for a page. */
 async function run(
-  answer: (start: string, asked: number) => unknown,
+  respond: (start: string, attempt: number) => unknown,
   { isChanged = () => false }: { readonly isChanged?: (page: number) => boolean } = {},
 ): Promise<Seen & { readonly count: number }> {
-  const seen: Seen = { asked: [], ended: [], awaited: [] };
+  const seen: Seen = { scanned: [], resolved: [], awaited: [] };
   const clock = new ManualClock();
   const { routing } = new FakeRegions(["m"], ({ body }) => {
     const { startKey, endKey, maxVersion } = body as Required<BodyOf<"KvScanLock">>;
     assert.equal(maxVersion, 9n);
     const start = utf8Decode(startKey);
-    seen.asked.push(`${start}-${utf8Decode(endKey)}`);
-    return answer(start, seen.asked.length);
+    seen.scanned.push(`${start}-${utf8Decode(endKey)}`);
+    return respond(start, seen.scanned.length);
   });
   const keysOf = (locks: readonly LockInfo[]): string[] => locks.map(({ key }) => utf8Decode(key));
   let pages = 0;
   const locks = {
     forceResolve: (found: readonly LockInfo[]) => {
       if (isChanged(++pages)) return Promise.resolve(false);
-      seen.ended.push(...keysOf(found));
+      seen.resolved.push(...keysOf(found));
       return Promise.resolve(true);
     },
     resolveLocks: (found: readonly LockInfo[]) => {
@@ -62,16 +62,16 @@ function locksFrom(from: number, to: number): LockInfo[] {
   return Array.from({ length: to - from }, (_, index) => lock(`a${String(from + index).padStart(5, "0")}`));
 }
 
-test("[TXN-183] a page that is full is not the last one of its region", async () => {
-  const { count, asked, ended } = await run((start) => {
+test("[TXN-183] a full ScanLock page is followed by another in the same region", async () => {
+  const { count, scanned, resolved } = await run((start) => {
     if (start === "") return { locks: locksFrom(0, 1024) };
     return { locks: start.startsWith("a") ? locksFrom(1024, 1030) : [lock("z")] };
   });
-  assert.deepEqual(asked, ["-m", "a01023\0-m", "m-"]);
-  assert.deepEqual([count, ended.length, new Set(ended).size], [1031, 1031, 1031]);
+  assert.deepEqual(scanned, ["-m", "a01023\0-m", "m-"]);
+  assert.deepEqual([count, resolved.length, new Set(resolved).size], [1031, 1031, 1031]);
 });
 
-test("[TXN-183] [T-34] a page is full by each lock of a shared key, of which the last one may have more", async () => {
+test("[TXN-183] [T-34] shared locks count toward the page limit, and a page that ends in them rescans that key", async () => {
   const shared = (key: string, count: number): LockInfo =>
     create(LockInfoSchema, {
       key: utf8Encode(key),
@@ -83,28 +83,28 @@ test("[TXN-183] [T-34] a page is full by each lock of a shared key, of which the
     { locks: [lock("d")] },
     { locks: [] },
   ];
-  const { asked } = await run((_, time) => pages[time - 1]);
-  assert.deepEqual(asked, ["-m", "c-m", "a01018\0-m", "m-"]);
+  const { scanned } = await run((_, time) => pages[time - 1]);
+  assert.deepEqual(scanned, ["-m", "c-m", "a01018\0-m", "m-"]);
 });
 
-test("[TXN-183] locks are looked for again when their region has changed before or after", async () => {
-  const { count, asked, ended } = await run(
+test("[TXN-183] a region is rescanned after a region error in ScanLock or ResolveLock", async () => {
+  const { count, scanned, resolved } = await run(
     (start, time) => time === 1 ? STALE : { locks: [lock(start === "" ? "b" : "z")] },
     { isChanged: (page) => page === 1 },
   );
-  assert.deepEqual(asked, ["-m", "-m", "-m", "m-"]);
-  assert.deepEqual([count, ended], [2, ["b", "z"]]);
+  assert.deepEqual(scanned, ["-m", "-m", "-m", "m-"]);
+  assert.deepEqual([count, resolved], [2, ["b", "z"]]);
 });
 
-test("[TXN-183] a lock that a store has only in memory is waited for, and then found", async () => {
-  const { count, ended, awaited } = await run((start, time) => {
+test("[TXN-183] ScanLock is retried after waiting for an in-memory lock", async () => {
+  const { count, resolved, awaited } = await run((start, time) => {
     if (start !== "") return { locks: [] };
     return time === 1 ? { locks: [], error: { locked: lock("b") } } : { locks: [lock("b"), lock("c")] };
   });
-  assert.deepEqual([count, ended, awaited], [2, ["b", "c"], ["b"]]);
+  assert.deepEqual([count, resolved, awaited], [2, ["b", "c"], ["b"]]);
 });
 
-test("[TXN-183] a store that cannot tell its locks ends the work", async () => {
+test("[TXN-183] any other ScanLock error fails the operation", async () => {
   const error = await rejectsKind(
     run(() => ({ locks: [], error: { abort: "no disk", retryable: "" } })),
     "server",

@@ -24,7 +24,7 @@ interface Cell {
 }
 type Cells = ReadonlyMap<string, Cell>;
 
-/** The same as the buffer, by copying everything at every mark. */
+/** Reference model that copies its state at every stage and checkpoint. */
 class Model {
   cells: Cells = new Map();
   marks: { readonly kind: "stage" | "checkpoint"; cells: Cells }[] = [];
@@ -37,7 +37,7 @@ class Model {
     return sizeOf(this.cells);
   }
 
-  /** Tells whether the write was taken. */
+  /** Returns whether the write was accepted. */
   write(key: string, value: Cell["value"], changes: readonly FlagChange[]): boolean {
     const old = this.cells.get(key);
     const isFlagsOnly = value === undefined;
@@ -52,7 +52,7 @@ class Model {
       if (grows && sizeOf(next) > LIMITS.maxTotalBytes) return false;
       if (next.size > LIMITS.maxKeys && next.size > this.cells.size) return false;
     }
-    // A key of which nothing is known is not there.
+    // A key without a value or flags is removed.
     if (next.get(key)?.value === undefined && flags === 0) next.delete(key);
     this.cells = next;
     return true;
@@ -128,7 +128,7 @@ function steps(): fc.Arbitrary<Step[]> {
   return fc.array(step, { maxLength: 80, size: "max" });
 }
 
-/** Runs the action and gives the kind of its error, if it fails. */
+/** Returns the kind of the error that `action` throws, if any. */
 function failureOf(action: () => void): string | undefined {
   try {
     action();
@@ -177,10 +177,10 @@ function runStep(buffer: WriteBuffer, model: Model, checkpoints: Checkpoint[], s
       const ofBuffer = buffer.checkpoint();
       const twin = checkpoints.find((other) => other.ofBuffer === ofBuffer);
       if (twin !== undefined) {
-        // The buffer gives the same checkpoint again, which is right only if nothing was written since.
+        // Reusing a checkpoint is valid only if nothing was written since.
         assert.equal(model.marks.at(-1), twin.mark);
         assert.deepEqual(valuesOf(model.cells), valuesOf(twin.mark.cells));
-        // Since then an undone stage may have left locks behind.
+        // A stage that was cleaned up in between may have left lock flags.
         twin.mark.cells = model.cells;
         return;
       }
@@ -209,7 +209,7 @@ interface Checkpoint {
 }
 
 function assertSame(buffer: WriteBuffer, model: Model): void {
-  // The order of hex digits is the order of the bytes.
+  // Hex strings sort like their bytes.
   const expected = [...model.cells].toSorted(byKey);
   const seen = [...buffer.entries(ALL_KEYS, { lockOnly: true })].map(({ key, flags, write }) => {
     const value = write.kind === "value" ? hex(write.value) : write.kind === "tombstone" ? null : undefined;
@@ -221,7 +221,7 @@ function assertSame(buffer: WriteBuffer, model: Model): void {
   assert.equal(buffer.depth, model.depth);
 }
 
-test("[TXN-050] [TXN-051] [TXN-052] [TXN-053] the buffer does what a model does that copies everything", () => {
+test("[TXN-050] [TXN-051] [TXN-052] [TXN-053] the buffer matches a reference model under random operations", () => {
   const happened = new Set<string>();
   fc.assert(
     fc.property(steps(), (list) => {
@@ -232,18 +232,20 @@ test("[TXN-050] [TXN-051] [TXN-052] [TXN-053] the buffer does what a model does 
         const before = model.cells;
         runStep(buffer, model, checkpoints, step);
         assertSame(buffer, model);
-        if (model.cells !== before && model.cells.size < before.size) happened.add(`${step.do} forgot a key`);
-        if (step.do === "put" && model.cells === before) happened.add("put refused");
+        if (model.cells !== before && model.cells.size < before.size) {
+          happened.add(`${step.do} removed a key`);
+        }
+        if (step.do === "put" && model.cells === before) happened.add("put rejected");
       }
     }),
     { numRuns: 2000, seed: SEED },
   );
-  // Otherwise the steps would not reach what this test is about.
+  // Guards against a generator that never reaches these cases.
   assert.deepEqual(
     happened,
-    new Set(["put refused", "flags forgot a key", "cleanup forgot a key", "revert forgot a key"]),
+    new Set(["put rejected", "flags removed a key", "cleanup removed a key", "revert removed a key"]),
   );
 });
 
-/** Fixed, so that a run can be repeated; fast-check prints it with the path to the failure. */
+/** Fixed for reproducibility. */
 const SEED = 20261124;

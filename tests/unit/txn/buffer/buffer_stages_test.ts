@@ -12,13 +12,12 @@ const A = b("a");
 const B = b("b");
 const valueOf = (text: string): PendingWrite => ({ kind: "value", value: b(text) });
 
-/** Keys, flags and values, and the size. */
 function contentOf(buffer: WriteBuffer): unknown {
   const entries = [...buffer.entries(undefined, { lockOnly: true })];
   return { entries, keyCount: buffer.keyCount, sizeBytes: buffer.sizeBytes };
 }
 
-test("[TXN-052] cleanup() undoes values, tombstones and new keys of its stage and of those inside", () => {
+test("[TXN-052] cleanup() undoes the values, tombstones and new keys of a stage and its nested stages", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, b("old"));
   buffer.delete(B);
@@ -38,7 +37,7 @@ test("[TXN-052] cleanup() undoes values, tombstones and new keys of its stage an
   assert.equal(buffer.depth, 0);
 });
 
-test("[TXN-052] release() keeps what its stage wrote, and a cleaned inner stage leaves the outer one", () => {
+test("[TXN-052] release() keeps a stage's writes, and cleanup() of a nested stage keeps the outer stage's", () => {
   const buffer = new WriteBuffer();
   const outer = buffer.stage();
   buffer.put(A, b("outer"));
@@ -51,7 +50,7 @@ test("[TXN-052] release() keeps what its stage wrote, and a cleaned inner stage 
   assert.equal(buffer.depth, 0);
 });
 
-test("[TXN-052] only the newest stage can be ended; cleanup() ignores 0 and stages that are not open", () => {
+test("[TXN-052] only the innermost stage can be closed, and cleanup() ignores 0 and closed stages", () => {
   const buffer = new WriteBuffer();
   for (const handle of [0, 1]) throwsKind(() => buffer.release(handle), "misuse");
   const outer = buffer.stage();
@@ -72,7 +71,7 @@ test("[TXN-052] only the newest stage can be ended; cleanup() ignores 0 and stag
   assert.equal(buffer.keyCount, 0);
 });
 
-test("[TXN-052] persistent flags of a key that a cleaned stage added stay, the others go with the key", () => {
+test("[TXN-052] cleanup() keeps a new key only if it has persistent flags", () => {
   const persistent: readonly [FlagChange, keyof typeof KEY_FLAG][] = [
     ["locked", "locked"],
     ["locked-in-share-mode", "lockedInShareMode"],
@@ -90,7 +89,7 @@ test("[TXN-052] persistent flags of a key that a cleaned stage added stay, the o
   }
 });
 
-test("[TXN-052] a key that an inner stage left behind locked still goes with the outer one when unlocked", () => {
+test("[TXN-052] a locked key that survived an inner cleanup() is removed by the outer one once unlocked", () => {
   const buffer = new WriteBuffer();
   buffer.stage();
   buffer.stage();
@@ -102,7 +101,7 @@ test("[TXN-052] a key that an inner stage left behind locked still goes with the
   assert.equal(buffer.flags(A), undefined);
 });
 
-test("[TXN-053] revert() undoes an overwrite of the same length although no stage is open", () => {
+test("[TXN-053] revert() undoes a same-length overwrite outside any stage", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, b("v1"));
   const checkpoint = buffer.checkpoint();
@@ -111,7 +110,7 @@ test("[TXN-053] revert() undoes an overwrite of the same length although no stag
   assert.deepEqual(buffer.get(A), valueOf("v1"));
 });
 
-test("[TXN-053] revert() undoes overwrites on either side of later checkpoints and released stages", () => {
+test("[TXN-053] revert() undoes overwrites across later checkpoints and released stages", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, b("v1"));
   const first = buffer.checkpoint();
@@ -132,7 +131,7 @@ test("[TXN-053] revert() undoes overwrites on either side of later checkpoints a
   assert.deepEqual(buffer.get(A), valueOf("v1"));
 });
 
-test("[TXN-053] revert() takes back flags with their value, except for what is held in the cluster", () => {
+test("[TXN-053] revert() restores flags with the value but keeps lock flags", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, b("v1"), ["assert-exist"]);
   const checkpoint = buffer.checkpoint();
@@ -142,7 +141,7 @@ test("[TXN-053] revert() takes back flags with their value, except for what is h
   assert.equal(buffer.flags(A), KEY_FLAG.assertExist | KEY_FLAG.locked);
 });
 
-test("[TXN-053] a delete is not forgotten when an insert after it is undone", () => {
+test("[TXN-053] undoing an insert restores the earlier tombstone", () => {
   for (const undo of ["cleanup", "revert"]) {
     const buffer = new WriteBuffer();
     buffer.delete(A);
@@ -155,7 +154,7 @@ test("[TXN-053] a delete is not forgotten when an insert after it is undone", ()
   }
 });
 
-test("[TXN-057] a constraint check that an undone write had made unnecessary is owed again, unless locked", () => {
+test("[TXN-057] undoing a write restores the pending constraint check unless the key is locked", () => {
   for (const isLocked of [false, true]) {
     const buffer = new WriteBuffer();
     buffer.put(A, b("v1"), ["need-constraint-check"]);
@@ -166,7 +165,7 @@ test("[TXN-057] a constraint check that an undone write had made unnecessary is 
   }
 });
 
-test("[TXN-052] flags that a stage changed on a key with nothing else go back with it", () => {
+test("[TXN-052] cleanup() restores the flags of flags-only keys", () => {
   const buffer = new WriteBuffer();
   buffer.updateFlags(A, ["assert-exist"]);
   const before = contentOf(buffer);
@@ -178,7 +177,7 @@ test("[TXN-052] flags that a stage changed on a key with nothing else go back wi
   assert.deepEqual(contentOf(buffer), before);
 });
 
-test("[TXN-053] revert() works inside a stage, and not across the start of one that is open", () => {
+test("[TXN-053] revert() works inside a stage but not across the start of an open stage", () => {
   const buffer = new WriteBuffer();
   const outside = buffer.checkpoint();
   buffer.stage();
@@ -195,7 +194,7 @@ test("[TXN-053] revert() works inside a stage, and not across the start of one t
   assert.equal(buffer.keyCount, 0);
 });
 
-test("[TXN-053] a checkpoint that was reverted past, or of another buffer, is refused", () => {
+test("[TXN-053] revert() rejects a checkpoint that was reverted past or belongs to another buffer", () => {
   const buffer = new WriteBuffer();
   const first = buffer.checkpoint();
   buffer.put(A, b("v1"));
@@ -203,8 +202,8 @@ test("[TXN-053] a checkpoint that was reverted past, or of another buffer, is re
   buffer.revert(first);
   buffer.put(A, b("v2"));
   buffer.put(B, b("v2"));
-  for (const stranger of [second, new WriteBuffer().checkpoint()]) {
-    throwsKind(() => buffer.revert(stranger), "misuse");
+  for (const invalid of [second, new WriteBuffer().checkpoint()]) {
+    throwsKind(() => buffer.revert(invalid), "misuse");
   }
   assert.deepEqual(buffer.get(A), valueOf("v2"));
 });

@@ -15,7 +15,6 @@ const valueOf = (text: string): PendingWrite => ({ kind: "value", value: b(text)
 const TOMBSTONE: PendingWrite = { kind: "tombstone" };
 const LOCK_ONLY: PendingWrite = { kind: "lock-only" };
 
-/** All there is to see of a buffer. */
 function contentOf(buffer: WriteBuffer): unknown {
   const entries = [...buffer.entries(undefined, { lockOnly: true })];
   return { entries, keyCount: buffer.keyCount, sizeBytes: buffer.sizeBytes, isDirty: buffer.isDirty };
@@ -24,7 +23,7 @@ function contentOf(buffer: WriteBuffer): unknown {
 const keysOf = (entries: Iterable<BufferEntry>) =>
   [...entries].map(({ key }) => new TextDecoder().decode(key));
 
-test("[TXN-050] get() tells a value, a tombstone, flags only and an unknown key apart, by content", () => {
+test("[TXN-050] get() distinguishes values, tombstones, flags-only keys and unknown keys", () => {
   const buffer = new WriteBuffer();
   buffer.put(b("value"), b("1"));
   buffer.delete(b("tombstone"));
@@ -37,7 +36,7 @@ test("[TXN-050] get() tells a value, a tombstone, flags only and an unknown key 
   assert.equal(buffer.flags(b("unknown")), undefined);
 });
 
-test("[TXN-050] the newest write of a key counts, in its value and in the size", () => {
+test("[TXN-050] the last write of a key determines its value and size", () => {
   const buffer = new WriteBuffer();
   const steps: readonly [() => void, PendingWrite, sizeBytes: number][] = [
     [() => buffer.put(A, b("long value")), valueOf("long value"), 11],
@@ -53,7 +52,7 @@ test("[TXN-050] the newest write of a key counts, in its value and in the size",
   }
 });
 
-test("[TXN-033] put() refuses an empty value and changes nothing", () => {
+test("[TXN-033] put() rejects an empty value and changes nothing", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, b("1"));
   const before = contentOf(buffer);
@@ -61,7 +60,7 @@ test("[TXN-033] put() refuses an empty value and changes nothing", () => {
   assert.deepEqual(contentOf(buffer), before);
 });
 
-test("the buffer does not see what a caller does to its bytes afterwards", () => {
+test("put() copies the key and the value", () => {
   const buffer = new WriteBuffer();
   const [key, value] = [b("key"), b("value")];
   buffer.put(key, value);
@@ -71,7 +70,7 @@ test("the buffer does not see what a caller does to its bytes afterwards", () =>
   assert.deepEqual(keysOf(buffer.entries()), ["key"]);
 });
 
-test("[TXN-051] a write over a limit is too large and changes nothing", () => {
+test("[TXN-051] a write above a limit throws too-large and changes nothing", () => {
   const full = (limits: ConstructorParameters<typeof WriteBuffer>[0]): WriteBuffer => {
     const buffer = new WriteBuffer(limits);
     buffer.put(A, b("1234"));
@@ -79,7 +78,7 @@ test("[TXN-051] a write over a limit is too large and changes nothing", () => {
     return buffer;
   };
   const long = new Uint8Array(65_536);
-  const refused: readonly [string, WriteBuffer, (buffer: WriteBuffer) => void][] = [
+  const cases: readonly [string, WriteBuffer, (buffer: WriteBuffer) => void][] = [
     ["key", full({}), (buffer) => buffer.put(long, b("1"))],
     ["deleted key", full({}), (buffer) => buffer.delete(long)],
     ["locked key", full({}), (buffer) => buffer.updateFlags(long, ["locked"])],
@@ -91,14 +90,14 @@ test("[TXN-051] a write over a limit is too large and changes nothing", () => {
     ["keys", full({ maxKeys: 2 }), (buffer) => buffer.put(b("c"), b("1"))],
     ["keys by flags", full({ maxKeys: 2 }), (buffer) => buffer.updateFlags(b("c"), ["locked"])],
   ];
-  for (const [why, buffer, write] of refused) {
+  for (const [why, buffer, write] of cases) {
     const before = contentOf(buffer);
     throwsKind(() => write(buffer), "too-large", why);
     assert.deepEqual(contentOf(buffer), before, why);
   }
 });
 
-test("[TXN-051] what just fits is taken, and so is what makes a full buffer smaller", () => {
+test("[TXN-051] a write exactly at a limit is accepted, as is one that shrinks a full buffer", () => {
   const buffer = new WriteBuffer({ maxEntryBytes: 5, maxTotalBytes: 6, maxKeys: 2 });
   buffer.put(A, b("1234"));
   buffer.delete(B);
@@ -110,7 +109,7 @@ test("[TXN-051] what just fits is taken, and so is what makes a full buffer smal
   new WriteBuffer().delete(new Uint8Array(65_535));
 });
 
-test("[TXN-051] a buffer that a cleanup made larger than the limit takes what makes it smaller, and no more", () => {
+test("[TXN-051] a buffer above its limit after cleanup() accepts only writes that do not grow it", () => {
   const buffer = new WriteBuffer({ maxTotalBytes: 6 });
   buffer.put(A, b("1234"));
   buffer.stage();
@@ -124,7 +123,7 @@ test("[TXN-051] a buffer that a cleanup made larger than the limit takes what ma
   assert.equal(buffer.sizeBytes, 6);
 });
 
-test("a limit that is negative or not a number is a RangeError", () => {
+test("a negative or NaN limit throws a RangeError", () => {
   for (const limit of [-1, NaN, -Infinity]) {
     for (const name of ["maxEntryBytes", "maxTotalBytes", "maxKeys"]) {
       assert.throws(() => new WriteBuffer({ [name]: limit }), RangeError);
@@ -132,21 +131,21 @@ test("a limit that is negative or not a number is a RangeError", () => {
   }
 });
 
-test("[TXN-057] a value or a tombstone clears the owed constraint check unless it sets it itself", () => {
+test("[TXN-057] a put or delete clears the pending constraint check unless it sets the flag again", () => {
   const buffer = new WriteBuffer();
-  const owesCheck = () => hasFlag(buffer.flags(A) ?? 0, KEY_FLAG.needConstraintCheckInPrewrite);
+  const needsCheck = () => hasFlag(buffer.flags(A) ?? 0, KEY_FLAG.needConstraintCheckInPrewrite);
   for (const write of [buffer.put.bind(buffer, A, b("1")), buffer.delete.bind(buffer, A)]) {
     write(["need-constraint-check"]);
-    assert.equal(owesCheck(), true);
+    assert.equal(needsCheck(), true);
     buffer.updateFlags(A, ["locked"]);
-    assert.equal(owesCheck(), true);
+    assert.equal(needsCheck(), true);
     write();
-    assert.equal(owesCheck(), false);
+    assert.equal(needsCheck(), false);
     assert.equal(hasFlag(buffer.flags(A) ?? 0, KEY_FLAG.locked), true);
   }
 });
 
-test("[TXN-055] entries() has tombstones, and flags-only keys if asked for, both ways and in bounds", () => {
+test("[TXN-055] entries() yields tombstones and optionally flags-only keys, in both directions within bounds", () => {
   const buffer = new WriteBuffer();
   buffer.put(b("d"), b("4"));
   buffer.updateFlags(b("c"), ["locked"]);
@@ -165,7 +164,7 @@ test("[TXN-055] entries() has tombstones, and flags-only keys if asked for, both
   assert.deepEqual(keysOf(buffer.entries({ start: b("c"), end: b("") })), ["d"]);
 });
 
-test("[TXN-055] entries() goes on when the buffer is written across an await", async () => {
+test("[TXN-055] entries() stays valid when the buffer is modified during iteration", async () => {
   for (const reverse of [false, true]) {
     const buffer = new WriteBuffer();
     for (const key of ["b", "d", "f"]) buffer.put(b(key), b("old"));
@@ -188,7 +187,7 @@ test("[TXN-055] entries() goes on when the buffer is written across an await", a
   }
 });
 
-test("[TXN-060] the buffer is dirty once something is written outside of stages, or released to there", () => {
+test("[TXN-060] the buffer is dirty after an unstaged or released write, or a persistent flag", () => {
   const write = (buffer: WriteBuffer) => buffer.put(A, b("1"));
   const cases: readonly [why: string, (buffer: WriteBuffer) => void, isDirty: boolean][] = [
     ["nothing", () => {}, false],
@@ -222,7 +221,7 @@ test("[TXN-060] the buffer is dirty once something is written outside of stages,
   }
 });
 
-test("[TXN-131] take() moves all writes away, and leaves what is only said of keys", () => {
+test("[TXN-131] take() moves out all writes and leaves flags-only keys", () => {
   const buffer = new WriteBuffer({ maxKeys: 3 });
   buffer.put(A, b("1"), ["presume-not-exists"]);
   buffer.delete(B);
@@ -238,7 +237,7 @@ test("[TXN-131] take() moves all writes away, and leaves what is only said of ke
   assert.deepEqual([buffer.keyCount, buffer.writeCount, buffer.sizeBytes, buffer.isDirty], [1, 0, 1, true]);
   assert.deepEqual([buffer.get(A), buffer.get(b("c"))], [undefined, LOCK_ONLY]);
   assert.equal(buffer.flags(b("c")), KEY_FLAG.assertExist);
-  // There is room again, and neither knows of the other any more.
+  // The buffers are now independent, and the original has room again.
   buffer.put(A, b("2"));
   buffer.put(B, b("2"));
   assert.deepEqual(taken.get(A), valueOf("1"));
