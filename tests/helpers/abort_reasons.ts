@@ -4,8 +4,8 @@ import { type ErrorKind, TikvError, UndeterminedError } from "../../src/errors.t
 import { GRPC, RpcError } from "../../src/rpc/grpc_status.ts";
 
 /**
- * What callers abort with who pass on what has failed elsewhere: `catch (e) { controller.abort(e) }`.
- * An error of each kind, one of a call that was never sent, and one that is none of the library's.
+ * Errors that a caller may forward with `catch (e) { controller.abort(e) }`: one of each kind, one for an
+ * unsent request, and a plain `Error`.
  */
 export function abortReasons(): readonly Error[] {
   const message = "Something else has failed";

@@ -4,25 +4,25 @@ import { type Client, connect, type ConnectOptions } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { ManualClock } from "../../src/testing/mod.ts";
 
-/** A playground in simulated time, for tests of the layers on top of the client. */
 export interface AdapterWorld {
   readonly cluster: Playground;
   readonly client: Client;
   readonly clock: ManualClock;
-  /** The messages of the client's warnings. */
   readonly warnings: string[];
-  /** Waits in simulated time. */
   elapse(ms: number): Promise<void>;
-  /** Counts the requests that `work` causes. */
+  /** Counts the TSO and store requests that `work` sends. */
   cost(work: () => Promise<unknown>): Promise<[timestamps: number, storeRequests: number]>;
 }
 
-/** Runs a test in a new world. Time advances whenever the test waits for a timer. */
+/**
+ * Runs a test of an adapter or collection in virtual time, which advances whenever the test waits for a
+ * timer.
+ */
 export async function inWorld(
   body: (world: AdapterWorld) => Promise<void>,
   options: ConnectOptions = {},
 ): Promise<void> {
-  // Ahead of the real clock, by which `get()` would suspect every entry of having expired.
+  // Ahead of the real clock; otherwise `get()` would treat every entry as possibly expired.
   const clock = new ManualClock(Date.UTC(2200, 0));
   const warnings: string[] = [];
   let [timestamps, requests] = [0, 0];

@@ -2,7 +2,7 @@
 
 import * as fc from "fast-check";
 
-/** Bytes that often share prefixes, hold the special bytes 0x00, 0x01, 0xfe, 0xff and are often empty. */
+/** Keys biased toward shared prefixes, the empty key, and the bytes 0x00, 0x01, 0xfe and 0xff. */
 export function keys(maxLength = 20): fc.Arbitrary<Uint8Array> {
   const byte = fc.oneof(
     fc.constantFrom(0x00, 0x01, 0x61, 0x7f, 0x80, 0xfe, 0xff),
@@ -11,7 +11,7 @@ export function keys(maxLength = 20): fc.Arbitrary<Uint8Array> {
   return fc.array(byte, { maxLength }).map((bytes) => Uint8Array.from(bytes));
 }
 
-/** Strings of any code points, with zeros, non-ASCII and astral characters often. */
+/** Strings biased toward NUL, non-ASCII and astral characters. */
 export function texts(): fc.Arbitrary<string> {
   const unit = fc.oneof(
     fc.constantFrom("\0", "a", "\x7f", "é", "€", "😀", "\uffff"),

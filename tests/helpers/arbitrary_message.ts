@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Any message of a type, from its descriptor: a field that is added to the definitions is generated
-// without anybody remembering it.
+// Generates protobuf messages from their descriptors, so new fields are covered automatically.
 
 import { create, type DescField, type DescMessage, type Message, ScalarType } from "@bufbuild/protobuf";
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
@@ -25,7 +24,7 @@ const uint32 = fc.oneof(
 );
 const int32 = uint32.map((value) => value | 0);
 
-/** Bytes short, at the borders of a varint length, and longer. */
+/** Byte strings, biased toward lengths at varint boundaries. */
 export const someBytes: fc.Arbitrary<Uint8Array> = fc.oneof(
   fc.uint8Array({ maxLength: 12 }),
   fc.constantFrom(0, 1, 63, 64, 65, 127, 128, 300).map((length) => new Uint8Array(length).fill(length)),
@@ -42,7 +41,7 @@ const SCALARS: Partial<Record<ScalarType, fc.Arbitrary<unknown>>> = {
   [ScalarType.INT32]: int32,
 };
 
-/** Any message of a type; `depth` bounds how deep messages nest, `without` leaves fields out. */
+/** `depth` limits nesting; `without` lists fields to omit. */
 export function arbitraryMessage(
   desc: DescMessage,
   { depth = 3, without = [] as readonly string[] } = {},
@@ -70,7 +69,7 @@ function arbitraryField(field: DescField, depth: number): fc.Arbitrary<unknown> 
   let one: fc.Arbitrary<unknown> | undefined;
   if (kind === "scalar" && field.scalar !== undefined) one = SCALARS[field.scalar];
   else if (kind === "enum" && field.enum !== undefined) {
-    // Numbers that this version does not know pass through as well.
+    // Unknown enum values must round-trip too.
     one = fc.constantFrom(...field.enum.values.map(({ number }) => number), 77, -1);
   } else if (field.message !== undefined && depth > 0) {
     one = arbitraryMessage(field.message, { depth: depth - 1 });
@@ -79,7 +78,7 @@ function arbitraryField(field: DescField, depth: number): fc.Arbitrary<unknown> 
   return field.fieldKind === "list" ? fc.array(one, { maxLength: 3 }) : one;
 }
 
-/** Fields that no message of kvproto has, of every wire type. */
+/** Fields of every wire type that kvproto does not define. */
 export const unknownFields: fc.Arbitrary<Uint8Array> = fc.constantFrom(
   new Uint8Array(),
   new BinaryWriter().tag(500, WireType.Varint).uint64(2n ** 64n - 1n).finish(),
@@ -90,7 +89,7 @@ export const unknownFields: fc.Arbitrary<Uint8Array> = fc.constantFrom(
     .tag(504, WireType.EndGroup).finish(),
 );
 
-/** A message without what only the generated code adds to it. */
+/** Strips `$typeName`, `$unknown` and undefined fields from a message. */
 export function plain(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(plain);
   if (typeof value !== "object" || value === null || value instanceof Uint8Array) return value;

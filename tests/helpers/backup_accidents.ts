@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What can go wrong with the source of a backup, and with its files.
 
 import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
@@ -7,7 +6,7 @@ import { Op } from "../../gen/kvrpcpb_pb.ts";
 import { type Client, Rpc, type Timestamp } from "../../mod.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
 
-/** Takes the timestamps of a transaction now, and returns a function that commits `key=late` at them. */
+/** Allocates startTs and commitTs now, and returns a function that later commits `key=late` with them. */
 export async function delayedCommit(
   client: Client,
   name: string,
@@ -25,7 +24,7 @@ export async function delayedCommit(
   return { ts, commit };
 }
 
-/** Deletes a prefix as another client does: without a word to the backups. */
+/** Deletes a prefix with a bare DeleteRange, as another client would, without notifying backups. */
 export async function deleteUnannounced(client: Client, prefix: string): Promise<void> {
   await client.plan(Rpc.kvDeleteRange, {})
     .toRegionsOf({ prefix }, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors()

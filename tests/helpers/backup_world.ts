@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Backups under test: the CLI as a process that can be killed, and what `backup list` reports.
+// Fixtures and fault injection for the backup tests.
 
 import assert from "node:assert/strict";
 import { fileURLToPath } from "node:url";
@@ -16,7 +16,6 @@ import { type Ran, temporaryFiles, tikv } from "./command_line.ts";
 
 /** A running CLI. Disposing of it kills it. */
 export interface CliProcess extends AsyncDisposable {
-  /** The exit code. */
   readonly exited: Promise<number>;
   readonly isRunning: boolean;
   /** Standard output and standard error so far. */
@@ -26,14 +25,13 @@ export interface CliProcess extends AsyncDisposable {
 
 interface CliOptions {
   readonly runtime?: RuntimeName;
-  /** Options of the runtime. */
+  /** Command-line flags for the runtime. */
   readonly flags?: readonly string[];
   readonly env?: Record<string, string>;
-  /** A write beyond this many 512-byte blocks of a file is cut short and then fails, as on a full disk. */
+  /** File size limit in 512-byte blocks. A write beyond it is truncated and then fails, as on a full disk. */
   readonly maxFileBlocks?: number;
 }
 
-/** Starts the CLI in a child process. */
 export async function startCli(
   args: readonly string[],
   { runtime = "deno", flags = [], env = {}, maxFileBlocks }: CliOptions = {},
@@ -75,7 +73,6 @@ export async function startCli(
   return cli;
 }
 
-/** What a backup directory contains. */
 export async function readManifest(directory: string): Promise<Manifest> {
   return (await readBackup(directory)).manifest;
 }
@@ -94,7 +91,7 @@ export async function untilRestorable(
   }, limitMs);
 }
 
-/** The entries under a prefix, without it, as `key=hex`. */
+/** Returns the entries under a prefix as `key=hex`, with the prefix stripped. */
 export async function stateOf(client: Client, prefix: string, ts?: Timestamp): Promise<string[]> {
   const entries = await (await client.snapshot({ ts })).sub(prefix).scan({}).toArray();
   return entries.map(({ key, value }) => `${utf8Decode(key)}=${hex(value)}`);
@@ -112,7 +109,6 @@ export interface World extends AsyncDisposable {
   restore(until: unknown, ...args: string[]): Promise<Ran>;
 }
 
-/** Starts a {@linkcode World}. */
 export async function world(options: PlaygroundOptions = {}): Promise<World> {
   const stack = new AsyncDisposableStack();
   const directory = stack.use(await temporaryFiles())("backup");
@@ -139,7 +135,7 @@ export async function world(options: PlaygroundOptions = {}): Promise<World> {
   };
 }
 
-/** Asserts the exit code, and a pattern of the output. */
+/** Asserts the exit code and that the output matches `message`. */
 export function assertRan({ code, out, err }: Ran, expected: number, message: RegExp = /(?:)/): void {
   assert.equal(code, expected, `${out}\n${err}`);
   assert.match(`${out}\n${err}`, message);

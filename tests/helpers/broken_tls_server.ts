@@ -9,11 +9,10 @@ import { createAuthority } from "./certificates.ts";
 export interface BrokenTlsServer extends AsyncDisposable {
   readonly address: string;
   readonly ca: string;
-  /** The number of requests that it has read. */
   readonly requests: number;
 }
 
-/** Starts one for a single connection. */
+/** The server supports a single connection. */
 export async function startBrokenTlsServer(): Promise<BrokenTlsServer> {
   const authority = createAuthority();
   const sockets: Socket[] = [];

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Certificates for TLS tests, made when the test runs: nothing expires in the repository, and no
-// openssl is needed. X.509 v3 (RFC 5280) in DER, signed with ECDSA over P-256.
+// Generates TLS certificates at test time, so none can expire in the repository and openssl is not needed.
+// X.509 v3 (RFC 5280) in DER, signed with ECDSA P-256.
 
 import { generateKeyPairSync, type KeyObject, sign } from "node:crypto";
 
@@ -10,24 +10,21 @@ export interface Identity {
   readonly key: string;
 }
 
-/** What a certificate is issued for. */
 export interface IssueOptions {
   readonly commonName?: string;
   readonly dnsNames?: readonly string[];
   /** IPv4 addresses. */
   readonly ips?: readonly string[];
-  /** Made to have ended already. */
   readonly isExpired?: boolean;
 }
 
-/** An authority that signs certificates. */
 export interface Authority {
-  /** Its own certificate as PEM. */
+  /** The CA certificate as PEM. */
   readonly cert: string;
   issue(options?: IssueOptions): Identity;
 }
 
-/** Makes an authority with a fresh key. */
+/** Creates a CA with a new key. */
 export function createAuthority(commonName: string = "Test CA"): Authority {
   const pair = generateKeyPairSync("ec", { namedCurve: "P-256" });
   const name = nameOf(commonName);
@@ -100,7 +97,7 @@ function extension(id: string, isCritical: boolean, value: Uint8Array): Uint8Arr
   return sequence(oid(id), ...critical, tlv(0x04, value));
 }
 
-/** GeneralizedTime at the start of a year; UTCTime up to 2049, as RFC 5280 4.1.2.5 wants it. */
+/** Encodes January 1 of `year`: UTCTime through 2049, then GeneralizedTime (RFC 5280 4.1.2.5). */
 function time(year: number): Uint8Array {
   return year < 2050 ? tlv(0x17, text(`${year % 100}0101000000Z`)) : tlv(0x18, text(`${year}0101000000Z`));
 }

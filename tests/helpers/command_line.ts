@@ -7,17 +7,16 @@ import assert from "node:assert/strict";
 import process from "node:process";
 import { main } from "../../tools/tikv.ts";
 
-/** What a command line has printed, and its exit code. */
 export interface Ran {
   readonly code: number;
   readonly out: string;
   readonly err: string;
 }
 
-/** Runs one command line in this process and keeps what it printed. */
+/** Runs the CLI in this process and captures its output. */
 export async function tikv(...args: readonly string[]): Promise<Ran> {
   const { log, error } = console;
-  // It names the cluster that suites run on, and would stand for an address that is left out here.
+  // The variable points at the test cluster and would supply a default when a test omits `--pd`.
   const { TIKV_PD_ADDRS: addresses } = process.env;
   delete process.env["TIKV_PD_ADDRS"];
   const out: string[] = [];
@@ -34,7 +33,10 @@ export async function tikv(...args: readonly string[]): Promise<Ran> {
   }
 }
 
-/** Ctrl-C for the commands that begin after this call; a test runner listens as well, and would end all tests. */
+/**
+ * Returns a function that signals only the listeners added after this call. A real signal would also stop the
+ * test runner.
+ */
 export function interruptLater(signal: "SIGINT" | "SIGTERM" = "SIGINT"): () => void {
   const others = new Set(process.listeners(signal));
   return () => {

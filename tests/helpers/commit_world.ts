@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A playground for commits, and a client of it whose requests to stores a test can look at as they were
-// on the wire, their contexts included.
+// A fixture for commit tests that records store requests as sent on the wire, including their contexts.
 
 import { fromBinary } from "@bufbuild/protobuf";
 import type {
@@ -47,31 +46,28 @@ interface Bodies {
   readonly BroadcastTxnStatus: BroadcastTxnStatusRequest;
 }
 
-/** A command as it went out. */
 export interface Sent<N extends keyof Bodies = keyof Bodies> {
   readonly name: N;
   readonly body: Bodies[N];
-  /** When it was sent, on the clock. */
+  /** Send time on the manual clock. */
   readonly at: number;
 }
 
-/** Options of {@linkcode CommitWorld.start}. */
 export interface CommitWorldOptions {
   readonly cluster?: PlaygroundOptions;
   readonly client?: ClientOptions;
-  /** Defaults of the transactions. */
+  /** Default transaction options. */
   readonly defaults?: CallOptions;
   readonly limits?: Partial<CommitLimits>;
-  /** Another client of the cluster of this world. */
+  /** Connects to this fixture's cluster instead of starting one. */
   readonly joins?: CommitWorld;
 }
 
-/** The cluster, and a client that is looked at. */
 export class CommitWorld implements AsyncDisposable {
   readonly world: SnapshotWorld;
   readonly txns: Transactions;
   readonly #sent: Sent[];
-  /** Changes what transactions get as a timestamp. */
+  /** Rewrites the timestamps that transactions receive. */
   mapTimestamp: (ts: Timestamp) => Timestamp = (ts) => ts;
   #timestamps = 0;
 
@@ -93,7 +89,7 @@ export class CommitWorld implements AsyncDisposable {
     this.txns = new Transactions({ ...parts, session }, defaults);
   }
 
-  /** Starts with the regions up to "m" and from "m" on, unless said otherwise. */
+  /** By default the cluster has two regions, split at "m". */
   static async start(options: CommitWorldOptions = {}): Promise<CommitWorld> {
     const sent: Sent[] = [];
     let now = (): number => 0;
@@ -114,7 +110,7 @@ export class CommitWorld implements AsyncDisposable {
     return this.world.cluster;
   }
 
-  /** Settles a promise by moving the clock as far as it takes. */
+  /** Advances the clock until the promise settles. */
   run<T>(promise: Promise<T>): Promise<T> {
     return this.clock.run(promise);
   }
@@ -123,22 +119,21 @@ export class CommitWorld implements AsyncDisposable {
     return this.run(this.txns.begin(options));
   }
 
-  /** Begins a transaction and writes keys with themselves as their values; forgets what was sent so far. */
+  /** Begins a transaction, puts each key with itself as the value, and clears the recorded requests. */
   async writing(keys: readonly string[], options: BeginOptions = {}): Promise<Transaction> {
     const txn = await this.begin(options);
     for (const key of keys) txn.put(key, key);
-    // Regions and connections are known, so that what follows is the transaction's own.
+    // Warm the region cache and connections, so that only the transaction's requests are recorded.
     for (const key of keys) await this.run(txn.get(`${key}?`));
     this.forget();
     return txn;
   }
 
-  /** A rule for the calls of the cluster. */
+  /** Injects a fault. A method name matches one call. */
   fault(match: FaultMatch | string, effect: FaultEffect): FaultRule {
     return this.cluster.faults.add(typeof match === "string" ? { method: match, times: 1 } : match, effect);
   }
 
-  /** The commands of one kind that were sent, in order. */
   sent<N extends keyof Bodies>(name: N): Sent<N>[] {
     return this.#sent.filter((one): one is Sent<N> => one.name === name);
   }
@@ -151,34 +146,32 @@ export class CommitWorld implements AsyncDisposable {
     return this.bodies(name).map(({ context }) => context as Context);
   }
 
-  /** Timestamps that its transactions have asked for. */
+  /** The number of timestamps that transactions have requested. */
   timestamps(): number {
     return this.#timestamps;
   }
 
-  /** The first keys of all regions. */
   regionStarts(): string[] {
     return this.cluster.regions().map(({ start }) =>
       start.length === 0 ? "" : utf8Decode(decodeBytes(start))
     );
   }
 
-  /** The names of everything that was sent, in order. */
+  /** The names of all recorded requests, in order. */
   order(): string[] {
     return this.#sent.map(({ name }) => name);
   }
 
-  /** Forgets what was sent. */
   forget(): void {
     this.#sent.length = 0;
   }
 
-  /** Lets everything happen that needs no time, also in the background. */
+  /** Runs pending tasks, including background ones, and advances the clock by `ms`. */
   async settle(ms = 0): Promise<void> {
     await this.clock.advance(ms);
   }
 
-  /** The values of keys; locks in the way are resolved. */
+  /** Reads keys from a new snapshot, resolving any locks. */
   async read(...keys: readonly string[]): Promise<(string | undefined)[]> {
     const snapshot = await this.world.snapshot();
     const values: (string | undefined)[] = [];
@@ -189,7 +182,7 @@ export class CommitWorld implements AsyncDisposable {
     return values;
   }
 
-  /** The locks that there are; nobody is waited for. */
+  /** Returns the locked keys without resolving or waiting for them. */
   async locked(): Promise<string[]> {
     const keys = await this.world.lockedKeys();
     return keys;
@@ -200,12 +193,11 @@ export class CommitWorld implements AsyncDisposable {
   }
 }
 
-/** Keys of a request, as text. */
 export function textOf(keys: readonly Uint8Array[]): string[] {
   return keys.map((key) => utf8Decode(key));
 }
 
-/** What a promise rejects with. */
+/** Returns the promise's rejection reason. */
 export async function failureOf(promise: Promise<unknown>): Promise<unknown> {
   try {
     await promise;
@@ -232,7 +224,7 @@ const WATCHED: ReadonlySet<string> = new Set<keyof Bodies>([
 
 function tapped(transport: Transport, onSent: (name: keyof Bodies, body: never) => void): Transport {
   return {
-    // What is too large for a batch goes alone.
+    // Requests too large for BatchCommands are sent as unary calls.
     unary(endpoint, path, message, options): ReturnType<Transport["unary"]> {
       const method = Tikv.methods.find(({ name }) => path.endsWith(`/${name}`));
       const name = method?.name.replace(/^K[vV]/, "") ?? "";

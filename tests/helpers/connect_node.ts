@@ -2,5 +2,5 @@
 
 import process from "node:process";
 
-/** Tests of the HTTP/2 transport run over the sessions of `@connectrpc/connect-node`. */
+/** Whether the HTTP/2 transport tests use the session manager of `@connectrpc/connect-node`. */
 export const isOverConnectNode: boolean = process.env["TIKV_TRANSPORT"] === "connect-node";

@@ -2,7 +2,7 @@
 
 import { listenAndHold } from "../../src/server/held_ports.ts";
 
-/** A port where nobody listens, nor will while this process runs, unless a test does it. */
+/** Returns a port with no listener, reserved for the lifetime of this process. */
 export async function deadPort(): Promise<number> {
   const { listener } = await listenAndHold((port) => Promise.resolve(port));
   return listener;

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { type ErrorKind, TikvError } from "../../src/errors.ts";
 
-/** For `assert.rejects()` and `assert.throws()`: a {@linkcode TikvError} of this kind, and no other. */
+/** A validator for `assert.rejects()` and `assert.throws()` that requires a `TikvError` of this kind. */
 export function hasKind(kind: ErrorKind): (error: unknown) => true {
   return (error) => {
     assert.ok(TikvError.is(error), `expected a TikvError of kind "${kind}", got ${error}`);
@@ -12,7 +12,7 @@ export function hasKind(kind: ErrorKind): (error: unknown) => true {
   };
 }
 
-/** Asserts that a promise rejects with a {@linkcode TikvError} of one of these kinds, and returns that. */
+/** Asserts that a promise rejects with a {@linkcode TikvError} of one of these kinds, and returns it. */
 export async function rejectsKind(promise: Promise<unknown>, ...kinds: ErrorKind[]): Promise<TikvError> {
   const error = await promise.then(
     (value) => assert.fail(`expected an error of kind ${kinds}, got ${value}`),

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The pessimistic locks of a transaction by themselves, on a playground.
 
 import { Deadline } from "../../src/async/time/deadline.ts";
 import { Operation } from "../../src/async/operation/operation.ts";
@@ -17,15 +16,14 @@ export interface FairWorld {
   readonly txn: TxnIdentity;
   readonly locks: PessimisticLocks;
   readonly heartbeat: Heartbeat;
-  /** Keys that are held for good, in the order in which that was told. */
+  /** Keys reported through `onHeld`, in order. */
   readonly held: string[];
-  /** Called for each of those. */
   onHeld: (key: string, lock: HeldLock) => void;
   operation(timeoutMs?: number): Operation;
   timestamp(): Promise<bigint>;
-  /** Locks keys; those that begin with `!` must not exist. */
+  /** Locks keys. A `!` prefix asserts that the key does not exist. */
   lock(keys: readonly string[], wishes?: Partial<LockCallOptions>): Promise<LockedKey[]>;
-  /** The primaries that were kept alive within some time. */
+  /** Advances the clock by `ms` and returns the primary key of each TxnHeartBeat sent. */
   beats(ms: number): Promise<(string | undefined)[]>;
 }
 

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Regions in a list and a sender that answers from functions, for the tests of this layer and the
-// next: what is routed where can be seen without a cluster.
+// A static region list and a scripted sender, for testing request routing without a cluster.
 
 import { Deadline } from "../../src/async/time/deadline.ts";
 import { Operation } from "../../src/async/operation/operation.ts";
@@ -14,7 +13,6 @@ import type { Descriptor } from "../../src/rpc/commands/descriptor.ts";
 import { ManualClock } from "../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 
-/** One request as it was sent. */
 export interface SentRequest {
   readonly region: Region;
   readonly method: string;
@@ -22,18 +20,16 @@ export interface SentRequest {
   readonly operation: Operation;
 }
 
-/** Answers a request; `STALE` for a region that has changed. */
+/** Returns the response to a request, or `STALE` if the region has changed. */
 export type Answer = (request: SentRequest) => unknown;
 
-/** Regions cut at keys, and a sender. */
 export class FakeRegions implements RegionSource, RequestSender {
   readonly sent: SentRequest[] = [];
   #regions: Region[] = [];
   #nextId = 1n;
   #answer: Answer;
-  /** The most regions of one look-up. */
+  /** Maximum number of regions that `locateRange()` returns. */
   window = Infinity;
-  /** Requests that are under way. */
   inFlight = 0;
   maxInFlight = 0;
 
@@ -42,7 +38,7 @@ export class FakeRegions implements RegionSource, RequestSender {
     this.cutAt(borders);
   }
 
-  /** Replaces all regions. */
+  /** Replaces all regions with new ones split at these keys. */
   cutAt(borders: readonly string[]): void {
     const starts = ["", ...borders];
     this.#regions = starts.map((start, index) => this.#region(start, starts[index + 1] ?? ""));
@@ -52,7 +48,7 @@ export class FakeRegions implements RegionSource, RequestSender {
     return { regions: this, sender: this, concurrency: 4 };
   }
 
-  /** Ranges of the regions that requests went to, such as `"b-d"`. */
+  /** The region range of each sent request, such as `"b-d"`. */
   get targets(): string[] {
     return this.sent.map(({ region }) => `${utf8Decode(region.start)}-${utf8Decode(region.end)}`);
   }
@@ -132,7 +128,7 @@ export class FakeRegions implements RegionSource, RequestSender {
   }
 }
 
-/** An operation on a clock that stands still. */
+/** Creates an operation on a manual clock. */
 export function operationOn(
   clock: ManualClock = new ManualClock(),
   options: { readonly timeoutMs?: number; readonly signal?: AbortSignal } = {},
@@ -143,7 +139,7 @@ export function operationOn(
   });
 }
 
-/** Settles when the operation is ended from outside, as a request on the wire does. */
+/** Rejects when the operation times out or is aborted, like a request that gets no response. */
 export function untilAborted(operation: Operation): Promise<never> {
   return new Promise((_, reject) => {
     operation.deadline.onExpired("wait", reject);

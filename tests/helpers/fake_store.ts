@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Raw data behind the sender's interface, to see which requests the client makes of its calls.
+// An in-memory RawKV store behind the `RequestSender` interface, for inspecting the requests that the client
+// sends.
 
 import { compareBytes } from "../../src/bytes/compare.ts";
 import { KeyMap } from "../../src/bytes/key_map.ts";
@@ -14,29 +15,25 @@ import { ManualClock } from "../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 import { FakeRegions, type SentRequest } from "./fake_regions.ts";
 
-/** Options of {@linkcode fakeStore}. */
 export interface FakeStoreOptions {
   readonly borders?: readonly string[];
   readonly client?: ClientOptions;
-  /** Answers instead of the store, unless it returns undefined. */
+  /** Overrides the store's response unless it returns undefined. */
   readonly answer?: (request: SentRequest) => unknown;
 }
 
-/** A client of raw data in memory. */
 export interface FakeStore {
   readonly raw: Raw;
   readonly regions: FakeRegions;
   readonly data: KeyMap<Uint8Array>;
   readonly clock: ManualClock;
   readonly closing: AbortController;
-  /** Bodies of the requests of one method. */
   bodies<C extends "RawGet" | "RawPut" | "RawBatchPut" | "RawBatchGet" | "RawScan">(
     method: C,
   ): BodyOf<C>[];
   bodiesOf(method: string): readonly Record<string, unknown>[];
 }
 
-/** Makes a store with no data. */
 export function fakeStore(options: FakeStoreOptions = {}): FakeStore {
   const clock = new ManualClock();
   const data = new KeyMap<Uint8Array>();
@@ -127,7 +124,5 @@ function scan(data: KeyMap<Uint8Array>, body: BodyOf<"RawScan">): unknown[] {
   }));
 }
 
-/** Bytes as text, for comparisons. */
 export const text: (bytes: Uint8Array) => string = utf8Decode;
-/** Text as bytes, for comparisons. */
 export const bytes: (text: string) => Uint8Array = utf8Encode;

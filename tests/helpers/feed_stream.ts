@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A stream of the change feed, spoken without the client.
+// A raw EventFeedV2 stream that bypasses the client.
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import {
@@ -14,7 +14,6 @@ import { Deadline } from "../../src/async/time/deadline.ts";
 import type { Playground } from "../../src/playground/mod.ts";
 import type { Metadata, WireStatus, WireStream } from "../../src/rpc/transport.ts";
 
-/** The fields of a request that a test sets. */
 export interface FeedRequest {
   readonly header?: { readonly clusterId: bigint; readonly ticdcVersion: string };
   readonly regionId?: bigint;
@@ -25,7 +24,6 @@ export interface FeedRequest {
   readonly request?: ChangeDataRequest["request"];
 }
 
-/** Options of {@linkcode openFeed}. */
 export interface FeedStreamOptions {
   /** @default {"8.5.0"} */
   readonly version?: string | undefined;
@@ -33,7 +31,7 @@ export interface FeedStreamOptions {
   readonly storeId?: bigint | undefined;
 }
 
-/** What came over the stream, each in order. */
+/** Records the rows, errors and resolved timestamps received, each in order. */
 export interface FeedStream {
   readonly rows: Event_Row[];
   readonly errors: { readonly requestId: bigint; readonly regionId: bigint; readonly name: string }[];
@@ -41,11 +39,10 @@ export interface FeedStream {
   readonly status: WireStatus | undefined;
   readonly stream: WireStream;
   send(request: FeedRequest): void;
-  /** Registers the region that has a key. */
+  /** Registers the region that contains `key`. */
   register(key: string, request?: FeedRequest): void;
 }
 
-/** Opens a stream to a store. */
 export function openFeed(cluster: Playground, options: FeedStreamOptions = {}): FeedStream {
   const { version = "8.5.0", metadata = { features: "stream-multiplexing" }, storeId = 1n } = options;
   const { transport, environment } = cluster.connectOptions();

@@ -2,7 +2,10 @@
 
 import type { StandardSchema } from "../../src/codec/mod.ts";
 
-/** A Standard Schema from a function, whose error becomes the issue. tests/integrations/ runs real libraries. */
+/**
+ * Wraps a function as a Standard Schema; a thrown error becomes the issue. tests/integrations/ covers real
+ * libraries.
+ */
 export function schemaOf<I, O>(parse: (value: I) => O): StandardSchema<I, O> {
   return {
     "~standard": {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Calls on generated messages and nothing else, so that these tests share no code with the client.
+// A minimal gRPC client on the generated messages, so that emulator tests share no code with the real client.
 
 import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
@@ -20,7 +20,6 @@ export function text(value: Uint8Array): string {
   return new TextDecoder().decode(value);
 }
 
-/** One unary call. */
 export async function unary<I extends DescMessage, O extends DescMessage>(
   transport: Transport,
   address: string,
@@ -36,18 +35,16 @@ export async function unary<I extends DescMessage, O extends DescMessage>(
   return fromBinary(method.output, reply.message);
 }
 
-/** A stream whose messages are kept. */
+/** A stream that records its responses. */
 export interface OpenStream<I extends DescMessage, O extends DescMessage> {
   send(request: MessageInitShape<I>): void;
   readonly wire: WireStream;
   readonly replies: MessageShape<O>[];
-  /** Settles when the call is over. */
   readonly closed: Promise<WireStatus>;
-  /** Resolves when there are this many replies, or the call is over. */
+  /** Resolves after `count` responses, or when the stream closes. */
   until(count: number): Promise<MessageShape<O>[]>;
 }
 
-/** Opens a stream of a method. */
 export function openStream<I extends DescMessage, O extends DescMessage>(
   transport: Transport,
   address: string,
@@ -96,7 +93,7 @@ export function openStream<I extends DescMessage, O extends DescMessage>(
   };
 }
 
-/** The Context with which the leader of a region accepts a request. */
+/** Builds a valid request Context for the region's leader. */
 export function contextFor(region: Region, changes: Omit<Partial<Context>, "$typeName"> = {}): Context {
   const { leader } = region;
   if (leader === undefined) throw new Error(`region ${region.id} has no leader`);
@@ -108,7 +105,6 @@ export function contextFor(region: Region, changes: Omit<Partial<Context>, "$typ
   return Object.assign(context, changes);
 }
 
-/** The address of the store that leads a region. */
 export function leaderAddress(cluster: Playground, region: Region): string {
   const store = cluster.stores().find(({ id }) => id === region.leader?.storeId);
   if (store === undefined) throw new Error(`region ${region.id} has no leader`);

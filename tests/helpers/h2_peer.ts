@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A server that speaks HTTP/2 frame by frame as a test tells it to, also wrongly. It reads frames
-// but never decodes headers: a test knows what it called.
+// A frame-level HTTP/2 server that tests can script, including protocol violations. It does not decode HPACK.
 
 import net from "node:net";
 import { isOverConnectNode } from "./connect_node.ts";
@@ -27,13 +26,12 @@ export interface Frame {
   readonly payload: Uint8Array;
 }
 
-/** One connection of a client to the peer. */
 export class PeerConnection {
   readonly socket: net.Socket;
-  /** Everything that came and was not taken, in order. */
+  /** Received frames that `next()` has not consumed, in order. */
   readonly frames: Frame[] = [];
   isClosed = false;
-  /** Answers pings and acknowledges settings by itself. */
+  /** Whether PING and SETTINGS frames are acknowledged automatically. */
   isPolite = true;
   #buffer: Uint8Array = new Uint8Array(0);
   #prefaceLeft = 24;
@@ -51,7 +49,7 @@ export class PeerConnection {
     });
   }
 
-  /** Takes the next frame of a type, waiting for it. */
+  /** Waits for the next frame of a type and consumes it. */
   async next(type: number): Promise<Frame> {
     for (;;) {
       const index = this.frames.findIndex((frame) => frame.type === type);
@@ -77,7 +75,7 @@ export class PeerConnection {
     this.socket.write(Uint8Array.from([...head, ...payload]));
   }
 
-  /** Sends SETTINGS, a list of identifier and value. */
+  /** Sends a SETTINGS frame of [identifier, value] pairs. */
   settings(...pairs: readonly (readonly [number, number])[]): void {
     const payload = pairs.flatMap(([id, value]) => [id >>> 8, id & 0xff, ...uint32(value)]);
     this.send(FRAME.SETTINGS, 0, 0, Uint8Array.from(payload));
@@ -103,7 +101,7 @@ export class PeerConnection {
     this.send(FRAME.HEADERS, flags, streamId, Uint8Array.from(block));
   }
 
-  /** A whole answer with one message and status OK. */
+  /** Sends a complete gRPC response with one message and status OK. */
   reply(streamId: number, message: Uint8Array = new Uint8Array(0)): void {
     this.headers(streamId, { ":status": "200", "content-type": "application/grpc" });
     this.send(FRAME.DATA, 0, streamId, Uint8Array.from([0, ...uint32(message.length), ...message]));
@@ -133,7 +131,7 @@ export class PeerConnection {
   }
 
   #took(frame: Frame): void {
-    // The health check with which it begins a connection is none of a test's calls.
+    // connect-node opens each connection with a health check on stream 1, which tests ignore.
     if (isOverConnectNode && frame.streamId === 1) return;
     const isAck = (frame.flags & END_OR_ACK) !== 0;
     if (this.isPolite && !isAck) {
@@ -147,7 +145,7 @@ export class PeerConnection {
     this.#notify();
   }
 
-  /** Own SETTINGS have to come first (RFC 9113 3.4). */
+  /** The server's SETTINGS must be its first frame (RFC 9113 3.4). */
   #acknowledge(): void {
     if (!this.#hasGreeted || !this.#owesAck) return;
     this.#owesAck = false;
@@ -161,14 +159,13 @@ export class PeerConnection {
   }
 }
 
-/** A listening peer. */
 export interface Peer {
   readonly address: string;
   readonly connections: readonly PeerConnection[];
   close(): Promise<void>;
 }
 
-/** Starts a peer; by default it greets each connection with empty SETTINGS. */
+/** Starts a peer. By default it sends empty SETTINGS on each new connection. */
 export async function startPeer(
   greet: (connection: PeerConnection) => void = (connection) => connection.settings(),
 ): Promise<Peer> {
@@ -191,7 +188,7 @@ export async function startPeer(
   };
 }
 
-/** A frame's 32-bit number, big endian. */
+/** Encodes a big-endian uint32. */
 export function uint32(value: number): number[] {
   return [value >>> 24, (value >>> 16) & 0xff, (value >>> 8) & 0xff, value & 0xff];
 }

@@ -3,7 +3,7 @@
 import v8 from "node:v8";
 import vm from "node:vm";
 
-/** Frees what nobody can reach, in each runtime. */
+/** Forces a full garbage collection in Deno, Node or Bun. */
 export function freeHeap(): void {
   const { Bun: bun } = globalThis as { readonly Bun?: { gc(isSync: boolean): void } };
   if (bun !== undefined) return bun.gc(true);
@@ -11,7 +11,7 @@ export function freeHeap(): void {
   vm.runInNewContext("gc")();
 }
 
-/** Frees what is young and was not reachable, in V8. */
+/** Forces a minor (young generation) garbage collection in V8. */
 export function freeYoung(): void {
   v8.setFlagsFromString("--expose-gc");
   vm.runInNewContext("gc")({ type: "minor" });

@@ -4,13 +4,12 @@ import assert from "node:assert/strict";
 import type { Environment, Timer } from "../../src/async/time/clock.ts";
 import { systemEnvironment } from "../../src/async/time/clock.ts";
 
-/** An environment that knows which timers wait. */
 export interface CountingEnvironment extends Environment {
-  /** Where each timer that waits was made. */
+  /** The creation stack of each pending timer. */
   pendingTimers(): readonly string[];
 }
 
-/** The system's clock and chance, with every timer counted until it fires or is cancelled. */
+/** Wraps an environment to track each timer until it fires or is cancelled. */
 export function countingEnvironment(base: Environment = systemEnvironment): CountingEnvironment {
   const pending = new Map<number, Error>();
   let next = 0;
@@ -38,7 +37,7 @@ export function countingEnvironment(base: Environment = systemEnvironment): Coun
   };
 }
 
-/** Fails when a timer is left, and tells where it was made. Those that are due get a moment to fire. */
+/** Fails with the creation stacks of any timers still pending after a short grace period. */
 export async function assertNoTimers(environment: CountingEnvironment): Promise<void> {
   for (let turn = 0; turn < 20 && environment.pendingTimers().length > 0; turn++) {
     await new Promise((resolve) => setTimeout(resolve, 5));

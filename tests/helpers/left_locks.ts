@@ -3,15 +3,16 @@
 import { connect } from "../../mod.ts";
 import type { Playground } from "../../src/playground/mod.ts";
 
-/** Commits a transaction whose second key stays locked, because its client vanishes. */
+/** Simulates a client that crashes after committing the primary, leaving the secondary locked. */
 export async function leaveLock(
   cluster: Playground,
   [first, second]: readonly [first: string, second: string],
 ): Promise<void> {
-  // In one region both would be committed by one request.
+  // In a single region, one Commit request would cover both keys.
   await cluster.split(second);
   let isCommitted = false;
-  // Not by a fault of the cluster: a request that is on its way when the fault ends would be carried out.
+  // Use an interceptor: with a cluster fault, a request still in flight when the fault is removed would be
+  // applied.
   const client = await connect(cluster, {
     dataMode: "txn",
     interceptors: [async (call, next) => {

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Clients on a playground whose requests a test can look at, and what is locked in the cluster.
 
 import { Deadline } from "../../src/async/time/deadline.ts";
 import { Operation } from "../../src/async/operation/operation.ts";
@@ -20,7 +19,6 @@ export interface Sent {
   readonly body: unknown;
 }
 
-/** Bodies of the requests that are looked at most. */
 interface Bodies {
   readonly KvPessimisticLock: PessimisticLockBody;
   readonly KVPessimisticRollback: {
@@ -36,18 +34,15 @@ interface Bodies {
   };
 }
 
-/** A client with what it has sent. */
+/** A client that records its store requests and events. */
 export interface Watched {
   readonly parts: ClientLayers;
   readonly txns: Transactions;
   readonly events: ClientEvent[];
-  /** Everything that was sent to stores, in order. */
   readonly sent: Sent[];
-  /** The bodies of one kind of request. */
   bodies<M extends keyof Bodies>(method: M): Bodies[M][];
 }
 
-/** Opens a client that is looked at. */
 export async function openWatched(world: World, options: ClientOptions = {}): Promise<Watched> {
   const sent: Sent[] = [];
   const events: ClientEvent[] = [];
@@ -67,7 +62,7 @@ export async function openWatched(world: World, options: ClientOptions = {}): Pr
   };
 }
 
-/** Puts values as a transaction of their own. */
+/** Commits the entries in a separate transaction. */
 export async function seed(
   { clock }: World,
   { txns }: Pick<Watched, "txns">,
@@ -79,7 +74,7 @@ export async function seed(
   await clock.advance(100);
 }
 
-/** What a new transaction reads. */
+/** Reads a key in a new transaction. */
 export async function valueOf(
   { clock }: World,
   { txns }: Pick<Watched, "txns">,
@@ -96,7 +91,7 @@ export function begin(
   return clock.run(txns.begin({ mode: "pessimistic", ...options }));
 }
 
-/** The locks in the regions of some keys, as `key@startTs`; what is shared with all who share it. */
+/** Returns the locks in the regions of the given keys as `key@startTs`, one per holder of a shared lock. */
 export async function locksIn(
   { clock }: World,
   { parts }: Pick<Watched, "parts">,
@@ -126,12 +121,10 @@ export async function locksIn(
   return found;
 }
 
-/** Bytes as text; undefined stays. */
 export function text(bytes: Uint8Array | undefined): string | undefined {
   return bytes === undefined ? undefined : utf8Decode(bytes);
 }
 
-/** The keys of a request for locks. */
 export function keysOf({ mutations }: PessimisticLockBody): string[] {
   return mutations.map(({ key }) => utf8Decode(key));
 }

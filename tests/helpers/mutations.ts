@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// Bytes that are nearly right: what a reader takes is changed here and there, by chance from a seed.
+// Seeded byte mutations for fuzzing parsers.
 
 import { concatBytes } from "../../src/bytes/concat.ts";
 import type { SeededRandom } from "../../src/testing/mod.ts";
 
-/** One of the samples, changed in one to four places. */
+/** Picks a sample and applies one to four mutations. */
 export function mutated(random: SeededRandom, samples: readonly Uint8Array[]): Uint8Array {
   let bytes: Uint8Array = random.pick(samples);
   for (let i = random.int(4); i >= 0; i--) bytes = changed(random, bytes, random.pick(samples));
@@ -27,7 +27,7 @@ function changed(random: SeededRandom, bytes: Uint8Array, other: Uint8Array): Ui
     case 4:
       return concatBytes(before, Uint8Array.of(random.pick(TELLING)), bytes.subarray(at));
     case 5: {
-      // Lengths are often four bytes.
+      // Length prefixes are often four bytes.
       const large = Uint8Array.from({ length: 4 }, () => random.pick(TELLING));
       return concatBytes(before, large, bytes.subarray(at + 4));
     }
@@ -39,7 +39,7 @@ function changed(random: SeededRandom, bytes: Uint8Array, other: Uint8Array): Ui
   }
 }
 
-/** Borders of numbers, and what has a meaning in text. */
+/** Numeric boundary values and syntax characters. */
 const TELLING: readonly number[] = [
   0,
   1,

@@ -1,17 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
-// A little of everything that a client is measured by, trouble included.
+// A workload, including faults, that exercises the client's metrics.
 
 import { type Client, connect, type ConnectOptions, type Observer } from "../../mod.ts";
 import { fault, Playground } from "../../src/playground/mod.ts";
 import { until } from "./until.ts";
 
-/** A cluster with ports, and a client of it that somebody observes. */
 export interface Observed extends AsyncDisposable {
   readonly cluster: Playground;
   readonly client: Client;
 }
 
-/** Starts both. */
+/** Starts a playground on TCP ports and a client that reports to `observe`. */
 export async function startObserved(observe: Observer, options: ConnectOptions = {}): Promise<Observed> {
   const cluster = await Playground.start({ stores: 3, ports: {}, apiVersion: 2, splitKeys: ["k3", "k6"] });
   for (const { id } of cluster.stores()) cluster.labelStore(id, { zone: id === 1n ? "a" : "b" });
@@ -33,7 +32,7 @@ export async function startObserved(observe: Observer, options: ConnectOptions =
   };
 }
 
-/** Reads and writes of all kinds, some of which meet each other. */
+/** Runs reads and writes of every kind, some of which conflict. */
 export async function useAll(client: Client, round: number): Promise<void> {
   const keys = Array.from({ length: 9 }, (_, index) => `k${index}`);
   await Promise.all(keys.map((key) => client.raw.put(key, `${round}`)));
@@ -55,7 +54,7 @@ export async function useAll(client: Client, round: number): Promise<void> {
   }, { pipelined });
 }
 
-/** What goes wrong in a cluster, and how stores say so. */
+/** Causes region errors, slow scores, a timeout and a lock wait. */
 export async function troubleAll({ cluster, client }: Observed): Promise<void> {
   const troubles = [fault.epochNotMatch(), fault.notLeader(), fault.staleCommand()];
   for (const trouble of troubles) {
@@ -66,7 +65,7 @@ export async function troubleAll({ cluster, client }: Observed): Promise<void> {
   await client.raw.get("k1");
   using _lost = cluster.faults.add({ method: "RawGet", times: 1 }, fault.delay(80));
   await client.raw.get("k1", { timeoutMs: 40 }).catch(() => {});
-  // Another transaction has the key for a moment.
+  // Make a writer wait for another transaction's lock.
   const holder = await client.begin({ mode: "pessimistic" });
   await holder.getForUpdate("k1");
   const checks = cluster.calls.get("KvCheckTxnStatus");
@@ -76,7 +75,7 @@ export async function troubleAll({ cluster, client }: Observed): Promise<void> {
   await waiting;
 }
 
-/** Loses a store that leads a region, for as long as it takes the client to notice. */
+/** Stops a region leader's store until the client detects the failure. */
 export async function loseStore({ cluster, client }: Observed, hasNoticed: () => boolean): Promise<void> {
   const storeId = cluster.regionOf("k1").leader?.storeId ?? 1n;
   await cluster.stopStore(storeId);

@@ -8,17 +8,16 @@ import { ManualClock } from "../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 import { ScriptedPd, type ScriptedPdOptions } from "./scripted_pd.ts";
 
-/** A scripted PD, and what is needed to connect to it. */
 export interface PdNetwork {
   readonly clock: ManualClock;
   readonly network: MemoryNetwork;
   readonly cluster: ScriptedPd;
   readonly events: ClientEvent[];
-  /** Options with which a client uses this network. */
+  /** Client options that connect to this network. */
   readonly options: PdOptions;
 }
 
-/** A network with a scripted PD on a clock that is moved by hand. */
+/** Creates an in-memory network with a scripted PD and a manual clock. */
 export function pdNetwork(options: ScriptedPdOptions = {}): PdNetwork {
   const clock = new ManualClock();
   const environment = { clock, random: new SeededRandom(1) };
@@ -34,7 +33,7 @@ export function pdNetwork(options: ScriptedPdOptions = {}): PdNetwork {
   };
 }
 
-/** The same with a connected client. */
+/** Like `pdNetwork()`, with a connected PD client. */
 export async function pdSetup(
   options: ScriptedPdOptions & { readonly pd?: PdOptions } = {},
 ): Promise<PdNetwork & { readonly pd: Pd }> {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A PD and stores by script, around the real caches and the real sender.
+// The real region cache, store cache and region sender, wired to a scripted PD and scripted stores.
 
 import { create, fromBinary } from "@bufbuild/protobuf";
 import { type Error as RegionError, ErrorSchema } from "../../gen/errorpb_pb.ts";
@@ -28,12 +28,12 @@ import { SeededRandom } from "../../src/testing/seeded_random.ts";
 
 export const bytes = utf8Encode;
 
-/** What a test says about a region; the rest is as usual: three voters, the first leads. */
+/** Overrides for the default region, which has three voters with the first as leader. */
 export interface RegionSketch extends Partial<Omit<RegionMeta, "id" | "start" | "end" | "leader">> {
   readonly leader?: number | undefined;
 }
 
-/** The peer of a region on a store: id 10 × region + store. */
+/** The peer ID is 10 × region ID + store ID. */
 export function peerMeta(regionId: bigint, storeId: bigint): RegionMeta["peers"][number] {
   return { id: regionId * 10n + storeId, storeId, role: "voter", isWitness: false };
 }
@@ -67,7 +67,7 @@ export function storeMeta(id: bigint, address = `store-${id}:20160`): StoreMeta 
   };
 }
 
-/** A region as stores send it in errors. */
+/** Converts to the `metapb.Region` that region errors carry. */
 export function wireRegion(meta: RegionMeta): WireRegion {
   return create(RegionSchema, {
     id: meta.id,
@@ -80,16 +80,16 @@ export function wireRegion(meta: RegionMeta): WireRegion {
 
 export type MetaMethod = keyof MetaSource;
 
-/** A PD in memory that counts its calls and fails by script. */
+/** An in-memory PD that records its calls and can be scripted to fail. */
 export class FakeMeta implements MetaSource {
   regions: RegionMeta[] = [];
   readonly storeList = new Map<bigint, StoreMeta>();
   readonly calls: { method: MetaMethod; leaderOnly: boolean }[] = [];
-  /** Runs before the next calls, one for each; what it throws or returns is the answer. */
+  /** Each call consumes one step. A step that throws or returns a value overrides the response. */
   readonly script: ((method: MetaMethod) => unknown)[] = [];
-  /** It takes several keys in one question. */
+  /** Whether PD supports looking up several keys in one request. */
   takesKeys = true;
-  /** Calls wait for it. */
+  /** Calls block until this resolves. */
   gate: Promise<void> = Promise.resolve();
 
   count(method: MetaMethod): number {
@@ -148,7 +148,6 @@ export class FakeMeta implements MetaSource {
   }
 }
 
-/** One request as a store sees it. */
 export interface StoreCall {
   readonly address: string;
   readonly storeId: bigint | undefined;
@@ -159,7 +158,7 @@ export interface StoreCall {
 
 export type StoreStep = (call: StoreCall) => unknown;
 
-/** Stores that answer by script, and with an empty value after it. */
+/** Stores that respond from `script`, then with a default response once it is exhausted. */
 export class FakeStores {
   readonly calls: StoreCall[] = [];
   readonly closed: { address: string; version: number | undefined }[] = [];
@@ -182,7 +181,6 @@ export class FakeStores {
     this.closed.push({ address, version });
   }
 
-  /** The stores that were called, in order. */
   get asked(): (bigint | undefined)[] {
     return this.calls.map(({ storeId }) => storeId);
   }
@@ -192,7 +190,7 @@ export function regionError(init: Parameters<typeof create<typeof ErrorSchema>>[
   return () => ({ regionError: create(ErrorSchema, init) satisfies RegionError });
 }
 
-/** A lost connection, or another failure of an attempt. */
+/** A step that fails with an `RpcError`, by default a lost connection. */
 export function failure(kind: "connection" | "timeout" | "tls" | "server" = "connection", options: {
   readonly isMaybeExecuted?: boolean;
   readonly code?: number;
@@ -215,7 +213,7 @@ export interface WorldOptions {
   readonly requestTrace?: RequestTracer;
 }
 
-/** All of it. Three stores, and one region of all keys unless others are set. */
+/** Starts with three stores and one region that covers all keys. */
 export class World {
   readonly clock = new ManualClock();
   readonly events: ClientEvent[] = [];
@@ -223,9 +221,9 @@ export class World {
   readonly net = new FakeStores();
   readonly probes: string[] = [];
   readonly liveness = new Map<string, Liveness>();
-  /** Stores that were asked how slow they are. */
+  /** IDs of the stores whose slow score was requested. */
   readonly questions: bigint[] = [];
-  /** Of all operations from then on. */
+  /** Applies to operations created afterwards. */
   tracing: Tracing | undefined;
   slowScore: () => Promise<number> = () => Promise.resolve(1);
   readonly stores: StoreCache;
@@ -292,17 +290,16 @@ export class World {
     });
   }
 
-  /** The region of a key, loaded. */
   async locate(key: string): Promise<Region> {
     return await this.clock.run(this.regions.locate(bytes(key), this.operation()));
   }
 
-  /** Names of the waits and retries that were told, in order. */
+  /** The reasons of the emitted `retry` events, in order. */
   get retries(): string[] {
     return this.events.flatMap((event) => event.type === "retry" ? [event.reason] : []);
   }
 
-  /** Reasons for which regions were given up. */
+  /** The reasons of the emitted `region-invalidated` events, in order. */
   get invalidated(): string[] {
     return this.events.flatMap((event) => event.type === "region-invalidated" ? [event.reason] : []);
   }
@@ -313,7 +310,7 @@ export class World {
   }
 }
 
-/** Runs a test in a world that is closed after it, and checks that nothing of it is left. */
+/** Wraps a test body in a new fixture, closes it afterwards and checks for leaked timers. */
 export function inWorld(body: (world: World) => Promise<void>, options?: WorldOptions): () => Promise<void> {
   return async () => {
     const world = new World(options);

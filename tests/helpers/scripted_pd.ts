@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A PD whose every answer a test can decide. It knows nothing of Raft, etcd or scheduling.
+// A PD with scripted responses. It does not model Raft, etcd or scheduling.
 
 import type { DescMessage, DescMethod, MessageInitShape } from "@bufbuild/protobuf";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
@@ -11,47 +11,44 @@ import { GRPC } from "../../src/rpc/grpc_status.ts";
 import type { MemoryNetwork } from "../../src/rpc/memory/transport.ts";
 import type { Listener, ServerCall, ServerHandlers } from "../../src/rpc/server.ts";
 
-/** A call that came in, as a test looks at it. */
 export interface SeenCall {
   readonly method: string;
   readonly address: string;
   readonly metadata: Readonly<Record<string, string>>;
-  // deno-lint-ignore no-explicit-any -- each test knows the message it looks at
+  // deno-lint-ignore no-explicit-any -- the message type depends on the method
   readonly request: any;
 }
 
-/** What a script answers: fields of the reply, a refusal, a status, or nothing at all. */
+/** Response fields, a header error, a gRPC status, or "silent" for no response. */
 export type Answer =
   | Readonly<Record<string, unknown>>
   | "silent"
   | { readonly refuse: keyof typeof ErrorType; readonly text?: string }
   | { readonly grpc: number; readonly text?: string };
 
-/** Decides the answer to a call; undefined leaves it to the default. */
+/** Returns the response to a call, or undefined for the default. */
 export type Script = (call: SeenCall) => Answer | undefined;
 
-/** Options of a {@linkcode ScriptedPd}. */
 export interface ScriptedPdOptions {
   readonly addresses?: readonly string[];
   readonly clusterId?: bigint;
   readonly wallMs?: () => number;
 }
 
-/** Members that listen in a network and answer as scripted. */
 export class ScriptedPd {
   readonly clusterId: bigint;
   readonly addresses: readonly string[];
   readonly calls: SeenCall[] = [];
   /** Scripts by method, such as `GetRegion`. */
   readonly on: Record<string, Script> = {};
-  /** Decides the answer of the timestamp stream; undefined leaves it to the default. */
+  /** Returns the response to a TSO request, or undefined for the default. */
   onTso: ((count: number, call: ServerCall) => Answer | "end" | undefined) | undefined;
-  /** Counts of the timestamp requests that came in. */
+  /** The `count` of each TSO request received. */
   readonly tsoCounts: number[] = [];
   tsoStreams = 0;
-  /** Address of the member that leads; undefined while there is none. */
+  /** The leader's address, or undefined if there is no leader. */
   leader: string | undefined;
-  /** What the default answers for timestamps are made of. */
+  /** The logical part of the last default timestamp. */
   logical = 0n;
   readonly #listeners = new Map<string, Listener>();
   readonly #wallMs: () => number;
@@ -66,7 +63,6 @@ export class ScriptedPd {
     }
   }
 
-  /** The calls of one method, in order. */
   callsOf(method: string): SeenCall[] {
     return this.calls.filter((call) => call.method === method);
   }
@@ -125,7 +121,10 @@ export class ScriptedPd {
     return {};
   }
 
-  /** Members pass calls on to the leader only (`validatePDForwardedHost` of PD); undefined: not asked to. */
+  /**
+   * Members forward only to the leader (PD's `validatePDForwardedHost`). Returns undefined if forwarding was
+   * not requested.
+   */
   #checkForwarding(
     metadata: SeenCall["metadata"],
   ): { readonly grpc: number; readonly text: string } | "yes" | undefined {
@@ -137,7 +136,7 @@ export class ScriptedPd {
     return { grpc: GRPC.INVALID_ARGUMENT, text: `${seen}: pd is not leader of cluster` };
   }
 
-  /** What every member answers to `GetMembers`. */
+  /** The default `GetMembers` response. */
   membersAnswer(scheme: string = "http"): Readonly<Record<string, unknown>> {
     const members = this.addresses.map((address, index) => ({
       name: `pd-${index + 1}`,

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A store whose side of every stream is written by the test, in generated code, against the real client
-// of stores.
+// The real `StoreClient` connected to a scripted store that uses the generated protobuf code.
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import {
@@ -25,53 +24,50 @@ import { SeededRandom } from "../../src/testing/seeded_random.ts";
 
 export const ADDRESS = "store-1:20160";
 
-/** A command as the store received it. */
 export interface Received {
   readonly id: bigint;
   readonly cmd: BatchCommandsRequest_Request["cmd"];
 }
 
-/** One BatchCommands stream, as the store sees it. */
+/** The server side of one BatchCommands stream. */
 export interface ScriptedStream {
   readonly call: ServerCall;
-  /** The messages, each with its commands. */
+  /** The commands of each received message. */
   readonly batches: Received[][];
   /** Whether the client half-closed. */
   readonly isEnded: boolean;
-  /** Answers commands, in one message; what it answers with is up to `reply`. */
+  /** Responds to the commands in one message, using `reply()`. */
   answer(commands: readonly Received[], extra?: Record<string, unknown>): void;
   end(status?: ServerStatus): void;
 }
 
-/** Options of {@linkcode scriptedStore}. */
 export interface ScriptedStoreOptions {
   readonly settings?: Partial<StoreClientSettings>;
   readonly network?: MemoryNetworkOptions;
   readonly interceptors?: readonly Interceptor[];
-  /** How far PD is. */
+  /** The client's estimate of PD's current timestamp. */
   readonly time?: ClusterTime;
-  /** Answers every batch at once; default: false. */
+  /** Responds to every batch immediately. Default: false. */
   readonly answers?: boolean;
   /** Ends each stream with this status as soon as it is opened. */
   readonly refuses?: ServerStatus;
-  /** Serves what is called alone; the default answers like `reply`. */
+  /** Handles unary calls. The default sends an empty response. */
   readonly unary?: (call: ServerCall, message: Uint8Array) => void;
 }
 
-/** A `RawGet` answers its own key, everything else its default. */
+/** Echoes the key of a `RawGet` as its value. Other commands get an empty response. */
 export function reply({ cmd }: Received): BatchCommandsResponse_Response {
   if (cmd.case === undefined) return create(BatchCommandsResponse_ResponseSchema);
   const value = cmd.case === "RawGet" ? { value: cmd.value.key } : {};
   return create(BatchCommandsResponse_ResponseSchema, { cmd: { case: cmd.case, value } as never });
 }
 
-/** The store, the client, and the time and network between them. */
 export class ScriptedStore {
   readonly clock = new ManualClock();
   readonly network: MemoryNetwork;
   readonly client: StoreClient;
   readonly streams: ScriptedStream[] = [];
-  /** Calls of a single command. */
+  /** Unary calls received. */
   readonly singles: { readonly call: ServerCall; readonly message: Uint8Array }[] = [];
   readonly events: ClientEvent[] = [];
   readonly health: HealthFeedback[] = [];
@@ -120,7 +116,7 @@ export class ScriptedStore {
     });
   }
 
-  /** Sends a command; 1 s is the time for it unless said otherwise. */
+  /** Sends a command, with a default timeout of 1 s. */
   send<C extends CommandName>(
     name: C,
     plain: BodyOf<C>,
@@ -143,12 +139,12 @@ export class ScriptedStore {
     });
   }
 
-  /** Reads a key, and gets it back as its value when it is answered. */
+  /** Sends a `RawGet` for a one-byte key, which the store echoes as the value. */
   async get(key: number, options: Parameters<ScriptedStore["send"]>[2] = {}): Promise<number | undefined> {
     return (await this.send("RawGet", { key: new Uint8Array([key]) }, options)).value[0];
   }
 
-  /** Lets everything happen that needs no time. */
+  /** Runs pending tasks without advancing the clock. */
   async settle(): Promise<void> {
     await this.clock.advance(0);
   }
@@ -159,7 +155,6 @@ export class ScriptedStore {
     return stream;
   }
 
-  /** The warnings among the events. */
   warnings(): string[] {
     return this.events.flatMap((event) => event.type === "warning" ? [event.message] : []);
   }

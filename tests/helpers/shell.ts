@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The command line in a shell.
 
 import { join } from "node:path";
 import type { Playground } from "../../src/playground/mod.ts";
@@ -7,18 +6,16 @@ import { CACHE_DIR, runtimeBinary, SCRIPT_ARGUMENTS } from "../../tools/runtimes
 
 const ROOT = join(import.meta.dirname ?? ".", "..", "..");
 
-/** The runtimes in which the command line runs. */
 export const RUNTIMES = ["deno", "bun", "node"] as const;
 
 type Runtime = (typeof RUNTIMES)[number];
 
-/** What the lines have printed. */
 export interface ShellRan {
   readonly out: string;
   readonly err: string;
 }
 
-/** Runs lines of bash, in which `tikv` is the command line in a runtime. */
+/** Runs a bash script in which `tikv` invokes the CLI in the given runtime. */
 export async function shell(
   cluster: Playground,
   runtime: Runtime,
@@ -33,7 +30,7 @@ export async function shell(
       TIKV_PD_ADDRS: cluster.pdAddresses.join(","),
       NO_COLOR: "1",
       DENO_NO_UPDATE_CHECK: "1",
-      // Node takes most of its start to strip types, unless it has done so before.
+      // Without the compile cache, type stripping dominates Node's startup time.
       NODE_COMPILE_CACHE: join(CACHE_DIR, "node-compile"),
     },
     stdin: "null",

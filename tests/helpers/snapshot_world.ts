@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A playground with transactions that others have left behind at any step, and a client that meets them.
+// A fixture that leaves transactions unfinished at any step of 2PC, for testing reads and lock resolution.
 
 import { type KeyError, Op } from "../../gen/kvrpcpb_pb.ts";
 import { Deadline } from "../../src/async/time/deadline.ts";
@@ -22,25 +22,24 @@ import type { SnapshotDependencies } from "../../src/txn/snapshot/snapshot_conte
 import type { TxnSession } from "../../src/txn/session.ts";
 import type { Timestamp } from "../../src/types.ts";
 
-/** What somebody wrote and did not finish. */
+/** Describes the locks of an unfinished transaction. */
 export interface LeftBehind {
   readonly startTs: bigint;
   readonly primary?: string;
   /** Default: 3000. */
   readonly ttlMs?: bigint;
   readonly txnSize?: bigint | undefined;
-  /** Makes it an async commit. */
+  /** Enables async commit. */
   readonly secondaries?: readonly string[] | undefined;
   readonly minCommitTs?: bigint;
 }
 
-/** The cluster, and one client of it. */
 export class SnapshotWorld implements AsyncDisposable {
   readonly cluster: Playground;
   readonly clock: ManualClock;
   readonly parts: ClientLayers;
   readonly snapshotParts: SnapshotDependencies;
-  /** Attempts of requests, in order. */
+  /** Every request attempt, in order. */
   readonly calls: InterceptedCall[];
   readonly events: ClientEvent[];
   readonly ownsCluster: boolean;
@@ -60,7 +59,7 @@ export class SnapshotWorld implements AsyncDisposable {
     this.snapshotParts = parts.txn();
   }
 
-  /** Starts a cluster with one client, or another client of the cluster of a world. */
+  /** Starts a cluster and a client, or connects another client to an existing fixture's cluster. */
   static async start(
     options: PlaygroundOptions | SnapshotWorld = {},
     own: ClientOptions = {},
@@ -98,7 +97,7 @@ export class SnapshotWorld implements AsyncDisposable {
     return this.parts.txn().locks;
   }
 
-  /** Settles a promise by moving the clock as far as it takes. */
+  /** Advances the clock until the promise settles. */
   run<T>(promise: Promise<T>): Promise<T> {
     return this.clock.run(promise);
   }
@@ -119,7 +118,7 @@ export class SnapshotWorld implements AsyncDisposable {
     }));
   }
 
-  /** Writes locks of a transaction, each with the value `<key>@<its name>`. */
+  /** Prewrites each key with the value `<key>!`. */
   async prewrite(keys: readonly string[], left: LeftBehind): Promise<KeyError[]> {
     const { primary = keys[0] ?? "", ttlMs = 3_000n, txnSize, secondaries, minCommitTs } = left;
     const errors: KeyError[] = [];
@@ -163,7 +162,7 @@ export class SnapshotWorld implements AsyncDisposable {
     }
   }
 
-  /** Writes and commits keys; returns when. */
+  /** Prewrites and commits keys, and returns the commitTs. */
   async put(...keys: readonly string[]): Promise<bigint> {
     const startTs = await this.ts();
     const [error] = await this.prewrite(keys, { startTs });
@@ -190,13 +189,14 @@ export class SnapshotWorld implements AsyncDisposable {
     }
   }
 
-  /** The keys that are locked, in their order. */
+  /** Returns the locked keys in key order. */
   async lockedKeys(): Promise<string[]> {
     const keys: string[] = [];
     const { regions } = this.session.routing;
     const operation = this.operation();
     let start: Uint8Array = new Uint8Array(0);
-    // Not more than now: the store does not let anybody commit by itself up to it any more.
+    // Use a current timestamp: ScanLock advances the store's max_ts, which bounds the commitTs of 1PC and
+    // async commit.
     const maxVersion = await this.ts();
     do {
       const region = await this.run(regions.locate(start, operation));
@@ -215,7 +215,7 @@ export class SnapshotWorld implements AsyncDisposable {
     return keys;
   }
 
-  /** How often each request was sent since the last time, but for those of this class itself. */
+  /** Returns the request count per method since the last call. */
   takeCalls(): Record<string, number> {
     const counts: Record<string, number> = {};
     for (const { method } of this.calls.splice(0)) counts[method] = (counts[method] ?? 0) + 1;

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The edge transport over the runtime's TCP and TLS sockets.
 
 import { once } from "node:events";
 import net from "node:net";
@@ -8,7 +7,7 @@ import tls from "node:tls";
 import type { Dialer } from "../../src/rpc/edge/mod.ts";
 import { tlsConnectOptions } from "../../src/rpc/http2/tls.ts";
 
-/** Tests of the HTTP/2 transport, and the contract on a cluster, run over `@tikv/client/edge`. */
+/** Whether the HTTP/2 transport tests and the cluster contract tests use `@tikv/client/edge`. */
 export const isOverStreams: boolean = process.env["TIKV_TRANSPORT"] === "edge";
 
 /** Dials with `node:net` or `node:tls`. */
@@ -18,7 +17,7 @@ export const socketDialer: Dialer = async (_address, { host, port, protocol, tls
     ALPNProtocols: [protocol],
   });
   signal.addEventListener("abort", () => socket.destroy());
-  // Reads report it.
+  // Errors surface through the readable stream.
   socket.on("error", () => {});
   await once(socket, material === undefined ? "connect" : "secureConnect");
   socket.setNoDelay(true);

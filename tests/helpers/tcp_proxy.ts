@@ -2,16 +2,15 @@
 
 import net from "node:net";
 
-/** Stands between a client and a server, and breaks the connection the way networks do. */
+/** A TCP proxy that injects network faults. */
 export interface TcpProxy {
   readonly address: string;
-  /** Connections that were taken. */
   readonly accepted: number;
   /** Bytes from clients. */
   readonly sentBytes: number;
   /** Bytes from the target. */
   readonly receivedBytes: number;
-  /** The open connections forward nothing any more and say nothing: they are half-open. */
+  /** Makes the current connections half-open: they stay open but forward nothing. */
   freeze(): void;
   /** Ends the open connections with FIN. */
   fin(): void;
@@ -26,7 +25,7 @@ interface Pair {
   isFrozen: boolean;
 }
 
-/** Starts a proxy in front of `target` (`host:port`); `hear` gets what clients send. */
+/** Starts a proxy for `target` (`host:port`). `onClientData` receives the bytes that clients send. */
 export async function startTcpProxy(
   target: string,
   hear?: (chunk: Uint8Array) => void,

@@ -2,7 +2,7 @@
 
 import type { Client } from "../../mod.ts";
 
-/** A store without locks in memory loses updates whose transactions commit in another way. */
+/** Forces 2PC. Without in-memory locks, a store can lose updates under 1PC or async commit. */
 export function commitInTwoPhases(client: Client): void {
   const transaction: Client["transaction"] = client.transaction.bind(client);
   client.transaction = (body, options) => transaction(body, { ...options, commit: "2pc" });

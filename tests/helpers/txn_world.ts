@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// A playground for transactions, with clients whose parts a test can reach.
+// Fixtures for transaction tests: a playground on a manual clock, and clients with their internal layers
+// exposed.
 
 import { assemble, type ClientLayers } from "../../src/client/layers.ts";
 import { Deadline } from "../../src/async/time/deadline.ts";
@@ -41,7 +42,7 @@ export async function startWorld(options: PlaygroundOptions = {}): Promise<World
   };
 }
 
-/** The keys of a world that are locked, in their order, as a client of it sees them. */
+/** Returns all locked keys in key order. */
 export async function lockedKeys({ clock }: Pick<World, "clock">, parts: ClientLayers): Promise<string[]> {
   const { session } = parts.txn();
   const { routing, settings } = session;

@@ -2,7 +2,7 @@
 
 import process from "node:process";
 
-/** Does work and returns what was rejected meanwhile without anybody to take it. */
+/** Runs `work` and returns the reasons of any unhandled rejections. */
 export async function unhandledDuring(work: () => Promise<void>): Promise<unknown[]> {
   const seen: unknown[] = [];
   const note = (reason: unknown): void => {
@@ -11,7 +11,7 @@ export async function unhandledDuring(work: () => Promise<void>): Promise<unknow
   process.on("unhandledRejection", note);
   try {
     await work();
-    // Runtimes look for them when the microtasks are done.
+    // Runtimes report unhandled rejections after the microtask queue drains.
     for (let turn = 0; turn < 3; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
   } finally {
     process.off("unhandledRejection", note);

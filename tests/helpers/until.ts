@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** Resolves when the condition holds; rejects when it does not within `limitMs`. */
+/** Polls until the condition holds, and rejects after `limitMs`. */
 export async function until(
   condition: () => boolean | Promise<boolean>,
   what: string,
@@ -8,7 +8,7 @@ export async function until(
 ): Promise<void> {
   const end = performance.now() + limitMs;
   while (!await condition()) {
-    if (performance.now() > end) throw new Error(`Gave up after ${limitMs} ms: ${what}`);
+    if (performance.now() > end) throw new Error(`Timed out after ${limitMs} ms: ${what}`);
     await new Promise((resolve) => setTimeout(resolve, 2));
   }
 }

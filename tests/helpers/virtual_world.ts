@@ -3,7 +3,7 @@
 import { type Client, connect, type ConnectOptions } from "../../mod.ts";
 import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
 import { ManualClock } from "../../src/testing/mod.ts";
-// The client loads these on first use. That takes real time, in which no virtual time may pass.
+// Preload modules that the client imports lazily: virtual time must not advance during an import.
 import "../../src/changes/feed_streams.ts";
 import "../../src/changes/reader.ts";
 
@@ -11,7 +11,7 @@ export interface VirtualWorld {
   readonly cluster: Playground;
   readonly clock: ManualClock;
   readonly client: Client;
-  /** Of all clients. */
+  /** Warnings from all clients. */
   readonly warnings: readonly string[];
   open(options?: ConnectOptions): Promise<Client>;
   sleep(ms: number): Promise<void>;

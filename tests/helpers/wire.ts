@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the tests of the HTTP/2 transport share: a client that is checked for leaks, an echo
-// service, and calls in few words.
+// Helpers for the HTTP/2 transport tests.
 
 import assert from "node:assert/strict";
 import { systemClock } from "../../src/async/time/clock.ts";
@@ -21,7 +20,7 @@ import { isOverStreams, socketDialer } from "./socket_dialer.ts";
 
 const keeper = isOverConnectNode ? await loadSessionKeeper() : undefined;
 
-/** Runs a test with a transport and asserts that it leaves nothing behind. */
+/** Runs a test with a transport and asserts that no connection, stream or socket leaks. */
 export async function withTransport(
   options: Http2TransportOptions,
   body: (transport: Http2Transport) => Promise<void>,
@@ -42,7 +41,6 @@ export async function withTransport(
   });
 }
 
-/** Runs a test with a listener and closes it. */
 export async function withListener(
   service: Service,
   options: ListenOptions,
@@ -57,7 +55,7 @@ export async function withListener(
   }
 }
 
-/** `/test/Echo` sends back every message; `/test/Hang` takes messages and says nothing. */
+/** `/test/Echo` echoes every message; `/test/Hang` never responds. */
 export function echoService(calls: ServerCall[] = []): Service {
   return (call) => {
     calls.push(call);
@@ -79,12 +77,12 @@ export function store(address: string, lane: number = 0): Endpoint {
   return { address, kind: "store", lane };
 }
 
-/** Options of a call that has `ms`. */
+/** Call options with a timeout of `ms`. */
 export function within(ms: number = 20_000, signal?: AbortSignal): WireOptions {
   return { deadline: Deadline.after(systemClock, ms, signal) };
 }
 
-/** The error of a call that has to fail. */
+/** Asserts that the promise rejects with an `RpcError`, and returns it. */
 export async function failureOf(promise: Promise<unknown>): Promise<RpcError> {
   try {
     await promise;
@@ -95,16 +93,15 @@ export async function failureOf(promise: Promise<unknown>): Promise<RpcError> {
   assert.fail("expected an RpcError, nothing was thrown");
 }
 
-/** A stream that collects what comes. */
+/** A stream and the messages it has received. */
 export interface Collected {
   readonly stream: WireStream;
   readonly messages: Uint8Array[];
   readonly closed: Promise<WireStatus>;
-  /** How often there was room again. */
+  /** The number of `onDrain` calls. */
   readonly drains: number;
 }
 
-/** Opens a stream that collects what comes. */
 export function collect(
   transport: Http2Transport,
   endpoint: Endpoint,
@@ -134,7 +131,7 @@ export function collect(
   };
 }
 
-/** Asserts that a call was lost with its connection, in the one form that the transport has. */
+/** Asserts that `error` is the transport's error for a lost connection. */
 export function assertLost(error: RpcError, isMaybeExecuted: boolean): void {
   const { kind, code, origin } = error;
   assert.deepEqual(

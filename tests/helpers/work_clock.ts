@@ -3,13 +3,10 @@
 import { type Clock, type Environment, systemClock, type Timer } from "../../src/async/time/clock.ts";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 
-/**
- * A clock on which only work takes time: each look at it is a millisecond later than the one before. So what
- * works in slices has as many of them on every machine, however fast it is.
- */
+/** A clock that advances 1 ms on every read, so time-sliced work yields equally often on every machine. */
 export class WorkClock implements Clock {
   #now = 0;
-  /** How often somebody let others have their turn. */
+  /** The number of yields to the event loop. */
   turns = 0;
 
   now(): number {
@@ -30,7 +27,6 @@ export class WorkClock implements Clock {
   }
 }
 
-/** An environment with such a clock. */
 export function workEnvironment(): Environment & { readonly clock: WorkClock } {
   return { clock: new WorkClock(), random: new SeededRandom(1) };
 }

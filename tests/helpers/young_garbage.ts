@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// A program that prints how many bytes of each call are there after it, when only what is young was looked at. Not
-// within a test: the hooks of Node's test runner keep promises.
+// Prints the bytes per call that survive a minor GC. It runs as a separate process because the hooks of
+// Node's test runner retain promises.
 
 import process from "node:process";
 import { type Client, connect } from "../../mod.ts";
@@ -16,7 +16,7 @@ async function leftOf(call: (turn: number) => Promise<unknown>): Promise<number>
     for (let turn = 0; turn < CALLS; turn += TOGETHER) await some(turn);
   };
   await many();
-  // What is under way during a full collection is among the old objects from then on.
+  // Objects of calls in flight during a full GC are promoted to the old generation.
   const old = some(0);
   freeHeap();
   await old;
