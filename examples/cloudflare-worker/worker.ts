@@ -67,7 +67,7 @@ export class Counters {
 
   fetch(request: Request): Promise<Response> {
     this.#client ??= connectTo(this.#env).catch((error) => {
-      this.#client = undefined; // the next request tries again
+      this.#client = undefined; // the next request reconnects
       throw error;
     });
     return this.#client.then((client) => count(client, request)).catch(failure);

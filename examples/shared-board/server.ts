@@ -24,7 +24,7 @@ async function addNote(request: Request): Promise<Response> {
   return new Response(null, { status: 204 });
 }
 
-/** Pulls a result only when the connection has room, so a slow page skips to the latest board. */
+/** Applies backpressure, so a slow page skips to the latest board. */
 function events(): Response {
   const results = board[Symbol.asyncIterator]();
   const stream = new ReadableStream<string>({
@@ -42,7 +42,7 @@ function events(): Response {
 const server = Bun.serve({
   hostname: "127.0.0.1",
   port: Number(process.env["PORT"] ?? 3000),
-  // An unchanged board sends nothing.
+  // Disables the idle timeout: the event stream is silent while the board is unchanged.
   idleTimeout: 0,
   maxRequestBodySize: 4_096,
   routes: {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The benchmark runs every workload and produces figures. Their values are never asserted.
+// Smoke tests: every workload runs and prints results. The measured values are never asserted.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -20,14 +20,14 @@ test("every workload with a goal has a CPU ratio", async () => {
   for (const [label, , , ratio = ""] of rows) assert.match(ratio, /^\d+\.\d\d$/, label);
 });
 
-test("--contract adds two floors", async () => {
+test("--contract adds two baseline columns", async () => {
   const options = ["--goals", "--operations", "scan,snapshotBatchGet", "--runtimes", "bun", "--contract"];
   const rows = await summaryRows(...options);
   assert.deepEqual(rows.map((row) => row.length), [8, 8]);
   for (const cell of rows.flatMap((row) => row.slice(3, 6))) assert.match(cell, /^\d+\.\d\d$/);
 });
 
-test("the client, the bare stream and another checkout run in all three runtimes", async () => {
+test("--against benchmarks the client, the bare stream and another checkout in all three runtimes", async () => {
   const [[, , ...cells] = []] = await summaryRows("--quick", "--against", ".");
   assert.equal(cells.length, 5);
   for (const cell of cells.slice(0, 3)) assert.match(cell, /^\d+\.\d\d \/ \d+\.\d\d \/ \d+\.\d\d$/);

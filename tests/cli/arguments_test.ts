@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the command line takes for options and for values, and how bytes are typed and shown.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,7 +9,7 @@ import { parseCommandLine } from "../../cli/args/parse.ts";
 
 const TYPES = { expect: "text", yes: "flag", map: "list" } as const;
 
-test("parseArguments() keeps every word that is no option as it was typed", () => {
+test("parseArguments() preserves positional arguments verbatim", () => {
   const cases: readonly (readonly [args: readonly string[], want: Arguments])[] = [
     [["put", "k", "-5"], { words: ["put", "k", "-5"], options: {} }],
     [["put", "k", "-.5e3", "-"], { words: ["put", "k", "-.5e3", "-"], options: {} }],
@@ -26,7 +25,7 @@ test("parseArguments() keeps every word that is no option as it was typed", () =
   for (const [args, want] of cases) assert.deepEqual(parseArguments(args, TYPES), want, args.join(" "));
 });
 
-test("parseArguments() refuses what could be an option or a value, and says how to write each", () => {
+test("parseArguments() rejects ambiguous or malformed options and suggests a fix", () => {
   const cases: readonly (readonly [args: readonly string[], says: RegExp])[] = [
     [["put", "k", "--verbose"], /unknown option "--verbose": to use it as a value, write -- in front/],
     [["put", "k", "-v"], /unknown option "-v": to use it as a value/],
@@ -45,7 +44,7 @@ test("parseArguments() refuses what could be an option or a value, and says how 
   }
 });
 
-test("parseCommandLine() refuses words and options that a command would pass over", () => {
+test("parseCommandLine() rejects missing or extra arguments and unsupported options", () => {
   const cases: readonly (readonly [args: readonly string[], says: RegExp])[] = [
     [
       ["put", "greeting", "hello", "world"],
@@ -57,11 +56,11 @@ test("parseCommandLine() refuses words and options that a command would pass ove
     [["put", "k"], /^put needs KEY VALUE/],
   ];
   for (const [args, says] of cases) assert.throws(() => parseCommandLine(args), { message: says });
-  // Where nothing is written, an option that has no effect does no harm.
+  // Read-only commands ignore unsupported options.
   assert.deepEqual(parseCommandLine(["get", "a", "--limit", "5"]).ignored, ["limit"]);
 });
 
-test("a key is shown so that it can be typed in again, whatever its bytes are", () => {
+test("showBytes() and parseBytes() round-trip arbitrary keys in every encoding", () => {
   const bytes = fc.uint8Array({ maxLength: 12 });
   const text = fc.string({ unit: fc.constantFrom("\\", "x", "0", "a", "é", "\0", "\n", "👩‍🔧") });
   const key = fc.oneof(bytes, text.map((one) => new TextEncoder().encode(one)));

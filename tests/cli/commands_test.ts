@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What is generated from the command declarations.
+// Help, parsing, completion and the reference page, all generated from the command declarations.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -26,7 +26,7 @@ test("every command has its own help, with its options and valid examples", asyn
   assert.equal(await tikvOk("--version"), `tikv ${VERSION}`);
 });
 
-test("options may precede a command, and wrappers may pass the shared ones to any", () => {
+test("options may precede the command, and every command accepts the shared options", () => {
   const cases = {
     "-- --prefix a --txn --yes locks": "locks list",
     "locks resolve --limit 5": "locks resolve",

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The commands on the page of the command line, as a reader types them.
+// Runs the shell examples of docs/command-line.md.
 
 import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
@@ -16,7 +16,7 @@ interface Stage {
   readonly client: Client;
 }
 
-/** Sections whose commands are run, and what is there before. */
+/** The sections to run, each with its setup. */
 const SECTIONS: Readonly<Record<string, (stage: Stage) => Promise<unknown>>> = {
   "Dumps": ({ client }) => client.transaction((txn) => txn.put("user/1", "Ada")),
   "Exports": ({ client }) => client.transaction((txn) => txn.put("order/1", "open")),
@@ -28,12 +28,12 @@ const SECTIONS: Readonly<Record<string, (stage: Stage) => Promise<unknown>>> = {
       for (let at = 0; at < 100; at++) txn.put(`job/${at}`, "waits");
     }),
   "Monitoring": () => Promise.resolve(),
-  // What is collected already need not be waited for.
+  // Running GC first spares the examples the wait for safe point propagation.
   "Garbage collection": async ({ client }) => client.gc(await client.pd.timestamp(), { waitMs: 0 }),
 };
 
 for (const [title, prepare] of Object.entries(SECTIONS)) {
-  test(`the commands below "${title}" do what the page says`, async () => {
+  test(`the commands in the section "${title}" succeed`, async () => {
     const page = await readFile(new URL("../../docs/command-line.md", import.meta.url), "utf8");
     const section = page.split(/^## /m).find((text) => text.startsWith(`${title}\n`)) ?? "";
     const script = [...section.matchAll(/^```sh\n([^]*?)^```/gm)].map(([, lines]) => lines).join("");

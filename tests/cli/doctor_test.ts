@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv doctor` on clusters with one thing wrong each: it says what, and advises what helps there.
 
 import assert from "node:assert/strict";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -15,9 +14,9 @@ import { createAuthority } from "../helpers/certificates.ts";
 
 interface Diagnosis {
   readonly code: number;
-  /** What is wrong, in the order in which it was found. */
+  /** The failed checks, in order. */
   readonly bad: readonly string[];
-  /** Each advice once. */
+  /** Deduplicated. */
   readonly advice: readonly string[];
 }
 
@@ -52,7 +51,7 @@ async function withServer(server: Server, work: (address: string) => Promise<voi
   }
 }
 
-test("doctor tells an address that is not PD's by what answers there", async () => {
+test("doctor identifies a store, an HTTP server or a silent port given as the PD address", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const [pd = ""] = cluster.pdAddresses;
   const store = cluster.stores()[0]?.address ?? "";
@@ -73,7 +72,7 @@ test("doctor tells an address that is not PD's by what answers there", async () 
   }
 });
 
-test("doctor finds the API version in which the stores answer", async () => {
+test("doctor detects mismatches of API version, keyspace and cluster ID", async () => {
   await using first = await Playground.start({ apiVersion: "v1", ports: {} });
   await using second = await Playground.start({ apiVersion: "v2", ports: {}, clusterId: 2n });
   const [v1 = "", v2 = ""] = [first, second].map((cluster) => cluster.pdAddresses[0]);
@@ -96,7 +95,7 @@ test("doctor finds the API version in which the stores answer", async () => {
   assertAdvice(await diagnose(`${v1},${v2}`), ["clusters"], /belong to different clusters/);
 });
 
-test("doctor with --txn reads as transactions do, and knows a cluster that has raw data", async () => {
+test("doctor --txn detects regions split at raw keys", async () => {
   await using cluster = await Playground.start({ dataMode: "raw", splitKeys: ["m"], ports: {} });
   const [pd = ""] = cluster.pdAddresses;
   assert.equal((await diagnose(pd)).code, 0);
@@ -107,7 +106,7 @@ test("doctor with --txn reads as transactions do, and knows a cluster that has r
   );
 });
 
-test("doctor looks at where --address-map leads", async () => {
+test("doctor detects an --address-map that points to the wrong server", async () => {
   await using cluster = await Playground.start({ stores: 2, ports: {} });
   const [pd = ""] = cluster.pdAddresses;
   const [first = "", second = ""] = cluster.stores().map(({ address }) => address);
@@ -125,7 +124,7 @@ test("doctor looks at where --address-map leads", async () => {
   );
 });
 
-test("[PD-014] doctor looks at the servers of timestamps where PD has none itself", async () => {
+test("[PD-014] doctor checks the TSO servers in microservice mode", async () => {
   await using cluster = await Playground.start({ ports: {}, services: {} });
   const [pd = ""] = cluster.pdAddresses;
   assert.deepEqual(await diagnose(pd), { code: 0, bad: [], advice: [] });
@@ -135,7 +134,7 @@ test("[PD-014] doctor looks at the servers of timestamps where PD has none itsel
   assertAdvice(seen, ["server of timestamps"], /is the target address in --address-map correct/);
 });
 
-test("doctor tells a region without a leader from a store that is down", async () => {
+test("doctor distinguishes a leaderless region from a store that is down", async () => {
   await using cluster = await Playground.start({ stores: 3, ports: {} });
   const [pd = ""] = cluster.pdAddresses;
   await cluster.dropLeader("a");
@@ -150,7 +149,7 @@ test("doctor tells a region without a leader from a store that is down", async (
   );
 });
 
-test("doctor tells the ways apart in which TLS goes wrong", async () => {
+test("doctor distinguishes the causes of TLS failures", async () => {
   const folder = await mkdtemp(join(tmpdir(), "tikv-doctor-"));
   const file = async (name: string, content: string): Promise<string> => {
     await writeFile(join(folder, name), content);

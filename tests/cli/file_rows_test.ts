@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// How the command line reads files: encodings, tables, JSON, and where it says that something is wrong.
+// Input parsing: text encodings, CSV, JSON and error positions.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -15,7 +15,7 @@ async function* pieces<T>(...list: readonly T[]): AsyncGenerator<T, void, undefi
   for (const piece of list) yield await Promise.resolve(piece);
 }
 
-/** In pieces of a few characters, so that everything is cut somewhere. */
+/** Yields chunks of `size`, so that chunk boundaries fall inside tokens. */
 function cutUp<T extends { slice(from: number, to: number): T; readonly length: number }>(
   whole: T,
   size: number,
@@ -49,7 +49,7 @@ function utf16(text: string, isBigEndian: boolean): Uint8Array {
 
 const TEXT = 'id,name\n1,"Søren, 東京"\n2,👩‍🔧 and more words to make it a table\n';
 
-test("textOf() reads UTF-8 and UTF-16, with and without a byte order mark, and what is packed with gzip", async () => {
+test("decodeText() reads gzip, and UTF-8 and UTF-16 with or without a BOM", async () => {
   const utf8 = new TextEncoder();
   assert.equal(await read(utf8.encode(TEXT)), TEXT);
   assert.equal(await read(utf8.encode(`\ufeff${TEXT}`)), TEXT);
@@ -61,12 +61,12 @@ test("textOf() reads UTF-8 and UTF-16, with and without a byte order mark, and w
   assert.equal(await read(new Uint8Array(0)), "");
 });
 
-test("textOf() keeps a zero character of UTF-8, and does not take the text for UTF-16", async () => {
+test("decodeText() does not mistake UTF-8 with NUL characters for UTF-16", async () => {
   const text = "id,name\n1,Ada\0\n2,Grace\0\n3,Jean\0\n4,Mary\0\n5,Hedy\0\n";
   assert.equal(await read(new TextEncoder().encode(text)), text);
 });
 
-test("textOf() reads a code page only when it is told which", async () => {
+test("decodeText() reads a legacy code page only with an explicit encoding", async () => {
   const windows = Uint8Array.from("p\xeache \x80 5", (character) => character.charCodeAt(0));
   assert.equal(await read(windows, "windows-1252"), "pêche € 5");
   await assert.rejects(read(windows), {
@@ -77,7 +77,7 @@ test("textOf() reads a code page only when it is told which", async () => {
   assert.equal(await read(korean, "euc-kr"), "꾈 객");
 });
 
-test("textOf() names what is no text at all", async () => {
+test("decodeText() reports a ZIP archive and truncated gzip data", async () => {
   await assert.rejects(read(Uint8Array.of(0x50, 0x4b, 3, 4, 20, 0)), /a ZIP archive or an Excel workbook/);
   const cutOff = gzipSync(new TextEncoder().encode(TEXT)).subarray(0, 40);
   await assert.rejects(read(cutOff), /its gzip data is corrupt or truncated/);
@@ -88,7 +88,7 @@ async function rows(text: string, form: Partial<CsvDialect> = {}): Promise<(read
   return found.map(({ record }) => record);
 }
 
-test("csvCutter() reads quotes, quotes in quotes, line ends in quotes, and any line end", async () => {
+test("csvParser() handles quotes, escaped quotes, quoted newlines and all line endings", async () => {
   assert.deepEqual(await rows('a,"b, ""c"""\r\n"1\r\n2",\n\n   \n"",x\ry,z'), [
     ["a", 'b, "c"'],
     ["1\r\n2", ""],
@@ -99,7 +99,7 @@ test("csvCutter() reads quotes, quotes in quotes, line ends in quotes, and any l
   assert.deepEqual(await rows('5" pipe\t"a"\n', { separator: "\t", isUnquoted: true }), [['5" pipe', '"a"']]);
 });
 
-test("csvCutter() names line and column of what could be read in two ways", async () => {
+test("csvParser() reports the line and column of malformed quoting", async () => {
   const cases: readonly (readonly [text: string, place: string, says: RegExp])[] = [
     ['a,b\n1,"x\n2,3\n', "2:3", /^this quote is never closed/],
     ['a,b\n1,"x"y\n', "2:6", /^found "y" after the closing quote; expected a separator/],
@@ -117,7 +117,7 @@ async function objects(text: string): Promise<string[]> {
   return (await all(recordsOf(pieces(text), jsonParser()))).map(({ record }) => record.source);
 }
 
-test("jsonCutter() reads JSON lines, objects over several lines, and arrays", async () => {
+test("jsonParser() reads JSON Lines, multi-line objects and arrays", async () => {
   const [a, b] = ['{"key":"}{","value":"\\"]"}', '{\n  "key": "b",\n  "more": [{}, [1]]\n}'];
   for (const text of [`${a}\n${b}\n`, `${a}${b}`, `[${a},${b}]`, ` [\r\n${a}\r\n, ${b} ]\r\n`]) {
     assert.deepEqual(await objects(text), [a, b], text);
@@ -125,7 +125,7 @@ test("jsonCutter() reads JSON lines, objects over several lines, and arrays", as
   assert.deepEqual(await objects("[]"), []);
 });
 
-test("jsonCutter() names line, column and cause", async () => {
+test("jsonParser() reports the line, column and cause of a syntax error", async () => {
   const good = '{"key":"a","value":"b"}';
   const cases: readonly (readonly [text: string, place: string, says: RegExp])[] = [
     [
@@ -154,7 +154,7 @@ test("jsonCutter() names line, column and cause", async () => {
   }
 });
 
-test("jsonFault() finds a fault in exactly those texts that JSON.parse() refuses", () => {
+test("findJsonError() finds an error exactly when JSON.parse() throws", () => {
   const damaged = fc.tuple(
     fc.json(),
     fc.nat(),
@@ -179,7 +179,7 @@ test("jsonFault() finds a fault in exactly those texts that JSON.parse() refuses
   );
 });
 
-test("recordsOf() gives the same records and places however the text is cut into pieces", async () => {
+test("recordsOf() yields the same records and positions for every chunk size", async () => {
   const csv = 'id,text\r\n1,"a ""b""\r\n, c"\r\n\r\n2,d\r3,""\n4,e';
   const json = '[{"key":"a\\"","value":"}"},\r\n {"key":"b"}\r]\r\n';
   async function check<T>(text: string, cutter: () => RecordParser<T>): Promise<void> {
@@ -206,7 +206,7 @@ async function table(
   return found.map((row) => hints.columns.map((column) => row.text(column, "value")));
 }
 
-test("rowsOf() finds the columns of a table, whatever its separator and whatever stands above it", async () => {
+test("rowsOf() detects the separator and skips titles above the header", async () => {
   const want = [["1", "Ada"], ["2", "Grace, H."]];
   const columns = ["id", "name"];
   for (
@@ -226,7 +226,7 @@ test("rowsOf() finds the columns of a table, whatever its separator and whatever
   assert.deepEqual(await table('1;Ada\n2;"Grace, H."', { columns: ["1", "2"], isHeadless: true }), want);
 });
 
-test("rowsOf() refuses a table that lacks a column, or a row that lacks a cell", async () => {
+test("rowsOf() rejects a missing column, a wrong cell count and an ambiguous separator", async () => {
   await assert.rejects(table("id;name\n1;Ada\n", { columns: ["key"] }), {
     message: /^found the columns "id", "name", expected "key": select columns with --key-column/,
   });
@@ -240,7 +240,7 @@ test("rowsOf() refuses a table that lacks a column, or a row that lacks a cell",
   );
 });
 
-test("a row as JSON keeps the numbers of an object as they stand, and the order of a table's columns", async () => {
+test("toJson() preserves JSON number literals and the column order of a table", async () => {
   const source = '{"id": 12345678901234567890, "b": 1.0}';
   const [object] = await all(rowsOf(sourceWith(source), { columns: ["id"] }));
   assert.equal(object?.toJson(), source);

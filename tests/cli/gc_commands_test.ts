@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Scheduled GC on the command line, and what `tikv doctor` says about GC.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -27,7 +26,7 @@ test("doctor reports the age of the safe point and the barriers that block it", 
   assert.ok(!out.includes("recent") && !out.includes("\x1b"), out);
 });
 
-test("serve-kv collects with --gc-keep, and a schedule needs the history to keep", async () => {
+test("serve-kv runs GC with --gc-keep, and gc --every requires --keep and a valid interval", async () => {
   await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   await using client = await connect(cluster, { timeoutMs: 120_000 });
   const at = ["--pd", cluster.pdAddresses.join()];
@@ -44,7 +43,7 @@ test("serve-kv collects with --gc-keep, and a schedule needs the history to keep
   assert.equal(await server.kill("SIGTERM"), 0, server.output);
 });
 
-test("playground --server-version 8.5 stores GC state that the latest version continues with", async () => {
+test("the latest playground version restores the GC state saved by --server-version 8.5", async () => {
   assert.match((await tikv("playground", "--server-version", "8.1")).err, /expected 8.5, latest/);
   await using file = await temporaryFiles();
   const dataDir = file("data");

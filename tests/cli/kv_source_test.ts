@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { InputError } from "../../cli/formats/input.ts";
 import { entriesOfServer } from "../../cli/commands/import_kv.ts";
 
-test("a server that has no KV database is named as such", async () => {
+test("entriesOfServer() rejects a server that does not implement KV Connect", async () => {
   const answers = ["<html>", "{}", '{"endpoints":[]}'];
   const server = createServer((_, response) => response.end(answers.pop()));
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));

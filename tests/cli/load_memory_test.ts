@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The memory of the CLI does not grow with its input. The heap is half of the documented one, so that small
-// inputs show growth.
+// The CLI's memory use is independent of input size. The heap limit is half the documented one, so that small
+// inputs expose growth.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv load` and `tikv dump` on a playground with ports: what is in the cluster afterwards, byte for byte.
 
 import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
@@ -21,7 +20,6 @@ interface Ran {
   readonly err: string;
 }
 
-/** A cluster, a client for it, and the command line. */
 class Stage implements AsyncDisposable {
   readonly cluster: Playground;
   readonly client: Client;
@@ -54,7 +52,7 @@ class Stage implements AsyncDisposable {
     }
   }
 
-  /** Loads a file with this content. */
+  /** Writes `content` to a file and runs `tikv load` on it. */
   async load(name: string, content: string | Uint8Array, ...args: readonly string[]): Promise<Ran> {
     const path = join(this.folder, name);
     await writeFile(path, content);
@@ -62,7 +60,7 @@ class Stage implements AsyncDisposable {
     return { ...ran, err: ran.err.replaceAll(`${this.folder}/`, "") };
   }
 
-  /** Everything that is stored as raw data. */
+  /** All raw entries, decoded as UTF-8. */
   async stored(): Promise<Record<string, string>> {
     const found: Record<string, string> = {};
     const utf8 = new TextDecoder("utf-8", { fatal: true });
@@ -83,7 +81,7 @@ class Stage implements AsyncDisposable {
   }
 }
 
-test("an older dump loads byte for byte, and so does the dump of what was loaded", async () => {
+test("a format 1 dump loads byte for byte and round-trips in every encoding", async () => {
   const want = (await readFile(join(GOLDEN, "dump_format_1.hex"), "utf8")).trimEnd().split("\n");
   await using stage = await Stage.open();
   const golden = await readFile(join(GOLDEN, "dump_format_1.jsonl"));
@@ -99,7 +97,7 @@ test("an older dump loads byte for byte, and so does the dump of what was loaded
   }
 });
 
-test("the texts of other programs' JSON lines are stored as they are", async () => {
+test("load stores the strings of third-party JSON Lines verbatim", async () => {
   await using stage = await Stage.open();
   const rows = {
     "C:\\temp\\x41": "\\\\nas\\share",
@@ -115,7 +113,7 @@ test("the texts of other programs' JSON lines are stored as they are", async () 
   assert.deepEqual(await stage.stored(), rows);
 });
 
-test("load says how it took backslashes that may be meant in two ways, and --values decides", async () => {
+test("load reports how it interpreted ambiguous backslashes, and --values overrides it", async () => {
   await using stage = await Stage.open();
   const line = JSON.stringify({ key: "re", value: "\\\\d+" });
   const guessed = await stage.load("rows.jsonl", line);
@@ -138,7 +136,7 @@ test("load says how it took backslashes that may be meant in two ways, and --val
   );
 });
 
-test("load writes nothing of a file that has a fault anywhere", async () => {
+test("load writes nothing if any row is invalid", async () => {
   await using stage = await Stage.open();
   const good = Array.from({ length: 3_000 }, (_, at) => JSON.stringify({ key: `k${at}`, value: "v" })).join(
     "\n",
@@ -192,7 +190,7 @@ test("load writes nothing of a file that has a fault anywhere", async () => {
   }
 });
 
-test("a key of a dump may have more characters than a key has bytes", async () => {
+test("the key size limit applies to decoded bytes, not to the escaped key in a dump", async () => {
   await using stage = await Stage.open();
   const key = new Uint8Array(8_000);
   await stage.client.raw.put(key, "v");
@@ -205,7 +203,7 @@ test("a key of a dump may have more characters than a key has bytes", async () =
   }
 });
 
-test("load takes columns by name, a key made of columns, and whole rows", async () => {
+test("load supports named columns, key templates and whole rows as values", async () => {
   await using stage = await Stage.open();
   const csv = 'id;name;city\n1;Ada;"London; GB"\n';
   const cases: readonly (readonly [name: string, content: string, args: readonly string[], want: object])[] =
@@ -235,7 +233,7 @@ test("load takes columns by name, a key made of columns, and whole rows", async 
   assert.deepEqual(Object.keys(await stage.stored()), ["1"]);
 });
 
-test("load --dry-run shows the first entries and writes nothing, also without a cluster", async () => {
+test("load --dry-run previews entries without connecting to a cluster", async () => {
   await using stage = await Stage.open();
   const ran = await stage.load("a.csv", "key,value\na,1\nb,2\n", "--dry-run", "--pd", "127.0.0.1:1");
   assert.deepEqual(ran, {
@@ -245,7 +243,7 @@ test("load --dry-run shows the first entries and writes nothing, also without a 
   });
 });
 
-test("load --txn writes what transactions see, and refuses what they cannot store", async () => {
+test("load --txn writes transactional data and rejects empty values", async () => {
   await using stage = await Stage.open();
   assert.equal((await stage.load("a.csv", "key,value\na,1\n", "--txn")).code, 0);
   assert.deepEqual(await stage.stored(), {});
@@ -256,7 +254,7 @@ test("load --txn writes what transactions see, and refuses what they cannot stor
   );
 });
 
-test("a load that fails says what is written, and --skip-rows goes on from there", async () => {
+test("a failed load reports its progress, and --skip-rows resumes it", async () => {
   await using stage = await Stage.open();
   const content = Array.from({ length: 2_500 }, (_, at) => JSON.stringify({ key: `k${at}`, value: "v" }))
     .join("\n");
@@ -272,7 +270,7 @@ test("a load that fails says what is written, and --skip-rows goes on from there
   assert.equal(Object.keys(await stage.stored()).length, 2_500);
 });
 
-test("get shows a text as it is, and says of other bytes how they are shown", async () => {
+test("get prints text verbatim and escapes other bytes with a notice", async () => {
   await using stage = await Stage.open();
   await stage.client.raw.batchPut([["text", "pêche\n\\d"], ["bell", "\x07"], [
     "bytes",
@@ -288,7 +286,7 @@ test("get shows a text as it is, and says of other bytes how they are shown", as
   );
 });
 
-test("delete of a range leaves what transactions wrote alone, unless --txn is said", async () => {
+test("deleting a range with transactional data requires --txn", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   await using client = await connect(cluster);
   await client.transaction((txn) => txn.put("a", "1"));
@@ -306,7 +304,7 @@ test("delete of a range leaves what transactions wrote alone, unless --txn is sa
   }
 });
 
-test("dump and scan of what transactions wrote say that --txn is missing", async () => {
+test("dump and scan suggest --txn if the range has only transactional data", async () => {
   for (const apiVersion of ["v1", "v2"] as const) {
     await using cluster = await Playground.start({ stores: 1, apiVersion, ports: {} });
     await using client = await connect(cluster);

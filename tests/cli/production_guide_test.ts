@@ -20,44 +20,48 @@ async function blocksOf(page: string, language: string): Promise<string> {
     .join("");
 }
 
-test("the guide goes from a data directory to a restore drill", { timeout: 900_000 }, async () => {
-  const { TIKV_CLUSTER_DIR: real } = process.env;
-  await using playground = real === undefined
-    ? await Playground.start({ dataMode: "txn", ports: {} })
-    : undefined;
-  const { pdAddresses } = playground ?? new LocalCluster(real ?? "");
-  const guide = await blocksOf("laptop-to-production.md", "sh");
-  const [, port = ""] = (await freeAddress()).split(":");
-  const script = [
-    "set -e; unset TIKV_PD_ADDRS; trap 'kill $(jobs -p) 2>/dev/null || true' EXIT",
-    guide.replace(/127\.0\.0\.1:2379|2479/g, (found) => found === "2479" ? port : pdAddresses.join()),
-    "mkdir second; cd second",
-    await blocksOf("backup.md", "sh"),
-  ].join("\n");
-  // Inside the checkout, where the package can import itself by name.
-  await mkdir(CACHE_DIR, { recursive: true });
-  const folder = await mkdtemp(join(CACHE_DIR, "guide-"));
-  try {
-    await writeFile(join(folder, "shop.ts"), await blocksOf("laptop-to-production.md", "ts shop.ts"));
-    const programs = { deno: "", tikv: `run -A --quiet '${join(ROOT, "tools/tikv.ts")}'` };
-    for (const [name, args] of Object.entries(programs)) {
-      await writeFile(join(folder, name), `#!/bin/sh\nexec '${Deno.execPath()}' ${args} "$@"\n`, {
-        mode: 0o755,
-      });
+test(
+  "the commands of the production and backup guides produce the documented output",
+  { timeout: 900_000 },
+  async () => {
+    const { TIKV_CLUSTER_DIR: real } = process.env;
+    await using playground = real === undefined
+      ? await Playground.start({ dataMode: "txn", ports: {} })
+      : undefined;
+    const { pdAddresses } = playground ?? new LocalCluster(real ?? "");
+    const guide = await blocksOf("laptop-to-production.md", "sh");
+    const [, port = ""] = (await freeAddress()).split(":");
+    const script = [
+      "set -e; unset TIKV_PD_ADDRS; trap 'kill $(jobs -p) 2>/dev/null || true' EXIT",
+      guide.replace(/127\.0\.0\.1:2379|2479/g, (found) => found === "2479" ? port : pdAddresses.join()),
+      "mkdir second; cd second",
+      await blocksOf("backup.md", "sh"),
+    ].join("\n");
+    // Inside the checkout, where the package can import itself by name.
+    await mkdir(CACHE_DIR, { recursive: true });
+    const folder = await mkdtemp(join(CACHE_DIR, "guide-"));
+    try {
+      await writeFile(join(folder, "shop.ts"), await blocksOf("laptop-to-production.md", "ts shop.ts"));
+      const programs = { deno: "", tikv: `run -A --quiet '${join(ROOT, "tools/tikv.ts")}'` };
+      for (const [name, args] of Object.entries(programs)) {
+        await writeFile(join(folder, name), `#!/bin/sh\nexec '${Deno.execPath()}' ${args} "$@"\n`, {
+          mode: 0o755,
+        });
+      }
+      const { code, stdout, stderr } = await new Deno.Command("bash", {
+        args: ["-c", script],
+        cwd: folder,
+        env: { PATH: `${folder}:${process.env["PATH"]}`, NO_COLOR: "1" },
+        stdin: "null",
+      }).output();
+      const [out = "", err] = [stdout, stderr].map((bytes) => new TextDecoder().decode(bytes));
+      assert.equal(code, 0, `${out}\n${err}`);
+      const promised = Array.from(guide.matchAll(/^(?:deno|tikv get) .*# (.*)$/gm), ([, output]) => output);
+      assert.deepEqual(out.split("\n").filter((line) => promised.includes(line)), promised, out);
+      assert.match(out, /^WARN +GC safe point.*GC has never run/m);
+      assert.equal(out.match(/^4 entries restored/gm)?.length, 3, out);
+    } finally {
+      await rm(folder, { recursive: true, force: true });
     }
-    const { code, stdout, stderr } = await new Deno.Command("bash", {
-      args: ["-c", script],
-      cwd: folder,
-      env: { PATH: `${folder}:${process.env["PATH"]}`, NO_COLOR: "1" },
-      stdin: "null",
-    }).output();
-    const [out = "", err] = [stdout, stderr].map((bytes) => new TextDecoder().decode(bytes));
-    assert.equal(code, 0, `${out}\n${err}`);
-    const promised = Array.from(guide.matchAll(/^(?:deno|tikv get) .*# (.*)$/gm), ([, output]) => output);
-    assert.deepEqual(out.split("\n").filter((line) => promised.includes(line)), promised, out);
-    assert.match(out, /^WARN +GC safe point.*GC has never run/m);
-    assert.equal(out.match(/^4 entries restored/gm)?.length, 3, out);
-  } finally {
-    await rm(folder, { recursive: true, force: true });
-  }
-});
+  },
+);

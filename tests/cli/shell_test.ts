@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The command line as people run it: processes in a shell, in each runtime, with pipes and exit codes.
+// Runs the CLI as a subprocess of a shell in each runtime, to test pipes and exit codes.
 
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -18,7 +18,7 @@ async function stored(client: Client): Promise<Record<string, string>> {
 }
 
 for (const runtime of RUNTIMES) {
-  test(`what is typed is what is stored, in ${runtime}`, async () => {
+  test(`put stores shell arguments and stdin verbatim, in ${runtime}`, async () => {
     await using cluster = await Playground.start({ ports: {} });
     await using client = await connect(cluster);
     const ran = await shell(
@@ -45,7 +45,7 @@ for (const runtime of RUNTIMES) {
     });
   });
 
-  test(`dump ends quietly and reads no further when nobody listens any more, in ${runtime}`, async () => {
+  test(`dump stops scanning and exits silently on a broken pipe, in ${runtime}`, async () => {
     await using cluster = await Playground.start({ ports: {} });
     await using client = await connect(cluster);
     const value = "x".repeat(1_000);
@@ -61,7 +61,7 @@ for (const runtime of RUNTIMES) {
     assert.ok(headReads * 3 < allReads, `${headReads} reads for the first line, ${allReads} for all`);
   });
 
-  test(`load reads a pipe, and says where to go on when a later row is bad, in ${runtime}`, async () => {
+  test(`load reads a pipe and reports where to resume after an invalid row, in ${runtime}`, async () => {
     await using cluster = await Playground.start({ ports: {} });
     await using client = await connect(cluster);
     const { out, err } = await shell(
@@ -83,7 +83,7 @@ for (const runtime of RUNTIMES) {
     assert.deepEqual([Object.keys(found).length, found["1"], found["last"]], [12_002, "Pêche", "v"]);
   });
 
-  test(`an export to a full disk goes on when there is room again, in ${runtime}`, async () => {
+  test(`an export resumes after failing on a full disk, in ${runtime}`, async () => {
     await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
     await using client = await connect(cluster);
     const value = "x".repeat(200);
@@ -93,7 +93,7 @@ for (const runtime of RUNTIMES) {
     const { checksum } = await client.ranges.checksum({});
     const folder = await mkdtemp(join(tmpdir(), "tikv-full-"));
     try {
-      // To the program it is the same as a disk without room.
+      // A file size limit simulates a full disk.
       const full = "trap '' XFSZ; ulimit -f 1000";
       const { out, err } = await shell(
         cluster,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A program of the first release; see README.md. The client with every option, its errors, keys and events.
+// Client options, errors, keys and events as used with the first release; see README.md.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -100,7 +100,7 @@ import { Playground } from "./entries/playground.ts";
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-test("connect() takes every option, and tells what it does in every way", async () => {
+test("connect() accepts every option and reports to the observer, tracer and interceptor", async () => {
   await using cluster = await Playground.start({ stores: 3 });
   const embedded: EmbeddedCluster = cluster;
   const { pd, transport, environment } = embedded.connectOptions();
@@ -192,14 +192,14 @@ test("connect() takes every option, and tells what it does in every way", async 
   assert.equal(client.isClosed, true);
 });
 
-test("TLS options, keyspaces and control transports have their fields", () => {
+test("the TLS, keyspace and control transport options keep their fields", () => {
   const material: TlsMaterial = { ca: "pem", cert: new Uint8Array(1), key: "pem" };
   const tls: TlsOptions = { ...material, serverName: "tikv", reload: () => Promise.resolve(material) };
   const options: ClientOptions = { tls, keyspace: "orders", apiVersion: 2, controlTransport: undefined };
   assert.equal(options.tls?.serverName, "tikv");
 });
 
-test("errors can be made, told apart, and read", async () => {
+test("errors can be constructed, narrowed by kind and serialized", async () => {
   const cause: RetryCause = { reason: "busy", count: 1, waitedMs: 2 };
   const context: ErrorContext = {
     operation: "raw.get",
@@ -283,7 +283,7 @@ test("errors can be made, told apart, and read", async () => {
   });
 });
 
-test("keys, maps of keys, ranges and timestamps", () => {
+test("KeyMap, KeySet and the key and timestamp helpers keep their behavior", () => {
   const map = new KeyMap<number>([["a", 1]]);
   assert.equal(map.set("b", 2).add("b", 3), false);
   const read: ReadonlyKeyMap<number> = map;
@@ -313,7 +313,7 @@ test("keys, maps of keys, ranges and timestamps", () => {
   assert.match(VERSION, /^\d+\.\d+\.\d+/);
 });
 
-test("types for libraries on top can be named and implemented", async () => {
+test("the extension types can be imported and implemented", async () => {
   const upper: PrefixKeyCodec<string> = {
     ordered: true,
     encode: (value) => bytes(value.toUpperCase()),
@@ -378,7 +378,7 @@ test("types for libraries on top can be named and implemented", async () => {
   assert.deepEqual([name, start, plan], ["RawChecksum", undefined, undefined]);
 });
 
-test("the main entry has what it had", () => {
+test("the root entry point keeps its exports", () => {
   const names = Object.keys(tikv);
   const missing = [
     "AssertionFailedError",

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A program of the first release; see README.md. Codecs without a client.
+// Standalone codecs as used with the first release; see README.md.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -20,7 +20,7 @@ import type {
   ValueOf,
 } from "./entries/codec.ts";
 
-test("codecs make bytes of values, and ranges of what keys begin with", () => {
+test("codecs encode values and convert key prefixes to ranges", () => {
   type Event = [day: string, seq: bigint];
   const events: PrefixKeyCodec<Event, TuplePrefix<Event>> = codec.tuple<Event>();
   const item: TupleItem = [null, new Uint8Array(1), "a", 1n, 1, true];

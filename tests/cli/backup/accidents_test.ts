@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Combines accidents of the source, the process and the files in a random order. Every restore must equal a model or
-// be refused with its cause. It runs on the playground, or on the TiKV of TIKV_CLUSTER_DIR, whose servers it restarts.
-// TIKV_SEED selects the random choices, and TIKV_BACKUP_ROUNDS how often each accident happens.
+// Injects cluster, process and file faults in random order. Every restore must match a model or fail with the
+// cause. Runs on the playground, or on the TiKV in TIKV_CLUSTER_DIR, whose servers it restarts. TIKV_SEED
+// sets the seed, and TIKV_BACKUP_ROUNDS how often each fault is injected.
 
 import assert from "node:assert/strict";
 import { cp, readdir, rename, rm, truncate } from "node:fs/promises";
@@ -39,13 +39,13 @@ type State = Map<string, string>;
 class Model {
   readonly #events: { fromTs: Timestamp; toTs: Timestamp; apply(state: State): void }[] = [];
 
-  /** An event that took effect between two timestamps, or at one. */
+  /** Records an event that took effect at one timestamp, or between two. */
   add([fromTs, toTs = fromTs]: [Timestamp, Timestamp?], apply: (state: State) => void): void {
     this.#events.push({ fromTs, toTs, apply });
     this.#events.sort((a, b) => Number(a.toTs - b.toTs));
   }
 
-  /** The times at which the state changes, and those just before. */
+  /** The timestamps of each state change and just before it. */
   get times(): bigint[] {
     return this.#events.flatMap(({ fromTs, toTs }) => [fromTs - 1n, toTs]);
   }
@@ -65,7 +65,7 @@ class Model {
   }
 }
 
-/** A cluster whose disks can be copied and put back while it is stopped. */
+/** A cluster whose data directories can be copied and restored while it is stopped. */
 interface Source {
   readonly disks: readonly string[];
   readonly apiVersion: "v1" | "v1ttl" | "v2";
@@ -174,7 +174,7 @@ class Drill implements AsyncDisposable {
       await delay(this.#random.next() * 1_500);
     },
     "range deletion by another client": async () => {
-      // Only the next snapshot can find it.
+      // Only the next snapshot can detect it.
       await this.#delete((prefix) => deleteUnannounced(this.#client, prefix));
       await this.#catchUp("--snapshot");
     },
@@ -210,7 +210,7 @@ class Drill implements AsyncDisposable {
     },
   };
 
-  /** Restores from the directory, and from a copy with one more accident. */
+  /** Restores from the directory, and from a copy with one more fault. */
   async #audit(): Promise<void> {
     const [directory, before, copy] = [
       this.#directory,
@@ -248,7 +248,7 @@ class Drill implements AsyncDisposable {
     await rm(copy, { recursive: true });
   }
 
-  /** Returns the restored timestamp, unless the restore is refused. */
+  /** Returns the restored timestamp, or undefined if the restore is rejected. */
   async #restore(directory: string, until: bigint | string): Promise<bigint | undefined> {
     const target = `accident-restore/${this.#count++}/`;
     const args = [
@@ -274,7 +274,9 @@ class Drill implements AsyncDisposable {
     return ts;
   }
 
-  /** Does what the messages ask for. Afterwards the present must be restorable. */
+  /**
+   * Runs the backup, with --snapshot if its error requires that. The latest state must then be restorable.
+   */
   async #catchUp(...args: string[]): Promise<void> {
     const nowTs = await this.#client.pd.timestamp();
     const once = (...more: string[]): Promise<Ran> => tikv(...this.#command, "--once", ...args, ...more);
@@ -373,11 +375,15 @@ class Drill implements AsyncDisposable {
   }
 }
 
-test(`after any accident a restore is exact or refused (seed ${SEED})`, { timeout: 3_600_000 }, async (t) => {
-  await using file = await temporaryFiles();
-  await using drill = new Drill(file);
-  await drill.run(Number(ROUNDS));
-  const { exact, refused } = drill.outcomes;
-  t.diagnostic(`${exact} exact restores, ${refused} refused`);
-  assert.ok(exact > 20 && refused > 0);
-});
+test(
+  `after any fault, a restore matches the model or is rejected (seed ${SEED})`,
+  { timeout: 3_600_000 },
+  async (t) => {
+    await using file = await temporaryFiles();
+    await using drill = new Drill(file);
+    await drill.run(Number(ROUNDS));
+    const { exact, refused } = drill.outcomes;
+    t.diagnostic(`${exact} exact restores, ${refused} refused`);
+    assert.ok(exact > 20 && refused > 0);
+  },
+);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv backup` and `tikv restore` on the playground. backup_drill_test.ts has the crashes under load.
+// `tikv backup` and `tikv restore` on the playground. See drill_test.ts for crashes under load.
 
 import assert from "node:assert/strict";
 import { mkdir, readdir, rm, truncate, writeFile } from "node:fs/promises";
@@ -32,7 +32,7 @@ function numbered(prefix: string, count: number): Record<string, string> {
   return Object.fromEntries(Array.from({ length: count }, (_, at) => [`${prefix}${1e5 + at}`, `v${at}`]));
 }
 
-test("restore writes only to an empty target, unless told", async () => {
+test("restore requires an empty target unless --replace is passed", async () => {
   await using w = await world();
   const { client, write, restore } = w;
   await write({ "a/x/1": "1", "a/y/1": "1", "b": "outside" });
@@ -70,7 +70,7 @@ test("restore writes only to an empty target, unless told", async () => {
   ]);
 });
 
-test("--skip-damaged restores from an older snapshot what verify calls restorable", async () => {
+test("--skip-damaged falls back to an older snapshot if newer ones are damaged", async () => {
   await using w = await world();
   const { client, directory } = w;
   for (const key of ["a/1", "a/2", "a/3"]) {
@@ -93,7 +93,7 @@ test("--skip-damaged restores from an older snapshot what verify calls restorabl
   );
 });
 
-test("the backup of a keyspace is not restored to DEFAULT unless that is named", async () => {
+test("restoring a keyspace backup to DEFAULT requires --keyspace", async () => {
   await using file = await temporaryFiles();
   await using cluster = await Playground.start({ apiVersion: 2, keyspaces: ["shop"], ports: {} });
   await using client = await connect(cluster, { keyspace: "DEFAULT", timeoutMs: 120_000 });
@@ -107,7 +107,7 @@ test("the backup of a keyspace is not restored to DEFAULT unless that is named",
   assert.deepEqual(await stateOf(client, ""), []);
 });
 
-test("the indexes of a collection are outside its prefix: both commands warn, and reindex() repairs them", async () => {
+test("backup and restore warn of collection indexes outside the prefix, and reindex() rebuilds them", async () => {
   await using w = await world();
   const { client } = w;
   const users = defineCollection({
@@ -128,7 +128,7 @@ test("the indexes of a collection are outside its prefix: both commands warn, an
   assertRan(await w.restore("latest", "--to-prefix", "b/"), 0, /^(?![^]*warning)/);
 });
 
-test("the barrier outlasts a stopped backup; without it the log has a gap, which needs --snapshot", async () => {
+test("the GC barrier outlives a stopped backup; without it, GC causes a gap that requires --snapshot", async () => {
   await using w = await world();
   const { client } = w;
   const collect = async (): Promise<unknown> => client.gc(await client.pd.timestamp(), { waitMs: 0 });
@@ -150,7 +150,7 @@ test("the barrier outlasts a stopped backup; without it the log has a gap, which
   assert.deepEqual([await stateOf(client, "b/"), await stateOf(client, "c/")], [["1=31"], ["1=34"]]);
 });
 
-test("a directory belongs to one range and one process, and retention deletes only its own files", async () => {
+test("a backup directory is bound to one range and one process, and retention ignores foreign files", async () => {
   await using w = await world();
   const { directory, at } = w;
   assertRan(await tikv(...at, "backup", directory), 3, /keys that begin with "r"/);
@@ -254,7 +254,7 @@ test("--dry-run counts the differences and writes nothing", async () => {
   assert.deepEqual(await stateOf(w.client, ""), before);
 });
 
-test("a URL as the directory, and --replace with an empty range option, are refused", async () => {
+test("rejects a URL as the directory, and --replace with an empty range option", async () => {
   const at = ["--pd", "127.0.0.1:1"];
   for (const command of [[...at, "backup"], ["backup", "list"], [...at, "restore", "--until", "latest"]]) {
     assertRan(await tikv(...command, "s3://bucket/x"), 2, /is a URL.*rclone.*Off-site copies/);
@@ -265,7 +265,7 @@ test("a URL as the directory, and --replace with an empty range option, are refu
   }
 });
 
-test("indexes, expiry entries and queues that appear after the first run are reported on a new cluster", async () => {
+test("restore warns of indexes, expiry entries and queues created after the first backup run", async () => {
   await using w = await world();
   await using target = await world();
   assertRan(await w.backup(), 0, /^(?![^]*warning)/);
@@ -275,14 +275,14 @@ test("indexes, expiry entries and queues that appear after the first run are rep
   await rm(join(w.directory, "manifest.json"));
   assertRan(await tikv(...target.at, "restore", w.directory, "--until", "latest"), 0, all);
 
-  // The backup has them, but the restored range does not.
+  // The backup contains these keys, but they are outside the restored range.
   await tikvOk(...w.at, "backup", target.directory, "--end", "r", "--once");
   const restore = [...target.at, "restore", target.directory, "--until", "latest", "--replace"];
   assertRan(await tikv(...restore, "--prefix", "a/"), 0, all);
   assertRan(await tikv(...restore), 0, /^(?![^]*warning)/);
 });
 
-test("a backup of a range with only raw data is refused on API V2", async () => {
+test("backup rejects a range with only raw data on API V2", async () => {
   await using file = await temporaryFiles();
   await using cluster = await Playground.start({ apiVersion: 2, ports: {} });
   const at = ["--pd", cluster.pdAddresses.join(), "--timeout-ms", "120000", "--api-version", "v2"];
@@ -291,7 +291,7 @@ test("a backup of a range with only raw data is refused on API V2", async () => 
   assert.deepEqual(await readdir(file("backup")), []);
 });
 
-test("--until needs a time zone and a real date", () => {
+test("--until requires a time zone and a valid date", () => {
   const noon = Date.UTC(2026, 0, 31, 12);
   for (
     const text of [

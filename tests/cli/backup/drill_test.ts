@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Restores random timestamps of a backup that was taken under bank transfers, splits, scheduled GC and crashes.
-// It runs small on the playground, and whole on the TiKV of TIKV_CLUSTER_DIR. TIKV_SEED repeats its random choices.
+// Restores random timestamps of a backup taken during bank transfers, splits, scheduled GC and crashes. Runs
+// a short version on the playground, and the full one on the TiKV in TIKV_CLUSTER_DIR. TIKV_SEED sets the
+// seed.
 
 import assert from "node:assert/strict";
 import process from "node:process";
@@ -62,7 +63,7 @@ class Bank implements AsyncDisposable {
       const pick = (): number => Math.floor(random.next() * ACCOUNTS);
       while (this.#isOpen) {
         await this.#transfer(client, { from: pick(), to: pick(), commit }).catch((error) => {
-          // The source is read afterwards, so any outcome will do.
+          // The expected state is read from the source, so any outcome is acceptable.
           if (!TikvError.is(error) || (error.retry === "never" && error.kind !== "undetermined")) throw error;
         });
         await delay(random.next() * 100);
@@ -78,7 +79,7 @@ class Bank implements AsyncDisposable {
       const accounts = txn.sub("bank/account/", { value: codec.json<number>() });
       accounts.put(`${from}`, (await accounts.get(`${from}`) ?? assert.fail()) - 7);
       accounts.put(`${to}`, (await accounts.get(`${to}`) ?? assert.fail()) + 7);
-      // Some exceed the size up to which TiKV stores a value in its lock.
+      // Some values exceed TiKV's short value limit.
       txn.put(`bank/receipt/${from}`, `${txn.startTs}`.repeat(1 + to));
       txn.delete(`bank/receipt/${to}`);
       return txn;
@@ -117,7 +118,7 @@ test(`restores equal the source at random timestamps (seed ${SEED})`, { timeout:
   const gc = stack.use(await startCli([...at, "gc", "--keep", "0s", "--every", "1s", "--wait-ms", "200"]));
   const bank = stack.use(new Bank(client, random));
 
-  // The source is read while its history is there: at a commit, just before one, or anywhere between.
+  // Samples the source before GC removes the versions: at a commitTs, just before one, or in between.
   const expected = new Map<Timestamp, string[]>();
   const sample = async (): Promise<void> => {
     for (const goal = expected.size + SAMPLES_PER_PHASE; expected.size < goal;) {
@@ -156,7 +157,7 @@ test(`restores equal the source at random timestamps (seed ${SEED})`, { timeout:
     await backup.kill();
     await sample();
     await control.startStore?.(storeId);
-    // The worst case: the process had just moved its barrier, and GC goes right up to it.
+    // Worst case: the process had just advanced its barrier, and the safe point reaches it.
     const { checkpointTs, pendingTs = checkpointTs } = await readManifest(directory);
     const neededTs = pendingTs < checkpointTs ? pendingTs : checkpointTs;
     const left = (await client.pd.safePoints.state()).barriers.find(({ name }) => name === barrier);

@@ -57,7 +57,7 @@ test("a missing or damaged file is reported before anything is written", async (
   }
   assert.deepEqual(await stateOf(w.client, "b/"), []);
 
-  // Neither a torn tail nor the line endings and encodings of Windows are damage.
+  // A torn tail, CRLF, a BOM and UTF-16 do not count as corruption.
   const manifestPath = join(directory, "manifest.json");
   const text = (await readFile(manifestPath, "utf8")).replaceAll("\n", "\r\n");
   const utf16 = Buffer.from(`\ufeff${text}`, "utf16le");
@@ -80,7 +80,7 @@ test("a missing or damaged file is reported before anything is written", async (
   assertRan(await w.restore("latest", "--to-prefix", "c/"), 0, /^4 entries/);
 });
 
-test("damage in a log costs only the time from its checkpoint to the next snapshot", async () => {
+test("a corrupt log makes only the span from its checkpoint to the next snapshot unrestorable", async () => {
   await using w = await world();
   const { directory, client } = w;
   await using cli = await startCli([...w.at, "backup", directory, "--prefix", "a/"]);
@@ -143,7 +143,7 @@ test("format 1 files stay restorable after the upgraded manifest is lost", async
   assertRan(await tikv("backup", "verify", directory), 0, /^3 of 3 files/);
 });
 
-test("a copy with its files from different times is a valid older backup", async () => {
+test("a copy that mixes files from different runs is a valid older backup", async () => {
   await using w = await world();
   const { directory } = w;
   const stages: string[] = [];
@@ -196,7 +196,7 @@ test("idle runs add no files, and sealed files never change", async () => {
   assert.ok(filesOf(await readManifest(w.directory)).every(({ bytes }) => bytes < 2_000));
 });
 
-test("retention keeps the last intact snapshot, and frees space when nothing can be written", async () => {
+test("retention keeps the last intact snapshot, and frees space on a full disk", async () => {
   await using w = await world();
   const { directory } = w;
   for (const key of ["a/1", "a/2", "a/3"]) {

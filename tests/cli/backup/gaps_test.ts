@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Accidents of the source that make a log incomplete, and the GC barrier of a backup that cannot progress.
+// Events in the source cluster that leave a gap in the log, and the GC barrier of a stalled backup.
 
 import assert from "node:assert/strict";
 import { cp, rm } from "node:fs/promises";
@@ -33,7 +33,7 @@ async function assertGap(w: World, ts: Timestamp, cause: RegExp): Promise<void> 
 }
 
 for (const version of [undefined, "8.5"] as const) {
-  test(`a range deletion is refused while a stopped backup lacks its commits on PD ${version ?? 9}`, async () => {
+  test(`a range deletion is rejected until a stopped backup has logged the range's commits on PD ${version ?? 9}`, async () => {
     await using w = await world({ version });
     await w.write({ "a/x/1": "1", "a/x/2": "1", "a/y": "1" });
     assertRan(await w.backup(), 0);
@@ -60,7 +60,7 @@ for (const version of [undefined, "8.5"] as const) {
   });
 }
 
-test("a range deletion waits for a running backup, and ignoreBackups records what it erases", async () => {
+test("a range deletion waits for a running backup, and ignoreBackups records a gap", async () => {
   await using w = await world();
   await using cli = await startCli([...w.at, "backup", w.directory, "--prefix", "a/"]);
   await untilRestorable(w.directory, await w.client.pd.timestamp(), cli);
@@ -77,7 +77,7 @@ test("a range deletion waits for a running backup, and ignoreBackups records wha
   assert.deepEqual(await restored(w, erasedTs - 1n as Timestamp), []);
 });
 
-test("a snapshot that differs from the replayed log ends the window, also without the manifest", async () => {
+test("a snapshot that differs from the replayed log creates a gap, even without the manifest", async () => {
   await using w = await world();
   await w.write({ "a/gone": "1" });
   assertRan(await w.backup(), 0);
@@ -97,7 +97,7 @@ test("a snapshot that differs from the replayed log ends the window, also withou
   );
 });
 
-test("restore, list and verify name the times that no later snapshot has confirmed", async () => {
+test("restore, list and verify report timestamps not yet confirmed by a later snapshot", async () => {
   await using w = await world();
   const isConfirmed = async (ts: Timestamp): Promise<boolean> => {
     const ran = await w.restore(ts, "--to-prefix", "b/", "--dry-run", "--json");
@@ -140,7 +140,7 @@ test("an out-of-order commit is recorded, and the running backup continues from 
   ]]);
 });
 
-test("a source that is put back from a disk copy ends the window", async () => {
+test("reverting the source to a disk copy ends the restore window", async () => {
   await using file = await temporaryFiles();
   const run = async (dataDir: string, key: string, ...args: string[]): Promise<string[]> => {
     await using cluster = await Playground.start({ dataDir: file(dataDir), dataMode: "txn", ports: {} });
@@ -158,14 +158,14 @@ test("a source that is put back from a disk copy ends the window", async () => {
   assertRan(await tikv("backup", "verify", file("backup")), 0, /went back in time/);
 });
 
-test("an older copy of the directory learns of a range deletion when it is continued", async () => {
+test("resuming an older copy of the directory detects a range deletion from PD's record", async () => {
   await using w = await world();
   assertRan(await w.backup(), 0);
   await cp(w.directory, `${w.directory}.old`, { recursive: true });
   const ts = await w.write({ "a/x": "1" });
   assertRan(await w.backup(), 0);
   await w.client.ranges.delete({ prefix: "a/x" });
-  // The original forgets the gap with the snapshot before it.
+  // Retention drops the gap from the original, along with the preceding snapshot.
   assertRan(await w.backup("--retain", "0s"), 0);
   assertRan(await w.backup(), 0);
   await rm(w.directory, { recursive: true });
@@ -174,7 +174,7 @@ test("an older copy of the directory learns of a range deletion when it is conti
   await assertGap(w, ts, /PD has a record/);
 });
 
-test("a backup that starts during a range deletion does not restore the time of the deletion", async () => {
+test("a snapshot taken during a range deletion is not restorable", async () => {
   await using w = await world();
   await w.write({ "a/x": "1" });
   const rule = w.cluster.faults.add({ method: "KvDeleteRange" }, fault.grpcStatus(GRPC.UNAVAILABLE));
@@ -185,7 +185,7 @@ test("a backup that starts during a range deletion does not restore the time of 
   await assertGap(w, (await readManifest(w.directory)).snapshots[0]?.ts ?? assert.fail(), /a range deletion/);
 });
 
-test("runs that fail or stall do not renew the barrier, and --deadline ends a stalled one", async () => {
+test("failed or stalled runs do not renew the GC barrier, and --deadline stops a stalled run", async () => {
   await using w = await world();
   const barriers = async (): Promise<number[]> =>
     (await w.client.pd.safePoints.state()).barriers.map(({ ttlMs }) => ttlMs);
@@ -200,7 +200,7 @@ test("runs that fail or stall do not renew the barrier, and --deadline ends a st
   assert.deepEqual((await barriers()).map((ttlMs) => ttlMs <= 3_600_000), [true]);
 });
 
-test("the barrier of a running backup lapses while its feed is stalled", async () => {
+test("the GC barrier of a running backup expires while its feed is stalled", async () => {
   await using w = await world({ stores: 1 });
   await using cli = await startCli([...w.at, "backup", w.directory, "--prefix", "a/", "--hold-gc", "2s"]);
   await untilRestorable(w.directory, await w.write({ "a/1": "1" }), cli);

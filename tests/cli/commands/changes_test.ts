@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv changes` and `tikv copy` on playgrounds with ports.
 
 import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
@@ -39,7 +38,7 @@ test("tikv changes prints the feed's warnings to stderr", async () => {
   assert.match(err, /^tikv: warning: A change feed can crash store \d+, which runs TiKV 8\.5\.1/);
 });
 
-test("tikv changes prints transactions as lines of JSON, and goes on from a cursor or a time", async () => {
+test("tikv changes prints transactions as JSON Lines and resumes from a cursor or a time", async () => {
   await using cluster = await Playground.start(QUICK);
   await using client = await connect(cluster, { dataMode: "txn" });
   const ts = await client.pd.timestamp();
@@ -63,7 +62,7 @@ test("tikv changes prints transactions as lines of JSON, and goes on from a curs
   assert.equal((await tikv(...changes, "1", "--since", "soon")).code, 2);
 });
 
-test("tikv copy makes another cluster equal, follows it, and goes on after a stop", async () => {
+test("tikv copy syncs another cluster, follows changes and resumes after an interrupt", async () => {
   const interrupt = interruptLater();
   await using cluster = await Playground.start({ ...QUICK, splitKeys: ["a/3"] });
   await using other = await Playground.start({ ...QUICK, clusterId: 7n });
@@ -95,7 +94,7 @@ test("tikv copy makes another cluster equal, follows it, and goes on after a sto
     assert.match(stopped.err, /rerun the command to resume/);
     assert.match(await readFile(state, "utf8"), /"cursor":"1-/);
 
-    // Stopped before it hears of anything, it still knows from where on history is needed.
+    // Even if interrupted before its first event, the copy holds a GC barrier at its cursor.
     await client.gc({ keepMs: 0 }, { waitMs: 0 });
     cluster.setFeedFaults({ freezes: 1, scanMs: 600_000 });
     const short = tikv(...copy);
@@ -122,7 +121,7 @@ test("tikv copy makes another cluster equal, follows it, and goes on after a sto
   }
 });
 
-test("tikv copy removes nothing for a range that cannot be followed", async () => {
+test("tikv copy --replace deletes nothing if the range does not support a change feed", async () => {
   await using cluster = await Playground.start(QUICK);
   await using other = await Playground.start({ ...QUICK, clusterId: 7n });
   await using copied = await connect(other, { dataMode: "txn" });
@@ -134,7 +133,7 @@ test("tikv copy removes nothing for a range that cannot be followed", async () =
   assert.deepEqual(await contentOf(copied), ["a/9=old"]);
 });
 
-test("tikv copy says how to name a keyspace of the other cluster", async () => {
+test("tikv copy explains how to specify the target keyspace", async () => {
   await using cluster = await Playground.start(QUICK);
   await using other = await Playground.start({ ...QUICK, clusterId: 7n, apiVersion: 2 });
   const addresses = [cluster, other].map(({ pdAddresses }) => pdAddresses.join());
@@ -144,7 +143,7 @@ test("tikv copy says how to name a keyspace of the other cluster", async () => {
   assert.match(refused.err, /keyspaceName=NAME/);
 });
 
-test("tikv copy knows keyspaces apart, and never takes one for its own copy", async () => {
+test("tikv copy rejects its source as the target, and the state file of another keyspace", async () => {
   await using cluster = await Playground.start({
     ...QUICK,
     apiVersion: 2,
@@ -204,10 +203,10 @@ test("tikv copy --replace deletes nothing if its state file is unusable or the s
   }
 });
 
-test("deleted long values of transactions are not taken for raw data", async () => {
+test("deleted long transactional values are not mistaken for raw data", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await using client = await connect(cluster, { dataMode: "raw" });
-  // What a raw scan of TiKV returns for such a value until GC removes it. The playground stores them apart.
+  // A raw scan on TiKV returns such a key until GC removes it. The playground stores them separately.
   await client.raw.put(Uint8Array.of(...encodeBytes(utf8Encode("a/1")), ...new Uint8Array(8)), "x");
   const { code, out, err } = await tikv("--pd", cluster.pdAddresses.join(), "dump", "--txn");
   assert.deepEqual({ code, out, err }, { code: 0, out: "", err: "" });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What long-running commands share: certificate reload, and the log of connection failures.
+// Certificate reload and connection failure logging in long-running commands.
 
 import assert from "node:assert/strict";
 import { rm, writeFile } from "node:fs/promises";
@@ -121,7 +121,7 @@ test("a long-running command that reaches PD through a load balancer follows a f
   }
 });
 
-test("only commands that run until they are stopped log connection failures", async () => {
+test("only long-running commands log connection failures", async () => {
   const logs = async (...args: string[]): Promise<boolean> =>
     (await connectOptionsOf(parseCommandLine(args))).observe !== undefined;
   for (

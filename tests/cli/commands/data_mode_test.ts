@@ -25,7 +25,7 @@ async function clusterWith(
   };
 }
 
-test("a raw write that can crash a store is refused on a cluster with transactional data", async () => {
+test("rejects a raw write that can crash a store if the cluster has transactional data", async () => {
   await using world = await clusterWith({ txn: "counter/visits" });
   await using file = await temporaryFiles();
   const rows = Array.from({ length: 2_000 }, (_, at) => `long-key/${at},1\n`).join("");
@@ -52,7 +52,7 @@ test("a raw write that can crash a store is refused on a cluster with transactio
   });
 });
 
-test("load refuses an MVCC key that is not the shortest, and a short key late in a file", async () => {
+test("load rejects an MVCC-encoded or short raw key after valid rows", async () => {
   await using world = await clusterWith({ txn: "counter/visits" });
   await using file = await temporaryFiles();
   for (const key of [`6100000000000000f8${"ff".repeat(8)}`, "61"]) {
@@ -64,7 +64,7 @@ test("load refuses an MVCC key that is not the shortest, and a short key late in
   assert.equal(await world.client.raw.count({}), 0);
 });
 
-test("a raw value that a store would parse as a lock or write record is refused on any cluster", async () => {
+test("rejects a raw value that a store would parse as a lock or write record, even on an empty cluster", async () => {
   await using world = await clusterWith({});
   await using file = await temporaryFiles();
   await writeFile(file("a.csv"), "key,value\nsettings/font,serif\nsettings/theme,Live value\n");
@@ -112,7 +112,7 @@ test("other writes to a cluster with data of the other mode succeed with a warni
   }
 });
 
-test("commands that subscribe are refused on a cluster with raw data outside their range", async () => {
+test("change feed commands fail if the cluster has raw data outside their range", async () => {
   await using world = await clusterWith({ txn: "user/1", raw: "hits" });
   await using target = await Playground.start({ ports: {}, clusterId: 2n });
   await using file = await temporaryFiles();
@@ -137,9 +137,9 @@ test("commands that subscribe are refused on a cluster with raw data outside the
   }
 });
 
-test("a raw key is found behind thousands of long transactional values", async () => {
+test("detects a raw key after thousands of long transactional values", async () => {
   await using world = await clusterWith({ txn: "a/1" });
-  // The keys under which TiKV stores long values; the playground keeps them apart from raw data.
+  // TiKV stores long values under such keys; the playground stores them separately from raw data.
   await world.client.raw.batchPut(Array.from({ length: 3_000 }, (_, at) => [
     Uint8Array.of(...encodeBytes(new TextEncoder().encode(`a/${at}`)), ...new Uint8Array(8)),
     "v",
@@ -150,7 +150,7 @@ test("a raw key is found behind thousands of long transactional values", async (
   assert.match((await tikv(...changes)).err, /such as the key "b"/);
 });
 
-test("a short raw key is refused while a backup of an empty cluster holds its GC barrier", async () => {
+test("rejects a short raw key while a backup of an empty cluster holds its GC barrier", async () => {
   await using world = await clusterWith({});
   await using file = await temporaryFiles();
   await tikvOk(...world.at, "backup", file("b"), "--prefix", "user/", "--once");
@@ -159,7 +159,7 @@ test("a short raw key is refused while a backup of an empty cluster holds its GC
   assert.match(err, /followed by a change feed/);
 });
 
-test("writes print nothing on a cluster of one mode, and on API V2", async () => {
+test("writes print no warning on a single-mode cluster or on API V2", async () => {
   await using raw = await clusterWith({ raw: "a" });
   await using txn = await clusterWith({ txn: "a" });
   await using both = await clusterWith({ raw: "a", txn: "a" }, 2);

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The command line on a playground with ports: what it prints and how it ends.
 
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
@@ -21,7 +20,7 @@ async function withCluster(work: (run: (...args: string[]) => Promise<Ran>) => P
   }
 }
 
-test("tikv put, get, ttl, cas and delete do what they say, with exit codes", async () => {
+test("tikv put, get, ttl, cas and delete print results and set exit codes", async () => {
   await withCluster(async (run) => {
     assert.deepEqual(await run("put", "a", "one", "--ttl", "100"), { code: 0, out: "", err: "" });
     assert.equal((await run("get", "a")).out, "one");
@@ -38,7 +37,7 @@ test("tikv put, get, ttl, cas and delete do what they say, with exit codes", asy
   });
 });
 
-test("tikv shows and reads keys as utf8, hex or escaped", async () => {
+test("tikv prints and parses keys as utf8, hex or escaped", async () => {
   await withCluster(async (run) => {
     await run("put", "k\\x00\\xff", "v");
     assert.equal((await run("scan", "--keys-only")).out, "k\\x00\\xff");
@@ -49,7 +48,7 @@ test("tikv shows and reads keys as utf8, hex or escaped", async () => {
   });
 });
 
-test("tikv dump and load carry a range from one cluster to another", async () => {
+test("tikv dump and load transfer a range between clusters", async () => {
   const folder = await mkdtemp(join(tmpdir(), "tikv-cli-"));
   try {
     const file = join(folder, "dump.jsonl");
@@ -71,7 +70,7 @@ test("tikv dump and load carry a range from one cluster to another", async () =>
   }
 });
 
-test("tikv regions, stores and tso look at the cluster", async () => {
+test("tikv regions, stores and tso print cluster information", async () => {
   await withCluster(async (run) => {
     const [region] = (await run("regions", "--json")).out.split("\n").map((line) => JSON.parse(line));
     assert.deepEqual([region.start, region.end], ["", ""]);
@@ -80,7 +79,7 @@ test("tikv regions, stores and tso look at the cluster", async () => {
   });
 });
 
-test("tikv doctor says ok for what is well and names the cause of what is not", async () => {
+test("tikv doctor passes a healthy cluster and diagnoses API version and DNS errors", async () => {
   const cluster = await Playground.start({ stores: 1, apiVersion: "v2", ports: {} });
   try {
     const pd = cluster.pdAddresses.join(",");
@@ -96,7 +95,7 @@ test("tikv doctor says ok for what is well and names the cause of what is not", 
   assert.match(gone.out, /does not resolve from here: give --address-map/);
 });
 
-test("tikv speaks TLS, and the doctor says when the name in the certificate is another", async () => {
+test("tikv connects over TLS, and doctor reports a certificate name mismatch", async () => {
   const folder = await mkdtemp(join(tmpdir(), "tikv-cli-tls-"));
   const authority = createAuthority();
   const good = authority.issue({ ips: ["127.0.0.1"] });
@@ -122,7 +121,7 @@ test("tikv speaks TLS, and the doctor says when the name in the certificate is a
   }
 });
 
-test("tikv refuses what it does not know, and says what was meant", async () => {
+test("tikv rejects invalid commands and options, with suggestions", async () => {
   const cases: readonly (readonly [args: readonly string[], says: RegExp])[] = [
     [["--pd", "127.0.0.1:1", "gett", "a"], /unknown command "gett", did you mean "get"\?/],
     [["--pd", "127.0.0.1:1", "get", "a", "--jsn"], /unknown option "--jsn", did you mean "--json"\?/],
@@ -138,7 +137,7 @@ test("tikv refuses what it does not know, and says what was meant", async () => 
   }
 });
 
-test("tikv delete of a range wants a yes", async () => {
+test("deleting a range requires --yes", async () => {
   await withCluster(async (run) => {
     await run("put", "a", "1");
     assert.equal((await run("delete", "--prefix", "")).code, 2);
@@ -148,7 +147,7 @@ test("tikv delete of a range wants a yes", async () => {
   });
 });
 
-test("tikv --txn reads and writes what transactions see, also at an older moment", async () => {
+test("tikv --txn reads and writes transactional data, and --ts reads an older snapshot", async () => {
   await using cluster = await Playground.start({ stores: 2, dataMode: "txn", ports: {} });
   const run = (...args: string[]): Promise<Ran> =>
     tikv("--pd", cluster.pdAddresses.join(","), "--txn", ...args);

@@ -1,6 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv txn export` and `import` from one playground with ports to another: nothing is lost, and whatever stops them
-// can be gone on with.
 
 import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm, truncate, writeFile } from "node:fs/promises";
@@ -13,7 +11,6 @@ import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { interruptLater, type Ran, tikv } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
 
-/** A cluster, a client for it, and the command line. */
 class Stage implements AsyncDisposable {
   readonly cluster: Playground;
   readonly client: Client;
@@ -83,7 +80,7 @@ const AWKWARD: readonly (string | Uint8Array)[] = [
   Uint8Array.of(0x3d, 0xff),
 ];
 
-test("tikv txn export and import keep every byte, in each form, and what is text stays text", async () => {
+test("tikv txn export and import round-trip every byte in each format, and CSV cells are escaped", async () => {
   await withFolder(async (file) => {
     await using from = await Stage.open("v2");
     await from.put(AWKWARD.map((bytes) => [bytes, bytes]));
@@ -103,7 +100,7 @@ test("tikv txn export and import keep every byte, in each form, and what is text
   });
 });
 
-test("an export that was stopped goes on at its moment, whatever was written and collected since", async () => {
+test("an interrupted export resumes at its snapshot despite later writes and GC", async () => {
   await withFolder(async (file) => {
     await using from = await Stage.open();
     await from.put(rows(3_000, "old"));
@@ -118,7 +115,7 @@ test("an export that was stopped goes on at its moment, whatever was written and
       assert.ok(Number(saved) > 0 && Number(saved) < 3_000, stopped.err);
       assert.match((await from.txn("import", file(name))).err, /is incomplete.*nothing is written/);
       assert.match((await from.txn("export", file(name))).err, /pass --resume to continue, or --replace/);
-      // What was written behind the last entry that counts.
+      // A torn write after the last checkpoint.
       await writeFile(file(name), "torn", { flag: "a" });
 
       await from.put(rows(3_000, "new"));
@@ -147,14 +144,14 @@ test("exports of two keyspaces to the same path hold separate GC barriers", asyn
     const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
     assert.match((await from.txn("export", file("a.tikv"), "--timeout-ms", "1500")).err, /--resume/);
     rule.remove();
-    // As in another container, with a volume of its own.
+    // Simulates another container with a separate volume.
     for (const name of ["a.tikv", "a.tikv.info"]) await rm(file(name));
     assert.equal((await from.txn("export", file("a.tikv"), "--keyspace", "second")).code, 0);
     assert.equal((await from.client.pd.safePoints.state()).barriers.length, 1);
   });
 });
 
-/** Does work, and between its requests what happens to clusters. */
+/** Runs `work` with splits, merges, leader transfers and a store restart between its requests. */
 async function amidTrouble<T>({ cluster }: Stage, method: string, work: () => Promise<T>): Promise<T> {
   const store = cluster.stores()[1]?.id ?? 0n;
   const troubles = [
@@ -173,7 +170,7 @@ async function amidTrouble<T>({ cluster }: Stage, method: string, work: () => Pr
   working.then(end, end);
   for (const trouble of troubles) {
     const before = calls();
-    // A quick machine may be done before the last of them.
+    // On a fast machine, the work may finish before the last fault.
     await until(() => Promise.resolve(isOver || calls() > before), `${method} is called again`, 20_000);
     await trouble();
   }
@@ -182,7 +179,7 @@ async function amidTrouble<T>({ cluster }: Stage, method: string, work: () => Pr
   return done;
 }
 
-test("export and import lose nothing while regions are cut, joined and moved, and a store restarts", async () => {
+test("export and import lose no data across splits, merges, leader transfers and a store restart", async () => {
   await withFolder(async (file) => {
     await using from = await Stage.open();
     await using to = await Stage.open();
@@ -198,7 +195,7 @@ test("export and import lose nothing while regions are cut, joined and moved, an
   });
 });
 
-test("what is wrong with a file, or with where it goes, is told before anything is written", async () => {
+test("import rejects a corrupt file or a non-empty target before writing", async () => {
   await withFolder(async (file) => {
     await using from = await Stage.open();
     await using to = await Stage.open();
@@ -240,7 +237,7 @@ test("what is wrong with a file, or with where it goes, is told before anything 
   });
 });
 
-test("Ctrl-C ends an export and an import in order", async () => {
+test("Ctrl-C stops an export and an import at a resumable position", async () => {
   const stop = interruptLater();
   await withFolder(async (file) => {
     await using from = await Stage.open();
@@ -267,14 +264,14 @@ test("Ctrl-C ends an export and an import in order", async () => {
     const stopped = await interrupt(to, "KvPrewrite", to.txn("import", file("a.tikv")));
     slower.remove();
     const [, skip = ""] = /^tikv: stopped: .* --skip-rows (\d+)$/.exec(stopped) ?? [];
-    // What the message says is written, and nothing comes behind it.
+    // The message reports the exact number of rows written.
     assert.equal((await to.checksum()).keys, Number(skip));
     assert.equal((await to.txn("import", file("a.tikv"), "--skip-rows", skip)).code, 0);
     assert.deepEqual(await to.checksum(), await from.checksum());
   });
 });
 
-test("an export of another cluster or keyspace is not gone on with", async () => {
+test("--resume rejects an export from another cluster or keyspace", async () => {
   await withFolder(async (file) => {
     await using from = await Stage.open();
     await using other = await Stage.open("v2");
@@ -304,7 +301,7 @@ test("an export of another cluster or keyspace is not gone on with", async () =>
   });
 });
 
-test("an import that was stopped says where to go on", async () => {
+test("a failed import prints the --skip-rows value to resume with", async () => {
   await withFolder(async (file) => {
     await using from = await Stage.open();
     await using to = await Stage.open();
@@ -331,7 +328,7 @@ test("an import that was stopped says where to go on", async () => {
   });
 });
 
-test("an import reads back what stores cannot sum up", async () => {
+test("import verifies by scanning if the stores lack the checksum coprocessor", async () => {
   await withFolder(async (file) => {
     await using from = await Stage.open();
     await using to = await Stage.open();
@@ -345,7 +342,7 @@ test("an import reads back what stores cannot sum up", async () => {
   });
 });
 
-test("tikv txn refuses what it would have to guess", async () => {
+test("tikv txn rejects incomplete or ambiguous arguments", async () => {
   await withFolder(async (file) => {
     const cases: readonly (readonly [args: readonly string[], says: RegExp])[] = [
       [["export"], /txn export needs FILE/],
@@ -376,7 +373,7 @@ test("repeated exports to one file leave one GC barrier, and a complete one leav
       assert.equal((await from.txn("export", file("a.tikv"), "--replace")).code, 3);
       rule.remove();
       assert.equal((await from.client.pd.safePoints.state()).barriers.length, 1);
-      // As after a crash before the first checkpoint.
+      // Simulates a crash before the first checkpoint.
       await rm(file("a.tikv.info"));
     }
     assert.equal((await from.txn("export", file("a.tikv"), "--replace")).code, 0);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The CLI makes no change on a guess, and passes no control characters to the terminal.
+// The CLI rejects ambiguous input and escapes control characters in its output.
 
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
@@ -143,7 +143,7 @@ test("a raw range delete fails if it cannot rule out transactional data", { time
   assert.deepEqual([code, cluster.calls.get("RawDeleteRange") ?? 0], [3, 0]);
 });
 
-test("load reads a header of 60,000 columns, and names the limit for a longer one", async () => {
+test("load reads a header of 60,000 columns and reports the limit for a longer one", async () => {
   const names = Array.from({ length: 60_000 }, (_, at) => `sample-${at}`);
   const wide = await dryRun(`id,${names}\nada,${names}\n`, "--key-column id --value-column sample-59999");
   assert.match(wide.out, /ada +sample-59999/, wide.err);

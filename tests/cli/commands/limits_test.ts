@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Bulk commands find an entry that a store would reject before they write anything.
+// Bulk commands check TiKV's size limits before they write anything.
 
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
@@ -11,7 +11,7 @@ import { temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
 const ENTRY_BYTES = 8 * 1024 * 1024;
 const ROWS = `key,value\n${Array.from({ length: 1_500 }, (_, n) => `row/${n},1\n`).join("")}`;
 
-test("load names the line of a key or value that is too large as TiKV measures it", async () => {
+test("load reports the line of a key or value that exceeds TiKV's limit once encoded", async () => {
   await using cluster = await Playground.start({ ports: {}, stores: 1 });
   await using file = await temporaryFiles();
   const load = (...args: string[]) =>

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The commands that look at transactions from outside: locks, mvcc and gc, on a playground with ports.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -27,7 +26,7 @@ async function withStage(work: (stage: Stage) => Promise<void>): Promise<void> {
   }
 }
 
-test("tikv locks lists and explains locks, and resolves only those that were left behind", async () => {
+test("tikv locks lists and explains locks, and resolves only those of finished transactions", async () => {
   await withStage(async ({ cluster, client, run }) => {
     await leaveLock(cluster, ["a", "z"]);
     const living = await client.begin({ mode: "pessimistic" });
@@ -50,7 +49,7 @@ test("tikv locks lists and explains locks, and resolves only those that were lef
     assert.match((await run("locks", "explain", "seat/\\x1b[2J")).out, /^state +lives:/m);
     const free = await run("locks", "explain", "a");
     assert.deepEqual([free.code, free.err], [1, "a: no lock"]);
-    // To look changes nothing.
+    // Listing and explaining do not resolve locks.
     assert.equal((await run("locks", "--json")).out.split("\n").length, 2);
 
     const resolved = await run("locks", "resolve");
@@ -65,7 +64,7 @@ test("tikv locks lists and explains locks, and resolves only those that were lef
   });
 });
 
-test("tikv locks refuses words that it could take for a range", async () => {
+test("tikv locks rejects positional arguments that could be mistaken for a range", async () => {
   for (const words of [["user/"], ["explain"], ["resolve", "a"], ["explain", "a", "--prefix", "a"]]) {
     const { code, err } = await tikv("--pd", "127.0.0.1:1", "locks", ...words);
     assert.equal(code, 2, err);
@@ -92,7 +91,7 @@ test("tikv mvcc shows every version of a key, and its lock", async () => {
   });
 });
 
-test("tikv gc shows how far it is and who holds it back, and collects only when it is told to", async () => {
+test("tikv gc shows the safe point and its barriers, and runs GC only with --keep or --ts", async () => {
   await withStage(async ({ client, run }) => {
     await client.transaction((txn) => txn.put("k", "old"));
     await client.transaction((txn) => txn.put("k", "new"));

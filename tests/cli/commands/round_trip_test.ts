@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Every reader of the CLI restores the bytes that every writer has written.
+// Property tests: every dump and export format round-trips arbitrary bytes.
 
 import assert from "node:assert/strict";
 import { rm, writeFile } from "node:fs/promises";
@@ -40,7 +40,7 @@ const ENCODINGS = [[], ["--keys", "utf8", "--values", "utf8"], ["--keys", "hex"]
   "escaped",
 ]];
 
-/** The first dump format: always escaped, and never marked. */
+/** Dump format 1: always escaped, with no encoding fields. */
 function firstFormat(entries: readonly Entry[]): string {
   return entries.map(({ key, value }) =>
     `${JSON.stringify({ key: escapeBytes(key), value: escapeBytes(value) })}\n`

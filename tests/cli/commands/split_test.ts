@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv split` and `tikv scatter` on a playground with ports.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -27,13 +26,13 @@ async function bordersOf(client: Client): Promise<string[]> {
   return borders;
 }
 
-test("tikv split cuts at keys, of raw data and of transactions", async () => {
+test("tikv split splits regions at the given raw or transactional keys", async () => {
   for (const [mode, ...options] of [["raw"], ["txn", "--txn"]] as const) {
     await withCluster(mode, async (client, run) => {
       const done = await run("split", "k", "t", ...options);
       assert.deepEqual(done, { code: 0, out: "regions begin at 2 keys:\nk\nt", err: "" });
       assert.deepEqual(await bordersOf(client), ["", "k", "t"]);
-      // Those that are there already are fine.
+      // Existing boundaries are not an error.
       assert.equal((await run("split", "m", "t", ...options)).code, 0);
       assert.deepEqual(await bordersOf(client), ["", "k", "m", "t"]);
       const scattered = await run("scatter", "--start", "k", ...options, "--json");
@@ -42,7 +41,7 @@ test("tikv split cuts at keys, of raw data and of transactions", async () => {
   }
 });
 
-test("tikv split --regions cuts a range where its data is", async () => {
+test("tikv split --regions splits a range evenly by its data", async () => {
   await withCluster("txn", async (client, run) => {
     await client.transaction((txn) => {
       for (let at = 10; at < 50; at++) txn.put(`job/${at}`, "waits");
@@ -57,7 +56,7 @@ test("tikv split --regions cuts a range where its data is", async () => {
   });
 });
 
-test("tikv split does not cut transactions at raw keys, which would make them unreadable", async () => {
+test("tikv split rejects raw split keys in a range with transactional data", async () => {
   await withCluster("txn", async (client, run) => {
     await client.transaction((txn) => txn.put("a", "1"));
     const { code, err } = await run("split", "m");
@@ -69,7 +68,7 @@ test("tikv split does not cut transactions at raw keys, which would make them un
   });
 });
 
-test("tikv split refuses what it would have to guess", async () => {
+test("tikv split rejects incomplete or conflicting arguments", async () => {
   const range = ["--prefix", "a"];
   const wrong = [[], range, ["a", ...range], ["--regions", "3", "--txn"], ["--regions", "3", ...range], [
     "--txn",

@@ -15,7 +15,7 @@ import { CommitWorld } from "../../helpers/commit_world.ts";
 
 const GIB = 2 ** 30;
 
-test("doctor fails on a store with a full disk, and a refused write points to doctor", async () => {
+test("doctor fails on a store with a full disk, and a rejected write suggests doctor", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   const at = ["--pd", cluster.pdAddresses.join()];
   cluster.fillDisk(1n);

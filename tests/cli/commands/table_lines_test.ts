@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Which lines of a file `load` stores, and how it reads backslashes in JSON that is not a dump.
+// How `load` handles non-data lines in tables, and backslashes in JSON that is not a dump.
 
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
@@ -171,14 +171,14 @@ for (const [name, [content, options, stored]] of Object.entries(HARMLESS)) {
   });
 }
 
-test("load skips a footer of a single column, and a header far into a file, and reports each once", async () => {
+test("load skips a single-column footer, and reports a late repeated header once", async () => {
   const ids = Array.from({ length: 9_000 }, (_, at) => `${at},name of ${at}\n`);
   const far = await load(`id,name\n${ids.join("")}id,name\n9000,Cy\n`, BY_ID);
   assert.deepEqual([Object.keys(far.stored).length, far.err.split("\n").length], [9_001, 1]);
   assert.deepEqual(Object.keys((await load("id\n1\n2\n(2 rows)\n", "--key-column id")).stored), ["1", "2"]);
 });
 
-test("load keeps backslashes in JSON that dump cannot have written", async () => {
+test("load preserves backslashes in JSON that is not a dump", async () => {
   const value = String.raw`"bin\\x86"`;
   for (
     const content of [
@@ -195,7 +195,7 @@ test("load keeps backslashes in JSON that dump cannot have written", async () =>
   }
 });
 
-test("load warns when it decodes the unmarked escapes of an older dump, unless --format says so", async () => {
+test("load warns when it decodes the escapes of an older dump, unless --format dump is passed", async () => {
   const dump = String.raw`{"key":"a","value":"th\\xc3\\xa9"}`;
   const { err, stored } = await load(dump);
   assert.deepEqual(stored, { a: "thé" });

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv top`, on a playground with ports, and what it makes of stores that are not well.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,12 +8,12 @@ import { Playground } from "../../../src/playground/mod.ts";
 import { tikv } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
 
-test("tikv top shows what each store does", async () => {
+test("tikv top lists every store with its load", async () => {
   await using cluster = await Playground.start({ stores: 2, ports: {} });
   await using client = await connect(cluster);
   await client.raw.put("a", "1");
   const top = (...args: readonly string[]) => tikv("--pd", cluster.pdAddresses.join(","), "top", ...args);
-  // Stores report every two seconds.
+  // Stores send a heartbeat every two seconds.
   await until(
     async () => {
       await client.raw.get("a");
@@ -33,7 +32,7 @@ test("tikv top shows what each store does", async () => {
   assert.deepEqual(rows.map((row) => row.trim().split(/ +/)[1]).sort(), addresses.sort());
 });
 
-test("tikv regions --top shows where most is read and written", async () => {
+test("tikv regions --top lists the hottest regions", async () => {
   await using cluster = await Playground.start({ stores: 2, dataMode: "txn", ports: {} });
   await using client = await connect(cluster);
   const regions = (...args: readonly string[]) =>
@@ -83,7 +82,7 @@ function seen(...stores: readonly Partial<ClusterSample["stores"][number]>[]): C
   };
 }
 
-test("top has the busiest store first, and says which one is silent", () => {
+test("top sorts stores by load and marks a store without recent heartbeats", () => {
   const frame = frameOf(
     seen({ silentMs: 90_000 }, {}, { report: { ...REPORT, queries: 9_000, isBusy: true } }, {
       report: undefined,
@@ -105,7 +104,7 @@ test("top has the busiest store first, and says which one is silent", () => {
   ]);
 });
 
-test("top keeps within the terminal", () => {
+test("top truncates its output to the terminal size", () => {
   const frame = frameOf(seen({}, {}, {}, {}, {}, {}), { rows: 9, columns: 30 }).split("\n");
   assert.equal(frame.length, 8);
   assert.ok(frame.every((line) => line.length <= 30));

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv trace`, on a playground with ports, and what it makes of spans.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,7 +8,7 @@ import { connect } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 import { tikv } from "../../helpers/command_line.ts";
 
-test("[OBS-051] tikv trace get shows the steps of a read, and what its time was spent on", async () => {
+test("[OBS-051] tikv trace get prints the spans and the latency breakdown of a read", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {}, dataMode: "txn" });
   await using client = await connect(cluster);
   await client.transaction((txn) => txn.put("user/1", "Ada"));
@@ -47,7 +46,7 @@ test("tikv trace shows the region lookup of a first raw read, which is not prefe
   assert.match(out, /^first read .*[^]*^ {4}find a region .*\n {6}GetRegion .*[^]*^ {4}RawGet /m);
 });
 
-test("tikv trace shows what there was when the read fails", async () => {
+test("tikv trace prints the recorded spans when the read fails", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   cluster.faults.add({ method: "RawGet" }, fault.regionError({ serverIsBusy: {} }));
   const { code, out, err } = await tikv(
@@ -58,7 +57,7 @@ test("tikv trace shows what there was when the read fails", async () => {
   assert.match(out, /^first read .*[^]*RawGet .* serverIsBusy .*\n {4}back-off +tikvServerBusy /m);
 });
 
-test("tikv trace refuses what get refuses", async () => {
+test("tikv trace get validates options as get does", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   const pd = cluster.pdAddresses.join(",");
   const { code, out, err } = await tikv("--pd", pd, "--ts", "1", "trace", "get", "a");
@@ -66,7 +65,7 @@ test("tikv trace refuses what get refuses", async () => {
   assert.match(err, /--ts requires --txn/);
 });
 
-test("tikv trace reads only, and says so", async () => {
+test("tikv trace rejects writes and malformed reads", async () => {
   const trace = (...args: readonly string[]) => tikv("--pd", "127.0.0.1:1", "trace", ...args);
   for (const words of [["put", "a", "b"], ["get"], ["scan", "a"], []]) {
     const { code, err } = await trace(...words);
@@ -83,7 +82,7 @@ function span(
   return { name, startedAt, endedAt, attributes: {}, hasFailed: false, events: [], children: [], ...more };
 }
 
-test("each moment counts for the innermost part; what is over is drawn where it was", () => {
+test("latency is attributed to the innermost span, and the waterfall draws each span at its offset", () => {
   const ofStore = { "rpc.method": "KvGet", "tikv.store.id": "1", "tikv.region.id": "7" };
   const whole = span("read", [100, 110], {
     children: [

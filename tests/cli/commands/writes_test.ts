@@ -18,7 +18,7 @@ test("commitWrites() commits an empty value and more than the default transactio
   assert.deepEqual(await snapshot.get(Uint8Array.of(2)), new Uint8Array(0));
 });
 
-test("an empty export of a range with raw data says so", async () => {
+test("an empty export warns if the range has raw data", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await using file = await temporaryFiles();
   const at = ["--pd", cluster.pdAddresses.join()];

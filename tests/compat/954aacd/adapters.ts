@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Each adapter behind the real package that it is for. Deno only: it installs the packages.
+// Opens each adapter through the real third-party package. Deno only, because it installs the packages.
 
 import { createRequire } from "node:module";
 import { join } from "node:path";

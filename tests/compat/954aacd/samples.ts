@@ -73,7 +73,7 @@ export const KV_ENTRIES: readonly (readonly [KvKey, unknown])[] = [
   [["part", true], new KvU64(2n ** 64n - 1n)],
 ];
 
-/** Dumped and exported; in key order. */
+/** The entries of the dumps and exports, in key order. */
 export const FILE_ENTRIES: readonly { readonly key: Uint8Array; readonly value: Uint8Array }[] = [
   ...Object.entries({
     backslash: "C:\\x41\\",

@@ -8,7 +8,7 @@ import { kvrpcpb } from "../../../gen/mod.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { fault, ManualClock, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
 
-/** What an application would have saved elsewhere. */
+/** Values that an application would persist outside the cluster. */
 export interface Tokens {
   readonly clusterId: string;
   readonly regions: string;
@@ -179,7 +179,7 @@ export function checkHistory(dataDir: string, tokens: Tokens): Promise<void> {
   });
 }
 
-/** Leaves what crashed clients would: locks of each kind, whose transactions are committed or not. */
+/** Simulates crashed clients: leaves locks of each kind, of committed and uncommitted transactions. */
 async function leaveLocks(client: Client): Promise<void> {
   const { Op } = kvrpcpb;
   const prewrite = async (entries: Record<string, string>, useAsyncCommit = false): Promise<bigint> => {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 // deno-lint-ignore-file style/explicit-exports
-// Where the programs of this folder find the entry "@tikv/client/pd".
+// Stands in for "@tikv/client/pd" in the compatibility tests.
 
 export * from "../../../src/pd/mod.ts";

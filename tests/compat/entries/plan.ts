@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 // deno-lint-ignore-file style/explicit-exports
-// Where the programs of this folder find the entry "@tikv/client/plan".
+// Stands in for "@tikv/client/plan" in the compatibility tests.
 
 export * from "../../../src/plan/mod.ts";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 // deno-lint-ignore-file style/explicit-exports
-// Where the programs of this folder find the entry "@tikv/client/playground".
+// Stands in for "@tikv/client/playground" in the compatibility tests.
 
 export * from "../../../src/playground/mod.ts";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What record.ts stored, and the tests expect to read back.
+// The values that record.ts stored and the tests expect to read back.
 
 import { fileURLToPath } from "node:url";
 
