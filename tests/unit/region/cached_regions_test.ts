@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { bytes, inWorld, regionMeta, type World } from "../../helpers/region_world.ts";
 
-/** `count` regions of one number each, the first from the start, the last to the end. */
+/** Splits the key space into `count` regions with numeric boundaries. */
 function many(world: World, count: number): void {
   const border = (i: number): string => i === 0 || i === count ? "" : String(i).padStart(4, "0");
   world.meta.regions = Array.from(
@@ -17,7 +17,7 @@ const load = (world: World, i: number) => world.locate(String(i).padStart(4, "0"
 
 describe("CachedRegions", () => {
   it(
-    "[REG-005] a region that nobody asks for expires after 600 s and at most a tenth more",
+    "[REG-005] an unused region expires after 600 s plus up to 10% jitter",
     inWorld(async (world) => {
       many(world, 3);
       const found = await load(world, 1);
@@ -33,7 +33,7 @@ describe("CachedRegions", () => {
   );
 
   it(
-    "[REG-005] trap 14: access keeps a region alive, but not one with down peers",
+    "[REG-005] access extends a region's TTL, unless it has down peers",
     inWorld(async (world) => {
       many(world, 3);
       const good = await load(world, 1);
@@ -51,7 +51,7 @@ describe("CachedRegions", () => {
   );
 
   it(
-    "[REG-007] [OBS-009] an invalid region is not found, keeps its first reason and is told once",
+    "[REG-007] [OBS-009] an invalidated region is not returned, keeps its first reason and emits one event",
     inWorld(async (world) => {
       const found = await world.locate("k");
       world.regions.invalidate(found, "region-not-found");
@@ -64,7 +64,7 @@ describe("CachedRegions", () => {
   );
 
   it(
-    "[REG-004] the replacement of a region takes its buckets over; what it replaces is invalid",
+    "[REG-004] a reloaded region inherits the buckets of the region it replaces",
     inWorld(async (world) => {
       const buckets = { version: 4n, keys: [bytes(""), bytes("m"), bytes("")] };
       world.meta.regions = [regionMeta(1n, "", "", { buckets })];
@@ -78,18 +78,18 @@ describe("CachedRegions", () => {
   );
 
   it(
-    "[REG-004] begins with the next peer when PD still names the leader that was given up",
+    "[REG-004] starts with the next peer if PD still reports the leader that failed",
     inWorld(async (world) => {
       world.regions.invalidate(await world.locate("k"), "no-leader");
       assert.equal((await world.locate("k")).leader.storeId, 2n);
       world.regions.invalidate(await world.locate("k"), "no-leader");
       world.meta.regions = [regionMeta(1n, "", "", { leader: 2 })];
-      assert.equal((await world.locate("k")).leader.storeId, 3n, "PD names another one: it is asked");
+      assert.equal((await world.locate("k")).leader.storeId, 3n, "a different leader from PD is used");
     }),
   );
 
   it(
-    "[REG-017] the sweep drops what is invalid, 50 regions a second in key order",
+    "[REG-017] the sweep removes invalid regions at 50 per second",
     inWorld(async (world) => {
       many(world, 120);
       for (let i = 0; i < 120; i++) world.regions.invalidate(await load(world, i), "other");
@@ -104,7 +104,7 @@ describe("CachedRegions", () => {
   );
 
   it(
-    "[REG-017] the sweep gets round within five minutes, however many regions there are",
+    "[REG-017] the sweep covers 20,000 regions within five minutes",
     inWorld(async (world) => {
       const border = (i: number): string => i === 0 || i === 20_000 ? "" : String(i).padStart(5, "0");
       world.meta.regions = Array.from(
@@ -113,14 +113,14 @@ describe("CachedRegions", () => {
       );
       await world.regions.refresh(new AbortController().signal);
       assert.equal(world.regions.size, 20_000);
-      // Nobody asks for them any more.
+      // The TTL with jitter, plus one full sweep.
       await world.clock.advance(660_000 + 301_000);
       assert.equal(world.regions.size, 0);
     }, { regionCacheBytes: 1 << 26 }),
   );
 
   it(
-    "[REG-017] the sweep makes views expire that use a store which is gone",
+    "[REG-017] the sweep marks a region for expiry if one of its store epochs is stale",
     inWorld(async (world) => {
       const found = await world.locate("k");
       await world.clock.advance(1_000);
@@ -144,7 +144,7 @@ describe("CachedRegions", () => {
   );
 
   it(
-    "keeps to its bytes: the least recently used regions go first",
+    "evicts the least recently used regions above regionCacheBytes",
     inWorld(async (world) => {
       many(world, 20);
       for (let i = 0; i < 4; i++) await load(world, i);
@@ -154,7 +154,7 @@ describe("CachedRegions", () => {
       for (let i = 10; i < 14; i++) await load(world, i);
       assert.ok(world.regions.sizeBytes <= 2_100);
       assert.equal(world.regions.size, Math.floor(2_100 / each));
-      assert.notEqual(world.regions.peek(bytes("0000x")), undefined, "used again: it stays");
+      assert.notEqual(world.regions.peek(bytes("0000x")), undefined, "recently used");
       assert.equal(world.regions.peek(bytes("0001x")), undefined);
       assert.notEqual(world.regions.peek(bytes("0013x")), undefined);
       assert.ok(world.invalidated.every((reason) => reason === "evicted"));
@@ -162,7 +162,7 @@ describe("CachedRegions", () => {
   );
 
   it(
-    "updateBuckets() counts their borders, and no longer than the region is there",
+    "bucket keys count toward the cache size until the region is removed",
     inWorld(async (world) => {
       const found = await world.locate("k");
       const before = world.regions.sizeBytes;
@@ -175,14 +175,14 @@ describe("CachedRegions", () => {
   );
 
   it(
-    "clear() forgets all and stops the sweep",
+    "clear() removes all regions and stops the sweep",
     inWorld(async (world) => {
       many(world, 20);
       for (let i = 0; i < 20; i++) await load(world, i);
       world.regions.clear();
       assert.equal(world.regions.size, 0);
       assert.equal(world.regions.sizeBytes, 0);
-      assert.equal(world.clock.pendingTimers, 1, "that of the stores");
+      assert.equal(world.clock.pendingTimers, 1, "the store cache's timer");
     }),
   );
 });

@@ -11,13 +11,13 @@ import { bytes } from "../../helpers/region_world.ts";
 const range = (start: string, end: string): KeyRange => ({ start: bytes(start), end: bytes(end) });
 
 describe("PackedRange", () => {
-  it("has the borders that it was made with, and hands out copies", () => {
+  it("returns copies of its boundaries", () => {
     const packed = new PackedRange(range("b", "dd"));
     packed.start[0] = 0;
     assert.deepEqual([packed.start, packed.end, packed.keyBytes], [bytes("b"), bytes("dd"), 3]);
   });
 
-  it("moveTo() writes a border once that two neighbours share, and another one behind it", () => {
+  it("moveTo() stores a boundary shared by adjacent ranges once", () => {
     const memory = new Uint8Array(9);
     const [first, second, third] = [range("", "ab"), range("ab", "cde"), range("x", "")].map((one) =>
       new PackedRange(one)
@@ -38,7 +38,7 @@ describe("PackedRange", () => {
     ]);
   });
 
-  it("sharesEnd() is not misled by a longer border that begins at the same place", () => {
+  it("sharesEnd() is false for a longer boundary at the same offset", () => {
     const memory = new Uint8Array(16);
     const [first, middle, long] = [range("aa", "ab"), range("ab", "ac"), range("abac", "b")].map((one) =>
       new PackedRange(one)
@@ -48,7 +48,7 @@ describe("PackedRange", () => {
     assert.equal(first.sharesEnd(long), false);
   });
 
-  it("compares as ranges with borders of their own do, wherever it was moved", () => {
+  it("compares like a plain KeyRange after moveTo()", () => {
     const random = new SeededRandom(5);
     const key = (): Uint8Array => Uint8Array.from({ length: random.int(4) }, () => random.int(3));
     const memory = new Uint8Array(8_000);

@@ -7,7 +7,7 @@ import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { TikvError } from "../../../src/errors.ts";
 import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
 
-/** The messages of an error and of all that led to it. */
+/** Returns the messages of an error's cause chain. */
 function messagesOf(error: unknown): string[] {
   const found: string[] = [];
   for (let at = error; typeof at === "object" && at !== null; at = (at as { cause?: unknown }).cause) {
@@ -17,7 +17,7 @@ function messagesOf(error: unknown): string[] {
 }
 
 for (const revealKeys of [false, true]) {
-  test(`[OBS-073] a store's text about a region ${revealKeys ? "has" : "has no"} keys with revealKeys ${revealKeys}`, async () => {
+  test(`[OBS-073] a region error's message ${revealKeys ? "has" : "has no"} keys with revealKeys ${revealKeys}`, async () => {
     const clock = new ManualClock();
     await using cluster = await Playground.start({ stores: 1, clock, dataMode: "txn" });
     const client = await clock.run(connect(cluster, { revealKeys, timeoutMs: 2_000 }));

@@ -14,7 +14,7 @@ function fail(wanted: "connection" | "codec" = "connection"): () => never {
   };
 }
 
-/** Regions of two letters each: [a, c), [c, e) and so on, with one before and one behind. */
+/** Splits the key space at "c", "e" and "g". */
 function split(world: World): void {
   world.meta.regions = [
     regionMeta(1n, "", "c"),
@@ -24,7 +24,7 @@ function split(world: World): void {
   ];
 }
 
-/** Looks keys of all regions up at once, and returns the ids. */
+/** Locates keys of all four regions concurrently and returns the region IDs. */
 async function locateAll(world: World): Promise<bigint[]> {
   const keys = ["a", "d", "f", "h", "b", "c", "e", "g"];
   const all = keys.map((key) => world.regions.locate(bytes(key), world.operation()));
@@ -33,7 +33,7 @@ async function locateAll(world: World): Promise<bigint[]> {
 
 describe("RegionCache.locate()", () => {
   it(
-    "[REG-001] [REG-008] asks PD for what is missing, once, and then no more",
+    "[REG-001] [REG-008] loads a missing region from PD once and caches it",
     inWorld(async (world) => {
       split(world);
       assert.equal(world.regions.peek(bytes("d")), undefined);
@@ -48,7 +48,7 @@ describe("RegionCache.locate()", () => {
   );
 
   it(
-    "[REG-001] keeps what PD says of a region and of its stores, by id and epoch",
+    "[REG-001] caches a region's epoch, range, buckets, peers and stores",
     inWorld(async (world) => {
       const buckets = { version: 3n, keys: [bytes("c"), bytes("d"), bytes("e")] };
       split(world);
@@ -70,7 +70,7 @@ describe("RegionCache.locate()", () => {
   );
 
   it(
-    "[REG-009] shares one question among 1000 callers of one missing range",
+    "[REG-009] 1,000 concurrent callers in one uncached range share one lookup",
     inWorld(async (world) => {
       let open = (): void => {};
       world.meta.gate = new Promise((resolve) => open = resolve);
@@ -88,7 +88,7 @@ describe("RegionCache.locate()", () => {
   );
 
   it(
-    "[REG-009] asks for each region once when callers of several share a gap",
+    "[REG-009] loads each region once if concurrent callers share an uncached range",
     inWorld(async (world) => {
       split(world);
       world.meta.takesKeys = false;
@@ -98,7 +98,7 @@ describe("RegionCache.locate()", () => {
   );
 
   it(
-    "[PD-051] asks for the regions of all callers together once it is known that they are several",
+    "[PD-051] batches the remaining lookups once an uncached range turns out to have several regions",
     inWorld(async (world) => {
       split(world);
       assert.deepEqual(await locateAll(world), [1n, 2n, 3n, 4n, 1n, 2n, 3n, 4n]);
@@ -113,7 +113,7 @@ describe("RegionCache.locate()", () => {
   );
 
   it(
-    "[PD-051] an answer for many keys that is older than what is known, or lacks a key, is asked of the leader",
+    "[PD-051] retries on the PD leader if a batch lookup returns a stale region or omits a key",
     inWorld(async (world) => {
       split(world);
       const [first, second, third, last] = world.meta.regions as [
@@ -125,42 +125,42 @@ describe("RegionCache.locate()", () => {
       const newer = regionMeta(3n, "e", "g", { version: 9n });
       world.meta.regions = [first, second, newer, last];
       world.regions.invalidate(await world.locate("f"), "epoch-not-match");
-      // A follower: it has region 3 as it was, and not the last one.
-      let asked = 0;
+      // A lagging follower: region 3 is stale and region 4 is missing.
+      let lookups = 0;
       world.meta.regionsByKeys = () => {
-        asked++;
+        lookups++;
         return Promise.resolve([first, second, third]);
       };
       assert.deepEqual(await locateAll(world), [1n, 2n, 3n, 4n, 1n, 2n, 3n, 4n]);
-      assert.ok(asked > 0);
+      assert.ok(lookups > 0);
       assert.equal((await world.locate("f")).version, 9n);
     }),
   );
 
   it(
-    "[PD-051] no question has more than 10,000 keys, nor those whose regions have come meanwhile",
+    "[PD-051] a batch lookup has at most 10,000 keys and omits keys that were cached in the meantime",
     inWorld(async (world) => {
       split(world);
-      const asked: number[] = [];
+      const batchSizes: number[] = [];
       const { meta } = world;
-      const answer = meta.regionsByKeys.bind(meta);
+      const regionsByKeys = meta.regionsByKeys.bind(meta);
       meta.regionsByKeys = (keys, options) => {
-        asked.push(keys.length);
-        return answer(keys, options);
+        batchSizes.push(keys.length);
+        return regionsByKeys(keys, options);
       };
       await world.locate("a");
-      // All wait for the same part, which turns out to be several regions.
+      // All callers wait on one uncached range that spans several regions.
       const keys = Array.from({ length: 10_500 }, (_, index) => bytes(index < 10_200 ? "d" : "f"));
       const first = world.regions.locate(bytes("h"), world.operation());
       const all = keys.map((key) => world.regions.locate(key, world.operation()));
       const regions = await world.clock.run(Promise.all([first, ...all]));
       assert.deepEqual([...new Set(regions.map(({ id }) => id))], [4n, 2n, 3n]);
-      assert.deepEqual(asked, [10_000, 300]);
+      assert.deepEqual(batchSizes, [10_000, 300]);
     }),
   );
 
   it(
-    "[PD-051] a caller leaves a question for many keys by its own time",
+    "[PD-051] a caller's timeout does not cancel a shared batch lookup",
     inWorld(async (world) => {
       split(world);
       await world.locate("a");
@@ -168,19 +168,19 @@ describe("RegionCache.locate()", () => {
       world.meta.script.push(() => {
         world.meta.gate = new Promise((resolve) => open = resolve);
       });
-      const patient = ["c", "e", "g"].map((key) => world.regions.locate(bytes(key), world.operation()));
-      const hasty = world.regions.locate(bytes("f"), world.operation(5));
-      hasty.catch(() => {});
+      const long = ["c", "e", "g"].map((key) => world.regions.locate(bytes(key), world.operation()));
+      const short = world.regions.locate(bytes("f"), world.operation(5));
+      short.catch(() => {});
       await world.clock.advance(10);
       assert.equal(world.meta.count("regionsByKeys"), 1);
-      await assert.rejects(hasty, kind("timeout"));
+      await assert.rejects(short, kind("timeout"));
       open();
-      assert.deepEqual((await world.clock.run(Promise.all(patient))).map(({ id }) => id), [2n, 3n, 4n]);
+      assert.deepEqual((await world.clock.run(Promise.all(long))).map(({ id }) => id), [2n, 3n, 4n]);
     }),
   );
 
   it(
-    "[REG-009] retries what PD could not answer with a wait, from then on at its leader only",
+    "[REG-009] retries a failed lookup with backoff, on the PD leader only",
     inWorld(async (world) => {
       world.meta.script.push(fail(), fail());
       const found = await world.locate("k");
@@ -198,7 +198,7 @@ describe("RegionCache.locate()", () => {
   );
 
   it(
-    "[REG-009] gives up at the deadline with what kept it waiting",
+    "[REG-009] fails at the deadline with the last PD error",
     inWorld(async (world) => {
       world.meta.script.push(...Array.from({ length: 50 }, () => fail()));
       const operation = world.operation(5_000);
@@ -208,7 +208,7 @@ describe("RegionCache.locate()", () => {
   );
 
   it(
-    "[REG-009] [KS-006] borders that cannot be read end the call at once",
+    "[REG-009] [KS-006] fails without a retry on undecodable boundaries",
     inWorld(async (world) => {
       world.meta.script.push(fail("codec"));
       await assert.rejects(world.locate("k"), kind("codec"));
@@ -218,7 +218,7 @@ describe("RegionCache.locate()", () => {
   );
 
   it(
-    "[REG-009] a region without peers ends the call at once",
+    "[REG-009] fails without a retry on a region without peers",
     inWorld(async (world) => {
       world.meta.regions = [regionMeta(1n, "", "", { peers: [], leader: -1 })];
       await assert.rejects(world.locate("k"), kind("protocol"));
@@ -227,7 +227,7 @@ describe("RegionCache.locate()", () => {
   );
 
   it(
-    "[REG-009] a region without a leader is used, from its first peer on",
+    "[REG-009] uses the first peer of a region without a leader",
     inWorld(async (world) => {
       world.meta.regions = [regionMeta(1n, "", "", { leader: -1 })];
       assert.equal((await world.locate("k")).leader.storeId, 1n);
@@ -235,7 +235,7 @@ describe("RegionCache.locate()", () => {
   );
 
   it(
-    "[REG-009] asks the leader of PD at once when a follower's answer misses the key or is outdated",
+    "[REG-009] retries on the PD leader without backoff if a follower returns a wrong or stale region",
     inWorld(async (world) => {
       split(world);
       world.meta.script.push(() => regionMeta(3n, "e", "g"));
@@ -252,7 +252,7 @@ describe("RegionCache.locate()", () => {
   );
 
   it(
-    "[REG-009] uses what the leader of PD says even if more was known",
+    "[REG-009] returns a stale region from the PD leader without caching it",
     inWorld(async (world) => {
       world.meta.regions = [regionMeta(1n, "", "", { version: 9n })];
       world.regions.invalidate(await world.locate("k"), "other");
@@ -263,7 +263,7 @@ describe("RegionCache.locate()", () => {
   );
 
   it(
-    "[REG-009] trap 32: a caller that leaves takes nothing away from the others",
+    "[REG-009] one caller's abort does not cancel a shared lookup",
     inWorld(async (world) => {
       let open = (): void => {};
       world.meta.gate = new Promise((resolve) => open = resolve);
@@ -280,7 +280,7 @@ describe("RegionCache.locate()", () => {
   );
 
   it(
-    "[REG-006] a region to be loaded again serves on when that fails",
+    "[REG-006] keeps using a cached region if its reload fails",
     inWorld(async (world) => {
       const found = await world.locate("k");
       found.reload = "on-access";
@@ -291,13 +291,13 @@ describe("RegionCache.locate()", () => {
       found.reload = "on-access";
       const next = await world.locate("k");
       assert.notEqual(next, found);
-      assert.equal(found.isValid, true, "who still uses it may go on");
+      assert.equal(found.isValid, true, "in-flight requests can keep using it");
       assert.equal(world.regions.peek(bytes("k")), next);
     }),
   );
 
   it(
-    "a closed cache refuses to look up",
+    "rejects lookups after close()",
     inWorld(async (world) => {
       world.regions.close();
       await assert.rejects(world.locate("k"), kind("closed"));
@@ -307,7 +307,7 @@ describe("RegionCache.locate()", () => {
 
 describe("RegionCache.locateByEnd()", () => {
   it(
-    "[REG-009] trap 16: takes the region before the one that starts at the key",
+    "[REG-009] returns the previous region if the key is a region's start",
     inWorld(async (world) => {
       split(world);
       const locate = (key: string) =>
@@ -323,7 +323,7 @@ describe("RegionCache.locateByEnd()", () => {
   );
 
   it(
-    "[REG-008] the empty key is the end of all keys",
+    "[REG-008] returns the last region for the empty key",
     inWorld(async (world) => {
       split(world);
       const last = await world.clock.run(world.regions.locateByEnd(bytes(""), world.operation()));
@@ -342,7 +342,7 @@ describe("RegionCache.locateRange()", () => {
   };
 
   it(
-    "[REG-011] asks PD for the parts that are missing only, in one question",
+    "[REG-011] loads only the uncached subranges, in one request",
     inWorld(async (world) => {
       split(world);
       await world.locate("d");
@@ -356,7 +356,7 @@ describe("RegionCache.locateRange()", () => {
   );
 
   it(
-    "[REG-012] walks any number of regions in answers of 128",
+    "[REG-012] loads regions in pages of 128",
     inWorld(async (world) => {
       const border = (i: number): string => i === 0 || i === 500 ? "" : String(i).padStart(4, "0");
       world.meta.regions = Array.from(
@@ -370,7 +370,7 @@ describe("RegionCache.locateRange()", () => {
   );
 
   it(
-    "[REG-012] trap 17: trouble on the way to PD keeps its followers, gaps in the answer do not",
+    "[REG-012] retries on followers after a connection error, and on the leader after a response with gaps",
     inWorld(async (world) => {
       split(world);
       world.meta.script.push(fail(), () => [world.meta.regions[0], world.meta.regions[2]]);
@@ -382,7 +382,7 @@ describe("RegionCache.locateRange()", () => {
   );
 
   it(
-    "[REG-012] an empty answer is asked of the leader, then region by region",
+    "[REG-012] retries an empty response on the leader, then falls back to GetRegion",
     inWorld(async (world) => {
       split(world);
       world.meta.script.push(() => [], () => []);
@@ -392,7 +392,7 @@ describe("RegionCache.locateRange()", () => {
   );
 
   it(
-    "[REG-012] many callers of one range share the question",
+    "[REG-012] concurrent callers of one range share one request",
     inWorld(async (world) => {
       split(world);
       const range = { start: bytes(""), end: bytes("") };
@@ -405,7 +405,7 @@ describe("RegionCache.locateRange()", () => {
 
 describe("RegionCache.groupKeys()", () => {
   it(
-    "[REG-013] sorts unsorted and repeated keys by region with one question",
+    "[REG-013] groups unsorted and duplicate keys by region with one request",
     inWorld(async (world) => {
       split(world);
       const keys = ["h", "a", "d", "h", "c", "a", "f"].map(bytes);
@@ -418,12 +418,12 @@ describe("RegionCache.groupKeys()", () => {
       ]);
       assert.equal(world.meta.count("batchScanRegions"), 1);
       await world.clock.run(world.regions.groupKeys(keys, world.operation()));
-      assert.equal(world.meta.calls.length, 1 + 3, "one question for regions, one for each store");
+      assert.equal(world.meta.calls.length, 1 + 3, "one request for regions, one for each store");
     }),
   );
 
   it(
-    "[REG-013] loads thousands of keys in few questions",
+    "[REG-013] loads the regions of 5,000 keys in at most two requests",
     inWorld(async (world) => {
       const border = (i: number): string => i === 0 || i === 100 ? "" : String(i * 50).padStart(4, "0");
       world.meta.regions = Array.from(
@@ -439,7 +439,7 @@ describe("RegionCache.groupKeys()", () => {
   );
 
   it(
-    "[REG-013] one missing key is looked up by itself, and none is no question",
+    "[REG-013] does not use BatchScanRegions for zero or one key",
     inWorld(async (world) => {
       split(world);
       assert.deepEqual(await world.regions.groupKeys([], world.operation()), []);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Each row of the decision table, and what it leaves behind.
+// Each entry of REGION_ERRORS: its retry decision and its effect on the caches.
 
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
@@ -31,13 +31,13 @@ import {
   TXN_GET,
 } from "./sending.ts";
 
-/** What a row does to a request to the region of all keys, whose leader is on store 1. */
+/** The expected handling of an error from the only region, whose leader is on store 1. */
 interface Expectation {
   readonly script: StoreStep[];
   readonly command?: Any;
   readonly route?: ReadRoute;
-  readonly result: "answer" | "stale" | ErrorKind;
-  /** The stores that are asked, when they are certain. */
+  readonly result: "ok" | "stale" | ErrorKind;
+  /** The stores that receive the attempts, if their order is deterministic. */
   readonly asked?: bigint[];
   readonly retries: (BackoffName | RegionErrorName)[];
   readonly invalidated?: string[];
@@ -60,7 +60,7 @@ const ROWS: Record<RegionErrorName, Expectation> = {
   },
   notLeaderHinted: {
     script: [notLeader(3n)],
-    result: "answer",
+    result: "ok",
     asked: [1n, 3n],
     retries: ["notLeaderHinted"],
   },
@@ -69,7 +69,7 @@ const ROWS: Record<RegionErrorName, Expectation> = {
       DEAD_HINT.liveness = "unreachable";
       return notLeader(2n)(call);
     }],
-    result: "answer",
+    result: "ok",
     asked: [1n, 3n],
     retries: ["notLeaderHintUnreachable"],
   },
@@ -82,12 +82,12 @@ const ROWS: Record<RegionErrorName, Expectation> = {
   },
   notLeader: {
     script: [regionError({ notLeader: { regionId: 1n } })],
-    result: "answer",
+    result: "ok",
     retries: ["regionScheduling"],
   },
   diskFull: {
     script: [regionError({ diskFull: { storeId: [1n] } }), regionError({ diskFull: {} })],
-    result: "answer",
+    result: "ok",
     asked: [1n, 1n, 1n],
     retries: ["tikvDiskFull", "tikvDiskFull"],
   },
@@ -108,7 +108,7 @@ const ROWS: Record<RegionErrorName, Expectation> = {
   flashbackOnReplica: {
     script: [failure("timeout"), regionError({ FlashbackInProgress: { regionId: 1n } })],
     command: TXN_GET,
-    result: "answer",
+    result: "ok",
     retries: ["deadlineExceeded", "flashbackOnReplica"],
   },
   flashbackInProgress: {
@@ -124,13 +124,13 @@ const ROWS: Record<RegionErrorName, Expectation> = {
     retries: [],
   },
   regionNotFoundOnReplica: {
-    // Trap 6: the leader could not be asked, a follower does not know the region: the leader's
-    // store lives after all, so it is asked once although the region was given up.
+    // The leader was unreachable and a follower returns RegionNotFound. The leader's store has recovered, so
+    // it gets one attempt although the region is invalidated.
     script: [(call) => {
       DEAD_LEADER.liveness = "reachable";
       return regionError({ regionNotFound: { regionId: 1n } })(call);
     }],
-    result: "answer",
+    result: "ok",
     retries: ["regionNotFoundOnReplica"],
     invalidated: ["region-not-found"],
   },
@@ -161,7 +161,7 @@ const ROWS: Record<RegionErrorName, Expectation> = {
         epochNotMatch: { currentRegions: [wireRegion(regionMeta(1n, "", "", { version: 0n }))] },
       }),
     ],
-    result: "answer",
+    result: "ok",
     asked: [1n, 1n],
     retries: ["regionMiss"],
   },
@@ -185,31 +185,31 @@ const ROWS: Record<RegionErrorName, Expectation> = {
   serverIsBusyDeadline: {
     script: [regionError({ serverIsBusy: { reason: "deadline is exceeded" } })],
     command: TXN_GET,
-    result: "answer",
+    result: "ok",
     retries: ["serverIsBusyDeadline"],
   },
   serverIsBusyForRead: {
     script: [regionError({ serverIsBusy: { estimatedWaitMs: 700 } })],
     command: TXN_GET,
     route: routeOf({ mode: "leader", busyThresholdMs: 500 }),
-    result: "answer",
+    result: "ok",
     retries: ["serverIsBusyForRead"],
   },
   serverIsBusyEstimated: {
     script: [regionError({ serverIsBusy: { estimatedWaitMs: 700 } })],
-    result: "answer",
+    result: "ok",
     asked: [1n, 1n],
     retries: ["tikvServerBusy"],
   },
   serverIsBusy: {
     script: [regionError({ serverIsBusy: { reason: "busy" } })],
-    result: "answer",
+    result: "ok",
     asked: [1n, 1n],
     retries: ["tikvServerBusy"],
   },
   staleCommand: {
     script: [regionError({ staleCommand: {} })],
-    result: "answer",
+    result: "ok",
     asked: [1n, 1n],
     retries: ["staleCommand"],
   },
@@ -229,25 +229,25 @@ const ROWS: Record<RegionErrorName, Expectation> = {
   },
   maxTimestampNotSynced: {
     script: [regionError({ maxTimestampNotSynced: {} })],
-    result: "answer",
+    result: "ok",
     asked: [1n, 1n],
     retries: ["maxTsNotSynced"],
   },
   regionNotInitialized: {
     script: [regionError({ regionNotInitialized: { regionId: 1n } })],
-    result: "answer",
+    result: "ok",
     asked: [1n, 1n],
     retries: ["regionNotInitialized"],
   },
   readIndexNotReady: {
     script: [regionError({ readIndexNotReady: { regionId: 1n } })],
-    result: "answer",
+    result: "ok",
     asked: [1n, 1n],
     retries: ["regionScheduling"],
   },
   proposalInMergingMode: {
     script: [regionError({ proposalInMergingMode: { regionId: 1n } })],
-    result: "answer",
+    result: "ok",
     asked: [1n, 1n],
     retries: ["regionScheduling"],
   },
@@ -255,14 +255,14 @@ const ROWS: Record<RegionErrorName, Expectation> = {
     script: [regionError({ dataIsNotReady: { regionId: 1n } })],
     command: TXN_GET,
     route: routeOf({ isStale: true, storeIds: new Set([2n]) }),
-    result: "answer",
+    result: "ok",
     asked: [2n, 1n],
     retries: ["dataIsNotReady"],
   },
   deadlineExceeded: {
     script: [regionError({ message: "Deadline is exceeded" })],
     command: TXN_GET,
-    result: "answer",
+    result: "ok",
     retries: ["deadlineExceeded"],
   },
   mismatchPeerId: {
@@ -281,23 +281,23 @@ const ROWS: Record<RegionErrorName, Expectation> = {
   timestampMissing: {
     script: [regionError({ message: "Fail to get ts: TSO batch(3000) used up" })],
     command: PUT,
-    result: "answer",
+    result: "ok",
     asked: [1n, 1n],
     retries: ["pdRPC"],
   },
   unknown: {
     script: [regionError({ message: "something new" })],
-    result: "answer",
+    result: "ok",
     asked: [1n, 1n],
     retries: ["unknown", "regionScheduling"],
   },
 };
 
-// Stores that a step of the script changes: the world of a row sets them before it runs.
+// Store liveness that script steps can change; see `bind()`.
 const DEAD_HINT = { liveness: "reachable" as "reachable" | "unreachable" };
 const DEAD_LEADER = { liveness: "unreachable" as "reachable" | "unreachable" };
 
-describe("Decision table (b), row by row", () => {
+describe("Region error handling", () => {
   for (const name of Object.keys(REGION_ERRORS) as RegionErrorName[]) {
     const row = ROWS[name];
     it(
@@ -313,7 +313,7 @@ describe("Decision table (b), row by row", () => {
             error: unknown,
           ) => error),
         );
-        if (row.result === "answer") assert.deepEqual(result, OK);
+        if (row.result === "ok") assert.deepEqual(result, OK);
         else if (row.result === "stale") assert.equal(result, STALE as Stale);
         else assertKind(result, row.result);
         if (row.asked !== undefined) assert.deepEqual(world.net.asked, row.asked);
@@ -324,7 +324,7 @@ describe("Decision table (b), row by row", () => {
     );
   }
 
-  it("each row is found by its own error, and none before it takes it", () => {
+  it('classifies "Deadline is exceeded" only for reads with a timeout', () => {
     const facts = {
       isWrite: false,
       isTimedRead: false,
@@ -344,7 +344,7 @@ describe("Decision table (b), row by row", () => {
   });
 });
 
-/** Makes a store's liveness follow a variable of the test. */
+/** Makes a store's liveness read from `to.liveness`. */
 function bind(
   region: Region,
   index: number,
@@ -357,7 +357,7 @@ function bind(
   Object.defineProperty(store, "liveness", { get: () => to.liveness, set: () => {}, configurable: true });
 }
 
-describe("What rows leave behind", () => {
+describe("Side effects of region errors", () => {
   it(
     "[REG-016] notLeaderHinted makes the hinted peer the leader for later requests",
     inWorld(async (world) => {
@@ -369,7 +369,7 @@ describe("What rows leave behind", () => {
   );
 
   it(
-    "[REG-014] [BO-009] epochNotMatch caches what the store told, which leads there; buckets are inherited",
+    "[REG-014] [BO-009] epochNotMatch caches the current regions with the responding store as leader and the old buckets",
     inWorld(async (world) => {
       const buckets = { version: 3n, keys: [bytes(""), bytes("")] };
       world.meta.regions = [regionMeta(1n, "", "", { buckets, leader: 1 })];
@@ -382,12 +382,12 @@ describe("What rows leave behind", () => {
       assert.deepEqual([left?.id, right?.id], [1n, 2n]);
       assert.deepEqual([left?.leader.storeId, right?.leader.storeId], [2n, 2n]);
       assert.deepEqual([left?.buckets, right?.buckets], [buckets, buckets]);
-      assert.equal(world.meta.count("regionByKey"), 1, "PD was not asked again");
+      assert.equal(world.meta.count("regionByKey"), 1, "no second PD lookup");
     }),
   );
 
   it(
-    "[REG-014] epochNotMatch with the region itself in it does not give it up",
+    "[REG-014] epochNotMatch does not invalidate a region whose epoch is listed as current",
     inWorld(async (world) => {
       const { region, result } = await send(world, [
         regionError({ epochNotMatch: { currentRegions: [wireRegion(regionMeta(1n, "", ""))] } }),
@@ -409,7 +409,7 @@ describe("What rows leave behind", () => {
   );
 
   it(
-    "storeNotMatch closes the connections to the address and reads the store again",
+    "storeNotMatch closes the address's connections and reloads the store",
     inWorld(async (world) => {
       await send(world, [regionError({ storeNotMatch: {} })]);
       assert.deepEqual(world.net.closed, [{ address: "store-1:20160", version: undefined }]);
@@ -418,7 +418,7 @@ describe("What rows leave behind", () => {
   );
 
   it(
-    "[REG-039] serverIsBusy with an estimate is remembered for the store",
+    "[REG-039] serverIsBusy records the store's estimated wait",
     inWorld(async (world) => {
       const { region } = await send(world, [
         regionError({ serverIsBusy: { estimatedWaitMs: 60_000 } }),
@@ -428,7 +428,7 @@ describe("What rows leave behind", () => {
   );
 
   it(
-    "keyNotInRegion is told as a warning",
+    "keyNotInRegion emits a warning",
     inWorld(async (world) => {
       await send(world, [regionError({ keyNotInRegion: { key: bytes("k") } })]);
       assert.equal(world.events.filter(({ type }) => type === "warning").length, 1);
@@ -436,7 +436,7 @@ describe("What rows leave behind", () => {
   );
 
   it(
-    "[REG-073] trap 11: a follower that answers as a leader is the leader from then on",
+    "[REG-073] a probed follower that serves a leader request becomes the cached leader",
     inWorld(async (world) => {
       const { region, result } = await send(world, [regionError({ notLeader: {} })]);
       assert.deepEqual(result, OK);
@@ -446,7 +446,7 @@ describe("What rows leave behind", () => {
   );
 
   it(
-    "[REG-075] [REG-074] trap 8: a leader that is busy twice without an estimate is checked at another peer",
+    "[REG-075] [REG-074] two serverIsBusy errors without an estimate trigger a leader probe on another peer",
     inWorld(async (world) => {
       const busy = regionError({ serverIsBusy: {} });
       const elsewhere: StoreStep = (call) => notLeader(call.storeId === 2n ? 3n : 2n)(call);
@@ -459,7 +459,7 @@ describe("What rows leave behind", () => {
   );
 
   it(
-    "[REG-074] a wait that is owed is paid when the same replica is asked again",
+    "[REG-074] a pending backoff is applied when its replica is retried",
     inWorld(async (world) => {
       const busy = regionError({ serverIsBusy: {} });
       const { result } = await send(world, [busy, busy, notLeader(1n)]);
@@ -475,7 +475,7 @@ describe("What rows leave behind", () => {
   );
 
   it(
-    "[REG-056] [REG-072] [REG-074] nobody left: the region is given up after the largest wait that is owed",
+    "[REG-056] [REG-072] [REG-074] if all replicas fail, the region is invalidated after the largest pending backoff",
     inWorld(async (world) => {
       const denied = regionError({ notLeader: {} });
       const busy = regionError({ serverIsBusy: {} });
@@ -493,7 +493,7 @@ describe("What rows leave behind", () => {
   );
 
   it(
-    "replicas that name each other as the leader are asked with waits, not as fast as they answer",
+    "cyclic leader hints are retried with backoff",
     inWorld(async (world) => {
       world.net.usual = (call) => notLeader(call.storeId === 1n ? 2n : 1n)(call);
       const operation = world.operation(2_000);
@@ -504,7 +504,7 @@ describe("What rows leave behind", () => {
   );
 
   it(
-    "trap 2, trap 7: a store that is busy or full for ever ends the call at its deadline with a typed error",
+    "persistent serverIsBusy or diskFull fails with server-busy by the deadline",
     inWorld(async (world) => {
       for (const init of [{ serverIsBusy: { estimatedWaitMs: 1 } }, { diskFull: {} }]) {
         const start = world.clock.now();
@@ -517,7 +517,7 @@ describe("What rows leave behind", () => {
   );
 
   it(
-    "trap 4: an empty list of regions is waited for, a full one is not",
+    "epochNotMatch backs off only if it lists no current regions",
     inWorld(async (world) => {
       const currentRegions = [wireRegion(regionMeta(1n, "", "", { version: 2n }))];
       const start = world.clock.now();

@@ -23,7 +23,7 @@ function indexOf(...regions: Region[]): RegionIndex {
 const ids = (regions: readonly Region[] | undefined): bigint[] | undefined => regions?.map(({ id }) => id);
 
 describe("RegionIndex", () => {
-  it("[REG-003] find() takes the start of a region and leaves its end out", () => {
+  it("[REG-003] find() includes a region's start and excludes its end", () => {
     const [a, b, c] = [region(1n, "", "b"), region(2n, "b", "d"), region(3n, "f", "")];
     const index = indexOf(c, a, b);
     for (
@@ -38,7 +38,7 @@ describe("RegionIndex", () => {
     assert.equal(index.find(bytes("zzz")), c);
   });
 
-  it("[REG-003] findByEnd() leaves the start out and takes the end; an empty key is the end of all", () => {
+  it("[REG-003] findByEnd() excludes the start, includes the end, and treats the empty key as infinity", () => {
     const [a, b, c] = [region(1n, "", "b"), region(2n, "b", "d"), region(3n, "f", "")];
     const index = indexOf(a, b, c);
     assert.equal(index.findByEnd(bytes("b")), a);
@@ -59,14 +59,14 @@ describe("RegionIndex", () => {
     assert.equal(index.byId(2n), merged);
   });
 
-  it("[REG-004] insert() refuses an older version or configuration of a region", () => {
+  it("[REG-004] insert() rejects an older version or confVer of a region", () => {
     const index = indexOf(region(1n, "a", "c", { version: 3n, confVer: 4n }));
     assert.equal(index.insert(region(1n, "a", "c", { version: 2n, confVer: 9n })), undefined);
     assert.equal(index.insert(region(1n, "a", "c", { version: 3n, confVer: 3n })), undefined);
     assert.deepEqual(ids(index.insert(region(1n, "a", "c", { version: 3n, confVer: 4n }))), [1n]);
   });
 
-  it("[REG-004] insert() refuses a region that overlaps one with a larger version, from either side", () => {
+  it("[REG-004] insert() rejects a region that overlaps one with a higher version, on either side", () => {
     const right = indexOf(region(1n, "c", "e", { version: 5n }));
     assert.equal(right.insert(region(2n, "a", "d", { version: 4n })), undefined);
     const left = indexOf(region(1n, "a", "z", { version: 5n }));
@@ -74,7 +74,7 @@ describe("RegionIndex", () => {
     assert.equal(left.size, 1);
   });
 
-  it("[REG-004] trap 15: a right half leaves the older whole in place for its left half", () => {
+  it("[REG-004] inserting the right half of a split keeps the old region for keys of the left half", () => {
     const whole = region(1n, "a", "z");
     const right = region(2n, "m", "z", { version: 2n });
     const index = indexOf(whole);
@@ -82,14 +82,14 @@ describe("RegionIndex", () => {
     assert.deepEqual(index.insert(right), []);
     assert.equal(index.find(bytes("b")), whole);
     assert.equal(index.find(bytes("n")), right);
-    // The search for a key of the left half must not make the whole the answer for the right one.
+    // A lookup in the left half must not make the next lookup in the right half return the old region.
     assert.equal(index.find(bytes("b")), whole);
     assert.equal(index.find(bytes("y")), right);
     assert.equal(index.findByEnd(bytes("z")), right);
     assert.equal(index.findByEnd(bytes("m")), whole);
   });
 
-  it("gapAt() is bounded by the neighbours, and by the region itself where there is one", () => {
+  it("gapAt() returns the range between neighbors, or that of the containing region", () => {
     const index = indexOf(region(1n, "c", "e"), region(2n, "g", "i"));
     assert.deepEqual(index.gapAt(bytes("a")), { start: bytes(""), end: bytes("c") });
     assert.deepEqual(index.gapAt(bytes("f")), { start: bytes("e"), end: bytes("g") });
@@ -97,19 +97,19 @@ describe("RegionIndex", () => {
     assert.deepEqual(index.gapAt(bytes("d")), { start: bytes("c"), end: bytes("e") });
   });
 
-  it("gapAt() of a region that others have replaced in part ends where the next one starts", () => {
+  it("gapAt() of a partly replaced region ends at the next region's start", () => {
     const index = indexOf(region(1n, "a", "n"), region(2n, "m", "n", { version: 2n }));
     assert.deepEqual(index.gapAt(bytes("b")), { start: bytes("a"), end: bytes("m") });
   });
 
-  it("clear() forgets what was known of each region, so that an older state of it may come in", () => {
+  it("clear() resets known epochs, so that an older version can be inserted", () => {
     const index = indexOf(region(1n, "a", "c", { version: 3n }));
     index.clear();
     assert.equal(index.byId(1n), undefined);
     assert.deepEqual(index.insert(region(1n, "a", "c", { version: 2n })), []);
   });
 
-  it("remove() takes out the region that is meant, not its successor with the same id", () => {
+  it("remove() does not remove a newer region with the same ID", () => {
     const old = region(1n, "a", "c");
     const index = indexOf(old);
     const next = region(1n, "a", "c", { version: 2n });
@@ -121,7 +121,7 @@ describe("RegionIndex", () => {
     assert.equal(index.byId(1n), undefined);
   });
 
-  it("[REG-003] agrees with a list that is searched one by one", () => {
+  it("[REG-003] matches a linear-search model", () => {
     const random = new SeededRandom(7);
     for (let round = 0; round < 60; round++) {
       const index = new RegionIndex();
@@ -157,7 +157,7 @@ describe("RegionIndex", () => {
     }
   });
 
-  it("[REG-003] agrees with a sorted list of thousands, through inserts, merges and evictions", () => {
+  it("[REG-003] matches a sorted-list model over 20,000 inserts, merges and evictions", () => {
     const random = new SeededRandom(11);
     const index = new RegionIndex();
     const model = new Map<number, Region>();

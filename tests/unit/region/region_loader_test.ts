@@ -12,7 +12,7 @@ const unavailable = (error: unknown): boolean => TikvError.is(error) && error.ki
 
 describe("RegionLoader", () => {
   it(
-    "[REG-002] leaves out peers that are down, on removed stores or on stores without an address",
+    "[REG-002] omits peers that are down, on removed stores or on stores without an address",
     inWorld(async (world) => {
       const peers = [1n, 2n, 3n, 4n].map((storeId) => peerMeta(1n, storeId));
       world.meta.storeList.set(3n, { ...storeMeta(3n), address: "" });
@@ -26,7 +26,7 @@ describe("RegionLoader", () => {
   );
 
   it(
-    "[REG-031] asks once for the stores of a large cluster, and not for each",
+    "[REG-031] loads the stores of a large cluster with one request",
     inWorld(async (world) => {
       for (let id = 1n; id <= 200n; id++) world.meta.storeList.set(id, storeMeta(id));
       const border = (i: number): string => i === 0 || i === 100 ? "" : String(i).padStart(3, "0");
@@ -43,7 +43,7 @@ describe("RegionLoader", () => {
   );
 
   it(
-    "[REG-033] [REG-002] leaves out copies for analytics, which is no reason to look again",
+    "[REG-033] [REG-002] omits TiFlash peers without marking the region for expiry",
     inWorld(async (world) => {
       const labels = (engine: string): ReadonlyMap<string, string> => new Map([["engine", engine]]);
       world.meta.storeList.set(1n, { ...storeMeta(1n), labels: labels("tiflash") });
@@ -52,14 +52,14 @@ describe("RegionLoader", () => {
       world.meta.regions = [regionMeta(1n, "", "", { leader: 7 })];
       const found = await world.locate("k");
       assert.deepEqual(found.peers.map(({ storeId }) => storeId), [3n]);
-      // PD knew no leader: it is the first of those that can be one.
+      // PD reported no leader, so the first eligible peer is used.
       assert.equal(found.leader.storeId, 3n);
       assert.equal(found.mustExpire, false);
     }),
   );
 
   it(
-    "[REG-002] leaves out witnesses, unless one leads",
+    "[REG-002] omits witnesses, except for the leader",
     inWorld(async (world) => {
       const peers = [1n, 2n, 3n].map((storeId) => ({ ...peerMeta(1n, storeId), isWitness: storeId !== 2n }));
       world.meta.regions = [regionMeta(1n, "", "", { peers, leader: 2 })];
@@ -70,7 +70,7 @@ describe("RegionLoader", () => {
   );
 
   it(
-    "[REG-002] a leader that is left out is replaced by the first peer",
+    "[REG-002] an omitted leader is replaced by the first peer",
     inWorld(async (world) => {
       world.meta.regions = [regionMeta(1n, "", "", { downPeers: [11n] })];
       const found = await world.locate("k");
@@ -80,7 +80,7 @@ describe("RegionLoader", () => {
   );
 
   it(
-    "[REG-002] after a restart of the whole cluster peers that PD takes for down are tried",
+    "[REG-002] keeps all peers if PD reports all of them as down, as after a cluster restart",
     inWorld(async (world) => {
       world.meta.regions = [regionMeta(1n, "", "", { downPeers: [11n, 12n, 13n] })];
       assert.equal((await world.locate("k")).peers.length, 3);
@@ -88,7 +88,7 @@ describe("RegionLoader", () => {
   );
 
   it(
-    "[REG-002] a region without any usable peer is an error, and does not spoil an answer of many",
+    "[REG-002] a region without a usable peer fails its lookup and is skipped in a range load",
     inWorld(async (world) => {
       const peers = [peerMeta(2n, 8n)];
       world.meta.regions = [
@@ -111,7 +111,7 @@ describe("RegionLoader", () => {
   );
 
   it(
-    "[REG-020] [OBS-009] [OBS-010] [OBS-011] tells of each load with its reason and size",
+    "[REG-020] [OBS-009] [OBS-010] [OBS-011] emits region-load with the reason and region count",
     inWorld(async (world) => {
       await world.locate("k");
       assert.deepEqual(
@@ -121,7 +121,7 @@ describe("RegionLoader", () => {
     }),
   );
 
-  it("[REG-012] hasGap() finds what an answer leaves out of ranges", () => {
+  it("[REG-012] hasGap() detects ranges that the returned regions do not cover", () => {
     const range = (start: string, end: string) => ({ start: bytes(start), end: bytes(end) });
     const cases: [string, [string, string][], [string, string][], boolean][] = [
       ["all of it", [["", ""]], [["", "c"], ["c", ""]], false],
@@ -155,7 +155,7 @@ describe("Region", () => {
     return found;
   }
 
-  it("[REG-015] bucketOf() finds the bucket of a key, within the region", async () => {
+  it("[REG-015] bucketOf() returns a key's bucket, clamped to the region", async () => {
     const found = await withBuckets("b", "f", "m", "y");
     const range = (start: string, end: string) => ({ start: bytes(start), end: bytes(end) });
     assert.deepEqual(found.bucketOf(bytes("b")), range("b", "f"));
@@ -166,7 +166,7 @@ describe("Region", () => {
     assert.deepEqual((await withBuckets()).bucketOf(bytes("x")), range("b", "y"));
   });
 
-  it("[REG-015] updateBuckets() takes newer borders only", async () => {
+  it("[REG-015] updateBuckets() accepts only a newer version", async () => {
     const found = await withBuckets("b", "y");
     assert.equal(found.updateBuckets({ version: 2n, keys: [] }), false);
     assert.equal(found.updateBuckets({ version: 3n, keys: [bytes("b"), bytes("k")] }), true);
@@ -175,16 +175,16 @@ describe("Region", () => {
   });
 
   it(
-    "[REG-016] updateLeader() switches to a peer, whose store counts as known, and tells of it once",
+    "[REG-016] updateLeader() switches the leader, refreshes its store epoch and emits one event",
     inWorld(async (world) => {
       const found = await world.locate("m");
       const second = found.peers[1]?.store as CachedStore;
       second.epoch++;
-      const told = () => world.events.filter(({ type }) => type === "region-leader");
+      const leaderEvents = () => world.events.filter(({ type }) => type === "region-leader");
       world.regions.updateLeader(found, 1);
-      assert.deepEqual(told(), [{ type: "region-leader", regionId: 1n, storeId: 2n }]);
+      assert.deepEqual(leaderEvents(), [{ type: "region-leader", regionId: 1n, storeId: 2n }]);
       world.regions.updateLeader(found, 1);
-      assert.equal(told().length, 1);
+      assert.equal(leaderEvents().length, 1);
       assert.equal(found.leader.storeId, 2n);
       assert.equal(found.leader.storeEpoch, found.leader.store.epoch);
     }),

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Reads that may go to other replicas than the leader: who is asked, and as what.
+// Replica selection and the replica_read and stale_read flags.
 
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
@@ -18,7 +18,7 @@ import {
 import { type Any, notLeader, OK, PUT, routeOf, send, TXN_GET } from "./sending.ts";
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";
 
-/** Each attempt as a store and what the request said of itself. */
+/** Describes each attempt by its store and read flags. */
 function pathOf(world: World): string[] {
   return world.net.calls.map(({ storeId, context }) => {
     assert.ok(!(context.replicaRead && context.staleRead), "a read is of one kind");
@@ -27,20 +27,20 @@ function pathOf(world: World): string[] {
   });
 }
 
-/** Prefers the stores in this order, by labels that only the first ones have. */
+/** Returns a route that prefers the store `id`. */
 function near(id: bigint, route: Partial<ReadRoute> = {}): ReadRoute {
   return routeOf({ storeIds: new Set([id]), ...route });
 }
 
 const START = new ManualClock().now();
-const behind = regionError({ dataIsNotReady: { regionId: 1n } });
+const dataIsNotReady = regionError({ dataIsNotReady: { regionId: 1n } });
 const busy = regionError({ serverIsBusy: {} });
 const busyFor = (estimatedWaitMs: number) => regionError({ serverIsBusy: { estimatedWaitMs } });
 const timeout = failure("timeout");
 
 describe("Replica reads", () => {
   it(
-    "[REG-071] [TXN-150] a follower is asked as a replica, the leader as itself",
+    "[REG-071] [TXN-150] replica_read is set for a follower but not for the leader",
     inWorld(async (world) => {
       await send(world, [], TXN_GET, undefined, { route: routeOf({ mode: "follower" }) });
       await send(world, [], TXN_GET, undefined, { route: near(1n) });
@@ -65,7 +65,7 @@ describe("Replica reads", () => {
   );
 
   it(
-    "[REG-071] [TXN-150] a learner is preferred when learners are wanted, and others answer without one",
+    "[REG-071] [TXN-150] learner reads prefer a learner and fall back to voters",
     inWorld(async (world) => {
       const learner = { ...peerMeta(1n, 3n), role: "learner" as const };
       world.meta.regions = [regionMeta(1n, "", "", { peers: [peerMeta(1n, 1n), peerMeta(1n, 2n), learner] })];
@@ -80,7 +80,7 @@ describe("Replica reads", () => {
   );
 
   it(
-    "[REG-071] [TXN-150] prefer-leader stays with the leader until its store is slow",
+    "[REG-071] [TXN-150] prefer-leader reads from the leader unless its store is slow",
     inWorld(async (world) => {
       const route = routeOf({ mode: "prefer-leader" });
       for (let i = 0; i < 5; i++) await send(world, [], TXN_GET, undefined, { route });
@@ -89,7 +89,7 @@ describe("Replica reads", () => {
       world.net.calls.length = 0;
       await send(world, [], TXN_GET, undefined, { route });
       assert.match(pathOf(world)[0] ?? "", /^[23] replica$/);
-      // All are slow: the leader it is.
+      // If all stores are slow, the leader is used.
       world.stores.onSlowScore(2n, 90);
       world.stores.onSlowScore(3n, 90);
       await send(world, [], TXN_GET, undefined, { route });
@@ -98,7 +98,7 @@ describe("Replica reads", () => {
   );
 
   it(
-    "[REG-038] [REG-071] all ways of reading leave a slow store for last",
+    "[REG-038] [REG-071] mixed, follower and learner reads try a slow store last",
     inWorld(async (world) => {
       await world.locate("k");
       world.stores.onSlowScore(2n, 80);
@@ -114,7 +114,7 @@ describe("Replica reads", () => {
   );
 
   it(
-    "[REG-076] [REG-042] [TXN-152] labels are a preference: a match first, the leader among matches, then others",
+    "[REG-076] [REG-042] [TXN-152] replicas with matching labels are tried first, with the leader preferred among equals",
     inWorld(async (world) => {
       const zones = ["a", "b", "b"];
       zones.forEach((zone, index) => {
@@ -137,7 +137,7 @@ describe("Replica reads", () => {
   );
 
   it(
-    "[REG-077] writes and raw reads take no notice of where reads would like to go",
+    "[REG-077] writes, raw reads and ScanLock ignore the read route",
     inWorld(async (world) => {
       const scanLock = COMMANDS.KvScanLock as unknown as Any;
       for (const command of [PUT, COMMANDS.RawGet as unknown as Any, scanLock]) {
@@ -148,16 +148,16 @@ describe("Replica reads", () => {
   );
 
   it(
-    "[REG-071] what goes along with a request to a peer is what this one is, whatever the one before was",
+    "[REG-071] a cached Context does not leak read flags into the next request",
     inWorld(async (world) => {
-      const ways = [
+      const routes = [
         near(2n),
         near(2n, { isStale: true }),
         near(2n),
         near(2n, { busyThresholdMs: 5 }),
         near(2n),
       ];
-      for (const route of ways) await send(world, [], TXN_GET, undefined, { route });
+      for (const route of routes) await send(world, [], TXN_GET, undefined, { route });
       const region = await world.locate("k");
       world.regions.updateLeader(region, 1);
       await send(world, [], TXN_GET);
@@ -175,14 +175,17 @@ describe("Replica reads", () => {
   );
 
   it(
-    "[REG-053] [REG-052] the source of a request tells who is asked how, and who was asked first",
+    "[REG-053] [REG-052] request_source is prefixed with the read type of the first and the current attempt",
     inWorld(async (world) => {
       const context = { requestSource: "report" };
       const sources = (): string[] => world.net.calls.splice(0).map((call) => call.context.requestSource);
       await send(world, [], TXN_GET, undefined, { context });
       await send(world, [failure()], PUT, undefined, { context });
       assert.deepEqual(sources(), ["leader_report", "leader_report", "retry_leader_leader_report"]);
-      await send(world, [behind], TXN_GET, undefined, { context, route: near(2n, { isStale: true }) });
+      await send(world, [dataIsNotReady], TXN_GET, undefined, {
+        context,
+        route: near(2n, { isStale: true }),
+      });
       assert.deepEqual(sources(), ["stale_follower_report", "retry_stale_follower_leader_report"]);
       await send(world, [failure()], TXN_GET, undefined, { context, route: routeOf({ mode: "follower" }) });
       assert.deepEqual(sources(), ["follower_report", "retry_follower_follower_report"]);
@@ -192,7 +195,7 @@ describe("Replica reads", () => {
   );
 
   it(
-    "[REG-071] each replica is asked once; then the region is looked up again",
+    "[REG-071] each replica is tried once before the region is invalidated",
     inWorld(async (world) => {
       const unknown = regionError({ message: "something new" });
       const { result } = await send(world, [unknown, unknown, unknown], TXN_GET, undefined, {
@@ -218,7 +221,7 @@ describe("Replica reads", () => {
     ] as const
   ) {
     it(
-      `[REG-074] [TXN-150] ${name}: the next replica is asked at once; the wait is due when all were`,
+      `[REG-074] [TXN-150] ${name}: the next replica is tried without backoff until all have failed`,
       inWorld(async (world) => {
         const route = routeOf({ mode: "follower" });
         const { result } = await send(world, [error], TXN_GET, undefined, { route });
@@ -233,19 +236,19 @@ describe("Replica reads", () => {
   }
 
   it(
-    "[REG-071] a dead store is passed over, and a region with a store that is back is loaded again later",
+    "[REG-071] an unreachable store is skipped, and its recovery schedules a delayed region reload",
     inWorld(async (world) => {
       const route = near(2n);
       world.liveness.set("store-2:20160", "unreachable");
       const { region } = await send(world, [failure()], TXN_GET, undefined, { route });
       assert.equal(region.reload, "none");
       await send(world, [], TXN_GET, undefined, { route });
-      assert.deepEqual(world.net.asked.filter((id) => id === 2n), [2n], "it is not asked again");
+      assert.deepEqual(world.net.asked.filter((id) => id === 2n), [2n], "it is not retried");
       world.liveness.set("store-2:20160", "reachable");
       await world.clock.advance(5_000);
       await send(world, [], TXN_GET, undefined, { route });
       assert.equal(region.reload, "delayed");
-      // It counts as slow for some time after that.
+      // The store stays marked as slow for a while after it recovers.
       await world.clock.advance(200_000);
       await send(world, [], TXN_GET, undefined, { route });
       assert.equal(world.net.asked.at(-1), 2n);
@@ -253,7 +256,7 @@ describe("Replica reads", () => {
   );
 
   it(
-    "[REG-057] a follower that does not have the region sends the read to the leader, once",
+    "[REG-057] RegionNotFound from a follower retries the read on the leader",
     inWorld(async (world) => {
       const missing = regionError({ regionNotFound: { regionId: 1n } });
       const { result } = await send(world, [missing], TXN_GET, undefined, { route: near(2n) });
@@ -264,7 +267,7 @@ describe("Replica reads", () => {
   );
 
   it(
-    "[REG-057] a flashback sends the read of a replica to the leader, without a threshold",
+    "[REG-057] FlashbackInProgress from a follower retries on the leader without the busy threshold",
     inWorld(async (world) => {
       const flashback = regionError({ FlashbackInProgress: { regionId: 1n } });
       const { result } = await send(world, [flashback], TXN_GET, undefined, {
@@ -276,7 +279,7 @@ describe("Replica reads", () => {
   );
 
   it(
-    "[REG-057] a leader that is named by another answers the read as the leader",
+    "[REG-057] a NotLeader hint retries the read as a leader read",
     inWorld(async (world) => {
       const { region } = await send(world, [notLeader(3n)], TXN_GET, undefined, { route: near(1n) });
       assert.deepEqual(pathOf(world), ["1 plain", "3 plain"]);
@@ -285,7 +288,7 @@ describe("Replica reads", () => {
   );
 
   it(
-    "[REG-057] [REG-072] reads that took too long everywhere leave the region as it is",
+    "[REG-057] [REG-072] timeouts on all replicas do not invalidate the region",
     inWorld(async (world) => {
       const route = routeOf({ mode: "follower" });
       const { region, result } = await send(world, [timeout, timeout, timeout], TXN_GET, undefined, {
@@ -299,11 +302,11 @@ describe("Replica reads", () => {
 
 describe("Stale reads", () => {
   it(
-    "[REG-071] [TXN-151] trap 9: first any replica, then the leader as itself, then replicas that ask it",
+    "[REG-071] [TXN-151] tries a stale read, then a leader read, then replica reads",
     inWorld(async (world) => {
       const route = near(2n, { isStale: true });
       const unknown = regionError({ message: "something new" });
-      await send(world, [behind, unknown, unknown], TXN_GET, undefined, { route });
+      await send(world, [dataIsNotReady, unknown, unknown], TXN_GET, undefined, { route });
       const path = pathOf(world);
       assert.deepEqual(path.slice(0, 2), ["2 stale", "1 plain"]);
       assert.deepEqual(path.slice(2).sort(), ["2 replica", "3 replica"].sort());
@@ -312,9 +315,9 @@ describe("Stale reads", () => {
   );
 
   it(
-    "[TXN-151] a replica that is behind costs no wait",
+    "[TXN-151] DataIsNotReady retries on the leader without backoff",
     inWorld(async (world) => {
-      const { result } = await send(world, [behind], TXN_GET, undefined, {
+      const { result } = await send(world, [dataIsNotReady], TXN_GET, undefined, {
         route: near(3n, { isStale: true }),
       });
       assert.deepEqual(result, OK);
@@ -324,7 +327,7 @@ describe("Stale reads", () => {
   );
 
   it(
-    "[REG-071] [TXN-151] the leader is asked as for any other read, and not again",
+    "[REG-071] [TXN-151] the leader gets one normal read, then followers get replica reads",
     inWorld(async (world) => {
       const unknown = regionError({ message: "something new" });
       await send(world, [unknown, unknown, unknown], TXN_GET, undefined, {
@@ -337,7 +340,7 @@ describe("Stale reads", () => {
   );
 
   it(
-    "[REG-071] [TXN-151] a leader that is dead, slow or busy is not needed: replicas go on by themselves",
+    "[REG-071] [TXN-151] other replicas get stale reads if the leader times out or is unreachable",
     inWorld(async (world) => {
       const route = near(2n, { isStale: true });
       await send(world, [timeout, timeout], TXN_GET, undefined, { route });
@@ -345,36 +348,36 @@ describe("Stale reads", () => {
       world.net.calls.length = 0;
       const region = await world.locate("k");
       region.leader.store.liveness = "unreachable";
-      await send(world, [behind], TXN_GET, undefined, { route });
+      await send(world, [dataIsNotReady], TXN_GET, undefined, { route });
       assert.deepEqual(pathOf(world), ["2 stale", "3 stale"]);
     }),
   );
 
   it(
-    "[REG-071] a replica that is behind is asked twice, the leader once",
+    "[REG-071] DataIsNotReady allows two attempts per follower and one on the leader",
     inWorld(async (world) => {
-      const { result } = await send(world, Array(9).fill(behind), TXN_GET, undefined, {
+      const { result } = await send(world, Array(9).fill(dataIsNotReady), TXN_GET, undefined, {
         route: routeOf({ isStale: true }),
       });
       assert.equal(result, STALE);
-      const times = [1n, 2n, 3n].map((id) => world.net.asked.filter((asked) => asked === id).length);
+      const times = [1n, 2n, 3n].map((id) => world.net.asked.filter((storeId) => storeId === id).length);
       assert.deepEqual(times, [1, 2, 2]);
     }),
   );
 });
 
-describe("Reads that do not want to wait", () => {
+describe("Load-based replica reads", () => {
   const route = routeOf({ mode: "leader", busyThresholdMs: 100 });
 
   it(
-    "[TXN-152] [REG-039] [REG-070] a leader that is too busy sends the read to an idle replica, at once",
+    "[TXN-152] [REG-039] [REG-070] a busy leader redirects the read to an idle replica without backoff",
     inWorld(async (world) => {
       const { result } = await send(world, [busyFor(500)], TXN_GET, undefined, { route });
       assert.deepEqual(result, OK);
       assert.equal(pathOf(world)[0], "1 plain busy");
       assert.match(pathOf(world)[1] ?? "", /^[23] replica busy$/);
       assert.equal(world.clock.now(), START);
-      // It is still known a moment later, and not any more when the time is over.
+      // The estimated wait applies to later reads until it has elapsed.
       await send(world, [], TXN_GET, undefined, { route });
       assert.match(pathOf(world)[2] ?? "", /^[23] replica busy$/);
       await world.clock.advance(450);
@@ -384,7 +387,7 @@ describe("Reads that do not want to wait", () => {
   );
 
   it(
-    "[TXN-152] [REG-070] when all are too busy the leader answers without the limit, and nothing is owed",
+    "[TXN-152] [REG-070] if all replicas are busy, the leader is retried without the threshold or backoff",
     inWorld(async (world) => {
       const { result } = await send(world, [busyFor(500), busyFor(300), busyFor(200)], TXN_GET, undefined, {
         route,
@@ -398,7 +401,7 @@ describe("Reads that do not want to wait", () => {
   );
 
   it(
-    "[TXN-152] replica reads that find everybody too busy are answered without the limit",
+    "[TXN-152] if all replicas are busy, a follower read is retried without the threshold",
     inWorld(async (world) => {
       const follower = routeOf({ mode: "follower", busyThresholdMs: 100 });
       const script = [busyFor(500), busyFor(300), busyFor(200)];
@@ -412,7 +415,7 @@ describe("Reads that do not want to wait", () => {
   );
 
   it(
-    "[REG-074] a store that is busy without saying for how long is another matter: it is waited for",
+    "[REG-074] ServerIsBusy without an estimated wait backs off",
     inWorld(async (world) => {
       const { result } = await send(world, [busy], TXN_GET, undefined, { route });
       assert.deepEqual(result, OK);

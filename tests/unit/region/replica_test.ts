@@ -19,7 +19,7 @@ interface Options {
   readonly learners?: readonly bigint[];
 }
 
-/** A region on three stores whose first peer leads, and a selector for it. */
+/** Creates a selector for a region on three stores, led by the first peer. */
 function setup(options: Options = {}): { region: Region; selector: ReplicaSelector } {
   const meta = regionMeta(1n, "", "");
   const peers = [1n, 2n, 3n].map((id) =>
@@ -53,16 +53,16 @@ function next(selector: ReplicaSelector): Target {
 }
 
 describe("ReplicaSelector", () => {
-  it("[REG-070] asks the leader up to ten times, then each other peer once", () => {
+  it("[REG-070] tries the leader up to ten times, then each other peer once", () => {
     const { selector } = setup();
-    const asked = Array.from({ length: 13 }, () => shown(selector.next()));
-    assert.deepEqual(asked.slice(0, 10), Array(10).fill("leader 1"));
-    assert.deepEqual(asked.slice(10, 12).sort(), ["probe 2", "probe 3"]);
-    assert.equal(asked[12], "none");
+    const targets = Array.from({ length: 13 }, () => shown(selector.next()));
+    assert.deepEqual(targets.slice(0, 10), Array(10).fill("leader 1"));
+    assert.deepEqual(targets.slice(10, 12).sort(), ["probe 2", "probe 3"]);
+    assert.equal(targets[12], "none");
     assert.equal(selector.state, "exhausted");
   });
 
-  it("[REG-070] asks the leader for 50 s at most", () => {
+  it("[REG-070] tries the leader for at most 50 s", () => {
     const { selector } = setup();
     next(selector).replica.attemptedMs += 49_999;
     assert.equal(shown(selector.next()), "leader 1");
@@ -70,27 +70,27 @@ describe("ReplicaSelector", () => {
     assert.match(shown(selector.next()), /^probe/);
   });
 
-  it("[REG-070] trap 10: a leader that cannot be asked is looked for with plain leader requests", () => {
-    for (const spoil of ["dead", "stale", "denied"] as const) {
+  it("[REG-070] probes other peers with leader requests if the leader is unreachable, stale or returned NotLeader", () => {
+    for (const fault of ["dead", "stale", "denied"] as const) {
       const { region, selector } = setup();
-      if (spoil === "dead") storeOf(region, 0).liveness = "unreachable";
-      if (spoil === "stale") storeOf(region, 0).epoch++;
-      if (spoil === "denied") next(selector).replica.isNotLeader = true;
+      if (fault === "dead") storeOf(region, 0).liveness = "unreachable";
+      if (fault === "stale") storeOf(region, 0).epoch++;
+      if (fault === "denied") next(selector).replica.isNotLeader = true;
       const target = next(selector);
-      assert.equal(target.state, "probe", spoil);
+      assert.equal(target.state, "probe", fault);
       assert.equal(target.kind, "plain");
     }
   });
 
-  it("[REG-071] trap 12: the leader has to be reachable for certain, others only not certainly dead", () => {
+  it("[REG-071] a leader of unknown liveness is only probed, like the other peers", () => {
     const { region, selector } = setup();
     for (const index of [0, 1, 2]) storeOf(region, index).liveness = "unknown";
-    const asked = Array.from({ length: 4 }, () => shown(selector.next()));
-    assert.deepEqual(asked.slice(0, 3).sort(), ["probe 1", "probe 2", "probe 3"]);
-    assert.equal(asked[3], "none");
+    const targets = Array.from({ length: 4 }, () => shown(selector.next()));
+    assert.deepEqual(targets.slice(0, 3).sort(), ["probe 1", "probe 2", "probe 3"]);
+    assert.equal(targets[3], "none");
   });
 
-  it("[REG-070] dead and stale peers are not asked; learners come last", () => {
+  it("[REG-070] skips unreachable and stale peers, and tries learners last", () => {
     const dead = setup();
     dead.selector.leader.isNotLeader = true;
     storeOf(dead.region, 1).liveness = "unreachable";
@@ -104,7 +104,7 @@ describe("ReplicaSelector", () => {
     ]);
   });
 
-  it("[REG-070] a read that the leader took too long for may be answered by a follower, others not", () => {
+  it("[REG-070] after a leader timeout, only a timed read falls back to a replica read", () => {
     for (const isTimedRead of [true, false]) {
       const { selector } = setup({ isTimedRead });
       next(selector).replica.isTimedOut = true;
@@ -115,7 +115,7 @@ describe("ReplicaSelector", () => {
     }
   });
 
-  it("onLeaderOnly() ends reads of followers and forgives the leader", () => {
+  it("onLeaderOnly() stops replica reads and clears the leader's timeout", () => {
     const { selector } = setup({ isTimedRead: true });
     next(selector).replica.isTimedOut = true;
     assert.equal(next(selector).state, "replica-read");
@@ -123,7 +123,7 @@ describe("ReplicaSelector", () => {
     assert.equal(shown(selector.next()), "leader 1");
   });
 
-  it("onLeaderKnown() gives the hinted peer one more try, however often it was asked", () => {
+  it("onLeaderKnown() gives an exhausted hinted peer one more attempt", () => {
     const { region, selector } = setup();
     for (let i = 0; i < 10; i++) next(selector);
     assert.equal(next(selector).state, "probe");
@@ -134,7 +134,7 @@ describe("ReplicaSelector", () => {
     assert.equal(shown(selector.next()), "none");
   });
 
-  it("[REG-075] two doubts about the leader make another peer be asked, once", () => {
+  it("[REG-075] two suspect() calls on the leader trigger one probe of another peer", () => {
     const { selector } = setup();
     const { replica } = next(selector);
     selector.suspect(replica);
@@ -143,13 +143,13 @@ describe("ReplicaSelector", () => {
     selector.suspect(replica);
     assert.equal(selector.hasAlternative(), true);
     assert.equal(next(selector).state, "suspect");
-    assert.equal(shown(selector.next()), "leader 1", "the other one did not know better");
+    assert.equal(shown(selector.next()), "leader 1", "the probe found no other leader");
     selector.suspect(replica);
     selector.suspect(replica);
     assert.equal(shown(selector.next()), "leader 1");
   });
 
-  it("[REG-072] a doubtful leader is asked again when nobody else can be", () => {
+  it("[REG-072] a suspected leader is retried if no other peer is reachable", () => {
     const { region, selector } = setup();
     const { replica } = next(selector);
     selector.suspect(replica);
@@ -167,7 +167,7 @@ describe("ReplicaSelector", () => {
     assert.deepEqual(selector.maxPending(), { backoff: "tikvServerBusy", cause: 2 });
   });
 
-  it("[REG-070] forwards through another store while the leader cannot be reached", () => {
+  it("[REG-070] forwards through another store while the leader is unreachable", () => {
     const { region, selector } = setup({ allowForwarding: true });
     assert.equal(shown(selector.next()), "leader 1");
     storeOf(region, 0).liveness = "unreachable";
@@ -179,7 +179,7 @@ describe("ReplicaSelector", () => {
     assert.equal(shown(selector.next()), "none");
   });
 
-  it("[REG-070] remembers the proxy that worked, and forgets it when the leader is back", () => {
+  it("[REG-070] reuses the last working proxy until the leader is reachable again", () => {
     const { region, selector } = setup({ allowForwarding: true });
     region.proxyIndex = 2;
     storeOf(region, 0).liveness = "unreachable";
@@ -189,7 +189,7 @@ describe("ReplicaSelector", () => {
     assert.equal(region.proxyIndex, -1);
   });
 
-  it("again() stays with a replica until it has no attempts left or its store died", () => {
+  it("again() retries the same replica until its store epoch changes", () => {
     const { region, selector } = setup();
     const first = next(selector);
     assert.equal(selector.again(first), first);
@@ -198,7 +198,7 @@ describe("ReplicaSelector", () => {
     assert.match(shown(selector.again(first)), /^probe/);
   });
 
-  it("nothing leads out of the final state, and every state can be reached and left", () => {
+  it("exhausted is terminal, and every other state is reachable and leads to it", () => {
     assert.deepEqual(SELECTOR_TRANSITIONS.exhausted, []);
     const states = Object.keys(SELECTOR_TRANSITIONS) as SelectorState[];
     for (const state of states.filter((one) => one !== "exhausted")) {

@@ -6,9 +6,9 @@ import { STALE } from "../../../src/region/send.ts";
 import { failure, inWorld, regionError } from "../../helpers/region_world.ts";
 import { assertKind, CAS, notLeader, OK, PUT, request, send, sendThrough, TXN_GET } from "./sending.ts";
 
-describe("Attempts without an answer", () => {
+describe("Send errors", () => {
   it(
-    "[REG-057] trap 5: a dead leader's store is probed, given up and passed over",
+    "[REG-057] an unreachable leader's store is probed, invalidated and skipped",
     inWorld(async (world) => {
       world.liveness.set("store-1:20160", "unreachable");
       const { region, result } = await send(world, [failure()]);
@@ -21,7 +21,7 @@ describe("Attempts without an answer", () => {
   );
 
   it(
-    "[REG-057] a lost connection to a store that lives is tried again there",
+    "[REG-057] a connection error is retried on the same store if it is reachable",
     inWorld(async (world) => {
       const { result } = await send(world, [failure(), failure("server", { code: 2 })]);
       assert.deepEqual(result, OK);
@@ -31,7 +31,7 @@ describe("Attempts without an answer", () => {
   );
 
   it(
-    "[REG-057] a connection that the other side cancelled is closed, but no newer one",
+    "[REG-057] CANCELLED closes only the connection version that failed",
     inWorld(async (world) => {
       await send(world, [failure("connection", { code: 1 })]);
       assert.deepEqual(world.net.closed, [{ address: "store-1:20160", version: 7 }]);
@@ -39,7 +39,7 @@ describe("Attempts without an answer", () => {
   );
 
   it(
-    "[REG-056] all stores dead: the region is given up, and later calls wait for them to come back",
+    "[REG-056] if all stores are unreachable, the region is invalidated and later calls retry until they recover",
     inWorld(async (world) => {
       for (const id of [1, 2, 3]) world.liveness.set(`store-${id}:20160`, "unreachable");
       const { result } = await send(world, [failure(), failure(), failure()]);
@@ -54,7 +54,7 @@ describe("Attempts without an answer", () => {
   );
 
   it(
-    "TLS that fails is final",
+    "a TLS error is not retried",
     inWorld(async (world) => {
       const { result } = await send(world, [failure("tls")]);
       assertKind(result, "tls");
@@ -63,7 +63,7 @@ describe("Attempts without an answer", () => {
   );
 
   it(
-    "a refusal by status is final, one that may pass is not",
+    "INVALID_ARGUMENT is not retried, but INTERNAL is",
     inWorld(async (world) => {
       assertKind((await send(world, [failure("server", { code: 3 })])).result, "server");
       assert.deepEqual((await send(world, [failure("server", { code: 13 })])).result, OK);
@@ -71,7 +71,7 @@ describe("Attempts without an answer", () => {
   );
 
   it(
-    "[REG-055] [REG-054] the caller's abort is final and rejects with its reason",
+    "[REG-055] [REG-054] an abort rejects with its reason and causes no probe or retry",
     inWorld(async (world) => {
       const region = await world.locate("k");
       const controller = new AbortController();
@@ -106,7 +106,7 @@ describe("Attempts without an answer", () => {
   );
 
   it(
-    "a write whose answer was lost is sent again, and its doubt ends with an answer",
+    "a write whose response is lost is retried, and a response clears the undetermined state",
     inWorld(async (world) => {
       const region = await world.locate("k");
       const operation = world.operation();
@@ -118,7 +118,7 @@ describe("Attempts without an answer", () => {
   );
 
   it(
-    "the doubt about a write outlives a move of its region, and ends with the first answer after it",
+    "a write stays undetermined across EpochNotMatch until a retry succeeds",
     inWorld(async (world) => {
       const region = await world.locate("k");
       const operation = world.operation();
@@ -132,7 +132,7 @@ describe("Attempts without an answer", () => {
   );
 
   it(
-    "a write whose answer was lost and that never gets another is undetermined",
+    "a write that keeps failing is undetermined only if it may have been executed",
     inWorld(async (world) => {
       for (const isMaybeExecuted of [true, false]) {
         world.net.usual = failure("connection", { isMaybeExecuted });
@@ -146,31 +146,31 @@ describe("Attempts without an answer", () => {
   );
 
   it(
-    "a compare-and-swap whose answer was lost is never sent again",
+    "a compare-and-swap is retried only if it was not executed",
     inWorld(async (world) => {
       const { result } = await send(world, [failure()], CAS);
       assertKind(result, "undetermined");
       assert.equal(world.net.calls.length, 1);
       const safe = await send(world, [failure("connection", { isMaybeExecuted: false })], CAS);
       assert.deepEqual(safe.result, OK);
-      const refused = await send(world, [notLeader(2n)], CAS);
-      assert.deepEqual(refused.result, OK);
+      const rejected = await send(world, [notLeader(2n)], CAS);
+      assert.deepEqual(rejected.result, OK);
     }),
   );
 
   it(
-    "[REG-070] [REG-077] a transactional read that took too long goes to a follower at once",
+    "[REG-070] [REG-077] a transactional read that times out is retried on a follower without a probe",
     inWorld(async (world) => {
       const { region, result } = await send(world, [failure("timeout")], TXN_GET);
       assert.deepEqual(result, OK);
       assert.deepEqual(world.net.calls.map(({ context }) => context.replicaRead), [false, true]);
       assert.deepEqual(world.probes, []);
-      assert.equal(region.leader.storeId, 1n, "it was no answer of a leader");
+      assert.equal(region.leader.storeId, 1n, "a replica read does not change the leader");
     }),
   );
 
   it(
-    "[REG-072] reads that took too long everywhere leave the region as it is",
+    "[REG-072] read timeouts on all replicas do not invalidate the region",
     inWorld(async (world) => {
       const { region, result } = await send(world, Array(3).fill(failure("timeout")), TXN_GET);
       assert.equal(result, STALE);
@@ -179,7 +179,7 @@ describe("Attempts without an answer", () => {
   );
 
   it(
-    "a leader that takes requests and never answers is checked at another peer",
+    "two leader timeouts trigger a leader probe on another peer",
     inWorld(async (world) => {
       const { region, result } = await send(world, [failure("timeout"), failure("timeout"), notLeader(2n)]);
       assert.deepEqual(result, OK);
@@ -188,7 +188,7 @@ describe("Attempts without an answer", () => {
   );
 
   it(
-    "[REG-070] with forwarding another store passes requests on to a leader that cannot be reached",
+    "[REG-070] with allowForwarding, a follower's store forwards requests to an unreachable leader",
     inWorld(async (world) => {
       world.liveness.set("store-1:20160", "unreachable");
       const { region, result } = await send(world, [failure()]);
@@ -200,12 +200,12 @@ describe("Attempts without an answer", () => {
       assert.equal(region.peers[0]?.store.epoch, 0, "it stays the target");
       assert.equal(region.proxyIndex, 1);
       await send(world, []);
-      assert.equal(world.net.calls.at(-1)?.address, "store-2:20160", "the way that worked is taken again");
+      assert.equal(world.net.calls.at(-1)?.address, "store-2:20160", "the working proxy is reused");
     }, { allowForwarding: true }),
   );
 
   it(
-    "[REG-070] with forwarding and nobody to pass requests on the leader's store is given up",
+    "[REG-070] with allowForwarding and no reachable proxy, the leader's store is invalidated",
     inWorld(async (world) => {
       for (const id of [1, 2, 3]) world.liveness.set(`store-${id}:20160`, "unreachable");
       const { region, result } = await send(world, [failure(), failure(), failure()]);

@@ -12,7 +12,7 @@ import { type Any, GET, OK, PUT, request, send, TXN_GET } from "./sending.ts";
 
 describe("RegionSender.send()", () => {
   it(
-    "[REG-052] [KS-002] trap 37: says in the context where it goes, for how long, and to which cluster",
+    "[REG-052] [KS-002] sets the region, peer, cluster ID and execution time limit in the Context",
     inWorld(async (world) => {
       const { result } = await send(world, []);
       assert.deepEqual(result, OK);
@@ -37,7 +37,7 @@ describe("RegionSender.send()", () => {
   );
 
   it(
-    "[REG-051] the time of an attempt is at most what the operation has left",
+    "[REG-051] an attempt's timeout is capped by the operation's deadline",
     inWorld(async (world) => {
       await send(world, [], GET, 1_200);
       await send(world, [], COMMANDS.RawChecksum as unknown as Any, 200_000);
@@ -49,7 +49,7 @@ describe("RegionSender.send()", () => {
   );
 
   it(
-    "[REG-051] a request after one that told the store more about itself has its time limit as well",
+    "[REG-051] max_execution_duration_ms is set after a request with extra Context fields",
     inWorld(async (world) => {
       await send(world, [], GET, undefined, { context: { requestSource: "import" } });
       await send(world, []);
@@ -61,7 +61,7 @@ describe("RegionSender.send()", () => {
   );
 
   it(
-    "[T-57] [TXN-153] the limit of the first attempt is told to the store, and is not that of the next one",
+    "[T-57] [TXN-153] firstAttemptTimeoutMs is sent to the store for the first attempt only",
     inWorld(async (world) => {
       const script = [failure("timeout"), regionError({ serverIsBusy: {} }), () => OK];
       const { result } = await send(world, script, TXN_GET, 60_000, { firstAttemptTimeoutMs: 80 });
@@ -74,7 +74,7 @@ describe("RegionSender.send()", () => {
   );
 
   it(
-    "[TXN-017] [TXN-155] a function makes the tag of each request, and its mistakes cost only the tag",
+    "[TXN-017] [TXN-155] a resource tagger is called per request, and its failure only omits the tag",
     inWorld(async (world) => {
       const region = await world.locate("k");
       const seen: unknown[] = [];
@@ -97,13 +97,13 @@ describe("RegionSender.send()", () => {
       const sent = world.net.calls.map(({ context }) => [context.priority, text(context.resourceGroupTag)]);
       assert.deepEqual(sent, [[2, "fixed"], [2, "RawGet"], [2, ""], [2, ""], [2, ""]]);
       assert.deepEqual(seen, [{ method: "RawGet", request: { key: bytes("k"), cf: "" } }]);
-      // One that fails, and one that gives no bytes.
+      // One tagger throws, and one returns a string.
       assert.equal(world.events.filter(({ type }) => type === "warning").length, 2);
     }),
   );
 
   it(
-    "[REG-052] trap 53: is_retry_request is set from the second time that a request goes out",
+    "[REG-052] is_retry_request is set from a request's second attempt on",
     inWorld(async (world) => {
       const region = await world.locate("k");
       const again = request(world);
@@ -119,7 +119,7 @@ describe("RegionSender.send()", () => {
   );
 
   it(
-    "an outdated region is not asked",
+    "nothing is sent to an invalidated region",
     inWorld(async (world) => {
       const region = await world.locate("k");
       world.regions.invalidate(region, "other");
@@ -131,7 +131,7 @@ describe("RegionSender.send()", () => {
   );
 
   it(
-    "a region whose leader is on a removed store is given up",
+    "a region whose leader is on a removed store is invalidated",
     inWorld(async (world) => {
       const region = await world.locate("k");
       world.meta.storeList.delete(1n);
@@ -145,11 +145,11 @@ describe("RegionSender.send()", () => {
   );
 
   it(
-    "the deadline and an abort before sending send nothing",
+    "nothing is sent after the deadline or an abort",
     inWorld(async (world) => {
       const region = await world.locate("k");
-      const over = world.operation(0);
-      await assert.rejects(world.sender.send(region, request(world), over), (error) => {
+      const expired = world.operation(0);
+      await assert.rejects(world.sender.send(region, request(world), expired), (error) => {
         return TikvError.is(error) && error.kind === "timeout";
       });
       const aborted = world.operation(1_000, AbortSignal.abort("left"));
@@ -163,21 +163,21 @@ describe("RegionSender.send()", () => {
   );
 
   it(
-    "what a store still owes when its caller leaves is handed on, and so is what it will never answer",
+    "late.take() receives lost responses and those still pending at the caller's deadline",
     inWorld(async (world) => {
       const taken: Promise<unknown>[] = [];
-      const late = { withinMs: 9_000, take: (answer: Promise<unknown>) => void taken.push(answer) };
+      const late = { withinMs: 9_000, take: (response: Promise<unknown>) => void taken.push(response) };
       const slow = () => new Promise((resolve) => world.clock.timer(800, () => resolve(OK)));
       const { result } = await send(world, [failure("connection"), slow], PUT, 500, { late });
       assert.equal(TikvError.is(result) && result.kind, "undetermined");
-      const [lost, answer] = taken;
+      const [lost, response] = taken;
       assert.equal(taken.length, 2);
       await assert.rejects(
         lost ?? Promise.resolve(),
         (error) => TikvError.is(error) && error.kind === "connection",
       );
-      assert.deepEqual(await world.clock.run(answer ?? Promise.resolve()), OK);
-      // The store is told the time that its caller has, not for how long it is heard.
+      assert.deepEqual(await world.clock.run(response ?? Promise.resolve()), OK);
+      // The store gets the caller's deadline, not the longer one for late responses.
       const last = world.net.calls.at(-1);
       assert.ok(last !== undefined && (last.context.maxExecutionDurationMs ?? 0n) <= 500n);
       assert.ok(last.options.deadline.at >= 9_000);

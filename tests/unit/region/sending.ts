@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Requests to the region of "k" in a scripted world.
+// Helpers that send requests to the region of "k" on scripted stores.
 
 import assert from "node:assert/strict";
 import type { Operation } from "../../../src/async/operation/operation.ts";
@@ -18,7 +18,7 @@ export const PUT = COMMANDS.RawPut as unknown as Any;
 export const CAS = COMMANDS.RawCompareAndSwap as unknown as Any;
 export const TXN_GET = COMMANDS.KvGet as unknown as Any;
 
-/** A way to pick replicas; usually all alike. */
+/** Builds a read route; by default all replicas are equally eligible. */
 export function routeOf(route: Partial<ReadRoute> = {}): ReadRoute {
   return {
     mode: "mixed",
@@ -43,7 +43,7 @@ export interface Sent {
   readonly result: unknown;
 }
 
-/** Sends one request to the region of "k", whose stores answer by the script. */
+/** Sends one request to the region of "k"; `script` supplies the stores' responses. */
 export async function send(
   world: World,
   script: StoreStep[],
@@ -62,7 +62,7 @@ export async function send(
   return { region, result };
 }
 
-/** Looks the region up again as long as it has moved on. */
+/** Sends a request, and locates the region again after each stale result. */
 export async function sendThrough(
   world: World,
   again: RegionRequest<unknown, unknown>,

@@ -8,7 +8,7 @@ import { routeOf, send, TXN_GET } from "./sending.ts";
 
 const TICK = 15_000;
 
-/** Reads in each interval, and how long each took; tells after which intervals the store was slow. */
+/** Records `count` reads of `ms` each per interval, and returns whether the store is slow after each. */
 function watch(intervals: readonly (readonly [count: number, ms: number])[]): boolean[] {
   const slowness = new SlowScores(0);
   return intervals.map(([count, ms], index) => {
@@ -17,23 +17,23 @@ function watch(intervals: readonly (readonly [count: number, ms: number])[]): bo
   });
 }
 
-describe("Slowness", () => {
-  it("[REG-036] a store that answers fewer and fewer reads, each later, becomes slow", () => {
+describe("SlowScores", () => {
+  it("[REG-036] a store becomes slow if its throughput falls while its latency rises", () => {
     const worse = [[1000, 10], [1000, 10], [500, 100], [300, 300], [200, 900]] as const;
     assert.deepEqual(watch(worse), [false, false, false, false, true]);
   });
 
-  it("[REG-036] fewer reads alone, or longer ones alone, do not make it slow", () => {
+  it("[REG-036] lower throughput or higher latency alone does not make a store slow", () => {
     assert.deepEqual(watch([[1000, 10], [500, 10], [200, 10], [100, 10]]), Array(4).fill(false));
     assert.deepEqual(watch([[1000, 10], [1000, 100], [1000, 1000], [1000, 9000]]), Array(4).fill(false));
-    // A tenth is noise.
+    // Changes below 10% are ignored.
     assert.deepEqual(
       watch(Array.from({ length: 30 }, (_, i) => [1000 - i * 9, 100 + i])),
       Array(30).fill(false),
     );
   });
 
-  it("[REG-036] one read that took half a minute is enough, and it recovers with time", () => {
+  it("[REG-036] one 30 s read marks a store as slow, and the score decays", () => {
     const slowness = new SlowScores(0);
     slowness.record(30_000, 1);
     assert.equal(slowness.isSlow(1), true);
@@ -41,10 +41,10 @@ describe("Slowness", () => {
     assert.equal(slowness.isSlow(11 * TICK), false, "at 78");
   });
 
-  it("[REG-036] reads that are fast again let it recover faster than silence", () => {
+  it("[REG-036] fast reads lower the score faster than idle time does", () => {
     const slowness = new SlowScores(0);
     slowness.markSlow(0);
-    // Ever more reads: three points each time, and not two.
+    // Rising throughput lowers the score by 3 per tick instead of 2.
     for (let tick = 0; tick < 8; tick++) {
       slowness.record(1, tick * TICK + 1);
       for (let i = 0; i < 10 * tick; i++) slowness.record(1, tick * TICK + 1);
@@ -52,7 +52,7 @@ describe("Slowness", () => {
     assert.equal(slowness.isSlow(8 * TICK), false);
   });
 
-  it("[REG-037] [REG-038] 80 of 100 is slow; others that come right after are not taken", () => {
+  it("[REG-037] [REG-038] a reported score of 80 is slow, and reports within 100 ms of the last are ignored", () => {
     const slowness = new SlowScores(0);
     slowness.report(79, 0);
     assert.equal(slowness.isSlow(1), false);
@@ -64,19 +64,19 @@ describe("Slowness", () => {
     assert.equal(slowness.isSlow(200), false);
   });
 
-  it("[REG-037] what the store said of itself fades when it says nothing more", () => {
+  it("[REG-037] a reported score decays without new reports", () => {
     const slowness = new SlowScores(0);
     slowness.report(100, 0);
     assert.equal(slowness.isSlow(60_000), true, "at 80");
     assert.equal(slowness.isSlow(62_000), false, "at 79");
     slowness.report(100, 62_000);
-    assert.equal(slowness.isSlow(62_000 + 59_000), true, "the same score counts from when it was said last");
+    assert.equal(slowness.isSlow(62_000 + 59_000), true, "a repeated score restarts the decay");
   });
 });
 
 describe("StoreCache.isSlow()", () => {
   it(
-    "[REG-037] [RPC-023] a slow store that said nothing for 15 s is asked, once in 15 s",
+    "[REG-037] [RPC-023] requests health feedback from a slow store at most once per 15 s",
     inWorld(async (world) => {
       const { leader: { store } } = await world.locate("k");
       world.stores.onSlowScore(1n, 100);
@@ -87,15 +87,15 @@ describe("StoreCache.isSlow()", () => {
       assert.equal(world.stores.isSlow(store), true);
       assert.deepEqual(world.questions, [1n]);
       await world.clock.advance(0);
-      assert.equal(world.stores.isSlow(store), false, "it is well again");
+      assert.equal(world.stores.isSlow(store), false, "it has recovered");
     }),
   );
 
   it(
-    "[REG-037] a store that does not answer the question fades all the same; a dead one is not asked",
+    "[REG-037] the score decays if the feedback request fails, and an unreachable store is not queried",
     inWorld(async (world) => {
       const { leader: { store } } = await world.locate("k");
-      world.slowScore = () => Promise.reject(new Error("no answer"));
+      world.slowScore = () => Promise.reject(new Error("no response"));
       world.stores.onSlowScore(1n, 100);
       for (let i = 0; i < 4; i++) {
         await world.clock.advance(TICK);
@@ -113,7 +113,7 @@ describe("StoreCache.isSlow()", () => {
   );
 
   it(
-    "[REG-037] stores that are well leave nothing behind",
+    "[REG-037] a healthy store allocates no scores",
     inWorld(async (world) => {
       const { leader: { store } } = await world.locate("k");
       world.stores.onSlowScore(1n, 1);
@@ -124,7 +124,7 @@ describe("StoreCache.isSlow()", () => {
   );
 
   it(
-    "[REG-036] only reads that prefer the leader are timed",
+    "[REG-036] only prefer-leader reads record latency",
     inWorld(async (world) => {
       const { leader: { store } } = await world.locate("k");
       for (const mode of ["mixed", "follower", "leader"] as const) {

@@ -19,7 +19,7 @@ const failOnce = (world: World, kind: "connection" | "tls" = "connection"): void
 
 describe("StoreCache", () => {
   it(
-    "[REG-031] looks a store up when it is first needed, once for all who wait",
+    "[REG-031] loads a store on first use, once for all concurrent callers",
     inWorld(async (world) => {
       assert.equal(world.stores.peek(1n), undefined);
       const all = Array.from({ length: 100 }, () => world.stores.get(1n, world.operation()));
@@ -33,7 +33,7 @@ describe("StoreCache", () => {
   );
 
   it(
-    "[REG-031] waits and asks again when PD has no answer, and not when none can come",
+    "[REG-031] retries a PD connection error with backoff, but not a TLS error",
     inWorld(async (world) => {
       failOnce(world);
       assert.equal((await get(world, 1n)).state, "resolved");
@@ -44,7 +44,7 @@ describe("StoreCache", () => {
   );
 
   it(
-    "[REG-031] trap 48: a store that PD does not have is a tombstone for good",
+    "[REG-031] a store that is unknown to PD is a permanent tombstone",
     inWorld(async (world) => {
       const gone = await get(world, 9n);
       assert.equal(gone.state, "tombstone");
@@ -56,7 +56,7 @@ describe("StoreCache", () => {
   );
 
   it(
-    "[REG-031] a store without an address is asked for again the next time",
+    "[REG-031] a store without an address is reloaded on its next use",
     inWorld(async (world) => {
       world.meta.storeList.set(1n, { ...storeMeta(1n), address: "" });
       assert.equal((await get(world, 1n)).hasAddress, false);
@@ -65,7 +65,7 @@ describe("StoreCache", () => {
     }),
   );
 
-  it("[REG-030] moves between states as the table allows", () => {
+  it("[REG-030] allows only valid state transitions", () => {
     const store = new CachedStore(1n);
     assert.equal(store.moveTo("needs-check"), false);
     assert.equal(store.moveTo("resolved"), true);
@@ -78,7 +78,7 @@ describe("StoreCache", () => {
   });
 
   it(
-    "[REG-032] trap 51: takes a new address over at the next refresh, keeps the epoch, closes the old one",
+    "[REG-032] a refresh adopts a new address, keeps the epoch and closes the old connections",
     inWorld(async (world) => {
       const store = await get(world, 1n);
       world.meta.storeList.set(1n, { ...storeMeta(1n, "new:1"), labels: new Map([["zone", "b"]]) });
@@ -88,12 +88,12 @@ describe("StoreCache", () => {
       assert.equal(store.labels.get("zone"), "b");
       assert.deepEqual(world.net.closed, [{ address: "store-1:20160", version: undefined }]);
       assert.deepEqual(states(world), ["1 moved new:1"]);
-      assert.equal(world.meta.count("stores"), 1, "one question for all stores");
+      assert.equal(world.meta.count("stores"), 1, "one request for all stores");
     }),
   );
 
   it(
-    "[REG-032] learns of new stores, and of removed ones, whose regions become stale",
+    "[REG-032] a refresh adds new stores and increments the epoch of removed ones",
     inWorld(async (world) => {
       const store = await get(world, 1n);
       world.meta.storeList.set(4n, storeMeta(4n));
@@ -108,7 +108,7 @@ describe("StoreCache", () => {
   );
 
   it(
-    "[REG-032] a refresh that fails is told and tried again at the next one",
+    "[REG-032] a failed refresh emits a warning and is retried at the next interval",
     inWorld(async (world) => {
       const store = await get(world, 1n);
       failOnce(world);
@@ -121,7 +121,7 @@ describe("StoreCache", () => {
   );
 
   it(
-    "[REG-032] a store that needs a check is read at once",
+    "[REG-032] markNeedsCheck() reloads a store immediately",
     inWorld(async (world) => {
       const store = await get(world, 1n);
       world.meta.storeList.set(1n, storeMeta(1n, "new:1"));
@@ -134,7 +134,7 @@ describe("StoreCache", () => {
   );
 
   it(
-    "[REG-034] a store that answers the probe stays as it is",
+    "[REG-034] a store that passes the liveness probe is unchanged",
     inWorld(async (world) => {
       const store = await get(world, 1n);
       const alive = await world.clock.run(world.stores.onSendFailure(store, world.operation().deadline));
@@ -147,7 +147,7 @@ describe("StoreCache", () => {
   );
 
   it(
-    "[REG-034] one probe serves all requests that were lost together, and makes one new epoch",
+    "[REG-034] concurrent send failures share one probe and one epoch increment",
     inWorld(async (world) => {
       const store = await get(world, 1n);
       world.liveness.set(store.address, "unreachable");
@@ -163,7 +163,7 @@ describe("StoreCache", () => {
   );
 
   it(
-    "[REG-034] without time for a probe every store counts as dead",
+    "[REG-034] with storeLivenessTimeoutMs 0, a send failure marks the store unreachable without a probe",
     inWorld(async (world) => {
       const store = await get(world, 1n);
       await world.clock.run(world.stores.onSendFailure(store, world.operation().deadline));
@@ -173,19 +173,19 @@ describe("StoreCache", () => {
   );
 
   it(
-    "[REG-035] [OBS-013] [OBS-032] a dead store is probed every second until it answers; PD is asked where it is at every third probe",
+    "[REG-035] [OBS-013] [OBS-032] an unreachable store is probed every second and reloaded from PD at every third probe",
     inWorld(async (world) => {
       const store = await get(world, 1n);
       world.liveness.set(store.address, "unreachable");
       await world.clock.run(world.stores.onSendFailure(store, world.operation().deadline));
-      assert.equal(world.meta.count("store"), 2, "at once, because something is wrong");
+      assert.equal(world.meta.count("store"), 2, "reloaded immediately after the failure");
       await world.clock.advance(30_500);
       assert.equal(world.probes.length, 31);
       assert.equal(world.meta.count("store"), 2 + 1 + 10);
       world.liveness.set(store.address, "reachable");
       await world.clock.advance(1_000);
       assert.equal(store.liveness, "reachable");
-      assert.equal(store.epoch, 1, "regions are loaded again all the same");
+      assert.equal(store.epoch, 1, "its regions are still reloaded");
       await world.clock.advance(10_000);
       assert.equal(world.probes.length, 32);
       assert.deepEqual(states(world), ["1 unreachable store-1:20160", "1 reachable store-1:20160"]);
@@ -193,7 +193,7 @@ describe("StoreCache", () => {
   );
 
   it(
-    "[REG-035] a dead store that moved is probed at its new address at once",
+    "[REG-035] an unreachable store that moved is probed at its new address immediately",
     inWorld(async (world) => {
       const store = await get(world, 1n);
       world.liveness.set(store.address, "unreachable");
@@ -206,7 +206,7 @@ describe("StoreCache", () => {
   );
 
   it(
-    "[REG-035] a removed store is not probed any more",
+    "[REG-035] a removed store is no longer probed",
     inWorld(async (world) => {
       const store = await get(world, 1n);
       world.liveness.set(store.address, "unreachable");
@@ -219,7 +219,7 @@ describe("StoreCache", () => {
   );
 
   it(
-    "trap 52: close() ends refreshing and watching, also in the middle of a question",
+    "close() stops refreshes and probes, even during a PD request",
     inWorld(async (world) => {
       const store = await get(world, 1n);
       world.liveness.set(store.address, "unreachable");
@@ -228,15 +228,15 @@ describe("StoreCache", () => {
       await world.clock.advance(15_000);
       await world.stores.close();
       await world.stores.close();
-      const asked = world.meta.calls.length;
+      const requests = world.meta.calls.length;
       await world.clock.advance(100_000);
-      assert.equal(world.meta.calls.length, asked);
+      assert.equal(world.meta.calls.length, requests);
       assert.equal(world.clock.pendingTimers, 0);
     }),
   );
 
   it(
-    "[REG-042] matches() wants all labels",
+    "[REG-042] matches() requires all labels",
     inWorld(async (world) => {
       world.meta.storeList.set(1n, { ...storeMeta(1n), labels: new Map([["zone", "a"], ["engine", "x"]]) });
       const store = await get(world, 1n);
@@ -247,7 +247,7 @@ describe("StoreCache", () => {
     }),
   );
 
-  it("[REG-039] the estimated wait runs out with the time", () => {
+  it("[REG-039] the estimated wait decreases over time", () => {
     const store = new CachedStore(1n);
     assert.equal(store.estimatedWaitMs(0), 0);
     store.recordBusy(500, 1_000);

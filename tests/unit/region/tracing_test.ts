@@ -14,13 +14,13 @@ import { allIn, namesIn } from "../../helpers/span_tree.ts";
 import { OK, PUT, request, send, TXN_GET } from "./sending.ts";
 
 async function traced(world: World, tracer: TracerLike = new SpanRecorder()): Promise<void> {
-  // PD is not asked any more.
+  // Warm the region cache, so that no PD spans are recorded.
   await world.locate("k");
   const whole = new GuardedTracer(tracer, { observe: noObserver, clock: world.clock });
   world.tracing = { run: (name, part) => whole.run(name, { ...part, isRoot: true }) };
 }
 
-/** An answer after some time, with what the store says that it spent. */
+/** Responds after `ms` with the given execution details. */
 function measured(
   world: World,
   ms: number,
@@ -32,9 +32,9 @@ function measured(
   };
 }
 
-describe("Requests to regions as spans", () => {
+describe("Region request tracing", () => {
   it(
-    "[OBS-050] each attempt is one, and each wait between them",
+    "[OBS-050] each attempt and each backoff has a span",
     inWorld(async (world) => {
       const spans = new SpanRecorder();
       await traced(world, spans);
@@ -62,7 +62,7 @@ describe("Requests to regions as spans", () => {
   );
 
   it(
-    "[RPC-025] [OBS-051] the time of a store is drawn up to the answer, its parts one by one",
+    "[RPC-025] [OBS-051] execution details become child spans that end at the response",
     inWorld(async (world) => {
       const spans = new SpanRecorder();
       await traced(world, spans);
@@ -97,7 +97,7 @@ describe("Requests to regions as spans", () => {
   );
 
   it(
-    "[OBS-051] of a write, the log is written here and elsewhere at the same time",
+    "[OBS-051] the PersistLog and CommitLog spans of a write overlap",
     inWorld(async (world) => {
       const spans = new SpanRecorder();
       await traced(world, spans);
@@ -137,7 +137,7 @@ describe("Requests to regions as spans", () => {
   );
 
   it(
-    "what was never sent is no lost answer",
+    "a traced write that was never sent times out instead of being undetermined",
     inWorld(async (world) => {
       await traced(world);
       const region = await world.locate("k");
@@ -152,7 +152,7 @@ describe("Requests to regions as spans", () => {
   );
 
   it(
-    "[OBS-053] [REG-052] requests say which trace they belong to, and what stores log about it",
+    "[OBS-053] [REG-052] requests include the trace ID and trace control flags",
     inWorld(async (world) => {
       const traceId = "0af7651916cd43dd8448eb211c80319c";
       const span = { setAttribute: () => {}, end: () => {}, spanContext: () => ({ traceId }) };
@@ -169,9 +169,9 @@ describe("Requests to regions as spans", () => {
   );
 
   it(
-    "[OBS-053] a function is asked for each request; what it throws keeps none back",
+    "[OBS-053] a requestTrace callback runs per request, and its errors do not fail the request",
     (() => {
-      const asked = [
+      const results = [
         () => ({ id: "0102", log: ["immediately", "requests", "writes", "reads"] as const }),
         () => ({ id: new Uint8Array([3]), log: [] }),
         () => undefined,
@@ -179,7 +179,7 @@ describe("Requests to regions as spans", () => {
       ];
       const warnings: string[] = [];
       const requestTrace = requestTracerOf(
-        () => asked.shift()?.(),
+        () => results.shift()?.(),
         (event) => void warnings.push(event.type),
       );
       return inWorld(async (world) => {

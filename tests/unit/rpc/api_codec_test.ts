@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Walks every command by its descriptors, with a list of its own of the fields that hold keys.
+// Checks every command by reflection, against an independent list of the fields that hold keys.
 
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
@@ -32,15 +32,15 @@ const PREFIX = Uint8Array.of(0x72, 0, 0, 7);
 const END = Uint8Array.of(0x72, 0, 0, 8);
 const FOREIGN = Uint8Array.of(0x72, 0, 0, 9, 0x61);
 const V2 = createApiCodec(v2Codec("raw", 7), "orders");
-/** The bodies here have only the fields under test. */
+/** Erases the command's types, so that bodies can have only the fields under test. */
 function command(name: CommandName): never {
   return COMMANDS[name] as never;
 }
 
 const NAMES = Object.keys(COMMANDS) as CommandName[];
 
-/** What each field of bytes is; `Type.field` overrules the name of the field alone. */
-const FIELDS: Readonly<Record<string, "key" | "border" | "opaque">> = {
+/** The kind of each bytes field; a `Type.field` entry overrides a bare field name. */
+const FIELDS: Readonly<Record<string, "key" | "boundary" | "opaque">> = {
   key: "key",
   keys: "key",
   primary: "key",
@@ -55,11 +55,11 @@ const FIELDS: Readonly<Record<string, "key" | "border" | "opaque">> = {
   splitKeys: "key",
   lockKey: "key",
   deadlockKey: "key",
-  "Region.startKey": "border",
-  "Region.endKey": "border",
-  "KeyNotInRegion.startKey": "border",
-  "KeyNotInRegion.endKey": "border",
-  "BucketVersionNotMatch.keys": "border",
+  "Region.startKey": "boundary",
+  "Region.endKey": "boundary",
+  "KeyNotInRegion.startKey": "boundary",
+  "KeyNotInRegion.endKey": "boundary",
+  "BucketVersionNotMatch.keys": "boundary",
   "CompactRequest.startKey": "opaque",
   "CompactResponse.compactedStartKey": "opaque",
   "CompactResponse.compactedEndKey": "opaque",
@@ -72,18 +72,20 @@ const FIELDS: Readonly<Record<string, "key" | "border" | "opaque">> = {
   resourceGroupTag: "opaque",
 };
 
-/** Left out: the context has its own encoding, a region error replaces the rest, TiCI is not served. */
+/**
+ * Skipped: the Context is encoded separately, a region error replaces the response, and TiCI is unsupported.
+ */
 const SKIPPED = new Set(["context", "regionError", "Request.tableShardInfos"]);
 const DEPTH = 5;
 
-function classOf(field: DescField): "key" | "border" | "opaque" {
+function classOf(field: DescField): "key" | "boundary" | "opaque" {
   const name = `${field.parent.name}.${field.localName}`;
   const found = FIELDS[name] ?? FIELDS[field.localName];
   assert.ok(found !== undefined, `${name} is not in the list of the test: does it hold a key?`);
   return found;
 }
 
-/** A message with something in every field, and the same message in the keys of the cluster. */
+/** Builds a fully populated message twice: with user keys and with encoded keys. */
 function pairOf(desc: DescMessage, random: SeededRandom, depth = DEPTH): { user: Message; cluster: Message } {
   const user = reflect(desc, create(desc));
   const cluster = reflect(desc, create(desc));
@@ -102,7 +104,7 @@ function pairOf(desc: DescMessage, random: SeededRandom, depth = DEPTH): { user:
         const key = bytes(`${field.localName}-${random.int(1_000)}`);
         const wire = {
           key: concatBytes(PREFIX, key),
-          border: encodeBytes(concatBytes(PREFIX, key)),
+          boundary: encodeBytes(concatBytes(PREFIX, key)),
           opaque: key,
         };
         pair = { user: key, cluster: wire[classOf(field)] };
@@ -135,12 +137,12 @@ function messagesOf(name: CommandName): { input: DescMessage; output: DescMessag
   return method;
 }
 
-describe("ApiCodec of V2", () => {
+describe("API V2 codec", () => {
   for (const name of NAMES) {
-    it(`[KS-007] [KS-009] ${name}: each key of the request gets the prefix, and the request stays as it is`, () => {
+    it(`[KS-007] [KS-009] ${name}: prefixes every request key without mutating the request`, () => {
       const { input } = messagesOf(name);
       const { user, cluster } = pairOf(input, new SeededRandom(1));
-      // Pairs have errors in answers only.
+      // Only pairs in responses have errors.
       for (const body of [user, cluster]) {
         for (const pair of (body as { pairs?: { error?: unknown }[] }).pairs ?? []) delete pair.error;
       }
@@ -149,7 +151,7 @@ describe("ApiCodec of V2", () => {
       assert.deepEqual(user, before);
     });
 
-    it(`[KS-008] ${name}: each key of the reply loses the prefix, and the reply stays as it is`, () => {
+    it(`[KS-008] ${name}: strips the prefix from every response key without mutating the response`, () => {
       const { output } = messagesOf(name);
       const { user, cluster } = pairOf(output, new SeededRandom(2));
       const before = clone(output, cluster);
@@ -157,7 +159,7 @@ describe("ApiCodec of V2", () => {
       assert.deepEqual(cluster, before);
     });
 
-    it(`[KS-008] ${name}: a region error is decoded, whatever the command is`, () => {
+    it(`[KS-008] ${name}: decodes the keys of a region error`, () => {
       const { output } = messagesOf(name);
       if (!output.fields.some(({ localName }) => localName === "regionError")) return;
       const { user, cluster } = pairOf(ErrorSchema, new SeededRandom(3));
@@ -166,7 +168,7 @@ describe("ApiCodec of V2", () => {
     });
   }
 
-  it("[KS-005] unbounded ranges become those of the keyspace, in either direction", () => {
+  it("[KS-005] clamps unbounded ranges to the keyspace, forward and in reverse", () => {
     const empty = new Uint8Array(0);
     const scan = { startKey: empty, endKey: empty, limit: 1 };
     assert.deepEqual(V2.encodeRequest(command("RawScan"), scan), { ...scan, startKey: PREFIX, endKey: END });
@@ -195,14 +197,14 @@ describe("ApiCodec of V2", () => {
     });
   });
 
-  it("[KS-007] keys that were not set stay so where that means something", () => {
+  it("[KS-007] leaves optional keys unset", () => {
     const commit = { keys: [], startVersion: 1n, commitVersion: 2n };
     assert.deepEqual(V2.encodeRequest(command("KvCommit"), commit), commit);
     assert.equal("primaryKey" in V2.encodeRequest(command("KvFlush"), { mutations: [] }), false);
     assert.deepEqual(V2.encodeRequest(command("GetStoreSafeTS"), {}), {});
   });
 
-  it("[KS-008] trap 41: a key of another keyspace is an error in an answer about keys", () => {
+  it("[KS-008] rejects a key of another keyspace in a keyed response", () => {
     throwsKind(
       () => V2.decodeReply(command("RawScan"), { kvs: [{ key: FOREIGN, value: FOREIGN }] }),
       "codec",
@@ -213,7 +215,7 @@ describe("ApiCodec of V2", () => {
     throwsKind(() => V2.decodeReply(command("KvScanLock"), { locks: [lock] }), "codec");
   });
 
-  it("trap 41: what a store tells of other keyspaces is left out of an answer about all of them", () => {
+  it("filters other keyspaces out of store-wide responses", () => {
     const locks = [FOREIGN, concatBytes(PREFIX, bytes("k"))].map((key) => create(LockInfoSchema, { key }));
     for (const name of ["PhysicalScanLock", "CheckLockObserver"] as const) {
       const { locks: own } = V2.decodeReply(command(name), { locks });
@@ -224,15 +226,15 @@ describe("ApiCodec of V2", () => {
     });
   });
 
-  it("[KS-008] trap 41: regions of an epoch-not-match error are clamped to the keyspace or left out", () => {
-    const border = (prefix: Uint8Array, key = "") => encodeBytes(concatBytes(prefix, bytes(key)));
+  it("[KS-008] clamps or drops the regions of an EpochNotMatch error by keyspace", () => {
+    const boundary = (prefix: Uint8Array, key = "") => encodeBytes(concatBytes(prefix, bytes(key)));
     const regionError = create(ErrorSchema, {
       epochNotMatch: {
         currentRegions: [
-          { id: 1n, startKey: border(FOREIGN), endKey: new Uint8Array(0) },
-          { id: 2n, startKey: new Uint8Array(0), endKey: border(PREFIX, "m") },
-          { id: 3n, startKey: border(PREFIX, "m"), endKey: border(FOREIGN) },
-          { id: 4n, startKey: new Uint8Array(0), endKey: border(PREFIX) },
+          { id: 1n, startKey: boundary(FOREIGN), endKey: new Uint8Array(0) },
+          { id: 2n, startKey: new Uint8Array(0), endKey: boundary(PREFIX, "m") },
+          { id: 3n, startKey: boundary(PREFIX, "m"), endKey: boundary(FOREIGN) },
+          { id: 4n, startKey: new Uint8Array(0), endKey: boundary(PREFIX) },
         ],
       },
     });
@@ -245,13 +247,13 @@ describe("ApiCodec of V2", () => {
     ]);
   });
 
-  it("[KS-008] borders of an epoch-not-match error that cannot be read are an error", () => {
+  it("[KS-008] rejects undecodable boundaries in an EpochNotMatch error", () => {
     const currentRegions = [{ id: 1n, startKey: Uint8Array.of(1, 2, 3) }];
     const regionError = create(ErrorSchema, { epochNotMatch: { currentRegions } });
     throwsKind(() => V2.decodeReply(command("RawGet"), { regionError }), "codec");
   });
 
-  it("[KS-008] a foreign key in a key-not-in-region error is shown as it is", () => {
+  it("[KS-008] leaves a key of another keyspace in KeyNotInRegion unchanged", () => {
     const regionError = create(ErrorSchema, { keyNotInRegion: { key: FOREIGN } });
     assert.deepEqual(
       V2.decodeReply(command("RawGet"), { regionError }).regionError.keyNotInRegion?.key,
@@ -259,13 +261,13 @@ describe("ApiCodec of V2", () => {
     );
   });
 
-  it("[KS-004] names version and keyspace in the context", () => {
+  it("[KS-004] sets the API version and keyspace in the Context", () => {
     assert.deepEqual(V2.context, { apiVersion: 2, keyspaceId: 7, keyspaceName: "orders" });
   });
 });
 
-describe("ApiCodec of V1", () => {
-  it("[KS-002] passes requests and replies through as they are", () => {
+describe("API V1 codec", () => {
+  it("[KS-002] passes requests and responses through unchanged", () => {
     for (const codec of [createApiCodec(v1Codec("raw")), createApiCodec(v1TtlCodec())]) {
       for (const name of NAMES) {
         const body = { key: bytes("k") };
@@ -277,12 +279,12 @@ describe("ApiCodec of V1", () => {
     }
   });
 
-  it("[KS-002] [RAW-022] trap 37: says version 1, with a TTL too, and the null keyspace", () => {
+  it("[KS-002] [RAW-022] sets API V1 and the null keyspace in the Context, also for V1TTL", () => {
     assert.deepEqual(createApiCodec(v1Codec("raw")).context, { apiVersion: 0, keyspaceId: 0xffff_ffff });
     assert.deepEqual(createApiCodec(v1TtlCodec()).context, { apiVersion: 0, keyspaceId: 0xffff_ffff });
   });
 
-  it("[KS-002] trap 38: borders are plain for raw data and memcomparable for transactions", () => {
+  it("[KS-002] region boundaries are plain for raw data and memcomparable for transactions", () => {
     const startKey = encodeBytes(bytes("k"));
     const regionError = create(ErrorSchema, {
       epochNotMatch: { currentRegions: [{ startKey }] },
@@ -298,7 +300,7 @@ describe("ApiCodec of V1", () => {
     }
   });
 
-  it("borders of regions that were split are decoded as all borders are", () => {
+  it("decodes the region boundaries of a SplitRegion response", () => {
     const regions = [{ id: 1n, startKey: encodeBytes(bytes("k")), endKey: new Uint8Array(0) }];
     const reply = createApiCodec(v1Codec("txn")).decodeReply(command("SplitRegion"), { regions, errors: [] });
     assert.deepEqual(reply.regions.map((region) => region.startKey), [bytes("k")]);

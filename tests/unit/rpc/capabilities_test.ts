@@ -10,7 +10,7 @@ import { REGION_ROLLBACK, SHARED_LOCKS } from "../../../src/rpc/capabilities.ts"
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";
 import { requirement, supports } from "../../../src/rpc/server_version.ts";
 
-test("supports() orders versions numerically, and treats a backport per major version", () => {
+test("supports() compares versions numerically and handles backports per major version", () => {
   const having = ["8.5.6", "v8.5.7", "8.5.10", "8.5.6-20260228-28890b9", "8.5.6+build", "8.10.0", "9.0.0"];
   const later = ["9.0.0-beta.2", "v9.0.0-beta.2.pre-12-gabc", "9.0.0-beta.10", "9.0.0-rc.1", "10.0.0-alpha"];
   const lacking = ["6.5.12", "7.5.7", "8.1.2", "8.5.5", "8.5.6-alpha", "9.0.0-alpha", "9.0.0-beta.1"];

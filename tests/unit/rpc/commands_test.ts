@@ -15,7 +15,7 @@ test("every descriptor is exported under the name of its RPC", () => {
   assert.deepEqual(all.map(({ name }) => name), Object.keys(COMMANDS));
 });
 
-test("[RPC-028] every command is a unary method of the service, under its own name", () => {
+test("[RPC-028] every command is a unary method of the Tikv service with the same name", () => {
   const methods = new Map(tikv.Tikv.methods.map((method) => [method.name, method]));
   for (const { name, path } of all) {
     if (name === "Empty") continue;
@@ -24,7 +24,7 @@ test("[RPC-028] every command is a unary method of the service, under its own na
   }
 });
 
-test("[RPC-009] the tag of a command is the field of a batch that has the method's message", () => {
+test("[RPC-009] each batch tag is the BatchCommands field with the method's request type", () => {
   const methods = new Map(tikv.Tikv.methods.map((method) => [method.name, method]));
   const fields = new Map(
     tikv.BatchCommandsRequest_RequestSchema.fields.map((field) => [field.number, field]),
@@ -34,11 +34,11 @@ test("[RPC-009] the tag of a command is the field of a batch that has the method
     assert.equal(fields.get(batchTag)?.message?.typeName, methods.get(name)?.input.typeName, name);
     fields.delete(batchTag);
   }
-  // What is left is the import of SST files and the empty command, which is no method.
+  // Import (SST files) is unused, and Empty is not a service method.
   assert.deepEqual([...fields.values()].map(({ name }) => name), ["Import", "Empty"]);
 });
 
-test("[RPC-009] what TiKV takes alone only has no tag", () => {
+test("[RPC-009] unary-only commands have no batch tag", () => {
   const alone: CommandName[] = [
     "RawGetKeyTTL",
     "RawCompareAndSwap",
@@ -61,7 +61,7 @@ test("[RPC-009] what TiKV takes alone only has no tag", () => {
   );
 });
 
-test("[RPC-029] the context is field 1 of every request but those to a store as a whole", () => {
+test("[RPC-029] the Context is field 1 of every request except store-level ones", () => {
   const bare = all.filter(({ hasContext }) => !hasContext).map(({ name }) => name);
   assert.deepEqual(bare.sort(), ["Compact", "Empty", "GetStoreSafeTS"]);
   const methods = new Map(tikv.Tikv.methods.map((method) => [method.name, method]));
@@ -74,7 +74,7 @@ test("[RPC-029] the context is field 1 of every request but those to a store as 
   }
 });
 
-test("[RPC-031] whatever changes data is a write; only what cannot be repeated says so", () => {
+test("[RPC-031] isWrite and isIdempotent are set for the expected commands", () => {
   const reads = all.filter(({ isWrite }) => !isWrite).map(({ name }) => name);
   assert.deepEqual(reads.sort(), [
     "CheckLockObserver",
@@ -104,7 +104,7 @@ test("[RPC-031] whatever changes data is a write; only what cannot be repeated s
   ]);
 });
 
-test("each command says whose keys it carries, what takes long, and what a replica may answer", () => {
+test("keys, isLong and mayReadReplica are set for the expected commands", () => {
   const namesOf = (is: (command: (typeof all)[number]) => boolean): string[] =>
     all.filter(is).map(({ name }) => name).sort();
   assert.deepEqual(
@@ -147,7 +147,7 @@ test("each command says whose keys it carries, what takes long, and what a repli
   ]);
 });
 
-test("a command of generated code encodes its body without a context and keeps no bytes of its reply", () => {
+test("a command with a generated codec omits the Context and copies its response bytes", () => {
   const command = COMMANDS.RawCompareAndSwap;
   const bodies = arbitraryMessage(kvrpc.RawCASRequestSchema, { without: ["context"] });
   fc.assert(fc.property(bodies, arbitraryMessage(kvrpc.RawCASResponseSchema), (body, reply) => {

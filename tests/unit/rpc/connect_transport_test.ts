@@ -38,7 +38,7 @@ function setUp(
   return { clock, network, connect, client: createClient(PD, connect) };
 }
 
-/** A TSO service that answers each request with its own count, and notes what it was told. */
+/** A TSO service that echoes each request's count and records its calls. */
 function tsoService(calls: ServerCall[]): Service {
   return (call): ServerHandlers => {
     calls.push(call);
@@ -56,7 +56,7 @@ async function* counts(...list: number[]): AsyncGenerator<{ count: number }> {
   for (const count of list) yield await Promise.resolve({ count });
 }
 
-test("unary() carries message, metadata and time limit, and decodes the answer", async () => {
+test("unary() sends the message, metadata and timeout, and decodes the response", async () => {
   const seen: unknown[] = [];
   const { client } = setUp((call) => ({
     onMessage: (message) => {
@@ -97,7 +97,7 @@ test("unary() rejects with the signal's own reason when aborted before or during
   assert.equal(network.openCalls("pd:1"), 0);
 });
 
-test("unary() rejects with a timeout when the peer is silent, and leaves no timer", async () => {
+test("unary() times out on an unresponsive peer and leaves no timer", async () => {
   const { client, clock } = setUp(() => ({ onMessage: () => {} }));
   const before = clock.now();
   await assert.rejects(clock.run(client.getStore({}, { timeoutMs: 250 })), (error) => {
@@ -109,7 +109,7 @@ test("unary() rejects with a timeout when the peer is silent, and leaves no time
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("unary() rejects with a protocol error when the answer is no protobuf message", async () => {
+test("unary() rejects with a protocol error if the response is not valid protobuf", async () => {
   const { client } = setUp((call) => ({
     onMessage: () => {
       call.send(Uint8Array.of(0xff, 0xff, 0xff));
@@ -119,7 +119,7 @@ test("unary() rejects with a protocol error when the answer is no protobuf messa
   await assert.rejects(client.getStore({}), (error) => TikvError.is(error) && error.kind === "protocol");
 });
 
-test("stream() gives messages in order and ends with the peer", async () => {
+test("stream() yields messages in order and ends when the peer does", async () => {
   const calls: ServerCall[] = [];
   const { client, network } = setUp(tsoService(calls));
   const seen: number[] = [];
@@ -128,7 +128,7 @@ test("stream() gives messages in order and ends with the peer", async () => {
   assert.equal(network.openCalls("pd:1"), 0);
 });
 
-test("stream() waits for room before it takes the next input", async () => {
+test("stream() applies backpressure to its input", async () => {
   const taken: number[] = [];
   async function* input(): AsyncGenerator<{ count: number }> {
     for (let count = 1; count <= 20; count++) {
@@ -147,7 +147,7 @@ test("stream() waits for room before it takes the next input", async () => {
   assert.equal(received, 20);
 });
 
-test("stream() cancels the call and the input when its reader leaves early", async () => {
+test("stream() cancels the call and the input when its consumer exits early", async () => {
   const calls: ServerCall[] = [];
   const { network, connect } = setUp(tsoService(calls));
   let isReturned = false;
@@ -186,7 +186,7 @@ test("stream() rejects with the signal's own reason when aborted while reading",
   assert.equal(network.openCalls("pd:1"), 0);
 });
 
-test("stream() rejects with what the input threw, and cancels the call", async () => {
+test("stream() rejects with the input's error and cancels the call", async () => {
   const { network, connect } = setUp(tsoService([]));
   const reason = new Error("no more input");
   // deno-lint-ignore require-yield
@@ -202,7 +202,7 @@ test("stream() rejects with what the input threw, and cancels the call", async (
   assert.equal(network.openCalls("pd:1"), 0);
 });
 
-test("stream() gives what arrived and then the error when the connection is lost", async () => {
+test("stream() yields buffered messages before a connection error", async () => {
   const calls: ServerCall[] = [];
   const { network, connect } = setUp(tsoService(calls));
   async function* once(): AsyncGenerator<{ count: number }> {
@@ -216,7 +216,7 @@ test("stream() gives what arrived and then the error when the connection is lost
   await assert.rejects(iterator.next(), (error) => error instanceof RpcError && error.kind === "connection");
 });
 
-test("stream() ends with an overloaded error when its reader stays behind too far", async () => {
+test("stream() fails as overloaded if its consumer lags by more than maxQueuedBytes", async () => {
   const { network, connect } = setUp(tsoService([]), { maxQueuedBytes: 10 });
   const input = counts(...Array.from({ length: 20 }, (_, index) => index + 1));
   const response = await connect.stream(PD.method.tso, undefined, undefined, undefined, input);

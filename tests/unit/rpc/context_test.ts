@@ -9,7 +9,7 @@ import { concatBytes } from "../../../src/bytes/concat.ts";
 import { type ContextFields, encodeFields, encodeRegionContext } from "../../../src/rpc/commands/context.ts";
 import { arbitraryMessage, plain } from "../../helpers/arbitrary_message.ts";
 
-// Fields of the message that no caller of this client sets.
+// Context fields that this test does not generate.
 const UNUSED = [
   "recordTimeStat",
   "recordScanStat",
@@ -32,7 +32,7 @@ const REGION = {
   apiVersion: 0,
 } as const;
 
-test("[RPC-029] a region's context is what the generated code reads back", () => {
+test("[RPC-029] a region Context round-trips through the generated decoder", () => {
   const bytes = encodeRegionContext({
     ...REGION,
     peer: { id: 7n, storeId: 8n, role: "learner", isWitness: true },
@@ -46,7 +46,7 @@ test("[RPC-029] a region's context is what the generated code reads back", () =>
     regionEpoch: { confVer: 5n, version: 6n },
     peer: { id: 7n, storeId: 8n, role: 1, isWitness: true },
     apiVersion: 2,
-    // 0 is the default keyspace, so it has to be there.
+    // ID 0 is the default keyspace, so it must be encoded explicitly.
     keyspace: { case: "keyspaceId", value: 0 },
     keyspaceName: "orders",
     clusterId: 2n ** 63n,
@@ -54,7 +54,7 @@ test("[RPC-029] a region's context is what the generated code reads back", () =>
   assert.deepEqual(plain(fromBinary(ContextSchema, bytes)), plain(expected));
 });
 
-test("[RPC-029] the role of a peer has the wire's number", () => {
+test("[RPC-029] peer roles encode to their metapb.PeerRole numbers", () => {
   const roles = ["voter", "learner", "incoming-voter", "demoting-voter"] as const;
   for (const [number, role] of roles.entries()) {
     const bytes = encodeRegionContext({ ...REGION, peer: { id: 1n, storeId: 1n, role } });
@@ -63,7 +63,7 @@ test("[RPC-029] the role of a peer has the wire's number", () => {
   assert.equal(fromBinary(ContextSchema, encodeRegionContext(REGION)).keyspace.case, undefined);
 });
 
-test("[RPC-029] every field that a request can add is read back by the generated code", () => {
+test("[RPC-029] every per-request Context field round-trips through the generated decoder", () => {
   const names = ["regionId", "regionEpoch", "peer", "apiVersion", "keyspaceId", "keyspaceName", "clusterId"];
   const messages = arbitraryMessage(ContextSchema, {
     without: [...UNUSED, ...names, "resourceControlContext"],
@@ -73,7 +73,7 @@ test("[RPC-029] every field that a request can add is read back by the generated
     const any = message as Context;
     const wanted = create(ContextSchema, {
       ...any,
-      // No enum of ours is negative, and 32 bits are enough for a duration.
+      // The encoder supports only non-negative enums and 32-bit durations.
       priority: any.priority === NEGATIVE ? 0 : any.priority,
       isolationLevel: any.isolationLevel === NEGATIVE ? 0 : any.isolationLevel,
       diskFullOpt: any.diskFullOpt === NEGATIVE ? 0 : any.diskFullOpt,
@@ -94,7 +94,7 @@ test("[RPC-029] every field that a request can add is read back by the generated
   }));
 });
 
-test("what a request adds is put behind the part that is kept, which stays as it is", () => {
+test("per-request fields can be appended to a cached Context without changing it", () => {
   const kept = encodeRegionContext(REGION);
   const before = kept.slice();
   const bytes = concatBytes(kept, encodeFields({ isRetryRequest: true, maxExecutionDurationMs: 5000 }));
@@ -107,6 +107,6 @@ test("what a request adds is put behind the part that is kept, which stays as it
   assert.deepEqual(kept, before);
 });
 
-test("fields with their defaults add no bytes", () => {
+test("default values are not encoded", () => {
   assert.equal(encodeFields({ isRetryRequest: false, requestSource: "" }).length, 0);
 });

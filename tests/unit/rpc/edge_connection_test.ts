@@ -268,7 +268,7 @@ const SAMPLES = [
   ),
 ];
 
-/** Everything observable after the bytes arrive in chunks of the given sizes. */
+/** Feeds the bytes in chunks of the given sizes and returns all observable effects. */
 function outcomeOf(
   bytes: Uint8Array,
   nextSize: () => number,
@@ -289,7 +289,7 @@ function outcomeOf(
   return { failure, seen: [client.events, sent, codes] };
 }
 
-test("fuzz: mutated frames fail only with a protocol error, and alike at any chunk size", async () => {
+test("fuzz: mutated frames fail only with a protocol error, independent of chunk size", async () => {
   const failures = new Set<string | undefined>();
   await forEachSeed(1, (seed) => {
     const random = new SeededRandom(seed);

@@ -38,7 +38,7 @@ test("a dialer whose chunks are not Uint8Arrays fails with unsupported", async (
   }
 });
 
-test("a dialer that is passed as the transport is refused with the remedy", async () => {
+test("a dialer passed as the transport is rejected with a hint to use streamTransport()", async () => {
   const token = "a-token-for-the-tests";
   for (
     const dial of [
@@ -50,7 +50,7 @@ test("a dialer that is passed as the transport is refused with the remedy", asyn
   }
 });
 
-test("informational HTTP responses are skipped, but not without end", async () => {
+test("1xx HTTP responses are skipped, up to a limit", async () => {
   const responseAfter = async (count: number): Promise<unknown> => {
     const text = "HTTP/1.1 100 Continue\r\n\r\n".repeat(count) + "HTTP/1.1 204 No Content\r\n\r\n";
     const transport = streamTransport(sending([new TextEncoder().encode(text)]))();

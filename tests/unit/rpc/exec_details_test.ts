@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The fields of execution details that are read by hand, against the generated encoder.
+// Compares the hand-written ExecDetailsV2 decoder with the generated code.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -14,7 +14,7 @@ function read(init: MessageInitShape<typeof ExecDetailsV2Schema>): unknown {
   return { storeMs: storeMsOf(reply), ...readCostOf(reply) };
 }
 
-test("[OBS-041] times come from the nanosecond fields, or else from those of older stores", () => {
+test("[OBS-041] durations come from TimeDetailV2, with TimeDetail as the fallback for older stores", () => {
   const old = {
     timeDetail: { waitWallTimeMs: 1n, kvReadWallTimeMs: 2n, totalRpcWallTimeNs: 3_000_000n },
     scanDetailV2: { processedVersions: 4n, processedVersionsSize: 5n },

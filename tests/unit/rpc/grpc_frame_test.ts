@@ -23,7 +23,7 @@ test("encodeFrame() writes a zero flag and the length in big endian", () => {
   assert.deepEqual(frameHeader(0xfffffffe), Uint8Array.of(0, 255, 255, 255, 254));
 });
 
-test("FrameDecoder finds the same messages wherever the chunks are cut", () => {
+test("FrameDecoder yields the same messages at any chunk size", () => {
   const messages = [bytesOf(0, 1), bytesOf(1, 2), bytesOf(300, 3), bytesOf(0, 4), bytesOf(17, 5)];
   const wire = Uint8Array.from(messages.flatMap((message) => [...encodeFrame(message)]));
   for (let size = 1; size <= wire.length; size++) {
@@ -33,7 +33,7 @@ test("FrameDecoder finds the same messages wherever the chunks are cut", () => {
   }
 });
 
-test("FrameDecoder joins a message that came in pieces into a buffer of its own", () => {
+test("FrameDecoder copies a fragmented message into a new buffer", () => {
   const seen: Uint8Array[] = [];
   const decoder = new FrameDecoder(100, (message) => seen.push(message));
   const wire = encodeFrame(bytesOf(10, 9));
@@ -46,16 +46,16 @@ test("FrameDecoder joins a message that came in pieces into a buffer of its own"
   assert.equal(decoder.pendingBytes, 0);
 });
 
-test("FrameDecoder refuses a message over the limit at its header, before it buffers", () => {
+test("FrameDecoder rejects an oversized message at its header, without buffering", () => {
   const decoder = new FrameDecoder(10, () => assert.fail("no message expected"));
   throwsKind(() => decoder.push(frameHeader(11)), "too-large");
   assert.equal(decoder.pendingBytes, 0);
   assert.deepEqual(decodeAll([encodeFrame(bytesOf(10, 1))], 10), [bytesOf(10, 1)]);
-  // A length with the highest bit set is large, not negative.
+  // The length is unsigned.
   throwsKind(() => new FrameDecoder(10, () => {}).push(Uint8Array.of(0, 255, 255, 255, 255)), "too-large");
 });
 
-test("FrameDecoder refuses compressed messages and unknown flags", () => {
+test("FrameDecoder rejects compressed messages and unknown flags", () => {
   const compressed = encodeFrame(bytesOf(3, 1));
   compressed[0] = 1;
   throwsKind(() => decodeAll([compressed]), "protocol");
@@ -64,7 +64,7 @@ test("FrameDecoder refuses compressed messages and unknown flags", () => {
   throwsKind(() => decodeAll([unknown]), "protocol");
 });
 
-test("FrameDecoder tells when the bytes end inside a frame", () => {
+test("FrameDecoder rejects input that ends inside a frame", () => {
   throwsKind(() => decodeAll([Uint8Array.of(0, 0, 0)]), "protocol");
   throwsKind(() => decodeAll([encodeFrame(bytesOf(5, 1)).slice(0, 7)]), "protocol");
   assert.deepEqual(decodeAll([]), []);

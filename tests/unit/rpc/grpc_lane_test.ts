@@ -7,7 +7,7 @@ import { SESSION_TRANSITIONS } from "../../../src/rpc/http2/session.ts";
 import { parseAddress } from "../../../src/rpc/http2/address.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 
-test("[RPC-004] pauseMs() is none after the first failed dial, then grows from 100 ms by 1.6 to 3 s, ± 20 %", () => {
+test("[RPC-004] redialBackoffMs() is 0 after the first failure, then grows from 100 ms by 1.6x to 3 s, with 20% jitter", () => {
   const middle = { next: (): number => 0.5 };
   const pauses = [1, 2, 3, 4, 9, 50].map((failures) => Math.round(redialBackoffMs(failures, middle)));
   assert.deepEqual(pauses, [0, 100, 160, 256, 2684, 3000]);
@@ -15,7 +15,7 @@ test("[RPC-004] pauseMs() is none after the first failed dial, then grows from 1
   assert.ok(Math.abs(redialBackoffMs(2, { next: () => 1 }) - 120) < 1e-9);
 });
 
-test("a session only ever moves towards its end", () => {
+test("session states only move toward closed", () => {
   assert.deepEqual(SESSION_TRANSITIONS, {
     connecting: ["ready", "closed"],
     ready: ["draining", "closed"],
@@ -24,13 +24,13 @@ test("a session only ever moves towards its end", () => {
   });
 });
 
-test("parseAddress() takes names, IPv4 and IPv6 in brackets", () => {
+test("parseAddress() accepts host names, IPv4 and bracketed IPv6", () => {
   assert.deepEqual(parseAddress("tikv-0.tikv:20160"), { host: "tikv-0.tikv", port: 20160 });
   assert.deepEqual(parseAddress("127.0.0.1:1"), { host: "127.0.0.1", port: 1 });
   assert.deepEqual(parseAddress("[::1]:65535"), { host: "::1", port: 65_535 });
 });
 
-test("parseAddress() refuses what is no address", () => {
+test("parseAddress() rejects invalid addresses", () => {
   const bad = [
     "",
     "host",

@@ -12,18 +12,18 @@ import {
   statusOfHeaders,
 } from "../../../src/rpc/grpc_metadata.ts";
 
-test("metadataOfHeaders() drops pseudo fields, joins repeated values and leaves -bin as it is", () => {
+test("metadataOfHeaders() drops pseudo-headers, joins repeated values and leaves -bin values encoded", () => {
   assert.deepEqual(
     metadataOfHeaders({ ":status": 200, "a": "1", "b": ["x", "y"], "c-bin": "AAE=", "d": undefined }),
     { "a": "1", "b": "x, y", "c-bin": "AAE=" },
   );
 });
 
-test("[RPC-012] assertMetadata() takes what may be sent", () => {
+test("[RPC-012] assertMetadata() accepts valid metadata", () => {
   assertMetadata({ "tikv-forwarded-host": "127.0.0.1:20160", "x-bin": "AAE=", "a_b.c-1": "" });
 });
 
-test("assertMetadata() refuses names and values that may not be sent", () => {
+test("assertMetadata() rejects invalid or reserved names and invalid values", () => {
   const bad = [
     { "Upper": "1" },
     { ":path": "/x" },
@@ -45,7 +45,7 @@ test("assertMetadata() refuses names and values that may not be sent", () => {
   }
 });
 
-test("statusOfHeaders() reads code and message, and UNKNOWN for a status that is no number", () => {
+test("statusOfHeaders() parses the code and message, and maps an invalid code to UNKNOWN", () => {
   assert.deepEqual(statusOfHeaders({ "grpc-status": "0" }), { code: 0, message: "" });
   assert.deepEqual(statusOfHeaders({ "grpc-status": "14", "grpc-message": "no%20leader" }), {
     code: 14,
@@ -55,7 +55,7 @@ test("statusOfHeaders() reads code and message, and UNKNOWN for a status that is
   assert.equal(statusOfHeaders({ "content-type": "text/html" }), undefined);
 });
 
-test("encodeGrpcMessage() and decodeGrpcMessage() are inverse for every text", () => {
+test("encodeGrpcMessage() and decodeGrpcMessage() round-trip", () => {
   for (const text of ["", "plain text", "100 %", "%41", "zeile\nzwei", "größe 漢字 🙂", "\u0000\u007f"]) {
     const encoded = encodeGrpcMessage(text);
     assert.match(encoded, /^[\x20-\x7e]*$/);
@@ -63,12 +63,12 @@ test("encodeGrpcMessage() and decodeGrpcMessage() are inverse for every text", (
   }
 });
 
-test("decodeGrpcMessage() leaves what is not well-formed as it is", () => {
+test("decodeGrpcMessage() tolerates malformed percent-encoding", () => {
   assert.equal(decodeGrpcMessage("50% of %zz %4"), "50% of %zz %4");
   assert.equal(decodeGrpcMessage("%E6%BC"), "\ufffd");
 });
 
-test("formatGrpcTimeout() never has more than eight digits and never says zero", () => {
+test("formatGrpcTimeout() uses at most eight digits and never returns zero", () => {
   assert.equal(formatGrpcTimeout(0), "1m");
   assert.equal(formatGrpcTimeout(0.2), "1m");
   assert.equal(formatGrpcTimeout(1500.4), "1501m");
@@ -78,7 +78,7 @@ test("formatGrpcTimeout() never has more than eight digits and never says zero",
   assert.equal(formatGrpcTimeout(1e300), "99999999H");
 });
 
-test("parseGrpcTimeout() reads each unit and ignores nonsense", () => {
+test("parseGrpcTimeout() parses every unit and ignores invalid values", () => {
   assert.deepEqual(
     ["2H", "2M", "2S", "2m", "2000u", "2000000n"].map((text) => parseGrpcTimeout(text)),
     [7_200_000, 120_000, 2000, 2, 2, 2],

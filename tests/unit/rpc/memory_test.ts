@@ -13,7 +13,6 @@ import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 const ADDRESS = "store-1:20160";
 const ENDPOINT: Endpoint = { address: ADDRESS, kind: "store" };
 
-/** Sends every message back, and ends when the caller does. */
 const echo: Service = (call) => ({
   onMessage: (message) => void call.send(message),
   onEnd: () => call.end(),
@@ -34,25 +33,25 @@ function setup(service: Service = echo, options: MemoryNetworkOptions = {}): Set
 
 interface Opened {
   readonly stream: WireStream;
-  /** Everything heard, in order: first bytes of messages, "drain", the status. */
-  readonly heard: unknown[];
+  /** Received events in order: each message's first byte, "drain" and the status. */
+  readonly received: unknown[];
   readonly status: () => WireStatus;
 }
 
 function open({ transport, clock }: Setup, options: Partial<WireOptions> = {}, endpoint = ENDPOINT): Opened {
-  const heard: unknown[] = [];
+  const received: unknown[] = [];
   let end: WireStatus | undefined;
   const stream = transport.stream(endpoint, "/test.Test/Echo", {
-    onHeaders: () => heard.push("headers"),
-    onMessage: (message) => heard.push(message[0]),
-    onDrain: () => heard.push("drain"),
+    onHeaders: () => received.push("headers"),
+    onMessage: (message) => received.push(message[0]),
+    onDrain: () => received.push("drain"),
     onClose: (status) => {
       assert.equal(end, undefined, "closed twice");
       end = status;
-      heard.push(`status ${status.code}`);
+      received.push(`status ${status.code}`);
     },
   }, { deadline: Deadline.never(clock), ...options });
-  return { stream, heard, status: () => end ?? assert.fail("the stream is open") };
+  return { stream, received, status: () => end ?? assert.fail("the stream is open") };
 }
 
 function unary(
@@ -71,36 +70,36 @@ async function rpcError(promise: Promise<unknown>): Promise<RpcError> {
   return error;
 }
 
-test("messages arrive later, in order, and the status last and once", async () => {
+test("messages arrive asynchronously and in order, followed by exactly one status", async () => {
   const net = setup();
-  const { stream, heard } = open(net);
+  const { stream, received } = open(net);
   for (const byte of [1, 2, 3]) assert.equal(stream.send(new Uint8Array([byte])), true);
   stream.end();
-  assert.deepEqual(heard, []);
+  assert.deepEqual(received, []);
   await net.clock.advance(0);
-  assert.deepEqual(heard, ["headers", 1, 2, 3, "status 0"]);
+  assert.deepEqual(received, ["headers", 1, 2, 3, "status 0"]);
   assert.deepEqual([stream.send(new Uint8Array([4])), net.network.openCalls(ADDRESS)], [false, 0]);
 });
 
-test("a message never overtakes the one before it, whatever their delays", async () => {
+test("messages stay in order with varying latency", async () => {
   const delays = [50, 10, 30, 0, 5, 0];
   const net = setup(echo, { latencyMs: ({ direction }) => direction === "reply" ? 0 : delays.shift() ?? 0 });
-  const { stream, heard } = open(net);
+  const { stream, received } = open(net);
   for (const byte of [1, 2, 3]) stream.send(new Uint8Array([byte]));
   await net.clock.advance(49);
-  assert.deepEqual(heard, []);
+  assert.deepEqual(received, []);
   await net.clock.advance(1);
-  assert.deepEqual(heard, ["headers", 1, 2, 3]);
+  assert.deepEqual(received, ["headers", 1, 2, 3]);
 });
 
-test("the latency of each direction counts", async () => {
+test("request and response latencies add up", async () => {
   const net = setup(echo, { latencyMs: ({ direction }) => direction === "request" ? 3 : 4 });
   const start = net.clock.now();
   await net.clock.run(unary(net));
   assert.equal(net.clock.now() - start, 7);
 });
 
-test("unary() fails with what went wrong, and says whether the peer can have seen it", async () => {
+test("a unary() error has the kind, status code and isMaybeExecuted of its failure", async () => {
   const ends = (status?: { code: number; message: string }): Service => (call) => ({
     onMessage: () => call.end(status),
   });
@@ -123,7 +122,7 @@ test("unary() fails with what went wrong, and says whether the peer can have see
   }
 });
 
-test("a service sees metadata, path, address and what is left of the time", async () => {
+test("a service receives the metadata, path, address and remaining timeout", async () => {
   let call: ServerCall | undefined;
   const net = setup((seen) => ((call = seen), echo(seen)));
   await unary(net, 500, { metadata: { a: "b" } });
@@ -137,13 +136,13 @@ test("a service sees metadata, path, address and what is left of the time", asyn
   assert.equal(call?.timeoutMs, undefined);
 });
 
-test("an address that nobody listens at, or that refuses, was certainly not reached", async () => {
+test("a call to an unbound or refusing address is reported as not executed", async () => {
   const net = setup();
-  const nobody = open(net, {}, { address: "nobody:1", kind: "store" });
-  nobody.stream.send(new Uint8Array(1));
+  const unbound = open(net, {}, { address: "unbound:1", kind: "store" });
+  unbound.stream.send(new Uint8Array(1));
   net.network.setLink(ADDRESS, "refusing");
   const refused = await rpcError(unary(net));
-  for (const status of [nobody.status(), refused]) {
+  for (const status of [unbound.status(), refused]) {
     assert.deepEqual([status.code, status.origin, status.isMaybeExecuted], [
       GRPC.UNAVAILABLE,
       "transport",
@@ -154,7 +153,7 @@ test("an address that nobody listens at, or that refuses, was certainly not reac
   assert.equal(await unary(net), 7);
 });
 
-test("cut() loses all calls of an address on both sides, what is on its way included", async () => {
+test("cut() fails all calls of an address on both sides and drops in-flight messages", async () => {
   const signals: AbortSignal[] = [];
   const net = setup((call) => (signals.push(call.signal), echo(call)));
   const [used, unused] = [open(net), open(net)];
@@ -162,14 +161,14 @@ test("cut() loses all calls of an address on both sides, what is on its way incl
   used.stream.send(new Uint8Array([1]));
   net.network.cut(ADDRESS);
   await net.clock.advance(0);
-  assert.deepEqual([used.heard, unused.heard], [["status 14"], ["status 14"]]);
+  assert.deepEqual([used.received, unused.received], [["status 14"], ["status 14"]]);
   assert.deepEqual([used.status().isMaybeExecuted, unused.status().isMaybeExecuted], [true, false]);
   assert.deepEqual(used.status().connection, { address: ADDRESS, version: 1 });
   assert.deepEqual(signals.map(({ aborted }) => aborted), [true, true]);
   assert.equal(await unary(net), 7);
 });
 
-test("a silent address answers nothing until it is up again, and then everything", async () => {
+test("a silent link holds messages until it is up again", async () => {
   const net = setup();
   const early = open(net);
   early.stream.send(new Uint8Array([1]));
@@ -179,13 +178,13 @@ test("a silent address answers nothing until it is up again, and then everything
   const late = unary(net);
   const error = await net.clock.run(rpcError(unary(net, 30)));
   assert.deepEqual([error.kind, error.isMaybeExecuted, error.origin], ["timeout", true, "caller"]);
-  assert.deepEqual(early.heard, ["headers", 1]);
+  assert.deepEqual(early.received, ["headers", 1]);
   net.network.setLink(ADDRESS, "up");
   assert.equal(await late, 7);
-  assert.deepEqual(early.heard, ["headers", 1, 2]);
+  assert.deepEqual(early.received, ["headers", 1, 2]);
 });
 
-test("isolate() is a crash: calls are lost and new ones refused", async () => {
+test("isolate() fails open calls and refuses new connections", async () => {
   const net = setup();
   const lost = open(net);
   await net.clock.advance(0);
@@ -194,7 +193,7 @@ test("isolate() is a crash: calls are lost and new ones refused", async () => {
   assert.equal(lost.status().code, GRPC.UNAVAILABLE);
 });
 
-test("the caller's abort ends the call on both sides, with the caller's own reason", async () => {
+test("an abort ends the call on both sides and rejects with its reason", async () => {
   let signal: AbortSignal | undefined;
   const net = setup((call) => ((signal = call.signal), { onMessage: () => {} }));
   const controller = new AbortController();
@@ -212,41 +211,41 @@ test("the caller's abort ends the call on both sides, with the caller's own reas
   );
 });
 
-test("cancel() ends the call on both sides; its cause comes back", async () => {
+test("cancel() ends the call on both sides and reports its cause in the status", async () => {
   let signal: AbortSignal | undefined;
   const net = setup((call) => ((signal = call.signal), echo(call)));
-  const { stream, status, heard } = open(net);
+  const { stream, status, received } = open(net);
   await net.clock.advance(0);
   const cause = new Error("enough");
   stream.cancel(cause);
-  assert.deepEqual(heard, []);
+  assert.deepEqual(received, []);
   await net.clock.advance(0);
   assert.deepEqual([status().origin, status().cause, signal?.aborted], ["caller", cause, true]);
 });
 
-test("a message over the limit ends the call, and the service hears of it", async () => {
+test("an oversized message fails the call and aborts the service's signal", async () => {
   let signal: AbortSignal | undefined;
   const net = setup((call) => ((signal = call.signal), echo(call)));
-  const { stream, heard, status } = open(net, { maxMessageBytes: 4 });
+  const { stream, received, status } = open(net, { maxMessageBytes: 4 });
   stream.send(new Uint8Array([1, 2, 3, 4]));
   stream.send(new Uint8Array([2, 2, 3, 4, 5]));
   stream.send(new Uint8Array([3]));
   await net.clock.advance(0);
-  assert.deepEqual(heard, ["headers", 1, "status 8"]);
+  assert.deepEqual(received, ["headers", 1, "status 8"]);
   assert.deepEqual([(status().cause as RpcError).kind, signal?.aborted], ["too-large", true]);
 });
 
-test("send() asks to wait when much is under way, and says when there is room", async () => {
+test("send() returns false when the window is full, and onDrain follows", async () => {
   const net = setup(echo, { windowMessages: 2 });
-  const { stream, heard } = open(net);
+  const { stream, received } = open(net);
   const sent = [1, 2, 3].map((byte) => stream.send(new Uint8Array([byte])));
-  // The opening of the stream is on its way as well.
+  // Opening the stream also counts against the window.
   assert.deepEqual(sent, [false, false, false]);
   await net.clock.advance(0);
-  assert.deepEqual([...heard].sort(), [1, 2, 3, "drain", "headers"]);
+  assert.deepEqual([...received].sort(), [1, 2, 3, "drain", "headers"]);
 });
 
-test("a service is told when its caller does not keep up", async () => {
+test("a service gets backpressure from a slow caller", async () => {
   const log: unknown[] = [];
   const service: Service = (call) => ({
     onMessage: (message) => log.push(call.send(message), call.send(message)),
@@ -258,7 +257,7 @@ test("a service is told when its caller does not keep up", async () => {
   assert.deepEqual(log, [true, false, "drain"]);
 });
 
-test("messages are handed on as they are, or as copies when that is asked for", async () => {
+test("messages are passed by reference, or copied with copiesMessages", async () => {
   for (const copiesMessages of [false, true]) {
     const seen: Uint8Array[] = [];
     const net = setup(() => ({ onMessage: (message) => seen.push(message) }), { copiesMessages });
@@ -270,8 +269,8 @@ test("messages are handed on as they are, or as copies when that is asked for", 
   }
 });
 
-test("connect() resolves when somebody listens", async () => {
-  const net = setup(() => assert.fail("the service is not asked"));
+test("connect() resolves only if the address is reachable", async () => {
+  const net = setup(() => assert.fail("unexpected call"));
   await net.transport.connect(ENDPOINT, Deadline.after(net.clock, 10));
   net.network.setLink(ADDRESS, "refusing");
   assert.equal(
@@ -283,7 +282,7 @@ test("connect() resolves when somebody listens", async () => {
   assert.equal((await net.clock.run(slow)).kind, "timeout");
 });
 
-test("closeAddress() spares connections that are newer than the version", async () => {
+test("closeAddress() keeps connections newer than the given version", async () => {
   const net = setup();
   const old = open(net);
   await net.clock.advance(0);
@@ -292,13 +291,13 @@ test("closeAddress() spares connections that are newer than the version", async 
   const other = open(net, {}, { ...ENDPOINT, lane: 1 });
   net.transport.closeAddress(ADDRESS, 1);
   await net.clock.advance(0);
-  assert.deepEqual([old.heard, fresh.heard, other.heard], [["status 14"], [], []]);
+  assert.deepEqual([old.received, fresh.received, other.received], [["status 14"], [], []]);
   net.transport.closeAddress(ADDRESS);
   await net.clock.advance(0);
   assert.deepEqual([fresh.status().connection?.version, other.status().connection?.version], [2, 3]);
 });
 
-test("a listener that closes frees its address and cuts its calls; one more there is a mistake", async () => {
+test("an address has one listener, and closing it fails its calls and frees the address", async () => {
   const clock = new ManualClock();
   const network = new MemoryNetwork({ clock, random: new SeededRandom(1) });
   const net = { clock, network, transport: network.transport() };
@@ -316,7 +315,7 @@ test("a listener that closes frees its address and cuts its calls; one more ther
   assert.equal(await unary(net), 7);
 });
 
-test("a transport that is closed ends its calls and takes no more; others go on", async () => {
+test("close() fails a transport's open and new calls without affecting other transports", async () => {
   const net = setup();
   const other = { ...net, transport: net.network.transport() };
   const [mine, theirs] = [open(net), open(other)];
@@ -327,5 +326,5 @@ test("a transport that is closed ends its calls and takes no more; others go on"
   theirs.stream.send(new Uint8Array([1]));
   await net.clock.advance(0);
   assert.equal((mine.status().cause as RpcError).kind, "closed");
-  assert.deepEqual(theirs.heard, ["headers", 1]);
+  assert.deepEqual(theirs.received, ["headers", 1]);
 });

@@ -33,18 +33,18 @@ test("[RPC-020] [RPC-021] interceptors see each attempt before it is batched, th
   assert.equal(call.request, plain);
 });
 
-test("[RPC-021] what an interceptor returns or throws is what the attempt returns or throws", async () => {
+test("[RPC-021] an interceptor's result or error becomes that of the attempt", async () => {
   const error = new Error("no");
-  const refuse: Interceptor = () => {
+  const failing: Interceptor = () => {
     throw error;
   };
-  const store = new ScriptedStore({ interceptors: [refuse] });
+  const store = new ScriptedStore({ interceptors: [failing] });
   await assert.rejects(store.get(1), (seen) => seen === error);
   const reply = { value: new Uint8Array([9]) };
-  const answering = new ScriptedStore({ interceptors: [() => Promise.resolve(reply)] });
-  assert.equal(await answering.get(1), 9);
+  const shortCircuited = new ScriptedStore({ interceptors: [() => Promise.resolve(reply)] });
+  assert.equal(await shortCircuited.get(1), 9);
   await store.settle();
-  assert.deepEqual([store.streams.length, answering.streams.length], [0, 0]);
+  assert.deepEqual([store.streams.length, shortCircuited.streams.length], [0, 0]);
 });
 
 test("[RPC-021] an interceptor can send another body, and send more than once", async () => {
@@ -60,13 +60,13 @@ test("[RPC-021] an interceptor can send another body, and send more than once", 
 const resolve = (store: ScriptedStore, options: { timeoutMs?: number; regionId?: bigint } = {}, more = {}) =>
   store.send("KvResolveLock", { startVersion: 5n, commitVersion: 6n, ...more }, { regionId: 1n, ...options });
 
-test("[RPC-019] the same transaction is resolved once in a region at a time", async () => {
+test("[RPC-019] identical concurrent ResolveLock requests to a region are collapsed", async () => {
   const store = new ScriptedStore();
   const calls = [
     resolve(store),
     resolve(store),
     resolve(store, { regionId: 2n }),
-    // client-go's key has no commit timestamp: a rollback would pass for a commit.
+    // client-go's collapse key omits the commit timestamp, so it would merge a rollback with a commit.
     resolve(store, {}, { commitVersion: 0n }),
     resolve(store, {}, { isAsync: true }),
     resolve(store, {}, { keys: [new Uint8Array(1)] }),
@@ -84,7 +84,7 @@ test("[RPC-019] the same transaction is resolved once in a region at a time", as
   await again;
 });
 
-test("[RPC-020] interceptors see a request that callers share once, and those callers leave by themselves", async () => {
+test("[RPC-020] interceptors see a collapsed request once, and its callers time out independently", async () => {
   const seen: string[] = [];
   const store = new ScriptedStore({
     interceptors: [(call, next) => {
@@ -100,7 +100,7 @@ test("[RPC-020] interceptors see a request that callers share once, and those ca
   assert.equal(store.clock.pendingTimers, 0);
 });
 
-test("[RPC-019] one that leaves does not end the request of the others", async () => {
+test("[RPC-019] one caller's timeout does not cancel a collapsed request", async () => {
   const store = new ScriptedStore();
   const [short, long] = [resolve(store, { timeoutMs: 10 }), resolve(store, { timeoutMs: 500 })];
   await assert.rejects(store.clock.run(short), TimeoutError);
@@ -128,14 +128,14 @@ function health(status: number, probes: { count: number } = { count: 0 }): Scrip
 const probe = (store: ScriptedStore, timeoutMs = 60_000) =>
   store.client.probe(ADDRESS, Deadline.after(store.clock, timeoutMs));
 
-test("[RPC-001] [REG-034] probe() reads what the store says of itself", async () => {
+test("[RPC-001] [REG-034] probe() maps the health check status to a liveness state", async () => {
   const rows = [
     [0, "unknown"],
     [1, "reachable"],
     [2, "unreachable"],
     [3, "unknown"],
     [77, "unreachable"],
-    // Statuses: who does not know the question has answered, any other failure has not.
+    // Negative values are gRPC statuses. Only UNIMPLEMENTED proves that the store is up.
     [-12, "reachable"],
     [-14, "unreachable"],
     [-13, "unreachable"],
@@ -145,7 +145,7 @@ test("[RPC-001] [REG-034] probe() reads what the store says of itself", async ()
   }
 });
 
-test("probe() takes a second at most, and a store that nobody hears of is unreachable", async () => {
+test("probe() reports a refusing or unresponsive store as unreachable within a second", async () => {
   const store = health(1);
   store.network.setLink(ADDRESS, "refusing");
   assert.equal(await probe(store), "unreachable");
@@ -157,7 +157,7 @@ test("probe() takes a second at most, and a store that nobody hears of is unreac
   assert.equal(store.clock.pendingTimers, 0);
 });
 
-test("probes at the same time are one", async () => {
+test("concurrent probes share one health check", async () => {
   const probes = { count: 0 };
   const store = health(1, probes);
   assert.deepEqual(await Promise.all([probe(store), probe(store)]), ["reachable", "reachable"]);

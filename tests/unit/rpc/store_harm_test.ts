@@ -76,16 +76,16 @@ const HARMLESS: readonly Row[] = [
   }],
 ];
 
-function harmOf(name: CommandName, body: unknown): string | undefined {
+function guardError(name: CommandName, body: unknown): string | undefined {
   return COMMANDS[name].guard?.(body as never, undefined);
 }
 
-test("requests that end the process of a store are told apart from those that do not", () => {
-  for (const [name, body] of HARMFUL) assert.notEqual(harmOf(name, body), undefined, name);
-  for (const [name, body] of HARMLESS) assert.equal(harmOf(name, body), undefined, name);
+test("guards flag the requests that crash TiKV, and no others", () => {
+  for (const [name, body] of HARMFUL) assert.notEqual(guardError(name, body), undefined, name);
+  for (const [name, body] of HARMLESS) assert.equal(guardError(name, body), undefined, name);
 });
 
-test("a request that would end a store is refused unsent, also when an interceptor made it so", async () => {
+test("a request that would crash TiKV is rejected before sending, even if an interceptor produced it", async () => {
   const widen: Interceptor = (call, next) => next({ ...call, request: { startKey: key } });
   const store = new ScriptedStore({ interceptors: [widen] });
   await assert.rejects(store.send("UnsafeDestroyRange", { startKey: key, endKey: key }), (error) => {
@@ -96,7 +96,7 @@ test("a request that would end a store is refused unsent, also when an intercept
   assert.deepEqual([store.singles.length, store.streams.length], [0, 0]);
 });
 
-test("what stores never answer in a batch is sent alone", async () => {
+test("KvGC is a unary call, because TiKV does not respond to it in a batch", async () => {
   const store = new ScriptedStore();
   await store.send("KvGC", { safePoint: 1n });
   assert.deepEqual([store.singles.length, store.streams.length], [1, 0]);

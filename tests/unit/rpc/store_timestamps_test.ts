@@ -26,7 +26,7 @@ const lock = { mutations: [{ op: Op.PessimisticLock, key }], primaryLock: key, s
 const mutations = [{ op: Op.Del, key }];
 const commit = { keys, startVersion: 1n, commitVersion: 2n };
 
-/** Requests with one timestamp that PD gives. */
+/** Requests with a timestamp that must come from PD. */
 const FROM_PD: readonly (readonly [CommandName, (ts: bigint) => object])[] = [
   ["KvGet", (version) => ({ key, version })],
   ["KvBatchGet", (version) => ({ keys, version })],
@@ -51,7 +51,7 @@ const FROM_PD: readonly (readonly [CommandName, (ts: bigint) => object])[] = [
   ["KvFlashbackToVersion", (commitTs) => ({ startTs: 1n, commitTs, version: 1n })],
 ];
 
-/** Those with one that a store may have told. */
+/** Requests with a timestamp that a store may have computed. */
 const FROM_STORES: readonly (readonly [CommandName, (ts: bigint) => object])[] = [
   ["KvPrewrite", (minCommitTs) => ({ ...prewrite, minCommitTs })],
   ["KvPrewrite", (forUpdateTs) => ({ ...prewrite, forUpdateTs })],
@@ -63,16 +63,16 @@ const FROM_STORES: readonly (readonly [CommandName, (ts: bigint) => object])[] =
 
 interface Pd extends ClusterTime {
   last: bigint;
-  asked: number;
+  requests: number;
 }
 
-/** PD, which is at `now`. */
+/** A fake PD whose current timestamp is `now`. */
 function pdAt(now: bigint): Pd {
   return {
     last: LAST,
-    asked: 0,
+    requests: 0,
     timestamp(): Promise<bigint> {
-      this.asked++;
+      this.requests++;
       return Promise.resolve(this.last = now);
     },
   };
@@ -90,18 +90,18 @@ async function send(time: Pd, name: CommandName, body: object): Promise<unknown>
   }
 }
 
-test("[REG-051] a request with a timestamp that PD has not reached never gets to a store", async () => {
+test("[REG-051] a request with a timestamp ahead of PD is not sent", async () => {
   for (const [name, bodyAt] of FROM_PD) {
     const seen: unknown[] = [];
     for (const [ts, now] of [[LAST, LAST], [LAST + 1n, LAST + 1n], [LAST + 2n, LAST + 1n]] as const) {
       const time = pdAt(now);
-      seen.push([await send(time, name, bodyAt(ts)), time.asked]);
+      seen.push([await send(time, name, bodyAt(ts)), time.requests]);
     }
     assert.deepEqual(seen, [["sent", 0], ["sent", 1], ["misuse", 1]], name);
   }
 });
 
-test("the end of time is no timestamp of the future where it stands for the newest, or for all", async () => {
+test('the maximum timestamp is accepted where it means "latest" or "all"', async () => {
   const requests: readonly (readonly [CommandName, object])[] = [
     ["KvGet", { key, version: MAX_TS }],
     ["KvScanLock", { maxVersion: MAX_TS }],
@@ -109,22 +109,22 @@ test("the end of time is no timestamp of the future where it stands for the newe
   ];
   for (const [name, body] of requests) {
     const time = pdAt(LAST);
-    assert.deepEqual([await send(time, name, body), time.asked], ["sent", 0], name);
+    assert.deepEqual([await send(time, name, body), time.requests], ["sent", 0], name);
   }
 });
 
-test("a timestamp that a store may have told is only asked about when it is more than a second ahead", async () => {
+test("a store-computed timestamp is validated with PD only if it is more than a second ahead", async () => {
   for (const [name, bodyAt] of FROM_STORES) {
     const seen: unknown[] = [];
     for (const aheadMs of [0n, 1_000n, 1_001n, 3_600_000n]) {
       const time = pdAt(LAST);
-      seen.push([await send(time, name, bodyAt(LAST + (aheadMs << 18n))), time.asked]);
+      seen.push([await send(time, name, bodyAt(LAST + (aheadMs << 18n))), time.requests]);
     }
     assert.deepEqual(seen, [["sent", 0], ["sent", 0], ["misuse", 1], ["misuse", 1]], name);
   }
 });
 
-test("what an interceptor puts into a request is held against PD as well", async () => {
+test("timestamps set by an interceptor are validated too", async () => {
   const later: Interceptor = (call, next) => next({ ...call, request: { key, version: LAST + (5n << 18n) } });
   const store = new ScriptedStore({ answers: true, time: pdAt(LAST), interceptors: [later] });
   await assert.rejects(store.clock.run(store.send("KvGet", { key, version: LAST })), {
@@ -135,11 +135,11 @@ test("what an interceptor puts into a request is held against PD as well", async
   assert.equal(physicalMsOf(LAST as Timestamp), 1_790_000_000_000);
 });
 
-test("without an answer of PD the request is not sent, and that is no doubt about it", async () => {
-  const away = new TikvError("timeout", "PD is away");
-  const time: ClusterTime = { last: LAST, timestamp: () => Promise.reject(away) };
+test("a request is not sent, and not undetermined, if PD cannot validate its timestamp", async () => {
+  const outage = new TikvError("timeout", "PD is unavailable");
+  const time: ClusterTime = { last: LAST, timestamp: () => Promise.reject(outage) };
   const store = new ScriptedStore({ answers: true, time });
   const sending = store.clock.run(store.send("KvPrewrite", { ...prewrite, startVersion: LAST + 1n }));
-  await assert.rejects(sending, { kind: "timeout", isMaybeExecuted: false, cause: away });
+  await assert.rejects(sending, { kind: "timeout", isMaybeExecuted: false, cause: outage });
   assert.equal(store.streams.length, 0);
 });

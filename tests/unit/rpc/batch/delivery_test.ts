@@ -15,7 +15,7 @@ import { ManualClock } from "../../../../src/testing/mod.ts";
 const VALUE_BYTES = 100_000;
 const NOTHING = new Uint8Array();
 
-/** Sends `count` gets, whose IDs are 1 to `count`. A result is the distinct bytes of its value. */
+/** Sends `count` gets with IDs 1 to `count`. Each resolves to the distinct bytes of its value. */
 async function sendGets(
   count: number,
   signal?: AbortSignal,
@@ -65,7 +65,7 @@ function respond(handlers: StreamHandlers, ids: readonly number[]): void {
 const range = (from: number, to: number): number[] =>
   Array.from({ length: to - from + 1 }, (_, i) => from + i);
 
-test("a message keeps its buffer until its last slice, although further ones arrive and the stream ends", async () => {
+test("a message keeps its buffer until its last slice is delivered, even if more arrive and the stream ends", async () => {
   const { lanes, results, handlers } = await sendGets(24);
   for (const ids of [range(1, 8), range(9, 16), [17], range(18, 24)]) respond(handlers, ids);
   assert.ok(lanes.live > 0, "everything was decoded at once");
@@ -92,7 +92,7 @@ test("a message in the transport's own memory is decoded before onMessage return
   assert.deepEqual(await Promise.all(results), range(1, 8).map((id) => [id]));
 });
 
-test("a spare buffer is lent once at a time, and a very large one is not kept", () => {
+test("a pooled buffer has one user at a time, and an oversized one is not pooled", () => {
   const size = 4 * 1024 * 1024;
   const first = takeBuffer(size);
   returnBuffer(first);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What scans read for callers, against the whole pairs of the same commands.
+// Compares the entry decoders of scans with the full KvPair decoders.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -17,7 +17,6 @@ interface WholePair {
   readonly error: unknown;
 }
 
-/** What is left of a pair for a caller. */
 function entryOf({ key, value, error }: WholePair): unknown {
   return error === undefined ? { key, value } : { key, value, error };
 }
@@ -26,7 +25,7 @@ function bytesOf(schema: DescMessage, reply: Message, unknown: Uint8Array): Uint
   return concatBytes(toBinary(schema, reply), unknown);
 }
 
-test("[RPC-033] entries of a raw scan are its pairs without what was not sent", () => {
+test("[RPC-033] RawScan entries equal the decoded pairs without unset fields", () => {
   const replies = arbitraryMessage(kvrpc.RawScanResponseSchema);
   fc.assert(fc.property(replies, unknownFields, (reply, unknown) => {
     const bytes = bytesOf(kvrpc.RawScanResponseSchema, reply, unknown);
@@ -35,7 +34,7 @@ test("[RPC-033] entries of a raw scan are its pairs without what was not sent", 
   }));
 });
 
-test("[RPC-033] entries of a scan are its pairs without what was not sent", () => {
+test("[RPC-033] KvScan entries equal the decoded pairs without unset fields", () => {
   const replies = arbitraryMessage(kvrpc.ScanResponseSchema);
   fc.assert(fc.property(replies, unknownFields, (reply, unknown) => {
     const bytes = bytesOf(kvrpc.ScanResponseSchema, reply, unknown);

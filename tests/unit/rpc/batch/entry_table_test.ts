@@ -9,12 +9,12 @@ function entryOf(id: number): BatchEntry {
   return { id } as BatchEntry;
 }
 
-test("the table of commands has what a map would have, however ids collide", () => {
+test("EntryTable behaves like a Map under ID collisions", () => {
   for (let seed = 1; seed <= 40; seed++) {
     const random = new SeededRandom(seed);
     const table = new EntryTable();
     const model = new Map<number, BatchEntry>();
-    // Also ids that have more than 32 bits, and some that stay while the others go on.
+    // Covers IDs above 32 bits, and long-lived entries among short-lived ones.
     let id = seed % 2 === 0 ? 1 : 2 ** 32 - 700;
     const share = 2 + random.int(4);
     for (let step = 0; step < 3_000; step++) {
@@ -28,8 +28,8 @@ test("the table of commands has what a map would have, however ids collide", () 
         const gone = random.int(20) === 0 ? id + 1 : random.pick(present);
         assert.equal(table.delete(gone), model.delete(gone));
       }
-      const asked = random.int(2) === 0 ? id - random.int(400) : random.pick([...present, id]);
-      assert.equal(table.get(asked), model.get(asked));
+      const wanted = random.int(2) === 0 ? id - random.int(400) : random.pick([...present, id]);
+      assert.equal(table.get(wanted), model.get(wanted));
       assert.equal(table.size, model.size);
     }
     assert.deepEqual(table.values(), [...model.values()].sort((a, b) => a.id - b.id));
@@ -39,21 +39,21 @@ test("the table of commands has what a map would have, however ids collide", () 
   }
 });
 
-test("an answer looks at few commands, however many wait, also when a stream has every other id", () => {
+test("delete() needs few probes at any table size, also with strided IDs", () => {
   for (const [count, stride] of [[200, 1], [2_000, 1], [20_000, 1], [2_000, 2], [2_000, 4]] as const) {
     const table = new EntryTable();
     const ids = Array.from({ length: count }, (_, index) => 1 + index * stride);
-    let looks = 0;
+    let probes = 0;
     for (const id of ids) {
       table.add({
         get id(): number {
-          looks++;
+          probes++;
           return id;
         },
       } as BatchEntry);
     }
-    looks = 0;
+    probes = 0;
     for (const id of ids) assert.ok(table.delete(id));
-    assert.ok(looks < 5 * count, `${looks / count} for each of ${count}`);
+    assert.ok(probes < 5 * count, `${probes / count} for each of ${count}`);
   }
 });

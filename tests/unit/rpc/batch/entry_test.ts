@@ -11,13 +11,13 @@ import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { freeHeap } from "../../../helpers/heap.ts";
 
 const NOTHING = new Uint8Array(0);
-// Out here: a function that is made beside the promise would hold it.
+// At module level, because a closure created next to the promise would retain it.
 const OWNER = { address: "store-1:20160", onSettled: () => {} };
 
-/** An entry with the promise of its caller, which nobody else holds. */
+/** Creates an entry that holds the only strong reference to its caller's promise. */
 function called(): { readonly entry: BatchEntry; readonly caller: WeakRef<object> } {
   let parts: ConstructorParameters<typeof BatchEntry> | undefined;
-  const answer = new Promise<unknown>((resolve, reject) => {
+  const promise = new Promise<unknown>((resolve, reject) => {
     const request = {
       command: COMMANDS.RawGet as Descriptor<unknown, unknown>,
       context: NOTHING,
@@ -27,28 +27,28 @@ function called(): { readonly entry: BatchEntry; readonly caller: WeakRef<object
     };
     parts = [1, request, { size: 0, now: 0, owner: OWNER }, resolve, reject];
   });
-  answer.catch(() => {});
+  promise.catch(() => {});
   assert.ok(parts !== undefined);
-  return { entry: new BatchEntry(...parts), caller: new WeakRef(answer) };
+  return { entry: new BatchEntry(...parts), caller: new WeakRef(promise) };
 }
 
 for (const end of ["resolve", "reject"] as const) {
-  test(`after ${end}() an entry holds neither its caller nor the answer`, async () => {
+  test(`after ${end}() an entry retains neither its caller's promise nor the response`, async () => {
     const calls = Array.from({ length: 100 }, called);
     const held = (): number => calls.filter(({ caller }) => caller.deref() !== undefined).length;
     await turn();
     freeHeap();
-    assert.equal(held(), 100, "who waits is held");
+    assert.equal(held(), 100, "pending callers are retained");
     for (const { entry } of calls) entry[end]({ pairs: [] });
     await turn();
     freeHeap();
-    // Some collectors take what is left on the stack for a reference.
+    // A conservative collector may retain a few through stale stack slots.
     assert.ok(held() < 10, `${held()} are held`);
     assert.ok(calls.every(({ entry }) => entry.isSettled));
   });
 }
 
-/** What a weak reference was made of, or has given, stays until the end of the turn. */
+/** A WeakRef keeps its target alive until the end of the current event loop turn. */
 function turn(): Promise<void> {
   return new Promise((resolve) => void setImmediate(resolve));
 }

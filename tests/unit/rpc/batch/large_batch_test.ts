@@ -10,7 +10,7 @@ import { hasKind } from "../../../helpers/error_kind.ts";
 
 const LIMIT = 300;
 
-/** Takes a message in pieces of these sizes, one after the other again and again. */
+/** Feeds a message to `LargeBatch` in chunks whose sizes come from `pieces`. */
 function read(message: Uint8Array, pieces: () => number): ReducedBatch {
   let result: ReducedBatch | undefined;
   const batch = new LargeBatch(message.length, LIMIT, (reduced) => {
@@ -26,7 +26,7 @@ function read(message: Uint8Array, pieces: () => number): ReducedBatch {
   return result ?? assert.fail("it did not end");
 }
 
-test("a large message keeps everything but the answers over the limit, however it is cut", () => {
+test("LargeBatch drops only the responses above the limit, at any chunk size", () => {
   for (let seed = 1; seed <= 200; seed++) {
     const random = new SeededRandom(seed);
     const below = (limit: number): number => Math.floor(random.next() * limit);
@@ -40,7 +40,7 @@ test("a large message keeps everything but the answers over the limit, however i
     const whole = create(BatchCommandsResponseSchema, { ...facts, responses: values.map(response) });
     const sizes = whole.responses.map((one) => {
       const alone = create(BatchCommandsResponseSchema, { responses: [one] });
-      // A tag and a length of two bytes, or of one.
+      // Subtract the tag and the one- or two-byte length prefix.
       const size = toBinary(BatchCommandsResponseSchema, alone).length;
       return size - (size > 0x80 + 1 ? 3 : 2);
     });
@@ -53,9 +53,9 @@ test("a large message keeps everything but the answers over the limit, however i
   }
 });
 
-test("a large message that makes no sense is refused", () => {
+test("LargeBatch rejects a malformed message", () => {
   const broken: readonly (readonly number[])[] = [
-    // A field that is longer than the message, a number without an end, a type that there is not.
+    // A field longer than the message, an unterminated varint and an invalid wire type.
     [0x0a, 0x7f, 1],
     Array(30).fill(0x80),
     [0x0b, 1],
@@ -67,7 +67,7 @@ test("a large message that makes no sense is refused", () => {
   }
 });
 
-test("a large message has fields of fixed size passed on", () => {
+test("LargeBatch preserves fixed-size fields", () => {
   const bytes = Uint8Array.from([0x79, 1, 2, 3, 4, 5, 6, 7, 8, 0x7d, 1, 2, 3, 4, 0x18, 5]);
   assert.deepEqual(read(bytes, () => 3).message, bytes);
 });

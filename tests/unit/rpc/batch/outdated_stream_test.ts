@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// A stream whose peer has changed its window is replaced: Bun miscounts the room of the old one.
+// A stream is replaced after the peer changes its flow control window, because Bun miscounts the window of
+// existing streams.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -24,7 +25,7 @@ interface Setup {
   readonly lanes: BatchLanes;
   readonly streams: Stream[];
   get(timeoutMs?: number): Promise<unknown>;
-  answer(stream: Stream): void;
+  respond(stream: Stream): void;
 }
 
 function setUp(): Setup {
@@ -58,7 +59,7 @@ function setUp(): Setup {
     onResponses: () => {},
     onBatch: () => {},
     onLate: () => {},
-    onUnknownId: (id) => assert.fail(`nobody knows ${id}`),
+    onUnknownId: (id) => assert.fail(`unknown ID ${id}`),
     onSettled: () => {},
     onUnimplemented: () => assert.fail("batches are supported"),
     onUnexplained: () => assert.fail("no stream ends without a reason"),
@@ -82,7 +83,7 @@ function setUp(): Setup {
         };
         lanes.submit(request, resolve, reject);
       }),
-    answer: ({ handlers, ids }) => {
+    respond: ({ handlers, ids }) => {
       const responses = ids.map(() => ({ cmd: { case: "RawGet" as const, value: {} } }));
       const message = create(BatchCommandsResponseSchema, { requestIds: ids.splice(0), responses });
       handlers.onMessage(toBinary(BatchCommandsResponseSchema, message));
@@ -90,8 +91,8 @@ function setUp(): Setup {
   };
 }
 
-test("an outdated stream carries on what it has, new commands go to its successor, and it ends with its last one", async () => {
-  const { clock, lanes, streams, get, answer } = setUp();
+test("an outdated stream drains its commands and ends, while new commands use a new stream", async () => {
+  const { clock, lanes, streams, get, respond } = setUp();
   const before = get();
   await clock.advance(0);
   const [old] = streams;
@@ -102,28 +103,28 @@ test("an outdated stream carries on what it has, new commands go to its successo
   await clock.advance(0);
   assert.equal(streams.length, 2);
   assert.deepEqual([lanes.inFlight, lanes.openStreams, old.state], [2, 2, "open"]);
-  answer(old);
+  respond(old);
   await before;
   assert.equal(old.state, "ended");
-  answer(streams[1] ?? assert.fail());
+  respond(streams[1] ?? assert.fail());
   await after;
   old.handlers.onClose({ code: 0, message: "", trailers: {}, origin: "peer", isMaybeExecuted: true });
   assert.deepEqual([lanes.inFlight, lanes.openStreams, lanes.live, clock.pendingTimers], [0, 1, 0, 0]);
 });
 
-test("an outdated stream with nothing to carry ends at once", async () => {
-  const { clock, streams, get, answer } = setUp();
+test("an idle outdated stream ends immediately", async () => {
+  const { clock, streams, get, respond } = setUp();
   const first = get();
   await clock.advance(0);
   const [old] = streams;
   assert.ok(old !== undefined);
-  answer(old);
+  respond(old);
   await first;
   old.handlers.onOutdated?.();
   assert.equal(old.state, "ended");
 });
 
-test("an outdated stream that is stuck is cancelled when its last command has run out of time", async () => {
+test("a stuck outdated stream is cancelled when its last command times out", async () => {
   const { clock, streams, get } = setUp();
   const stuck = get(50);
   const failed = assert.rejects(stuck, (error) => TikvError.is(error) && error.kind === "timeout");

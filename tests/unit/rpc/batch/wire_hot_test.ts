@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The hot messages by hand against the generated code, in every field, both ways.
+// Compares the hand-written codecs of hot-path messages with the generated code.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -37,7 +37,7 @@ const hot = Object.entries(HOT).map(([name, [request, reply]]) => ({
   reply,
 }));
 
-// Pairs in a request have no error and no commit timestamp: those are for replies only.
+// Only pairs in responses have an error or a commit timestamp.
 function asBody(message: Message): Message {
   for (const pair of (message as { pairs?: Partial<kvrpc.KvPair>[] }).pairs ?? []) {
     delete pair.error;
@@ -46,23 +46,23 @@ function asBody(message: Message): Message {
   return message;
 }
 
-test("[RPC-033] every hot command is read and written by hand", () => {
+test("[RPC-033] exactly the hot-path commands have hand-written codecs", () => {
   const byHand = Object.values(COMMANDS).filter(({ decodeFrom }) => decodeFrom !== undefined);
   assert.deepEqual(byHand.map(({ name }) => name).sort(), Object.keys(HOT).sort());
 });
 
 for (const { command, request, reply } of hot) {
-  test(`[RPC-033] encode() of ${command.name} writes the bytes of the generated code`, () => {
+  test(`[RPC-033] encode() of ${command.name} matches the generated encoder`, () => {
     const bodies = arbitraryMessage(request, { without: ["context"] }).map(asBody);
     fc.assert(fc.property(bodies, (body) => {
       assert.deepEqual(command.encode(body), toBinary(request, body));
     }));
   });
 
-  test(`decode() of ${command.name} reads what the generated code writes, unknown fields aside`, () => {
+  test(`decode() of ${command.name} matches the generated decoder and skips unknown fields`, () => {
     fc.assert(fc.property(arbitraryMessage(reply), unknownFields, unknownFields, (message, before, after) => {
       const bytes = concatBytes(before, toBinary(reply, message), after);
-      // The bytes are zeroed afterwards: whatever is kept of them has to be a copy.
+      // Zero the input afterwards to verify that the decoder copies the bytes it keeps.
       const given = bytes.slice();
       const decoded = command.decode(given);
       given.fill(0);
@@ -87,21 +87,21 @@ for (const { command, request, reply } of hot) {
     }));
   });
 
-  test(`decode() of ${command.name} refuses what is cut off, as a protocol error`, () => {
+  test(`decode() of ${command.name} fails on truncated input only with a protocol error or RangeError`, () => {
     fc.assert(fc.property(arbitraryMessage(reply, { depth: 1 }), fc.nat(), (message, at) => {
       const bytes = toBinary(reply, message);
       const cut = bytes.subarray(0, at % (bytes.length + 1));
       try {
         command.decode(cut);
       } catch (error) {
-        // Nested errors are read by the generated code, which throws its own; the caller wraps it.
+        // The generated decoder of nested errors throws RangeError, which the caller wraps.
         if (!(error instanceof RangeError)) throwsKind(() => command.decode(cut), "protocol");
       }
     }));
   });
 }
 
-test("encode() refuses numbers that do not fit, and the next body is not touched by it", () => {
+test("encode() rejects out-of-range numbers without corrupting the next body", () => {
   const body = { startKey: new Uint8Array(5), limit: -1 };
   assert.throws(() => COMMANDS.RawScan.encode(body), RangeError);
   assert.throws(() => COMMANDS.RawScan.encode({ ...body, limit: 2 ** 32 }), RangeError);
@@ -109,7 +109,7 @@ test("encode() refuses numbers that do not fit, and the next body is not touched
   assert.deepEqual(COMMANDS.RawGet.encode({ key: new Uint8Array([7]) }), new Uint8Array([0x12, 1, 7]));
 });
 
-test("encode() gives bytes that later bodies do not change", () => {
+test("later encode() calls do not overwrite earlier results", () => {
   const first = COMMANDS.RawGet.encode({ key: new Uint8Array([1]) });
   for (let index = 0; index < 10_000; index++) {
     COMMANDS.RawGet.encode({ key: new Uint8Array([index & 0xff]) });

@@ -38,7 +38,7 @@ const requests = fc.array(
   { maxLength: 6 },
 );
 
-test("[RPC-014] a batch is written as the generated code writes it, for every command", () => {
+test("[RPC-014] writeBatchRequest() matches the generated encoder for every command", () => {
   const writer = new Writer();
   fc.assert(fc.property(requests, fc.constantFrom(0, 1_790_000_000_123), (items, wallMs) => {
     const message = create(tikv.BatchCommandsRequestSchema, {
@@ -62,7 +62,7 @@ test("[RPC-014] a batch is written as the generated code writes it, for every co
       })),
       wallMs,
     );
-    // An empty context is no context: the generated code would write its tag and a zero.
+    // An empty Context is omitted, whereas the generated code writes its tag and a zero length.
     if (
       items.some(({ context }) =>
         context !== undefined && toBinary(kvrpc.ContextSchema, context as never).length === 0
@@ -74,7 +74,7 @@ test("[RPC-014] a batch is written as the generated code writes it, for every co
   }));
 });
 
-test("large values are in a batch by reference, between the small ones", () => {
+test("large values are included in a batch without copying", () => {
   const puts = [10, 20_000, 3_000_000, 0, 16_384].map((length, index) => ({
     key: Uint8Array.of(index),
     value: new Uint8Array(length).fill(index + 1),
@@ -104,7 +104,7 @@ test("large values are in a batch by reference, between the small ones", () => {
   assert.deepEqual(alone, expected);
 });
 
-test("wholeMessage() puts the context in front of the body", () => {
+test("wholeMessage() prepends the Context to the body", () => {
   const requests = arbitraryMessage(kvrpc.RawGetRequestSchema);
   fc.assert(fc.property(requests, (message) => {
     const { context, ...body } = message as kvrpc.RawGetRequest;
@@ -118,17 +118,17 @@ test("wholeMessage() puts the context in front of the body", () => {
   }));
 });
 
-function read(bytes: Uint8Array, answers: BatchResponses = new BatchResponses()): BatchResponses {
-  answers.read(new Reader(bytes));
-  return answers;
+function read(bytes: Uint8Array, batch: BatchResponses = new BatchResponses()): BatchResponses {
+  batch.read(new Reader(bytes));
+  return batch;
 }
 
-test("[RPC-014] the answers of a batch are found where the generated code put them", () => {
+test("[RPC-014] BatchResponses locates each response of a generated message", () => {
   const shape = fc.array(
     fc.tuple(ids, arbitraryMessage(tikv.BatchCommandsResponse_ResponseSchema, { depth: 2 })),
   );
   const health = fc.option(arbitraryMessage(kvrpc.HealthFeedbackSchema), { nil: undefined });
-  const answers = new BatchResponses();
+  const batch = new BatchResponses();
   fc.assert(fc.property(shape, health, fc.nat(), unknownFields, (pairs, health, load, unknown) => {
     const message = create(tikv.BatchCommandsResponseSchema, {
       responses: pairs.map(([, response]) => response as tikv.BatchCommandsResponse_Response),
@@ -138,19 +138,19 @@ test("[RPC-014] the answers of a batch are found where the generated code put th
       ...(health === undefined ? {} : { healthFeedback: health as kvrpc.HealthFeedback }),
     });
     const bytes = concatBytes(unknown, toBinary(tikv.BatchCommandsResponseSchema, message), unknown);
-    read(bytes, answers);
-    assert.equal(answers.count, pairs.length);
-    assert.equal(answers.transportLayerLoad, load);
+    read(bytes, batch);
+    assert.equal(batch.count, pairs.length);
+    assert.equal(batch.transportLayerLoad, load);
     for (const [index, [id, response]] of pairs.entries()) {
-      assert.equal(answers.ids[index], id);
-      const found = bytes.subarray(answers.starts[index], answers.ends[index]);
+      assert.equal(batch.ids[index], id);
+      const found = bytes.subarray(batch.starts[index], batch.ends[index]);
       assert.deepEqual(found, toBinary(tikv.BatchCommandsResponse_ResponseSchema, response as never));
     }
-    assert.equal(answers.health === undefined, health === undefined);
-    if (answers.health !== undefined) {
-      const { storeId, feedbackSeqNo, slowScore } = fromBinary(kvrpc.HealthFeedbackSchema, answers.health);
+    assert.equal(batch.health === undefined, health === undefined);
+    if (batch.health !== undefined) {
+      const { storeId, feedbackSeqNo, slowScore } = fromBinary(kvrpc.HealthFeedbackSchema, batch.health);
       const report = { storeId, sequence: feedbackSeqNo, slowScore };
-      assert.deepEqual(readHealthFeedback(answers.health), report);
+      assert.deepEqual(readHealthFeedback(batch.health), report);
     }
   }));
 });
@@ -161,13 +161,13 @@ const responses = (count: number): BinaryWriter => {
   return writer;
 };
 
-test("ids are read packed and one by one", () => {
+test("request IDs are decoded in packed and unpacked form", () => {
   const bytes = responses(2).tag(2, WireType.Varint).uint64(7n).tag(2, WireType.Varint).uint64(300n).finish();
-  const answers = read(bytes);
-  assert.deepEqual([answers.count, answers.ids.slice(0, 2)], [2, [7, 300]]);
+  const batch = read(bytes);
+  assert.deepEqual([batch.count, batch.ids.slice(0, 2)], [2, [7, 300]]);
 });
 
-test("an id above 2^53 is a protocol error, not another command's id", () => {
+test("an ID of 2^53 or more is a protocol error instead of being rounded", () => {
   for (const id of [2n ** 53n, 2n ** 53n + 1n, 2n ** 64n - 1n]) {
     const packed = responses(1).tag(2, WireType.LengthDelimited).bytes(
       new BinaryWriter().uint64(id).finish(),
@@ -177,25 +177,25 @@ test("an id above 2^53 is a protocol error, not another command's id", () => {
   }
 });
 
-test("another number of ids than of answers is a protocol error", () => {
+test("a mismatch between the ID and response counts is a protocol error", () => {
   throwsKind(() => read(responses(2).tag(2, WireType.Varint).uint64(7n).finish()), "protocol");
   throwsKind(() => read(responses(0).tag(2, WireType.Varint).uint64(7n).finish()), "protocol");
 });
 
-test("a batch that is cut off is a protocol error", () => {
+test("a truncated batch is a protocol error", () => {
   const bytes = responses(1).tag(2, WireType.LengthDelimited).bytes(new Uint8Array([1])).finish();
   for (let length = 1; length < bytes.length; length++) {
     throwsKind(() => read(bytes.subarray(0, length)), "protocol", `cut at ${length}`);
   }
 });
 
-test("nothing of one message is seen in the next", () => {
-  const answers = read(
+test("a reused BatchResponses keeps no state from the previous message", () => {
+  const batch = read(
     responses(3).tag(2, WireType.LengthDelimited).bytes(new Uint8Array([1, 2, 3])).tag(3, WireType.Varint)
       .uint64(9n)
       .tag(4, WireType.LengthDelimited).bytes(new Uint8Array([8, 1])).finish(),
   );
-  assert.deepEqual([answers.count, answers.transportLayerLoad, answers.health?.length], [3, 9, 2]);
-  read(new Uint8Array(), answers);
-  assert.deepEqual([answers.count, answers.transportLayerLoad, answers.health], [0, 0, undefined]);
+  assert.deepEqual([batch.count, batch.transportLayerLoad, batch.health?.length], [3, 9, 2]);
+  read(new Uint8Array(), batch);
+  assert.deepEqual([batch.count, batch.transportLayerLoad, batch.health], [0, 0, undefined]);
 });
