@@ -39,7 +39,7 @@ export function directoryOf({ command, operands: [directory = ""] }: CommandLine
   if (directory === "") throw new UsageError(`${command} needs DIR`);
   if (!/^[a-z][a-z\d+.-]+:\/\//i.test(directory)) return directory;
   throw new UsageError(
-    'DIR is a URL, but a backup is a local directory: copy it with rclone, as in "Off-site copies" of docs/backup.md',
+    'DIR is a URL, but a backup is a local directory: copy it with rclone, as in "Off-site copies" of docs/production/backup.md',
   );
 }
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `manifest.json` in both format versions. It is specified in docs/backup-format.md.
+// `manifest.json` in both format versions. It is specified in docs/production/backup-format.md.
 
 import { createHash } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The container of every format 2 file: a header and checksummed frames. It is specified in docs/backup-format.md.
+// The container of every format 2 file: a header and checksummed frames. It is specified in docs/production/backup-format.md.
 
 import { createHash } from "node:crypto";
 import { type FileHandle, open, rm, stat } from "node:fs/promises";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The records that `tikv backup` and range deletions share in PD's meta storage; see docs/backup-format.md.
+// The records that `tikv backup` and range deletions share in PD's meta storage; see docs/production/backup-format.md.
 
 import { hex, parseHex } from "../bytes/hex.ts";
 import type { KeyRange } from "../bytes/key_range.ts";

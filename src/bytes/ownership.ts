@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Copies at the boundary of the public API; the rule is in docs/data.md#buffer-ownership.
+// Copies at the boundary of the public API; the rule is in docs/guides/data.md#buffer-ownership.
 
 import { copyBytes } from "./concat.ts";
 import { asBytes, type KeyInput, toBytes } from "./utf8.ts";

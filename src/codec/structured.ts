@@ -17,7 +17,7 @@ export function structured<I, O>(schema: StandardSchema<I, O>, options?: SchemaO
  * not its whole buffer. `T` is not validated at runtime.
  *
  * The format is the same in every runtime: the version byte 0x01, then one definite-length CBOR item (RFC
- * 8949) with registered tags; see `docs/structured-values.md`. Other input is a `codec` error, and
+ * 8949) with registered tags; see `docs/reference/structured-values.md`. Other input is a `codec` error, and
  * declared lengths are checked against the input before allocating. Nesting beyond 1,000 levels is a
  * `RangeError`.
  *

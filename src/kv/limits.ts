@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The limits of Deno KV, except those listed in docs/deno-kv.md. TiKV would accept more.
+// The limits of Deno KV, except those listed in docs/integrations/deno-kv.md. TiKV would accept more.
 
 import type { AtomicWrite, ReadRange } from "./request.ts";
 

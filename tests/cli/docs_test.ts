@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Runs the shell examples of docs/command-line.md.
+// Runs the shell examples of docs/administration/command-line.md.
 
 import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
@@ -34,7 +34,10 @@ const SECTIONS: Readonly<Record<string, (stage: Stage) => Promise<unknown>>> = {
 
 for (const [title, prepare] of Object.entries(SECTIONS)) {
   test(`the commands in the section "${title}" succeed`, async () => {
-    const page = await readFile(new URL("../../docs/command-line.md", import.meta.url), "utf8");
+    const page = await readFile(
+      new URL("../../docs/administration/command-line.md", import.meta.url),
+      "utf8",
+    );
     const section = page.split(/^## /m).find((text) => text.startsWith(`${title}\n`)) ?? "";
     const script = [...section.matchAll(/^```sh\n([^]*?)^```/gm)].map(([, lines]) => lines).join("");
     assert.notEqual(script, "");

@@ -23,7 +23,7 @@ const PACKAGES = {
 test("the examples of the stores have the types that the packages ask for", async () => {
   const folder = join(CACHE_DIR, "interfaces", "examples");
   await installPackages(folder, PACKAGES);
-  const page = await readFile(join(ROOT, "docs/stores.md"), "utf8");
+  const page = await readFile(join(ROOT, "docs/integrations/adapters.md"), "utf8");
   const examples = [...page.matchAll(/```ts ignore\n(.*?)```/gs)].map(([, code = ""]) => code);
   const files = examples.map((_, i) => `example${i}.ts`);
   await Promise.all(examples.map((code, i) => writeFile(join(folder, `example${i}.ts`), code)));

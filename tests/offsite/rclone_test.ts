@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Runs the off-site recipe of docs/backup.md against an S3 server on loopback. Both sides are rclone, built from its Go
+// Runs the off-site recipe of docs/production/backup.md against an S3 server on loopback. Both sides are rclone, built from its Go
 // module; TIKV_RCLONE names another binary.
 
 import assert from "node:assert/strict";
@@ -25,7 +25,7 @@ async function rcloneBinary(): Promise<string> {
 }
 
 async function blocksOf(language: string): Promise<string[]> {
-  const text = await readFile(join(ROOT, "docs/backup.md"), "utf8");
+  const text = await readFile(join(ROOT, "docs/production/backup.md"), "utf8");
   return Array.from(
     text.matchAll(RegExp(`^\`\`\`${language}\n([^]*?)^\`\`\``, "gm")),
     ([, block = ""]) => block,

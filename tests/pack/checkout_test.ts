@@ -8,7 +8,7 @@ import { projectPath } from "../../tools/lint/layers.ts";
 import { runtimePackage, VERSIONS } from "../../tools/runtimes.ts";
 
 test("with core.autocrlf=true, Git checks files out unchanged", async () => {
-  for (const file of ["mod.ts", "docs/parity.md", ".ci/run"]) {
+  for (const file of ["mod.ts", "docs/contributing/parity.md", ".ci/run"]) {
     const { success, text } = await execute("git", [
       "-c",
       "core.autocrlf=true",

@@ -10,7 +10,7 @@ import { Playground } from "../../src/playground/mod.ts";
 import { openRecipe } from "./recipe.ts";
 
 test("the test file of the manual passes in the test runner of this runtime", async () => {
-  await using recipe = await openRecipe("docs/testing.md");
+  await using recipe = await openRecipe("docs/guides/testing.md");
   const run = recipe.run("orders.test.ts", { isTest: true });
   assert.equal(await run.ended, 0, run.output());
   assert.match(run.output(), /\b2 pass|pass 2\b/);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The messages that `docs/troubleshooting.md` explains are those that users see.
+// The messages that `docs/production/troubleshooting.md` explains are those that users see.
 
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";

@@ -17,7 +17,7 @@ test("the generated reference pages match the source", { timeout: 600_000 }, asy
 });
 
 test("the documented defaults of the client are the real ones", async () => {
-  const page = await readFile(new URL("../../docs/options.md", import.meta.url), "utf8");
+  const page = await readFile(new URL("../../docs/reference/options.md", import.meta.url), "utf8");
   const items = page.split("\n## ").find((section) => section.startsWith("ClientOptions\n"))?.split("\n- ");
   for (const [name, value] of Object.entries(resolveSettings())) {
     // 0 and Infinity switch a feature off, which the page says in words.

@@ -30,7 +30,7 @@ to import, lacks the \`tikv\` command, and always installs \`@connectrpc/connect
 version, install from a clone or a git URL.`,
 };
 
-const PAGES = ["README.md", "docs/installation.md"];
+const PAGES = ["README.md", "docs/start/installation.md"];
 const VERSIONED = ["deno.json", "jsr.json", "package.json", "src/version.ts", "examples/deno-test/deno.json"];
 
 /** Returns a page as it must read once the package is published. */

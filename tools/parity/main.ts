@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// docs/parity.md has a row per feature of client-go. A row that says "done" must be pinned by tests
+// docs/contributing/parity.md has a row per feature of client-go. A row that says "done" must be pinned by tests
 // whose names carry its ID and that passed in this run, one of them through the public API.
 
 import { readdir, readFile, writeFile } from "node:fs/promises";

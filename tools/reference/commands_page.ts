@@ -7,7 +7,7 @@ import { COMMANDS } from "../../cli/commands.ts";
 import { EXIT_CODES, usageOf } from "../../cli/args/help.ts";
 import { ROOT } from "../runtimes.ts";
 
-export const CLI_REFERENCE: string = join(ROOT, "docs/command-reference.md");
+export const CLI_REFERENCE: string = join(ROOT, "docs/reference/command-reference.md");
 
 /** Returns the page as Markdown. */
 export function cliReference(): string {

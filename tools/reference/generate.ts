@@ -20,10 +20,10 @@ export function referencePages(): Map<string, string> {
   );
   const events = readFileSync(join(ROOT, "src/observe/events.ts"), "utf8");
   return new Map([
-    [join(ROOT, "docs/options.md"), `${HEADER}\n\n${optionsPage(entryPoints)}\n`],
-    [join(ROOT, "docs/events.md"), `${HEADER}\n\n${eventsPage(events)}\n`],
-    [join(ROOT, "docs/metrics.md"), `${HEADER}\n\n${metricsPage()}\n`],
-    [join(ROOT, "docs/server-requirements.md"), `${HEADER}\n\n${requirementsPage()}\n`],
+    [join(ROOT, "docs/reference/options.md"), `${HEADER}\n\n${optionsPage(entryPoints)}\n`],
+    [join(ROOT, "docs/reference/events.md"), `${HEADER}\n\n${eventsPage(events)}\n`],
+    [join(ROOT, "docs/reference/metrics.md"), `${HEADER}\n\n${metricsPage()}\n`],
+    [join(ROOT, "docs/reference/server-requirements.md"), `${HEADER}\n\n${requirementsPage()}\n`],
   ]);
 }
 

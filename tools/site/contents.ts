@@ -99,7 +99,13 @@ export const CONTENTS: readonly Chapter[] = [
   },
   {
     title: "Project",
-    files: ["docs/trust.md", "bench/README.md", "SECURITY.md", "CHANGELOG.md", "CONTRIBUTING.md"],
+    files: [
+      "docs/reference/correctness.md",
+      "bench/README.md",
+      "SECURITY.md",
+      "CHANGELOG.md",
+      "CONTRIBUTING.md",
+    ],
   },
   {
     title: "Internals",

@@ -9,7 +9,7 @@ import (
 	tikverr "github.com/tikv/client-go/v2/error"
 )
 
-// describe names an error of client-go as this project's client does (docs/errors.md).
+// describe names an error of client-go as this project's client does (docs/production/errors.md).
 func describe(err error) map[string]any {
 	told := map[string]any{"kind": kindOf(err), "message": err.Error()}
 	var conflict *tikverr.ErrWriteConflict

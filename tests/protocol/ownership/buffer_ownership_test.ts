@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Checks docs/data.md#buffer-ownership: reusing a buffer after a call must not change the data that is read
+// Checks docs/guides/data.md#buffer-ownership: reusing a buffer after a call must not change the data that is read
 // or stored.
 
 import assert from "node:assert/strict";
