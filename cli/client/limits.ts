@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { resolveSettings } from "../../src/config/settings.ts";
-import { maxKeyLength, maxValueLength } from "../../src/plan/key_size.ts";
+import { maxKeyLength, maxValueLength } from "../../src/plan/size_limits.ts";
 import { type CommandLine, connectOptionsOf } from "../args/options.ts";
 
 export interface SizeLimits {

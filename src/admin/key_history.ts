@@ -8,7 +8,7 @@ import { type KeyInput } from "../bytes/utf8.ts";
 import { TikvError } from "../errors.ts";
 import { checkCallOptions } from "../config/checks.ts";
 import { sendToKey } from "../plan/dispatch.ts";
-import { assertKeySize } from "../plan/key_size.ts";
+import { assertKeySize } from "../plan/size_limits.ts";
 import { serverError } from "../plan/server_error.ts";
 import { runOperation } from "../observe/lifecycle.ts";
 import * as COMMANDS from "../rpc/commands/descriptors.ts";

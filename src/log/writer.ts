@@ -5,7 +5,7 @@ import { hex } from "../bytes/hex.ts";
 import { nameOf } from "../bytes/utf8.ts";
 import type { Codec } from "../codec/codec.ts";
 import { kindOf, TikvError, TxnAbortedError } from "../errors.ts";
-import { assertKeySize } from "../plan/key_size.ts";
+import { assertKeySize } from "../plan/size_limits.ts";
 import { STAMP_BYTES } from "../txn/buffer/undo_log.ts";
 import type { TxnIdentity } from "../txn/identity.ts";
 import type { Transaction } from "../txn/transaction/api.ts";

@@ -8,7 +8,7 @@ import type { Coding, KeyIn, ValueOut } from "../codec/coding.ts";
 import { checkCallOptions } from "../config/checks.ts";
 import { noObserver } from "../observe/events.ts";
 import { sendToKey, type Session } from "../plan/dispatch.ts";
-import { assertKeySize } from "../plan/key_size.ts";
+import { assertKeySize } from "../plan/size_limits.ts";
 import { admit, begin, spanFor } from "../observe/lifecycle.ts";
 import { RegionSender, STALE, type Stale } from "../region/send.ts";
 import type { RawGetReply } from "../rpc/commands/bodies.ts";

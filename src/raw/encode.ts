@@ -10,7 +10,7 @@ import type { PutEntry } from "./api.ts";
 import type { BatchEntry } from "./batch.ts";
 import type { PointEntry } from "./point.ts";
 import { checkTtl } from "./options.ts";
-import { assertKeySize } from "../plan/key_size.ts";
+import { assertKeySize } from "../plan/size_limits.ts";
 import { assertEntrySize, type RawScope } from "./scope.ts";
 
 /** Encodes a view's keys and values and checks their size limits. */

@@ -7,7 +7,7 @@ import { withJson } from "../bytes/json_form.ts";
 import { isEmptyRange, type KeyRange } from "../bytes/key_range.ts";
 import { copyTree } from "../bytes/ownership.ts";
 import { type Routing, sendRange } from "../plan/dispatch.ts";
-import { assertKeySize } from "../plan/key_size.ts";
+import { assertKeySize } from "../plan/size_limits.ts";
 import { runShards, shardRange } from "../plan/shard.ts";
 import type { Region } from "../region/cache/region.ts";
 import { STALE } from "../region/send.ts";

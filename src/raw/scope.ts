@@ -4,7 +4,7 @@ import type { Operation } from "../async/operation/operation.ts";
 import { shortKey } from "../bytes/redact.ts";
 import { TikvError } from "../errors.ts";
 import * as schema from "../config/schema.ts";
-import { assertKeySize, maxValueLength } from "../plan/key_size.ts";
+import { assertKeySize, maxValueLength } from "../plan/size_limits.ts";
 import { namedSender } from "../plan/resource_group.ts";
 import { admittedSession, narrowDefaults, runOperation } from "../observe/lifecycle.ts";
 import type { Session } from "../plan/dispatch.ts";

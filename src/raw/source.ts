@@ -6,7 +6,7 @@ import { encodeAll } from "../async/time/time_slice.ts";
 import type { KeyMap } from "../bytes/key_map.ts";
 import type { KeyRange } from "../bytes/key_range.ts";
 import { checkCallOptions } from "../config/checks.ts";
-import { assertKeySize } from "../plan/key_size.ts";
+import { assertKeySize } from "../plan/size_limits.ts";
 import { runShards } from "../plan/shard.ts";
 import {
   entriesOf,

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { TikvError } from "../../errors.ts";
-import { maxValueLength } from "../../plan/key_size.ts";
+import { maxValueLength } from "../../plan/size_limits.ts";
 
 /** Size limits of a write buffer. All are unlimited by default, as in client-go. */
 export interface BufferLimits {

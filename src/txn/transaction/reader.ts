@@ -7,7 +7,7 @@ import type { KeyInput } from "../../bytes/utf8.ts";
 import type { Codec, KeyCodec } from "../../codec/codec.ts";
 import { type Coding, subCoding, type ViewCodecs } from "../../codec/coding.ts";
 import { checkCallOptions } from "../../config/checks.ts";
-import { assertKeySize } from "../../plan/key_size.ts";
+import { assertKeySize } from "../../plan/size_limits.ts";
 import type { ScanRequest } from "../../plan/scan_options.ts";
 import {
   type ByteSource,

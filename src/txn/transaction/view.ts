@@ -27,7 +27,7 @@ import { TypedReader } from "../../plan/typed_reader.ts";
 import { scanTransaction } from "./scan.ts";
 import { lockFreeKeys, lockKeys, type LockRequest } from "./locks.ts";
 import { assertKey, deleteKey, insertKey, putKey, updateKey } from "./writes.ts";
-import { assertKeySize, maxKeyLength } from "../../plan/key_size.ts";
+import { assertKeySize, maxKeyLength } from "../../plan/size_limits.ts";
 import { TikvError } from "../../errors.ts";
 import type { CallOptions, Entry, Timestamp, TransactionIsolation } from "../../types.ts";
 import { checkCommitWait } from "./options.ts";
