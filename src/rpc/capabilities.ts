@@ -105,7 +105,7 @@ export const MODERATED_BURST: Capability = {
 };
 
 /**
- * [GC](garbage-collection.md) and barriers use service safe points. `pd.safePoints.states()`, global barriers and GC in
+ * [GC](../administration/garbage-collection.md) and barriers use service safe points. `pd.safePoints.states()`, global barriers and GC in
  * a keyspace with `hasOwnGc` are `unsupported`.
  */
 export const GC_STATES: Capability = { server: "PD", name: "GC states", since: ["9.0.0-beta.2"] };

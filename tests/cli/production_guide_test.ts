@@ -15,7 +15,7 @@ import { CACHE_DIR } from "../../tools/runtimes.ts";
 const ROOT = fileURLToPath(new URL("../..", import.meta.url));
 
 async function blocksOf(page: string, language: string): Promise<string> {
-  const text = await readFile(join(ROOT, "docs", page), "utf8");
+  const text = await readFile(join(ROOT, "docs/production", page), "utf8");
   return Array.from(text.matchAll(RegExp(`^\`\`\`${language}\n([^]*?)^\`\`\``, "gm")), ([, block]) => block)
     .join("");
 }

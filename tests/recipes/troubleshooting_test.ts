@@ -12,7 +12,7 @@ import { fault, Playground } from "../../src/playground/mod.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 
 const PAGE = await readFile(
-  join(import.meta.dirname ?? ".", "..", "..", "docs", "troubleshooting.md"),
+  join(import.meta.dirname ?? ".", "..", "..", "docs/production/troubleshooting.md"),
   "utf8",
 );
 

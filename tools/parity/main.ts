@@ -8,7 +8,7 @@ import { parseArgs } from "node:util";
 import { idsOf, type TaggedTest, taggedTests } from "./tagged_tests.ts";
 import { ROOT } from "../runtimes.ts";
 
-const FILE = join(ROOT, "docs", "parity.md");
+const FILE = join(ROOT, "docs/contributing/parity.md");
 
 /** The ID prefix of test-tool rows, whose public API is the playground instead of a client. */
 const PLAYGROUND_PREFIX = "TST-";

@@ -33,6 +33,6 @@ function sectionOf(event: ts.TypeNode): string[] {
 
 const INTRODUCTION =
   `The \`observe\` callback of \`connect()\` receives these events as \`ClientEvent\` objects; see
-[Monitoring](observability.md). Each heading is a value of the \`type\` field. Event types are
+[Monitoring](../production/observability.md). Each heading is a value of the \`type\` field. Event types are
 [stable](stability.md), but later releases may add types and fields, so ignore unknown ones. Events never contain
 keys. Names ending in \`Ms\` are in milliseconds.`;

@@ -9,7 +9,7 @@ import { meteringObserver } from "../../src/observe/meter.ts";
 export function metricsPage(): string {
   return [
     "# Metrics reference",
-    "See [Monitoring](observability.md#metrics) for setup.",
+    "See [Monitoring](../production/observability.md#metrics) for setup.",
     "## Prometheus",
     "The `prefix` option replaces `tikv_client_go_`. Summaries have a count and a sum, but no quantiles.",
     listOf(prometheusMetrics()),

@@ -8,20 +8,20 @@ export interface Chapter {
   readonly files: readonly string[];
 }
 
-function docs(...names: string[]): string[] {
-  return names.map((name) => `docs/${name}.md`);
+function docs(folder: string, names: readonly string[]): string[] {
+  return names.map((name) => `docs/${folder}/${name}.md`);
 }
 
 export const CONTENTS: readonly Chapter[] = [
   {
     title: "Start",
-    files: ["README.md", ...docs("getting-started", "installation", "connecting", "raw-or-txn")],
+    files: ["README.md", ...docs("start", ["getting-started", "installation", "connecting", "raw-or-txn"])],
   },
   {
     title: "Guides",
-    files: docs(
+    files: docs("guides", [
       "data",
-      "finding-data",
+      "scans",
       "transactions",
       "isolation",
       "collections",
@@ -30,32 +30,32 @@ export const CONTENTS: readonly Chapter[] = [
       "changes",
       "live-queries",
       "log",
-      "replicas",
+      "follower-reads",
       "testing",
       "persistent-playground",
-    ),
+    ]),
   },
-  { title: "Integrations", files: docs("deno-kv", "stores", "edge") },
+  { title: "Integrations", files: docs("integrations", ["deno-kv", "adapters", "edge"]) },
   {
     title: "Recipes",
-    files: docs(
-      "recipes/http-service",
-      "recipes/job-queue",
-      "recipes/sessions",
-      "recipes/tenants",
-      "recipes/large-values",
-      "recipes/rate-limiter",
-      "recipes/counter",
-      "recipes/lease",
-      "recipes/following-changes",
-      "recipes/guest-book",
-      "recipes/serverless-and-threads",
-      "recipes/bundling",
-    ),
+    files: docs("recipes", [
+      "http-service",
+      "job-queue",
+      "sessions",
+      "tenants",
+      "large-values",
+      "rate-limiter",
+      "counter",
+      "lease",
+      "following-changes",
+      "guest-book",
+      "serverless-and-threads",
+      "bundling",
+    ]),
   },
   {
     title: "Production",
-    files: docs(
+    files: docs("production", [
       "laptop-to-production",
       "production",
       "retries-and-timeouts",
@@ -65,11 +65,11 @@ export const CONTENTS: readonly Chapter[] = [
       "tracing",
       "backup",
       "backup-format",
-    ),
+    ]),
   },
   {
     title: "Administration",
-    files: docs(
+    files: docs("administration", [
       "operations",
       "command-line",
       "garbage-collection",
@@ -78,11 +78,11 @@ export const CONTENTS: readonly Chapter[] = [
       "locks",
       "pd",
       "resource-groups",
-    ),
+    ]),
   },
   {
     title: "Reference",
-    files: docs(
+    files: docs("reference", [
       "options",
       "metrics",
       "events",
@@ -93,9 +93,9 @@ export const CONTENTS: readonly Chapter[] = [
       "runtimes",
       "stability",
       "structured-values",
-      "tools-and-libraries",
+      "low-level",
       "migrating-from-client-go",
-    ),
+    ]),
   },
   {
     title: "Project",
@@ -110,17 +110,17 @@ export const CONTENTS: readonly Chapter[] = [
   {
     title: "Internals",
     files: [
-      ...docs(
-        "contributing/development",
-        "contributing/tests",
-        "contributing/real-tikv",
-        "contributing/architecture",
-        "contributing/style",
-        "contributing/transport",
-        "contributing/playground-format",
-        "contributing/site",
+      ...docs("contributing", [
+        "development",
+        "tests",
+        "real-tikv",
+        "architecture",
+        "style",
+        "transport",
+        "playground-format",
+        "site",
         "parity",
-      ),
+      ]),
       "tests/compat/README.md",
       "tests/interop/README.md",
       "proto/README.md",

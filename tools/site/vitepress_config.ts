@@ -29,7 +29,7 @@ export function vitepressConfig({ base, outDir, sidebar }: SiteSettings): object
     themeConfig: {
       sidebar,
       nav: [
-        { text: "Manual", link: "/docs/getting-started" },
+        { text: "Manual", link: "/docs/start/getting-started" },
         { text: "API reference", link: "/api/index.html", target: "_self" },
       ],
       search: {
