@@ -21,7 +21,7 @@ function locksOf(world: SnapshotWorld): Locks {
   return createLocks(world.snapshotParts, {});
 }
 
-/** The locks of the first region, as a tool finds them. */
+/** Scans the locks of the first region. */
 async function found(world: SnapshotWorld): Promise<LockInfo[]> {
   const { routing } = world.session;
   const request = routing.sender.request(COMMANDS.KvScanLock, {
@@ -36,7 +36,7 @@ async function found(world: SnapshotWorld): Promise<LockInfo[]> {
   return reply.locks;
 }
 
-test("[TXN-170] resolve() takes away what is over, for a write at once, and tells how long the rest lives", async () => {
+test("[TXN-170] resolve() removes the locks of finished transactions and returns the remaining TTL of live ones", async () => {
   await using world = await SnapshotWorld.start();
   const locks = locksOf(world);
   const over = await world.ts();
@@ -51,7 +51,7 @@ test("[TXN-170] resolve() takes away what is over, for a write at once, and tell
   assert.deepEqual(await world.run(locks.resolve([])), { waitMs: 0, ignored: [], readThrough: [] });
 });
 
-test("[TXN-170] resolve() for a read tells what its requests may look past, and through", async () => {
+test("[TXN-170] resolve() with readTs returns the transactions to ignore and to read through", async () => {
   await using world = await SnapshotWorld.start();
   const locks = locksOf(world);
   const over = await world.ts();
@@ -64,7 +64,7 @@ test("[TXN-170] resolve() for a read tells what its requests may look past, and 
   assert.deepEqual(result, { waitMs: 0, ignored: [alive], readThrough: [over] });
 });
 
-test("[TXN-170] resolve() with onlyThese leaves the other locks of a large transaction", async () => {
+test("[TXN-170] resolve() with lite leaves the other locks of a large transaction", async () => {
   await using world = await SnapshotWorld.start();
   const locks = locksOf(world);
   const startTs = await world.ts();
@@ -81,7 +81,7 @@ test("[TXN-170] resolve() with onlyThese leaves the other locks of a large trans
   assert.deepEqual(await world.lockedKeys(), ["t"]);
 });
 
-test("[TXN-170] endOf() tells of what was committed, waits for what lives, and ends what never was", async () => {
+test("[TXN-170] outcome() returns a commit, waits for a live transaction and rolls back an unknown one", async () => {
   await using world = await SnapshotWorld.start();
   const locks = locksOf(world);
   const committed = await world.ts();
@@ -108,7 +108,7 @@ test("[TXN-170] endOf() tells of what was committed, waits for what lives, and e
   assert.equal((await world.prewrite(["c"], { startTs: never })).length, 1);
 });
 
-test("[TXN-169] waiting() shows who waits for whom, and is empty afterwards", async () => {
+test("[TXN-169] waiting() lists blocked readers and is empty after they finish", async () => {
   await using world = await SnapshotWorld.start();
   const locks = locksOf(world);
   const startTs = await world.ts();
@@ -131,7 +131,7 @@ test("[TXN-169] waiting() shows who waits for whom, and is empty afterwards", as
   assert.deepEqual(locks.waiting(), []);
 });
 
-test("[TXN-169] waiting() shows who waits to write or to lock, too", async () => {
+test("[TXN-169] waiting() also lists blocked prewrites and lock calls", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -160,7 +160,7 @@ test("[TXN-169] waiting() shows who waits to write or to lock, too", async () =>
   await clock.run(locking.rollback());
 });
 
-test("[TXN-171] what is no lock, and timestamps that are none, are refused", async () => {
+test("[TXN-171] resolve() and outcome() reject invalid locks, options and timestamps", async () => {
   await using world = await SnapshotWorld.start();
   const locks = locksOf(world);
   await assert.rejects(locks.resolve([{ key: "a" } as unknown as LockInfo]), TypeError);
@@ -172,12 +172,12 @@ test("[TXN-171] what is no lock, and timestamps that are none, are refused", asy
   );
 });
 
-test("[KV-011] [KV-019] [TXN-163] [TXN-170] locks of a keyspace are met, resolved and asked about in its own keys", async () => {
+test("[KV-011] [KV-019] [TXN-163] [TXN-170] locks in a keyspace are resolved and checked with unprefixed keys", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ stores: 1, apiVersion: "v2", keyspaces: ["orders"], clock });
   const client = await clock.run(connect(cluster, { keyspace: "orders" }));
   await cluster.split("m", { keyspace: "orders" });
-  // The commit of the primary arrives, those behind it never do.
+  // Only the primary's Commit arrives.
   using _lost = cluster.faults.add({ method: "KvCommit", skip: 1 }, fault.dropRequest());
   const txn = await clock.run(client.begin({ commit: "2pc" }));
   txn.put("a", "1");

@@ -15,7 +15,7 @@ function beats(client: Watched): [string | undefined, bigint][] {
   ) => [text(primaryLock), adviseLockTtl]);
 }
 
-test("[TXN-123] the primary is kept alive from its lock on, for 18 s from each sign of life", async () => {
+test("[TXN-123] heartbeats start with the primary lock and each extends its TTL by 18 s", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -25,7 +25,7 @@ test("[TXN-123] the primary is kept alive from its lock on, for 18 s from each s
   await clock.run(txn.lock(["b", "a"]));
   await clock.run(txn.lock(["c"]));
   await clock.advance(25_000);
-  // By the clock of the cluster, from the start of the transaction, as the time of a lock is.
+  // The advised TTL counts from startTs, in TSO time.
   assert.deepEqual(beats(client), [["a", 57_000n], ["a", 66_000n]]);
   assert.deepEqual(client.bodies("KvTxnHeartBeat").map(({ startVersion }) => startVersion), [
     txn.startTs,
@@ -37,7 +37,7 @@ test("[TXN-123] the primary is kept alive from its lock on, for 18 s from each s
   assert.equal(beats(client).length, 2);
 });
 
-test("[TXN-123] nothing keeps a transaction alive that is over, however it ended", async () => {
+test("[TXN-123] heartbeats stop on commit, rollback, failure and close()", async () => {
   await using world = await startWorld();
   const { clock } = world;
   for (const how of ["rollback", "commit", "no writes", "failure", "close"]) {
@@ -60,7 +60,7 @@ test("[TXN-123] nothing keeps a transaction alive that is over, however it ended
   }
 });
 
-test("[TXN-123] an answer that comes after the end does not begin to keep it alive", async () => {
+test("[TXN-123] a lock response that arrives after the transaction ends starts no heartbeat", async () => {
   await using world = await startWorld();
   const { clock } = world;
   let letGo = (): void => {};
@@ -72,7 +72,7 @@ test("[TXN-123] an answer that comes after the end does not begin to keep it ali
       return reply;
     }],
   });
-  // The body is over time while its lock is under way.
+  // The callback times out while its lock request is in flight.
   const running = client.txns.run((txn) => txn.lock(["a"]), { mode: "pessimistic", timeoutMs: 500 });
   await assert.rejects(clock.run(running));
   letGo();
@@ -81,7 +81,7 @@ test("[TXN-123] an answer that comes after the end does not begin to keep it ali
   assert.deepEqual(await locksIn(world, client), []);
 });
 
-test("[TXN-123] [T-38] it moves to another primary, can be stopped, and is over when it is closed", async () => {
+test("[TXN-123] [T-38] a heartbeat can switch primaries, stop and restart, but not restart after close()", async () => {
   await using world = await startWorld();
   const { heartbeat, locks, beats, lock } = await openLocks(world);
   await lock(["a", "b"]);
@@ -100,7 +100,7 @@ test("[TXN-123] [T-38] it moves to another primary, can be stopped, and is over 
   locks.releaseInBackground("undone");
 });
 
-test("[TXN-123] a sign of life that failed is sent again before the lock is over", async () => {
+test("[TXN-123] a failed heartbeat is retried before the lock expires", async () => {
   await using world = await startWorld();
   const { clock, cluster } = world;
   const client = await openWatched(world);
@@ -117,7 +117,7 @@ test("[TXN-123] a sign of life that failed is sent again before the lock is over
   await clock.run(waiter.rollback());
 });
 
-test("[TXN-123] without timestamps for a while it goes on where client-go would have stopped", async () => {
+test("[TXN-123] heartbeats resume after a TSO outage, unlike in client-go", async () => {
   await using world = await startWorld();
   const { clock, cluster } = world;
   const client = await openWatched(world);
@@ -133,7 +133,7 @@ test("[TXN-123] without timestamps for a while it goes on where client-go would 
   await clock.run(txn.rollback());
 });
 
-test("[TXN-123] a primary that cannot be reached for too long is given up, and no lock is taken any more", async () => {
+test("[TXN-123] heartbeats stop after prolonged failures, and the next lock call aborts the transaction", async () => {
   await using world = await startWorld();
   const { clock, cluster } = world;
   const client = await openWatched(world);
@@ -155,7 +155,7 @@ test("[TXN-123] a primary that cannot be reached for too long is given up, and n
   await clock.run(txn.rollback());
 });
 
-test("[TXN-123] a primary that is not there any more ends the transaction at its next lock", async () => {
+test("[TXN-123] a heartbeat that finds no primary lock aborts the transaction at its next lock call", async () => {
   await using world = await startWorld();
   const { clock, cluster } = world;
   const client = await openWatched(world);
@@ -169,13 +169,13 @@ test("[TXN-123] a primary that is not there any more ends the transaction at its
     await txn.lock(["b"]);
     txn.put("a", `${attempts}`);
   }, { mode: "pessimistic" }));
-  // It did not take the commit to find that out.
+  // The first attempt failed before its prewrite.
   assert.equal(attempts, 2);
   assert.equal(client.bodies("KvPrewrite").length, 1);
   assert.equal(await valueOf(world, client, "a"), "2");
 });
 
-test("[TXN-123] [CFG-023] after an hour a transaction is not kept alive any more", async () => {
+test("[TXN-123] [CFG-023] heartbeats stop after one hour", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -187,14 +187,14 @@ test("[TXN-123] [CFG-023] after an hour a transaction is not kept alive any more
   await clock.advance(60_000);
   assert.equal(beats(client).length, 400);
   await assert.rejects(clock.run(txn.lock(["b"])), TxnAbortedError);
-  // Others need not wait for it any longer.
+  // The lock has expired.
   const other = await begin(world, await openWatched(world));
   await clock.run(other.lock(["a"], { waitMs: 0 }));
   await clock.run(other.rollback());
   await clock.run(txn.rollback());
 });
 
-test("[TXN-123] a transaction that lost its locks is not committed, also if it has written nothing", async () => {
+test("[TXN-123] a transaction whose heartbeats failed cannot commit, even without writes", async () => {
   await using world = await startWorld();
   const { clock, cluster } = world;
   const client = await openWatched(world);

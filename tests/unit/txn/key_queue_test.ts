@@ -25,7 +25,7 @@ function setUp(): {
   return { clock, queue, enter, sleep };
 }
 
-test("random claims with timeouts never overlap in conflict, and all finish", async () => {
+test("random conflicting claims with timeouts never overlap, and all finish", async () => {
   const { clock, queue, enter, sleep } = setUp();
   const random = new SeededRandom(1);
   const running = new Set<{ letters: string }>();
@@ -84,7 +84,7 @@ test("a waiter is not overtaken on a key that other clients compete for", async 
   }
 });
 
-test("a turn that is not released expires", async () => {
+test("a permit that is not released expires", async () => {
   const { clock, enter } = setUp();
   const startedAt = clock.now();
   const stuck = await enter("A");
@@ -95,7 +95,7 @@ test("a turn that is not released expires", async () => {
   next.release();
 });
 
-test("a remote key is forgotten after a few free locks, or after some time", async () => {
+test("a remote key is forgotten after three uncontended locks or 2 s", async () => {
   const { clock, queue } = setUp();
   const [a, b] = [utf8Encode("a"), utf8Encode("b")];
   for (const key of [a, b]) queue.markRemote(key);

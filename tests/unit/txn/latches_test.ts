@@ -30,7 +30,7 @@ function scene(slots = 16): {
   };
 }
 
-/** What a promise is after all that can go on has. */
+/** Returns the promise's state after pending callbacks have run. */
 async function stateOf(clock: ManualClock, promise: Promise<unknown>): Promise<string> {
   let state = "pending";
   promise.then(() => state = "held", (error) => {
@@ -40,7 +40,7 @@ async function stateOf(clock: ManualClock, promise: Promise<unknown>): Promise<s
   return state;
 }
 
-test("[TXN-088] commits of different keys do not wait; of the same key, first come, first served", async () => {
+test("[TXN-088] latches on different keys do not block, and waiters on one key are served in FIFO order", async () => {
   const { clock, take } = scene(1);
   const first = await take("ab", at(1));
   await take("cd", at(1));
@@ -58,7 +58,7 @@ test("[TXN-088] commits of different keys do not wait; of the same key, first co
   assert.deepEqual(order, ["0", "1", "2"]);
 });
 
-test("[TXN-088] who began before a commit of his key fails at once, waiting or not; who began after goes on", async () => {
+test("[TXN-088] acquire() fails if the key was committed after startTs, and succeeds otherwise", async () => {
   const { clock, take } = scene();
   const holder = await take("k", at(1));
   const early = take("k", at(2));
@@ -66,7 +66,7 @@ test("[TXN-088] who began before a commit of his key fails at once, waiting or n
   const alsoEarly = take("k", at(3));
   const states = [early, late, alsoEarly].map((promise) => stateOf(clock, promise));
   holder.release(at(4));
-  // Those that are too late do not wait for the one in between.
+  // Stale waiters fail without waiting for the holder queued ahead of them.
   assert.deepEqual(await Promise.all(states), ["local-latch", "held", "local-latch"]);
   const error: unknown = await take("ak", at(2)).catch((thrown) => thrown);
   assert.ok(error instanceof WriteConflictError);
@@ -74,11 +74,11 @@ test("[TXN-088] who began before a commit of his key fails at once, waiting or n
     [error.kind, error.retry, error.startTs, error.conflictTs, error.conflictCommitTs, error.key],
     ["write-conflict", "transaction", at(2), 0n, at(4), utf8Encode("k")],
   );
-  // It gave back what it had taken before.
+  // The failed call released its other latch.
   assert.equal(await stateOf(clock, take("a", at(2))), "held");
 });
 
-test("[T-68] [TXN-088] a commit that failed, or may have, teaches the others nothing", async () => {
+test("[T-68] [TXN-088] a release without a commitTs makes no waiter stale", async () => {
   const { clock, take, latches } = scene();
   const failed = await take("k", at(1));
   const waiting = take("k", at(0));
@@ -89,28 +89,28 @@ test("[T-68] [TXN-088] a commit that failed, or may have, teaches the others not
   assert.equal(await stateOf(clock, take("k", at(0))), "held");
 });
 
-test("[TXN-088] a key that was only checked is not one that was written", async () => {
+test("[TXN-088] release() records no commitTs for keys that were only checked", async () => {
   const { clock, take } = scene();
   const hold = await take("ab", at(1));
   hold.release(at(5), new KeySet(["b"]));
-  // A second time changes nothing.
+  // `release()` is idempotent.
   hold.release(at(9));
   assert.equal(await stateOf(clock, take("b", at(2))), "held");
   assert.equal(await stateOf(clock, take("a", at(2))), "local-latch");
   assert.equal(await stateOf(clock, take("a", at(6))), "held");
 });
 
-test("[TXN-088] an older commit that ends later does not hide a newer one", async () => {
+test("[TXN-088] a later release with a lower commitTs keeps the higher one", async () => {
   const { clock, take } = scene();
   (await take("k", at(1))).release(at(8));
   (await take("k", at(9))).release(at(7));
   assert.equal(await stateOf(clock, take("k", at(7))), "local-latch");
 });
 
-test("[TXN-088] an abort or the time limit ends a wait, and the turn goes to the next one", async () => {
+test("[TXN-088] an abort or timeout cancels a wait, and the latch passes to the next waiter", async () => {
   const { clock, take } = scene();
   const holder = await take("k", at(1));
-  const reason = new Error("no patience");
+  const reason = new Error("canceled");
   const controller = new AbortController();
   const aborted = take("ak", at(2), controller.signal);
   const rejected = assert.rejects(aborted, (error) => error === reason);
@@ -126,7 +126,7 @@ test("[TXN-088] an abort or the time limit ends a wait, and the turn goes to the
   await clock.advance(10_000);
   await tooLong;
   forever.release();
-  // Granted and aborted in the same turn: the turn must not be lost.
+  // A latch granted and aborted in the same tick must not leak.
   const again = await take("z", at(2));
   const late = new AbortController();
   const granted = take("z", at(3), late.signal);
@@ -138,12 +138,12 @@ test("[TXN-088] an abort or the time limit ends a wait, and the turn goes to the
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("[TXN-088] old commits are forgotten by the time of the cluster, those in use and new ones are not", async () => {
+test("[TXN-088] old commits are evicted by TSO time, and held or recent ones are kept", async () => {
   const { clock, take, latches } = scene(1);
   for (const key of "abcd") (await take(key, at(1))).release(at(2));
   const inUse = await take("u", at(1));
   assert.equal(latches.size, 5);
-  // One more than a slot has room for, but nothing is old yet.
+  // The slot is over capacity, but no entry is old enough to evict.
   (await take("e", at(50))).release(at(60));
   assert.equal(latches.size, 6);
   const late = await take("f", at(130));
@@ -154,7 +154,7 @@ test("[TXN-088] old commits are forgotten by the time of the cluster, those in u
   late.release();
 });
 
-test("[TXN-088] every minute of the cluster's time all slots are looked through", async () => {
+test("[TXN-088] all slots are swept once per minute of TSO time", async () => {
   const { take, latches } = scene(1024);
   for (const key of "abcdefgh") (await take(key, at(1_000))).release(at(1_000));
   assert.equal(latches.size, 8);
@@ -164,7 +164,7 @@ test("[TXN-088] every minute of the cluster's time all slots are looked through"
   assert.equal(latches.size, 2);
 });
 
-test("[TXN-088] memory is bounded by the slots, however many keys are committed in a short time", async () => {
+test("[TXN-088] the number of slots bounds memory under a burst of commits", async () => {
   const { take, latches } = scene(3);
   const random = new SeededRandom(3);
   for (let index = 0; index < 2_000; index++) {
@@ -175,7 +175,7 @@ test("[TXN-088] memory is bounded by the slots, however many keys are committed 
   assert.ok(latches.size > 16);
 });
 
-test("[TXN-088] many at once never wait for each other in a circle, and never hold a key together", async () => {
+test("[TXN-088] concurrent multi-key acquisitions never deadlock and are mutually exclusive", async () => {
   const { clock, take } = scene(4);
   const random = new SeededRandom(11);
   const holders = new Map<string, number>();

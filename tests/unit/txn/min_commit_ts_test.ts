@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MinCommitTs } from "../../../src/txn/commit/limits.ts";
 
-test("[TXN-098] the least timestamp of a commit only grows", () => {
+test("[TXN-098] MinCommitTs never decreases", () => {
   const least = new MinCommitTs();
   assert.equal(least.value, 0n);
   least.raise(10n, "heartbeat");
@@ -12,7 +12,7 @@ test("[TXN-098] the least timestamp of a commit only grows", () => {
   assert.equal(least.value, 10n);
 });
 
-test("[TXN-098] [T-64] a sign of life does not raise it any more once the commit has begun", () => {
+test("[TXN-098] [T-64] heartbeats do not raise MinCommitTs once the commit has begun", () => {
   const least = new MinCommitTs();
   least.raise(10n, "heartbeat");
   least.beginCommit();

@@ -31,9 +31,8 @@ interface OwnOptions extends Partial<RunOptions<number>> {
 
 interface Scene {
   readonly clock: ManualClock;
-  /** The plans of the attempts so far. */
   readonly plans: AttemptPlan[];
-  /** What was done to the attempts, in order. */
+  /** The calls made on each attempt, in order. */
   readonly steps: string[];
   readonly retries: string[];
   run<T>(body: (attempt: number) => Promise<T> | T, own?: OwnOptions): Promise<T>;
@@ -86,7 +85,7 @@ function scene(
   };
 }
 
-test("each attempt has a handle of its own; the failed one is ended before the next begins", async () => {
+test("each attempt gets a new handle after the failed one is abandoned", async () => {
   const { run, steps, retries, plans } = scene();
   const seen: number[] = [];
   const value = await run((attempt) => {
@@ -122,7 +121,7 @@ const KINDS: Readonly<Record<string, boolean>> = {
 };
 
 for (const [kind, isRetried] of Object.entries(KINDS)) {
-  test(`[TXN-190] an error of kind "${kind}" ${isRetried ? "makes it run again" : "ends it"}`, async () => {
+  test(`[TXN-190] an error of kind "${kind}" ${isRetried ? "is retried" : "is not retried"}`, async () => {
     const { run, plans } = scene();
     const error = new TikvError(kind as ErrorKind, "x");
     const running = run((attempt) => {
@@ -135,7 +134,7 @@ for (const [kind, isRetried] of Object.entries(KINDS)) {
   });
 }
 
-test("retryReasonOf() finds the first error of the library behind those of the caller", () => {
+test("retryReasonOf() uses the first TikvError in the cause chain", () => {
   const reason = conflict("k");
   const wrapped = new Error("order failed", { cause: new Error("no stock", { cause: reason }) });
   assert.equal(retryReasonOf(wrapped), reason);
@@ -152,7 +151,7 @@ test("retryReasonOf() finds the first error of the library behind those of the c
   assert.equal(retryReasonOf(circle), undefined);
 });
 
-test("attempts are the one budget: the last error comes out, and tells how many there were", async () => {
+test("after maxAttempts, the last error is thrown with the attempt count", async () => {
   const { run, plans } = scene();
   const thrown: unknown = await run(() => {
     throw conflict("k");
@@ -162,7 +161,7 @@ test("attempts are the one budget: the last error comes out, and tells how many 
   assert.equal(plans.length, 4);
 });
 
-test("time is the other budget: no attempt begins that could not end in it", async () => {
+test("retries stop within the timeout, with the last conflict as the cause", async () => {
   const { run, clock, plans } = scene();
   const begin = clock.now();
   const thrown: unknown = await run(() => {
@@ -176,7 +175,7 @@ test("time is the other budget: no attempt begins that could not end in it", asy
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("[TXN-013] the signal is the third: while the body runs, and in the wait between attempts", async () => {
+test("[TXN-013] an abort interrupts both the callback and the backoff", async () => {
   const reason = new Error("the caller went away");
   const never = scene();
   const whileRunning = new AbortController();
@@ -199,7 +198,7 @@ test("[TXN-013] the signal is the third: while the body runs, and in the wait be
   assert.equal(between.clock.pendingTimers, 0);
 });
 
-test("waits between attempts are random and grow, so that those who met do not meet again", async () => {
+test("the backoff between attempts grows and has jitter", async () => {
   const waits: number[] = [];
   const { run } = scene();
   await run(() => {
@@ -214,7 +213,7 @@ test("waits between attempts are random and grow, so that those who met do not m
   assert.ok(Math.max(...waits.slice(10)) > 500);
 });
 
-test("after k conflicts it is pessimistic, and gets the keys that others were faster with", async () => {
+test("after pessimisticAfter conflicts, attempts are pessimistic and receive the contested keys", async () => {
   const { run, plans } = scene();
   const errors = [
     conflict("a"),
@@ -238,7 +237,7 @@ test("after k conflicts it is pessimistic, and gets the keys that others were fa
   );
 });
 
-test("a body that was asked to be pessimistic stays so, without locks ahead", async () => {
+test("an explicitly pessimistic transaction locks no keys up front on retry", async () => {
   const { run, plans } = scene();
   await run((attempt) => {
     if (attempt === 1) throw conflict("a");
@@ -249,7 +248,7 @@ test("a body that was asked to be pessimistic stays so, without locks ahead", as
   ]);
 });
 
-test("[T-01] after an undetermined commit the body is never run again, whatever led to it", async () => {
+test("[T-01] an undetermined commit is never retried, even if its cause is retryable", async () => {
   const lost = new UndeterminedError("lost", { cause: conflict("k") });
   const { run, plans } = scene({
     finish: () => {
@@ -260,7 +259,7 @@ test("[T-01] after an undetermined commit the body is never run again, whatever 
   assert.equal(plans.length, 1);
 });
 
-test("[T-01] a body that has committed by itself is never run again, also after a conflict elsewhere", async () => {
+test("[T-01] a callback that has committed is never retried, even after a conflict", async () => {
   const { run, plans } = scene({ isUndone: false });
   const error = conflict("k");
   await assert.rejects(
@@ -273,7 +272,7 @@ test("[T-01] a body that has committed by itself is never run again, also after 
 });
 
 for (const thrown of [undefined, null, 0, "", "text", 7n, Symbol("s"), {}, false]) {
-  test(`a body that throws ${String(thrown)} of type ${typeof thrown} has just that thrown`, async () => {
+  test(`a thrown ${String(thrown)} of type ${typeof thrown} is rethrown unchanged`, async () => {
     const { run, steps } = scene();
     const outcome = await run(() => {
       throw thrown;
@@ -283,7 +282,7 @@ for (const thrown of [undefined, null, 0, "", "text", 7n, Symbol("s"), {}, false
   });
 }
 
-test("a body that returns undefined, or nothing at once, is committed", async () => {
+test("a sync or async callback that returns undefined is committed", async () => {
   for (const body of [() => undefined, async () => {}]) {
     const { run, steps } = scene();
     assert.equal(await run(body), undefined);
@@ -291,7 +290,7 @@ test("a body that returns undefined, or nothing at once, is committed", async ()
   }
 });
 
-test("an attempt whose preparation fails is ended, and another one is made", async () => {
+test("an attempt whose prepare() fails is abandoned and retried", async () => {
   const { run, plans, steps } = scene();
   let prepared = 0;
   const value = await run((attempt) => attempt, {

@@ -7,7 +7,7 @@ import { begin, openWatched, seed } from "../../helpers/lock_world.ts";
 import { allIn, namesIn } from "../../helpers/span_tree.ts";
 import { startWorld } from "../../helpers/txn_world.ts";
 
-test("[OBS-050] [CFG-028] [OBS-075] what a transaction does is in its span, PD's part as well", async () => {
+test("[OBS-050] [CFG-028] [OBS-075] a transaction's calls, store RPCs and TSO requests nest under its span", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const tracer = new SpanRecorder();
@@ -34,7 +34,7 @@ test("[OBS-050] [CFG-028] [OBS-075] what a transaction does is in its span, PD's
   }
 });
 
-test("[OBS-050] whoever meets a lock sees what that took; no key is in a span", async () => {
+test("[OBS-050] a lock wait timeout marks its spans as failed, and no span contains a key", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const tracer = new SpanRecorder();
@@ -57,7 +57,7 @@ test("[OBS-050] whoever meets a lock sees what that took; no key is in a span", 
   await clock.run(holder.rollback());
 });
 
-test("what the client does by itself is no trace of anybody", async () => {
+test("background refreshes create no spans", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const tracer = new SpanRecorder();
@@ -67,6 +67,6 @@ test("what the client does by itself is no trace of anybody", async () => {
   const asked = allIn(tracer.roots).length;
   const events = client.events.length;
   await clock.advance(10_000);
-  assert.ok(client.events.slice(events).some((event) => event.type === "rpc"), "PD was asked");
+  assert.ok(client.events.slice(events).some((event) => event.type === "rpc"), "a refresh was sent");
   assert.equal(allIn(tracer.roots).length, asked);
 });

@@ -31,7 +31,7 @@ function recorder(): { readonly spans: Span[]; readonly tracer: TracerLike } {
   };
 }
 
-test("[CFG-028] [OBS-050] each call of a transaction is a span, and each page of a scan; no key is in one", async () => {
+test("[CFG-028] [OBS-050] each transaction call and scan page has a span without keys", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const { spans, tracer } = recorder();
@@ -48,7 +48,7 @@ test("[CFG-028] [OBS-050] each call of a transaction is a span, and each page of
     "txn.get",
     "txn.getForUpdate",
     "txn.scan",
-    // What is there of the key that is locked, for the page that it is on.
+    // An extra span reads the locked key's latest value for its page.
     "txn.scan",
     "txn.scan",
     "txn.commit",

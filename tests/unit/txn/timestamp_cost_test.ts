@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// How many timestamps each path asks PD for.
+// The number of TSO requests on each path.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -15,7 +15,7 @@ import { startWorld, type World } from "../../helpers/txn_world.ts";
 interface Counted {
   readonly txns: Transactions;
   snapshot(options: SnapshotOptions): Promise<Timestamp>;
-  /** Timestamps that were asked for since the last time. */
+  /** Returns the number of TSO requests since the last call. */
   take(): number;
 }
 
@@ -55,17 +55,17 @@ const COMMITS: readonly {
   lock?: number;
   commit: number;
 }[] = [
-  { name: "two phases", options: { commit: "2pc" }, commit: 1 },
+  { name: "2PC", options: { commit: "2pc" }, commit: 1 },
   { name: "async commit", options: { commit: "async" }, commit: 1 },
   { name: "async commit, causal", options: { commit: "async", causalConsistency: true }, commit: 0 },
-  { name: "one phase", options: { commit: "1pc" }, commit: 1 },
-  { name: "one phase, causal", options: { commit: "1pc", causalConsistency: true }, commit: 0 },
-  // Each lock is taken at a timestamp of its own, as a statement.
-  { name: "two phases, pessimistic", options: { commit: "2pc", mode: "pessimistic" }, lock: 1, commit: 1 },
+  { name: "1PC", options: { commit: "1pc" }, commit: 1 },
+  { name: "1PC, causal", options: { commit: "1pc", causalConsistency: true }, commit: 0 },
+  // Each lock call fetches its own for_update_ts.
+  { name: "2PC, pessimistic", options: { commit: "2pc", mode: "pessimistic" }, lock: 1, commit: 1 },
 ];
 
 for (const { name, options, lock = 0, commit } of COMMITS) {
-  test(`[TXN-021] timestamps of a transaction committed in ${name}`, async () => {
+  test(`[TXN-021] ${name} makes the expected TSO requests at begin, lock and commit`, async () => {
     await using world = await startWorld();
     const { txns, take } = await counted(world);
     const txn = await world.clock.run(txns.begin(options));
@@ -82,7 +82,7 @@ for (const { name, options, lock = 0, commit } of COMMITS) {
   });
 }
 
-test("[TXN-021] timestamps of snapshots: none where the moment is known, or does not matter", async () => {
+test('[TXN-021] a snapshot with an explicit or "latest" timestamp makes no TSO request', async () => {
   await using world = await startWorld();
   const { snapshot, take } = await counted(world);
   const ts = await snapshot({});
@@ -92,7 +92,7 @@ test("[TXN-021] timestamps of snapshots: none where the moment is known, or does
   assert.equal(take(), 0);
 });
 
-test("[TXN-021] what is read only, or given up, takes no timestamp at its end", async () => {
+test("[TXN-021] a read-only commit and a rollback make no TSO request", async () => {
   await using world = await startWorld();
   const { txns, take } = await counted(world);
   const reader = await world.clock.run(txns.begin());
@@ -104,7 +104,7 @@ test("[TXN-021] what is read only, or given up, takes no timestamp at its end", 
   assert.equal(take(), 2);
 });
 
-test("[TXN-021] an async commit that falls back takes the one of two phases besides", async () => {
+test("[TXN-021] an async commit that falls back to 2PC makes one extra TSO request", async () => {
   await using world = await startWorld();
   const { txns, take } = await counted(world);
   const others = await counted(world);
@@ -114,13 +114,13 @@ test("[TXN-021] an async commit that falls back takes the one of two phases besi
   using _slow = world.cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(3_000));
   const committing = txn.commit();
   await world.clock.advance(2_900);
-  // What is read that late must not change: the promise of the prewrite cannot be kept.
+  // This read raises max_ts above the prewrite's max_commit_ts, which forces the fallback.
   await others.snapshot({});
   assert.equal((await world.clock.run(committing)).path, "2pc");
   assert.equal(take(), 2);
 });
 
-test("[TXN-021] [TXN-010] [ORA-009] who reads an older moment takes one for the start, and no more", async () => {
+test("[TXN-021] [TXN-010] [ORA-009] a transaction with the startTs option makes a single TSO request", async () => {
   await using world = await startWorld();
   const { txns, take } = await counted(world);
   const other = await counted(world);
@@ -133,7 +133,7 @@ test("[TXN-021] [TXN-010] [ORA-009] who reads an older moment takes one for the 
   await world.clock.run(txn.rollback());
 });
 
-test("[TXN-021] [TXN-007] [ORA-006] many locks that are met at once are judged by one timestamp", async () => {
+test("[TXN-021] [TXN-007] [ORA-006] one timestamp serves the expiry checks of all locks in a batch", async () => {
   await using world = await SnapshotWorld.start();
   const startTs = await world.ts();
   const keys = Array.from({ length: 20 }, (_, index) => `k${index}`);

@@ -36,7 +36,7 @@ test("WriteQueue rejects only the write that throws", async () => {
   assert.deepEqual(await Promise.all(results), ["a", "ab", "TypeError", "abc", "abcd"]);
 });
 
-test("WriteQueue fails a backlog after two timeouts, however long it is, and then recovers", async () => {
+test("WriteQueue fails its whole backlog after two timeouts, and then recovers", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   let attempts = 0;

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// client.transaction() on hot keys, in virtual time: bounds on time and attempts, and what queueing must not change.
+// `client.transaction()` on hot keys, in virtual time: bounds on latency and attempts, and semantics that
+// queueing must preserve.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -90,7 +91,7 @@ async function whileHot(work: (scene: CallScene) => Promise<bigint | void>): Pro
   assert.deepEqual(await scene.lockedKeys(), []);
 }
 
-/** Increments "hot", and runs `body` in the attempts that have locked it ahead. */
+/** Increments "hot", and runs `body` in attempts that locked it up front. */
 async function lockedAhead(
   { client }: CallScene,
   body: (txn: Transaction) => unknown,
@@ -103,7 +104,7 @@ async function lockedAhead(
   return 1n;
 }
 
-test("an attempt that has locked ahead is optimistic to its callback", () =>
+test("an attempt that locks up front still appears optimistic to its callback", () =>
   whileHot(async (scene) => {
     let seen: unknown;
     await lockedAhead(scene, async (txn) => {
@@ -117,7 +118,7 @@ test("an attempt that has locked ahead is optimistic to its callback", () =>
     return 1n;
   }));
 
-test("an attempt that has locked ahead detects a lost update of a key that it reads and then locks", () =>
+test("an attempt that locks up front detects a lost update of a key that it reads and then locks", () =>
   whileHot(async (scene) => {
     let runs = 0;
     await lockedAhead(scene, async (txn) => {
@@ -131,7 +132,7 @@ test("an attempt that has locked ahead detects a lost update of a key that it re
     return 1n;
   }));
 
-test("an insert of an existing key that was locked ahead fails the commit, also if it is deleted again", () =>
+test("inserting an existing key that was locked up front fails the commit, even if it is then deleted", () =>
   whileHot(async (scene) => {
     for (const isDeleted of [false, true]) {
       const inserting = lockedAhead(scene, (txn) => {
@@ -143,7 +144,7 @@ test("an insert of an existing key that was locked ahead fails the commit, also 
     }
   }));
 
-test("an attempt that has locked ahead and writes nothing commits nothing", () =>
+test("an attempt that locks up front and writes nothing commits nothing", () =>
   whileHot(async (scene) => {
     let result: unknown;
     await lockedAhead(scene, async (txn) => result = (await txn.commit()).path);
@@ -158,7 +159,7 @@ test("a callback that awaits another transaction on its hot key does not deadloc
     return 2n;
   }));
 
-test("a call that waits in the queue ends with its signal or timeout, and the queue moves on", () =>
+test("a queued call honors its signal and timeout without blocking the queue", () =>
   whileHot(async (scene) => {
     const controller = new AbortController();
     const aborted = increment(scene.client, { signal: controller.signal });
@@ -199,7 +200,8 @@ test("keys that a pessimistic retry has only read are not locked beyond maxKeys"
   await scene.run(scene.client.transaction(async (txn) => {
     await txn.batchGet([..."abcdef"]);
     txn.put("total", "1");
-    // The second conflict is on a key that the retry has not locked, so the third attempt wants them all.
+    // The second conflict is on a key that the retry has not locked, so the third attempt would lock them
+    // all.
     const key = ["a", "total"][runs++];
     if (key !== undefined) await rival.transaction((other) => other.put(key, "changed"));
   }, { isolation: "serializable", maxKeys: 2, pessimisticAfter: 1 }));
@@ -251,7 +253,8 @@ test("a reader does not wait for the TTL of a lock that is gone while its primar
   for (const [txn, key] of [[loser, "z"], [next, "y"]] as const) {
     for (const each of ["a", key]) txn.put(each, "lost");
   }
-  // The reader meets the lock on "z", and reaches the primary after the second rollback has collapsed the first.
+  // The reader hits the lock on "z", and reaches the primary after the second rollback has collapsed the
+  // first.
   cluster.faults.add({ method: "KvBatchRollback" }, fault.delay(10));
   cluster.faults.add({ method: "KvCheckTxnStatus", times: 1 }, fault.delay(100));
   const startedAt = clock.now();

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What can be seen of a buffer besides its present: snapshots, changes, history, memory; and who may write.
+// `WriteBuffer` snapshots, change lists, history, holds and memory accounting.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -22,7 +22,7 @@ function show(write: PendingWrite | undefined): string | undefined {
 const shown = (entries: Iterable<BufferEntry>): string[] =>
   [...entries].map(({ key, write }) => `${utf8Decode(key)} ${show(write)}`);
 
-test("[TXN-056] snapshot() is the buffer at the start of the outermost stage, whatever is written since", () => {
+test("[TXN-056] snapshot() shows the buffer at the start of the outermost stage, ignoring later writes", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, b("1"));
   buffer.delete(B);
@@ -53,7 +53,7 @@ test("[TXN-056] snapshot() is the buffer at the start of the outermost stage, wh
   assert.deepEqual(buffer.get(A), valueOf("3"));
 });
 
-test("[TXN-056] a snapshot goes on while the buffer is written, and after an inner stage was undone", () => {
+test("[TXN-056] a snapshot iterator stays valid across writes and cleanup of nested stages", () => {
   const buffer = new WriteBuffer();
   for (let i = 10; i < 99; i++) buffer.put(b(`k${i}`), b("old"));
   buffer.stage();
@@ -69,7 +69,7 @@ test("[TXN-056] a snapshot goes on while the buffer is written, and after an inn
   assert.deepEqual(seen, Array.from({ length: 89 }, (_, i) => `k${i + 10} old`));
 });
 
-test("[TXN-056] a snapshot fails loudly once its stage was ended, and without a stage", () => {
+test("[TXN-056] snapshot() throws without a stage, and a snapshot throws after its stage is closed", () => {
   for (const end of ["release", "cleanup"] as const) {
     const buffer = new WriteBuffer();
     throwsKind(() => buffer.snapshot(), "misuse");
@@ -88,7 +88,7 @@ test("[TXN-056] a snapshot fails loudly once its stage was ended, and without a 
   }
 });
 
-test("[TXN-054] changes() has each key that was written since a stage began once, with what it is now", () => {
+test("[TXN-054] changes() yields each key written in a stage once, with its current value", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, b("1"));
   buffer.put(B, b("1"));
@@ -106,7 +106,7 @@ test("[TXN-054] changes() has each key that was written since a stage began once
   throwsKind(() => [...buffer.changes(outer)], "misuse");
 });
 
-test("[TXN-054] history() has what a key was at each stage and checkpoint, the newest first", () => {
+test("[TXN-054] history() yields a key's value at each stage and checkpoint, newest first", () => {
   const buffer = new WriteBuffer();
   assert.deepEqual([...buffer.history(A)], []);
   buffer.put(A, b("1"));
@@ -122,7 +122,7 @@ test("[TXN-054] history() has what a key was at each stage and checkpoint, the n
   assert.deepEqual([...buffer.history(A)].map(show), ["tombstone", "3", "1"]);
 });
 
-test("[TXN-058] a presumption can be asked for and unmarked, and a cleaned stage brings it back", () => {
+test("[TXN-058] presume-not-exists can be unmarked, and cleanup() restores it", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, b("1"), ["presume-not-exists"]);
   const handle = buffer.stage();
@@ -132,7 +132,7 @@ test("[TXN-058] a presumption can be asked for and unmarked, and a cleaned stage
   assert.equal(buffer.flags(A), KEY_FLAG.presumeNotExists);
 });
 
-test("[TXN-059] discardValues() frees them, keeps keys and flags, and makes using a value a misuse", () => {
+test("[TXN-059] discardValues() frees values, keeps keys and flags, and makes value access a misuse", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, new Uint8Array(100_000).fill(1), ["locked"]);
   const before = buffer.memoryBytes;
@@ -152,7 +152,7 @@ test("[TXN-059] discardValues() frees them, keeps keys and flags, and makes usin
   assert.equal(buffer.flags(A), KEY_FLAG.locked | KEY_FLAG.assertExist);
 });
 
-test("[TXN-061] [T-73] a held buffer refuses every change, until every hold was released", () => {
+test("[TXN-061] [T-73] a held buffer rejects every change until all holds are released", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, b("1"));
   const checkpoint = buffer.checkpoint();
@@ -177,7 +177,7 @@ test("[TXN-061] [T-73] a held buffer refuses every change, until every hold was 
   assert.deepEqual(buffer.get(A), valueOf("2"));
 });
 
-test("[TXN-041] a buffer without a write takes no memory, and tells when it takes more or less", () => {
+test("[TXN-041] an empty buffer allocates nothing, and onMemoryChange reports growth and shrinkage", () => {
   const told: number[] = [];
   const buffer = new WriteBuffer({ onMemoryChange: (bytes) => told.push(bytes) });
   buffer.get(A);
@@ -193,7 +193,7 @@ test("[TXN-041] a buffer without a write takes no memory, and tells when it take
   assert.ok(buffer.memoryBytes < 20_000);
 });
 
-test("[TXN-041] values that are overwritten over and over do not fill the memory", () => {
+test("[TXN-041] repeated overwrites use bounded memory", () => {
   const buffer = new WriteBuffer();
   const kept = buffer.entries();
   buffer.put(A, b("first"));
@@ -201,11 +201,11 @@ test("[TXN-041] values that are overwritten over and over do not fill the memory
   for (let i = 0; i < 5_000; i++) buffer.put(A, new Uint8Array(1_000 + i % 7).fill(i));
   assert.ok(buffer.memoryBytes < 1_000_000, `${buffer.memoryBytes} bytes`);
   assert.deepEqual(buffer.get(A), { kind: "value", value: new Uint8Array(1_000 + 4_999 % 7).fill(4_999) });
-  // What was handed out before is as it was.
+  // Compaction does not alter values returned earlier.
   assert.deepEqual(first?.write, valueOf("first"));
 });
 
-test("[TXN-041] [TXN-052] statements that are undone over and over do not fill the memory", () => {
+test("[TXN-041] [TXN-052] repeatedly undone stages use bounded memory", () => {
   const buffer = new WriteBuffer();
   buffer.put(B, b("stays"));
   const walk = buffer.entries();
@@ -225,7 +225,7 @@ test("[TXN-041] [TXN-052] statements that are undone over and over do not fill t
   assert.deepEqual(shown(buffer.entries()), ["b stays"]);
 });
 
-test("[TXN-053] [T-75] what is reclaimed between does not touch what a checkpoint needs", () => {
+test("[TXN-053] [T-75] compaction preserves the values that a checkpoint needs", () => {
   const buffer = new WriteBuffer();
   for (let i = 0; i < 20; i++) buffer.put(b(`k${i}`), b(`old ${i}`));
   const before = shown(buffer.entries());
@@ -241,7 +241,7 @@ test("[TXN-053] [T-75] what is reclaimed between does not touch what a checkpoin
   assert.deepEqual(shown(buffer.entries()), before);
 });
 
-test("[T-74] an empty value never gets in, also not by a view of nothing", () => {
+test("[T-74] put() rejects an empty value, including an empty subarray", () => {
   const buffer = new WriteBuffer();
   for (const empty of [new Uint8Array(0), new Uint8Array(8).subarray(4, 4)]) {
     assert.throws(() => buffer.put(A, empty), RangeError);
@@ -249,7 +249,7 @@ test("[T-74] an empty value never gets in, also not by a view of nothing", () =>
   assert.equal(buffer.isDirty, false);
 });
 
-test("what get() gives can be changed without changing the buffer", () => {
+test("get() returns a copy", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, b("value"));
   buffer.stage();
@@ -260,7 +260,7 @@ test("what get() gives can be changed without changing the buffer", () => {
   }
 });
 
-test("[TXN-055] a walk over a range that changes under it gives every key that stays, once and in order", () => {
+test("[TXN-055] entries() yields every untouched key once and in order under concurrent writes", () => {
   const key = fc.integer({ min: 0, max: 300 }).map((n) => b(`k${String(n).padStart(3, "0")}`));
   fc.assert(
     fc.property(

@@ -18,7 +18,7 @@ function namesOf(flags: number): FlagName[] {
   return (Object.keys(KEY_FLAG) as FlagName[]).filter((name) => hasFlag(flags, KEY_FLAG[name]));
 }
 
-// What each change does to no flags at all, and which it takes from all of them.
+// The flags that each change sets and clears.
 const EFFECTS: Readonly<Record<FlagChange, readonly [sets: FlagName[], clears: FlagName[]]>> = {
   "presume-not-exists": [["presumeNotExists"], []],
   "unmark-presume-not-exists": [[], ["presumeNotExists"]],
@@ -38,21 +38,21 @@ const EFFECTS: Readonly<Record<FlagChange, readonly [sets: FlagName[], clears: F
 };
 
 for (const [change, [sets, clears]] of Object.entries(EFFECTS)) {
-  test(`[TXN-057] the change "${change}" touches its flags and no others`, () => {
+  test(`[TXN-057] the change "${change}" affects only its own flags`, () => {
     const only = [change as FlagChange];
     assert.deepEqual(namesOf(applyFlagChanges(0, only)).toSorted(), sets.toSorted());
     assert.deepEqual(namesOf(ALL & ~applyFlagChanges(ALL, only)).toSorted(), clears.toSorted());
   });
 }
 
-test("[TXN-057] every flag has a bit of its own, all within 8", () => {
+test("[TXN-057] each flag is a distinct bit within one byte", () => {
   const bits = Object.values(KEY_FLAG);
   assert.equal(bits.length, 8);
   assert.equal(new Set(bits).size, bits.length);
   for (const bit of bits) assert.ok(bit > 0 && bit < 1 << 8 && (bit & (bit - 1)) === 0);
 });
 
-test("[TXN-057] locks and the check that is still owed outlive a stage, nothing else does", () => {
+test("[TXN-057] only lock flags and the pending constraint check are persistent", () => {
   assert.deepEqual(namesOf(PERSISTENT_FLAGS), [
     "locked",
     "lockedInShareMode",
@@ -61,7 +61,7 @@ test("[TXN-057] locks and the check that is still owed outlive a stage, nothing 
   ]);
 });
 
-test("applyFlagChanges() makes the changes in order", () => {
+test("applyFlagChanges() applies changes in order", () => {
   assert.equal(applyFlagChanges(0, ["locked", "unlocked"]), 0);
   assert.equal(applyFlagChanges(0, ["unlocked", "locked"]), KEY_FLAG.locked);
   assert.equal(applyFlagChanges(KEY_FLAG.assertExist, []), KEY_FLAG.assertExist);

@@ -11,7 +11,7 @@ import { KeyIndex } from "../../../../src/txn/buffer/key_index.ts";
 
 const EMPTY = new Uint8Array(0);
 
-/** The numbers of all keys, in order. */
+/** Returns the IDs of all keys in ascending key order. */
 function forward(index: KeyIndex): number[] {
   const numbers: number[] = [];
   for (let at = index.first(); at !== 0; at = index.after(at)) numbers.push(index.at(at));
@@ -30,7 +30,7 @@ function insertAll(keys: Iterable<Uint8Array>): KeyIndex {
   return index;
 }
 
-/** Asserts that the index has these keys and no other, in order, and finds them and what is between them. */
+/** Asserts that the index holds exactly `keys`, in order, and that `find` and `seek` agree. */
 function assertHas(index: KeyIndex, keys: readonly Uint8Array[]): void {
   const names = [...new Set(keys.map(hex))];
   const sorted = names.toSorted();
@@ -52,7 +52,7 @@ function assertHas(index: KeyIndex, keys: readonly Uint8Array[]): void {
   }
 }
 
-test("[TXN-050] an empty index has no first, last or any key", () => {
+test("[TXN-050] an empty index finds nothing and allocates nothing", () => {
   const index = new KeyIndex();
   assert.deepEqual([index.first(), index.last(), index.seek(EMPTY), index.seekBefore(utf8Encode("z"))], [
     0,
@@ -64,10 +64,10 @@ test("[TXN-050] an empty index has no first, last or any key", () => {
   assert.equal(index.capacityBytes, 0);
 });
 
-test("[TXN-050] keys are found and ordered by content, whatever they share with each other", () => {
+test("[TXN-050] keys with shared prefixes are found and ordered by content", () => {
   const byte = fc.constantFrom(0, 1, 0x61, 0xff);
   const tail = fc.array(byte, { maxLength: 7 });
-  // Zeros at the end, keys that begin with others, and long common parts are what four bytes do not tell.
+  // Trailing zeros, prefixes of other keys and long common prefixes defeat a 4-byte comparison.
   const prefix = fc.constantFrom("", "t\0\0\0", "table/rows/", "\0\0\0\0\0\0\0\0");
   const key = fc.tuple(prefix, tail).map(([start, end]) => Uint8Array.of(...utf8Encode(start), ...end));
   fc.assert(
@@ -78,7 +78,7 @@ test("[TXN-050] keys are found and ordered by content, whatever they share with 
   );
 });
 
-test("[TXN-050] many keys keep their order, in whatever order they come", () => {
+test("[TXN-050] 20,000 keys are sorted whether inserted ascending, descending or shuffled", () => {
   const random = new SeededRandom(SEED);
   const numbered = Array.from({ length: 20_000 }, (_, i) => {
     const key = new Uint8Array(12);
@@ -91,7 +91,7 @@ test("[TXN-050] many keys keep their order, in whatever order they come", () => 
   for (const keys of [numbered, numbered.toReversed(), shuffled]) assertHas(insertAll(keys), keys);
 });
 
-test("[TXN-050] keys of the greatest length are told apart by their last byte", () => {
+test("[TXN-050] maximum-length keys are distinguished by their last byte", () => {
   const keys = Array.from({ length: 200 }, (_, i) => new Uint8Array(65_535).fill(i, 65_534));
   const index = insertAll(keys);
   assert.deepEqual(forward(index), keys.map((_, i) => i + 1));
@@ -99,7 +99,7 @@ test("[TXN-050] keys of the greatest length are told apart by their last byte", 
   assert.ok(index.compare(1, 65_534, keys[1] ?? EMPTY) < 0);
 });
 
-test("[TXN-050] keys that come between two looks at the order take their places in it", () => {
+test("[TXN-050] keys inserted between ordered reads are merged into the order", () => {
   const random = new SeededRandom(SEED);
   const keys: Uint8Array[] = [];
   const index = new KeyIndex();
@@ -111,7 +111,7 @@ test("[TXN-050] keys that come between two looks at the order take their places 
   const numbered = (number: number): Uint8Array => utf8Encode(`row/${String(number).padStart(8, "0")}`);
   for (let i = 0; i < 3000; i++) add(numbered(random.int(1_000_000)));
   assertHas(index, keys);
-  // One by one, all over, then all at one place, at the end and at the start.
+  // Inserts at random positions, clustered, at the end and at the start.
   const ways = [
     () => random.int(1_000_000),
     (i: number) => 500_000 + i,
@@ -128,7 +128,7 @@ test("[TXN-050] keys that come between two looks at the order take their places 
   }
 });
 
-test("[TXN-050] keys that follow an ordered load in no order are told from those of the load", () => {
+test("[TXN-050] random keys after a sorted bulk load are distinguished from the loaded keys", () => {
   const numbered = (number: number): Uint8Array => utf8Encode(`row/${String(number).padStart(8, "0")}`);
   const load = Array.from({ length: 2000 }, (_, i) => numbered(i * 10));
   for (const ordered of [load, load.toReversed()]) {
@@ -147,7 +147,7 @@ test("[TXN-050] keys that follow an ordered load in no order are told from those
   }
 });
 
-test("[TXN-050] a key is found again wherever the search before it ended", () => {
+test("[TXN-050] find() does not depend on the position of the previous lookup", () => {
   const keys = Array.from({ length: 100 }, (_, i) => utf8Encode(`row/${i % 2 === 0 ? i : 200 - i}`));
   const index = insertAll(keys);
   for (let first = 0; first < keys.length; first++) {
@@ -159,7 +159,7 @@ test("[TXN-050] a key is found again wherever the search before it ended", () =>
   }
 });
 
-test("[TXN-050] keys in ascending order take little memory beside their bytes", () => {
+test("[TXN-050] ascending keys have under 40 bytes of overhead each", () => {
   const keys = Array.from({ length: 50_000 }, (_, i) => utf8Encode(`row/${String(i).padStart(8, "0")}`));
   const index = insertAll(keys);
   assert.ok(compareBytes(keys[0] ?? EMPTY, keys[1] ?? EMPTY) < 0);
@@ -168,7 +168,7 @@ test("[TXN-050] keys in ascending order take little memory beside their bytes", 
 
 const SEED = 20_261_124;
 
-/** Keys with one hash, whatever it begins with: what a changed word does to it, the next one takes back. */
+/** Returns keys whose hashes collide for any seed: each flipped word is canceled by the next. */
 function collidingKeys(pairs: number): Uint8Array[] {
   return Array.from({ length: 2 ** pairs }, (_, bits) => {
     const key = new Uint8Array(pairs * 8);
@@ -182,14 +182,14 @@ function collidingKeys(pairs: number): Uint8Array[] {
   });
 }
 
-test("keys that somebody has chosen for their hash are found as others are", () => {
+test("keys with colliding hashes are found and ordered", () => {
   const chosen = collidingKeys(13);
   const random = new SeededRandom(5);
   const shuffled = chosen.map((key) => ({ key, order: random.next() })).sort((a, b) => a.order - b.order)
     .map(({ key }) => key);
   const others = Array.from({ length: 200 }, (_, i) => utf8Encode(`other ${i}`));
   assertHas(insertAll([...others, ...shuffled]), [...others, ...shuffled]);
-  // In order they come into the table little by little.
+  // Sorted keys enter the hash table incrementally.
   const sorted = chosen.toSorted(compareBytes);
   assertHas(insertAll([...sorted, ...others]), [...sorted, ...others]);
 });

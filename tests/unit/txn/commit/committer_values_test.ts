@@ -10,7 +10,7 @@ import { type CommitMutation, CommitRun } from "../../../../src/txn/commit/run.t
 import { MinCommitTs } from "../../../../src/txn/commit/limits.ts";
 import { CommitWorld } from "../../../helpers/commit_world.ts";
 
-test("[TXN-059] a commit keeps no value once it is prewritten, while its keys are still being committed", async () => {
+test("[TXN-059] a commit drops its values after the prewrite, while secondaries are still committing", async () => {
   await using world = await CommitWorld.start();
   const { session, locks } = world.world;
   const mutations = ["a", "z"].map((key): CommitMutation => ({
@@ -56,7 +56,7 @@ test("[TXN-059] a commit keeps no value once it is prewritten, while its keys ar
       slow.remove();
     }
   };
-  // What has failed before may be looked at still.
+  // A failed prewrite keeps the values.
   assert.ok(await commitWith(true) instanceof Error);
   assert.deepEqual(values[0], [utf8Encode("a!"), utf8Encode("z!")]);
   await world.settle(1_000);
@@ -66,7 +66,7 @@ test("[TXN-059] a commit keeps no value once it is prewritten, while its keys ar
   assert.deepEqual(await world.read("a", "z"), ["a!", "z!"]);
 });
 
-test("[TXN-059] [TXN-041] a handle that is over does not keep what was written", async () => {
+test("[TXN-059] [TXN-041] a finished transaction frees its buffered values", async () => {
   await using world = await CommitWorld.start();
   for (const end of ["commit", "rollback"] as const) {
     const told: number[] = [];
@@ -77,7 +77,7 @@ test("[TXN-059] [TXN-041] a handle that is over does not keep what was written",
     await world.run<unknown>(txn[end]());
     assert.ok(txn.memoryBytes < 100_000, `${txn.memoryBytes} bytes after ${end}`);
     assert.equal(told.at(-1), txn.memoryBytes);
-    // What it was stays known.
+    // The size and key count remain available.
     assert.deepEqual([txn.sizeBytes, txn.keyCount], [sizeBytes, 1]);
   }
 });

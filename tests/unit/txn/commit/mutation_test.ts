@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The table of what a buffered write becomes, row by row.
+// How buffered writes map to prewrite mutations.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -16,61 +16,61 @@ type Row = readonly [
 ];
 
 const ROWS: readonly Row[] = [
-  ["flags alone of a key that is not locked", "lock-only", [], {}, undefined],
-  ["a key that is locked only", "lock-only", [], { lock: "exclusive" }, "lock"],
-  ["a key that is locked in share mode only", "lock-only", [], { lock: "shared" }, "shared-lock"],
+  ["an unlocked flags-only key", "lock-only", [], {}, undefined],
+  ["a locked key without a write", "lock-only", [], { lock: "exclusive" }, "lock"],
+  ["a share-locked key without a write", "lock-only", [], { lock: "shared" }, "shared-lock"],
   ["a value", "value", [], {}, "put"],
   ["a value of a locked key", "value", [], { lock: "exclusive" }, "put"],
-  ["a value that must be new", "value", ["presume-not-exists"], {}, "insert"],
-  ["a value that is filtered out", "value", [], { isFiltered: true }, undefined],
+  ["a value with presume-not-exists", "value", ["presume-not-exists"], {}, "insert"],
+  ["a filtered value", "value", [], { isFiltered: true }, undefined],
   [
-    "a value that is filtered out of a locked key",
+    "a filtered value of a locked key",
     "value",
     [],
     { isFiltered: true, lock: "exclusive" },
     "lock",
   ],
   [
-    "a value that is filtered out of a key locked in share mode",
+    "a filtered value of a share-locked key",
     "value",
     [],
     { isFiltered: true, lock: "shared" },
     "shared-lock",
   ],
   ["a delete", "tombstone", [], {}, "delete"],
-  ["a delete that is filtered out", "tombstone", [], { isFiltered: true }, undefined],
+  ["a filtered delete", "tombstone", [], { isFiltered: true }, undefined],
   [
-    "a delete that is filtered out of a locked key",
+    "a filtered delete of a locked key",
     "tombstone",
     [],
     { isFiltered: true, lock: "exclusive" },
     "lock",
   ],
-  ["a delete of what was to be new", "tombstone", ["presume-not-exists"], {}, "check-not-exists"],
+  ["a delete with presume-not-exists", "tombstone", ["presume-not-exists"], {}, "check-not-exists"],
   [
-    "a delete of what was to be new, inserted here",
+    "a delete of a new key with presume-not-exists",
     "tombstone",
     ["presume-not-exists", "newly-inserted"],
     {},
     "check-not-exists",
   ],
   [
-    "a delete of what was to be new, in a pessimistic transaction",
+    "a pessimistic delete with presume-not-exists",
     "tombstone",
     ["presume-not-exists"],
     { isPessimistic: true },
     "delete",
   ],
-  ["a delete of what is new here", "tombstone", ["newly-inserted"], {}, undefined],
+  ["a delete of a newly inserted key", "tombstone", ["newly-inserted"], {}, undefined],
   [
-    "a delete of what is new here, in a pessimistic transaction",
+    "a pessimistic delete of a newly inserted key",
     "tombstone",
     ["presume-not-exists", "newly-inserted"],
     { isPessimistic: true },
     undefined,
   ],
   [
-    "a delete of what is new here and locked",
+    "a delete of a newly inserted, locked key",
     "tombstone",
     ["newly-inserted"],
     { isPessimistic: true, lock: "exclusive" },
@@ -97,7 +97,7 @@ for (const [what, kind, flags, more, op] of ROWS) {
   });
 }
 
-test("[TXN-034] [TXN-086] a key is asserted to exist or not to; with both nothing is asserted", () => {
+test("[TXN-034] [TXN-086] assertionOf() returns none if both assertion flags or neither are set", () => {
   const of = (...changes: FlagChange[]): string => assertionOf(applyFlagChanges(0, changes));
   assert.equal(of(), "none");
   assert.equal(of("assert-exist"), "exists");
@@ -105,7 +105,7 @@ test("[TXN-034] [TXN-086] a key is asserted to exist or not to; with both nothin
   assert.equal(of("assert-unknown"), "none");
 });
 
-test("[TXN-034] [TXN-074] the prewrite finds a lock, checks a constraint, or neither", () => {
+test("[TXN-034] [TXN-074] pessimisticActionOf() selects a lock check, a constraint check or none", () => {
   const of = (isPessimistic: boolean, lock: BufferedKey["lock"], ...changes: FlagChange[]): string =>
     pessimisticActionOf({
       isPessimistic,

@@ -14,6 +14,6 @@ test("[TXN-075] lockTtlMs() grows with the square root of the size, from 16 KiB 
   );
 });
 
-test("[TXN-075] lockTtlMs() adds what the transaction took so far, beyond any limit", () => {
+test("[TXN-075] lockTtlMs() adds the transaction's age on top of the 20 s cap", () => {
   assert.deepEqual([lockTtlMs(0, 70_000), lockTtlMs(1024 * MIB, 70_000)], [73_000, 90_000]);
 });

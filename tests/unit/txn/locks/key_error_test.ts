@@ -22,7 +22,7 @@ function errorOf(init: MessageInitShape<typeof KeyErrorSchema>, revealKeys = fal
   return keyErrorOf(create(KeyErrorSchema, init), { method: "KvPrewrite", revealKeys });
 }
 
-test("[TXN-166] [TXN-190] [OBS-074] each field of a key error has its kind and its advice", () => {
+test("[TXN-166] [TXN-190] [OBS-074] each KeyError field maps to an error kind and a retry hint", () => {
   const key = secret;
   const rows: [MessageInitShape<typeof KeyErrorSchema>, string, string][] = [
     [{ conflict: { key, startTs: 1n, conflictTs: 2n } }, "write-conflict", "transaction"],
@@ -63,7 +63,7 @@ test("[TXN-166] [TXN-190] [OBS-074] each field of a key error has its kind and i
   }
 });
 
-test("[TXN-166] a conflict comes before the text that goes with it, and carries its facts", () => {
+test("[TXN-166] the conflict field takes precedence over the retryable text and keeps its details", () => {
   const error = errorOf({
     retryable: "Error(Txn(Error(Mvcc(Error(WriteConflict { start_ts: 1 })))))",
     conflict: {
@@ -85,7 +85,7 @@ test("[TXN-166] a conflict comes before the text that goes with it, and carries 
   ]);
 });
 
-test("[TXN-190] every reason of a conflict has a name, also one that is not known yet", () => {
+test("[TXN-190] every write conflict reason has a name, including unknown ones", () => {
   const names = [0, 1, 2, 3, 4, 5, 6, 99].map((reason) => {
     const error = errorOf({ conflict: { reason: reason as WriteConflict_Reason } });
     return error instanceof WriteConflictError ? error.reason : undefined;
@@ -130,7 +130,7 @@ test("[TXN-120] a deadlock carries its wait chain", () => {
   );
 });
 
-test("[TXN-086] an assertion that does not hold carries what was there", () => {
+test("[TXN-086] a failed assertion carries the existing version's timestamps", () => {
   const error = errorOf({
     assertionFailed: {
       key: secret,
@@ -149,7 +149,7 @@ test("[TXN-086] an assertion that does not hold carries what was there", () => {
   ]);
 });
 
-test("[TXN-191] neither messages nor what is printed of an error has a key in it", () => {
+test("[TXN-191] neither messages nor enumerable properties expose keys without revealKeys", () => {
   const debug = `Error(Txn(Error(Mvcc(Error(TxnLockNotFound { key: "${SECRET}" })))))`;
   const inits: MessageInitShape<typeof KeyErrorSchema>[] = [
     { conflict: { key: secret, primary: secret } },
@@ -174,7 +174,7 @@ test("[TXN-191] neither messages nor what is printed of an error has a key in it
   assert.match(errorOf({ alreadyExist: { key: bytes("k") } }, true).message, /6b/);
 });
 
-test("[TXN-190] data that is not told is absent, and the classes are told apart", () => {
+test("[TXN-190] key errors map to their classes, and startTs is undefined if TiKV omits it", () => {
   const gone = errorOf({ txnLockNotFound: { key: secret } });
   assert.ok(gone instanceof TxnAbortedError && gone.startTs === undefined);
   const lost = errorOf({ txnNotFound: { startTs: 8n } });
@@ -182,7 +182,7 @@ test("[TXN-190] data that is not told is absent, and the classes are told apart"
   assert.ok(errorOf({ alreadyExist: { key: secret } }) instanceof KeyExistsError);
 });
 
-test("[T-34] the locks of an error are those of transactions, never the wrapper of shared ones", () => {
+test("[T-34] locksInError() returns the individual shared locks, not their wrapper", () => {
   const wrapper = create(KeyErrorSchema, {
     locked: {
       key: secret,

@@ -8,7 +8,7 @@ import { KeyExistsError } from "../../../../src/errors.ts";
 import { begin, keysOf, locksIn, openWatched, seed, text, valueOf } from "../../../helpers/lock_world.ts";
 import { startWorld } from "../../../helpers/txn_world.ts";
 
-test("[TXN-110] [TXN-111] a pessimistic transaction locks when it is told to, an optimistic one at its commit", async () => {
+test("[TXN-110] [TXN-111] lock() locks immediately in pessimistic mode and at commit in optimistic mode", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -20,7 +20,7 @@ test("[TXN-110] [TXN-111] a pessimistic transaction locks when it is told to, an
     assert.equal((await locksIn(world, client)).length, mode === "pessimistic" ? 2 : 0);
     txn.put("c", "1");
     await clock.run(txn.commit());
-    // What was locked is locked by the commit as well, in both.
+    // In both modes, locked keys are prewritten as Op.Lock.
     const [prewrite] = client.bodies("KvPrewrite");
     assert.deepEqual(prewrite?.mutations.map(({ op }) => op), [Op.Lock, Op.Lock, Op.Put]);
     assert.deepEqual(
@@ -30,7 +30,7 @@ test("[TXN-110] [TXN-111] a pessimistic transaction locks when it is told to, an
   }
 });
 
-test("[TXN-111] a lock is the one of the key that was given, whatever becomes of the caller's bytes", async () => {
+test("[TXN-111] lock() copies the caller's key bytes", async () => {
   await using world = await startWorld();
   const client = await openWatched(world);
   const txn = await begin(world, client);
@@ -44,7 +44,7 @@ test("[TXN-111] a lock is the one of the key that was given, whatever becomes of
   assert.deepEqual(await locksIn(world, client), []);
 });
 
-test("[TXN-111] a lock request says who locks what, as of when, for how long", async () => {
+test("[TXN-111] a PessimisticLock request has the expected keys, primary, timestamps and TTL", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -59,15 +59,15 @@ test("[TXN-111] a lock request says who locks what, as of when, for how long", a
   assert.ok(forUpdateTs > txn.startTs);
   const mutation = { op: Op.PessimisticLock, assertion: Assertion.None };
   assert.deepEqual(rest, {
-    // Each key once, in order: two calls that lock the same keys do not meet crosswise.
+    // Deduplicated and sorted, so that two calls on the same keys cannot deadlock.
     mutations: [{ ...mutation, key: utf8Encode("a") }, { ...mutation, key: utf8Encode("b") }],
     primaryLock: utf8Encode("a"),
     startVersion: txn.startTs,
-    // From its start until 18 s from here.
+    // 3 s since startTs, plus 18 s.
     lockTtl: 21_000n,
-    // Two keys at once may close a circle.
+    // A request with two keys can be part of a deadlock.
     isFirstLock: false,
-    // A batch does not wait: a key that blocks it is then requested alone.
+    // A batch does not wait; a key that blocks it is then requested alone.
     waitTimeout: -1n,
     returnValues: false,
     checkExistence: true,
@@ -86,12 +86,12 @@ test("[TXN-111] a lock request says who locks what, as of when, for how long", a
   const other = await begin(world, client);
   client.sent.length = 0;
   await clock.run(other.lock(["a"]));
-  // Who has no lock is waited for by nobody.
+  // A transaction without locks cannot be in a deadlock.
   assert.equal(client.bodies("KvPessimisticLock")[0]?.isFirstLock, true);
   await clock.run(other.rollback());
 });
 
-test("[TXN-111] the primary is locked before the keys of other regions; calls come one after the other", async () => {
+test("[TXN-111] the primary is locked before keys in other regions, and lock calls are serialized", async () => {
   await using world = await startWorld({ splitKeys: ["m", "t"] });
   const { clock } = world;
   const order: string[] = [];
@@ -112,7 +112,7 @@ test("[TXN-111] the primary is locked before the keys of other regions; calls co
   await clock.run(txn.rollback());
 });
 
-test("[TXN-112] a key that is locked is not locked again, and its newest value is read otherwise", async () => {
+test("[TXN-112] a locked key is not locked again, and reads return its latest value", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -121,7 +121,7 @@ test("[TXN-112] a key that is locked is not locked again, and its newest value i
   await seed(world, client, { a: "new" });
   await clock.run(txn.lock(["a"]));
   client.sent.length = 0;
-  // Newer than what the transaction reads otherwise, and it stays so: nobody else can write it.
+  // Newer than the snapshot, and stable while the lock is held.
   assert.equal(text(await clock.run(txn.getForUpdate("a"))), "new");
   assert.equal(text(await clock.run(txn.get("a"))), "new");
   assert.equal(await clock.run(txn.hasForUpdate("a")), true);
@@ -133,7 +133,7 @@ test("[TXN-112] a key that is locked is not locked again, and its newest value i
   await clock.run(txn.rollback());
 });
 
-test("[TXN-112] an insert of a key that a lock has found is refused at once; of a missing one it is not", async () => {
+test("[TXN-112] insert() throws immediately if a lock call found that the key exists", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -144,7 +144,7 @@ test("[TXN-112] an insert of a key that a lock has found is refused at once; of 
   assert.throws(() => txn.insert("a", "2"), (error) => error instanceof KeyExistsError);
   txn.insert("b", "2");
   txn.delete("a");
-  // Over its own delete it is a write like others.
+  // An insert after the transaction's own delete is a plain write.
   txn.insert("a", "3");
   assert.deepEqual(client.sent, []);
   await clock.run(txn.commit());
@@ -152,7 +152,7 @@ test("[TXN-112] an insert of a key that a lock has found is refused at once; of 
   assert.equal(await valueOf(world, client, "b"), "2");
 });
 
-test("[TXN-114] a lock call tells what it is asked for: nothing, existence or values", async () => {
+test("[TXN-114] getForUpdate() requests values, and hasForUpdate() only existence", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -169,7 +169,7 @@ test("[TXN-114] a lock call tells what it is asked for: nothing, existence or va
       .map(({ returnValues, checkExistence }) => [returnValues, checkExistence]);
     assert.deepEqual(asked, [[true, false], [true, false], [false, true], [false, true]]);
     assert.equal((await locksIn(world, client)).length, 4);
-    // The transaction's own writes are what it sees.
+    // Buffered writes take precedence.
     txn.put("own", "3");
     txn.delete("b");
     assert.equal(text(await clock.run(txn.getForUpdate("own"))), "3");
@@ -179,7 +179,7 @@ test("[TXN-114] a lock call tells what it is asked for: nothing, existence or va
   }
 });
 
-test("[TXN-114] many values come in one request for each region", async () => {
+test("[TXN-114] batchGetForUpdate() sends one request per region", async () => {
   await using world = await startWorld({ splitKeys: ["m"] });
   const { clock } = world;
   const client = await openWatched(world);
@@ -192,7 +192,7 @@ test("[TXN-114] many values come in one request for each region", async () => {
   await clock.run(txn.rollback());
 });
 
-test("[TXN-115] a key that is not there is not locked, if that is wanted", async () => {
+test("[TXN-115] onlyIfExists does not lock a missing key", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -216,7 +216,7 @@ test("[TXN-115] a key that is not there is not locked, if that is wanted", async
   }
 });
 
-test("[TXN-115] [T-37] only a key that is there becomes the primary, also of many", async () => {
+test("[TXN-115] [T-37] with onlyIfExists, the first existing key of a batch becomes the primary", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -226,7 +226,7 @@ test("[TXN-115] [T-37] only a key that is there becomes the primary, also of man
   const found = await clock.run(txn.batchGetForUpdate(["a", "b", "c", "d", "e"], { onlyIfExists: true }));
   assert.deepEqual([...found].map(([, value]) => text(value)), ["3", "4", "5"]);
   const sent = client.bodies("KvPessimisticLock").map((body) => [keysOf(body), text(body.primaryLock)]);
-  // One at a time until there is a primary, then the rest at once.
+  // One key per request until there is a primary, then the rest in one batch.
   assert.deepEqual(sent, [[["a"], "a"], [["b"], "b"], [["c"], "c"], [["d", "e"], "c"]]);
   assert.deepEqual(await locksIn(world, client), ["c", "d", "e"].map((key) => `${key}@${txn.startTs}`));
   await clock.advance(15_000);
@@ -236,7 +236,7 @@ test("[TXN-115] [T-37] only a key that is there becomes the primary, also of man
   assert.deepEqual(client.bodies("KvPrewrite").map(({ primaryLock }) => text(primaryLock)), ["c"]);
 });
 
-test("[TXN-115] [T-37] a key that was not locked is not kept alive, and the next one is the primary", async () => {
+test("[TXN-115] [T-37] a key skipped by onlyIfExists gets no heartbeat, and the next locked key is the primary", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);

@@ -17,7 +17,7 @@ interface Bench {
   readonly clock: ManualClock;
   readonly locks: LockClock;
   readonly events: ClientEvent[];
-  /** What PD answers next; it stays away while there is nothing. */
+  /** Queued TSO responses; a request hangs if the queue is empty. */
   readonly answers: (Timestamp | Error)[];
   asked(): number;
   now(timeoutMs?: number): Promise<Timestamp>;
@@ -49,9 +49,9 @@ function bench(): Bench {
 }
 
 const T = (ms: bigint): Timestamp => timestampOf(ms, 0n);
-const AWAY = new TikvError("connection", "PD is away");
+const AWAY = new TikvError("connection", "PD is unreachable");
 
-test("[TXN-007] [ORA-006] one reading serves for a moment, and is then taken anew", async () => {
+test("[TXN-007] [ORA-006] now() caches a timestamp for 200 ms", async () => {
   const { clock, answers, asked, now } = bench();
   answers.push(T(1_000n), T(2_000n));
   assert.equal(await now(), T(1_000n));
@@ -61,44 +61,44 @@ test("[TXN-007] [ORA-006] one reading serves for a moment, and is then taken ane
   assert.deepEqual([await now(), asked()], [T(2_000n), 2]);
 });
 
-test("[TXN-007] [ORA-006] a reading from before what is asked about is taken anew, once", async () => {
+test("[TXN-007] [ORA-006] now() refetches once if the cached timestamp is below the requested minimum", async () => {
   const { clock, locks, answers, now, asked } = bench();
   answers.push(T(1_000n), T(1_100n));
   assert.equal(await now(), T(1_000n));
   const operation = operationOn(clock);
   assert.deepEqual([await locks.now(operation, T(1_000n)), asked()], [T(1_000n), 1]);
   assert.deepEqual([await locks.now(operation, T(1_050n)), asked()], [T(1_100n), 2]);
-  // The cluster itself is not that far: whoever asks has to look.
+  // The result may still be below the minimum; the caller must check.
   answers.push(T(1_101n));
   assert.deepEqual([await locks.now(operation, T(9_000n)), asked()], [T(1_101n), 3]);
 });
 
-test("[TXN-007] [ORA-006] timestamps that others took are readings as well, and none of them goes back", async () => {
+test("[TXN-007] [ORA-006] timestamp() updates the cached timestamp, which never decreases", async () => {
   const { clock, locks, answers, now, asked } = bench();
   answers.push(T(5_000n), T(3_000n), T(4_000n));
   const operation = operationOn(clock);
   assert.equal(await locks.timestamp(operation), T(5_000n));
   assert.deepEqual([await now(), asked()], [T(5_000n), 1]);
-  // What PD says is passed on as it is; for locks the latest counts.
+  // `timestamp()` returns PD's value unchanged; `now()` returns the maximum.
   assert.equal(await locks.timestamp(operation), T(3_000n));
   assert.equal(await now(), T(5_000n));
 });
 
-test("[TXN-007] [ORA-006] an older reading is used while PD is away, but not for a caller whose time is up", async () => {
+test("[TXN-007] [ORA-006] now() falls back to the cached timestamp while PD is unreachable, unless the caller times out", async () => {
   const { clock, answers, events, now } = bench();
   answers.push(T(1_000n), AWAY);
   await now();
   await clock.advance(60_000);
   assert.equal(await now(), T(1_000n));
   assert.equal(events.filter(({ type }) => type === "warning").length, 1);
-  // PD that does not answer at all holds nobody up for long.
+  // An unresponsive PD delays the caller by at most 1 s.
   const before = clock.now();
   assert.equal(await now(), T(1_000n));
   assert.equal(clock.now() - before, 1_000);
   await assert.rejects(now(500), (error) => TikvError.is(error) && error.kind === "timeout");
 });
 
-test("[TXN-007] [ORA-006] without any reading nothing is taken for dead: the caller waits for one, or fails", async () => {
+test("[TXN-007] [ORA-006] without a cached timestamp, now() waits for PD or fails with its error", async () => {
   const { answers, now } = bench();
   answers.push(AWAY);
   await assert.rejects(now(), (error) => error === AWAY);
@@ -106,7 +106,7 @@ test("[TXN-007] [ORA-006] without any reading nothing is taken for dead: the cal
   assert.equal(await now(), T(7_000n));
 });
 
-test("[T-22] [TXN-007] [ORA-006] locks expire by the cluster's clock alone, however the local ones go", async () => {
+test("[T-22] [TXN-007] [ORA-006] locks expire by TSO time, regardless of the local clock", async () => {
   await using world = await SnapshotWorld.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs, ttlMs: 30_000n });
@@ -121,12 +121,12 @@ test("[T-22] [TXN-007] [ORA-006] locks expire by the cluster's clock alone, howe
     const options = { callerTs: 0n, mode: "write" } as const;
     return (await world.run(world.locks.resolve([lock], options, world.operation()))).waitMs;
   };
-  // For this machine the time is over; PD, whose own clock was set back, says that it is not.
+  // The TTL has elapsed locally, but not for PD, whose clock was set back.
   world.clock.jumpWall(-60_000);
   await world.clock.advance(40_000);
   assert.ok(await resolve() > 29_000);
   assert.deepEqual(await world.lockedKeys(), ["p", "s"]);
-  // For this machine next to no time passes; for the cluster it does.
+  // The TSO jumps ahead while almost no local time passes.
   world.cluster.jumpTso(60_000);
   await world.clock.advance(200);
   assert.equal(await resolve(), 0);

@@ -48,7 +48,7 @@ const ALIVE: TxnStatus = {
 const ASYNC: TxnStatus = { ...ALIVE, asyncPrimary: lock({ useAsyncCommit: true }) };
 const FRESH: CaseConditions = { isLockExpired: false, isPrimaryExpired: false, isSyncForced: false };
 
-test("[TXN-160] [TXN-162] [TXN-163] every row of the decision table leads to its step", () => {
+test("[TXN-160] [TXN-162] [TXN-163] classifyLock() maps each lock type and primary status to its step", () => {
   const rows: [LockInfo, PrimaryStatus, Partial<CaseConditions>, LockStep][] = [
     [PUT, { state: "missing" }, {}, "poll"],
     [PESSIMISTIC, { state: "missing" }, {}, "wait-own"],
@@ -77,13 +77,13 @@ test("[TXN-160] [TXN-162] [TXN-163] every row of the decision table leads to its
   }
 });
 
-test("[T-24] a primary that has nothing of a transaction is rolled back after the lock's time only", () => {
+test("[T-24] a missing primary is not rolled back before the lock expires", () => {
   for (const one of [PUT, PESSIMISTIC]) {
     assert.notEqual(LOCK_STEPS[classifyLock(one, { state: "missing" }, FRESH)], "roll-back-missing");
   }
 });
 
-test("[T-22] [TXN-007] [ORA-006] a lock lives until its last millisecond is over, by the cluster's timestamps", () => {
+test("[T-22] [TXN-007] [ORA-006] remainingMs() keeps a lock alive through its last millisecond", () => {
   const startTs = 1_000n << 18n;
   const at = (ms: bigint): bigint => (ms << 18n) + 5n;
   assert.equal(remainingMs(startTs, 3_000, at(1_000n)), 3_001);
@@ -91,7 +91,7 @@ test("[T-22] [TXN-007] [ORA-006] a lock lives until its last millisecond is over
   assert.equal(remainingMs(startTs, 3_000, at(4_001n)), 0);
 });
 
-test("[TXN-149] [T-50] a reader looks past what comes after it, and through what came before", () => {
+test("[TXN-149] [T-50] readActionOf() reads through earlier commits and ignores later or rolled-back ones", () => {
   const rows: [TxnStatus, bigint, string][] = [
     [ALIVE, 10n, "wait"],
     [{ ...ALIVE, isMinCommitTsPushed: true }, 10n, "ignore"],
@@ -105,7 +105,7 @@ test("[TXN-149] [T-50] a reader looks past what comes after it, and through what
   }
 });
 
-test("[TXN-163] [T-76] small transactions are resolved by key, large ones by region, primaries not again", () => {
+test("[TXN-163] [T-76] small transactions are resolved by key and large ones by region, skipping a resolved primary", () => {
   const primary = { key: bytes("p") };
   const modes = [
     resolveModeOf(lock({ txnSize: 511n }), 512),
@@ -117,11 +117,11 @@ test("[TXN-163] [T-76] small transactions are resolved by key, large ones by reg
   assert.deepEqual(modes, ["keys", "region", "keys", "nothing", "region"]);
 });
 
-test("[TXN-160] [T-26] answers of a primary: what is only released is no end of its transaction", () => {
+test("[TXN-160] [T-26] primaryStatusOf() distinguishes a released pessimistic lock from a rollback", () => {
   const reply = { lockTtl: 0n, commitVersion: 0n, action: Action.NoAction };
   const states = [
     primaryStatusOf({ ...reply, lockTtl: 5n }),
-    // A time to live of 0 is one, as long as there is a lock.
+    // With lock info present, a TTL of 0 still means alive.
     primaryStatusOf({ ...reply, lockInfo: lock() }),
     primaryStatusOf({ ...reply, commitVersion: 7n }),
     primaryStatusOf(reply),
@@ -148,7 +148,7 @@ test("[TXN-160] [T-26] answers of a primary: what is only released is no end of 
   ]);
 });
 
-test("[TXN-161] [T-29] [T-30] the cache keeps ends only, the keys of an async commit, and its bound", () => {
+test("[TXN-161] [T-29] [T-30] TxnStatusCache is a bounded LRU of final statuses and async commit keys", () => {
   const cache = new TxnStatusCache(2);
   const [one, two, three] = [1n, 2n, 3n].map((startTs) => ({ startTs, primary: bytes("p") })) as [
     TxnId,
@@ -162,14 +162,14 @@ test("[TXN-161] [T-29] [T-30] the cache keeps ends only, the keys of an async co
   assert.deepEqual([cache.size, cache.get(two)], [2, undefined]);
   cache.markResolved(one);
   assert.deepEqual(cache.get(one), { status: { state: "committed", commitTs: 5n }, lockedKeys: [] });
-  // The same again is fine, anything else is corruption.
+  // Adding the same status again is allowed; a different one indicates corruption.
   cache.add(one, { state: "committed", commitTs: 5n });
   throwsKind(() => cache.add(one, { state: "committed", commitTs: 6n }), "protocol");
   throwsKind(() => cache.add(one, { state: "rolled-back" }), "protocol");
   assert.equal(cache.get({ ...one, primary: bytes("q") }), undefined);
 });
 
-test("[TXN-165] secondaries decide together, in whatever order their answers come", () => {
+test("[TXN-165] SecondaryStatuses reaches the same outcome in any response order", () => {
   const primary = lock({ minCommitTs: 10n, useAsyncCommit: true });
   const held = (minCommitTs: bigint): LockInfo => lock({ useAsyncCommit: true, minCommitTs });
   const all = new SecondaryStatuses(primary);
@@ -190,14 +190,14 @@ test("[TXN-165] secondaries decide together, in whatever order their answers com
   assert.deepEqual(rolledBack.outcome(), { state: "rolled-back" });
 });
 
-test("[T-28] one lock that is no async commit's makes the primary decide", () => {
+test("[T-28] a secondary lock without use_async_commit forces the 2PC path", () => {
   const secondaries = new SecondaryStatuses(lock({ minCommitTs: 10n, useAsyncCommit: true }));
   secondaries.add({ locks: [lock({ useAsyncCommit: true, minCommitTs: 12n })], commitTs: 0n }, 1);
   secondaries.add({ locks: [lock({ minCommitTs: 0n })], commitTs: 0n }, 1);
   assert.deepEqual(secondaries.outcome(), { state: "sync" });
 });
 
-test("[TXN-165] answers that contradict each other are a protocol error", () => {
+test("[TXN-165] contradictory CheckSecondaryLocks responses are a protocol error", () => {
   const primary = lock({ minCommitTs: 10n, useAsyncCommit: true });
   const twice = new SecondaryStatuses(primary);
   twice.add({ locks: [], commitTs: 15n }, 1);
@@ -209,7 +209,7 @@ test("[TXN-165] answers that contradict each other are a protocol error", () => 
   throwsKind(() => foreign.add({ locks: [lock({ lockVersion: 101n })], commitTs: 0n }, 1), "protocol");
 });
 
-test("[T-34] [TXN-171] shared locks are taken apart, and what one question answers is one group", () => {
+test("[T-34] [TXN-171] groupLocks() expands shared locks and groups locks that share a status check", () => {
   const wrapper = lock({ sharedLockInfos: [lock({ lockVersion: 1n }), lock({ lockVersion: 2n })] });
   assert.deepEqual(expandSharedLock(wrapper).map(({ lockVersion }) => lockVersion), [1n, 2n]);
   const groups = groupLocks([
@@ -224,7 +224,7 @@ test("[T-34] [TXN-171] shared locks are taken apart, and what one question answe
   assert.equal(groups[0]?.first.lockTtl, 9_000n);
 });
 
-test("[T-13] the keys of an async commit have the primary once", () => {
+test("[T-13] keysOfAsyncCommit() lists the primary once", () => {
   const keys = keysOfAsyncCommit(bytes("p"), [bytes("a"), bytes("p"), bytes("b")]);
   assert.deepEqual(keys.map(text), ["p", "a", "b"]);
 });

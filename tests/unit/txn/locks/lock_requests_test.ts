@@ -7,7 +7,7 @@ import { systemEnvironment } from "../../../../src/async/time/clock.ts";
 import { LockCalls } from "../../../../src/txn/locks/lock_calls.ts";
 import { FakeRegions, operationOn } from "../../../helpers/fake_regions.ts";
 
-test("[TXN-163] [TXN-165] locks of many long keys are looked at and resolved in requests that stores can write", async () => {
+test("[TXN-163] [TXN-165] ResolveLock and CheckSecondaryLocks split many long keys into size-limited requests", async () => {
   const regions = new FakeRegions(
     [],
     () => ({ regionError: undefined, error: undefined, locks: [], commitTs: 0n }),

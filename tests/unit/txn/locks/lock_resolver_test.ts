@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions that were left behind at every step, met by readers and writers.
+// Readers and writers that encounter the locks of transactions interrupted at each step.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -26,7 +26,7 @@ async function read(world: SnapshotWorld, key: string): Promise<string | undefin
   return value === undefined ? undefined : text(value);
 }
 
-test("[TXN-163] [TXN-164] a reader reads through a committed transaction, which is cleaned up behind it", async () => {
+test("[TXN-163] [TXN-164] a reader reads through a committed lock and resolves it in the background", async () => {
   await using world = await SnapshotWorld.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs });
@@ -39,7 +39,7 @@ test("[TXN-163] [TXN-164] a reader reads through a committed transaction, which 
   assert.deepEqual([calls["KvGet"], calls["KvCheckTxnStatus"], calls["KvResolveLock"]], [2, 1, 1]);
 });
 
-test("[TXN-149] a reader looks past what was committed after its moment", async () => {
+test("[TXN-149] a reader ignores a lock committed after its snapshot", async () => {
   await using world = await SnapshotWorld.start();
   await world.put("s");
   const startTs = await world.ts();
@@ -49,12 +49,12 @@ test("[TXN-149] a reader looks past what was committed after its moment", async 
   assert.equal(await world.run(snapshot.get("t")), undefined);
 });
 
-test("[T-22] [T-77] a live transaction is waited for by the cluster's time and its primary's, then rolled back", async () => {
+test("[T-22] [T-77] a transaction is rolled back only after its primary's TTL expires", async () => {
   await using world = await SnapshotWorld.start();
   await world.put("s");
   const startTs = await world.ts();
   await world.prewrite(["p"], { startTs, ttlMs: 5_000n });
-  // The secondary's own time is long over when the primary's is not.
+  // The secondary's TTL expires long before the primary's.
   await world.prewrite(["s"], { startTs, primary: "p", ttlMs: 1n, minCommitTs: startTs + 1n });
   const operation = world.operation();
   const lock = lockOf("s", "p", { lockVersion: startTs, lockTtl: 1n, lockType: Op.Put });
@@ -67,7 +67,7 @@ test("[T-22] [T-77] a live transaction is waited for by the cluster's time and i
   assert.deepEqual(await world.lockedKeys(), []);
 });
 
-test("[TXN-160] a reader pushes the commit of a live transaction behind it, and need not wait", async () => {
+test("[TXN-160] a reader pushes the min_commit_ts of a live transaction instead of waiting", async () => {
   await using world = await SnapshotWorld.start();
   await world.put("s");
   const startTs = await world.ts();
@@ -78,13 +78,13 @@ test("[TXN-160] a reader pushes the commit of a live transaction behind it, and 
   assert.deepEqual(await world.lockedKeys(), ["p", "s"]);
 });
 
-test("[TXN-162] [T-24] a primary that is not there is rolled back only when the lock's time is over", async () => {
+test("[TXN-162] [T-24] a missing primary is rolled back only after the lock expires", async () => {
   await using world = await SnapshotWorld.start();
   const startTs = await world.ts();
   await world.prewrite(["s"], { startTs, primary: "p", ttlMs: 2_000n });
   const operation = world.operation(500);
   const lock = lockOf("s", "p", { lockVersion: startTs, lockTtl: 2_000n });
-  // Within its time it is asked again and again, and nothing is rolled back.
+  // Before expiry the resolver polls and rolls nothing back.
   await assert.rejects(
     world.run(world.locks.resolve([lock], { callerTs: 0n, mode: "write" }, operation)),
     (error) => TikvError.is(error) && error.kind === "timeout",
@@ -96,11 +96,11 @@ test("[TXN-162] [T-24] a primary that is not there is rolled back only when the 
   const gone = lockOf("x", "y", { lockVersion: late, lockTtl: 1_000n });
   await world.run(world.locks.resolve([gone], { callerTs: 0n, mode: "write" }, world.operation()));
   assert.deepEqual(await world.lockedKeys(), ["p", "s"]);
-  // The rollback stays: the primary cannot come any more.
+  // The rollback record rejects a late prewrite of the primary.
   assert.equal((await world.prewrite(["y"], { startTs: late, primary: "y" })).length, 1);
 });
 
-test("[TXN-162] [T-23] a time to live of 0 is resolved at once, and is the only one", async () => {
+test("[TXN-162] [T-23] a lock with a TTL of 0 is resolved immediately", async () => {
   await using world = await SnapshotWorld.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs, ttlMs: 60_000n });
@@ -112,7 +112,7 @@ test("[TXN-162] [T-23] a time to live of 0 is resolved at once, and is the only 
   assert.deepEqual(await world.lockedKeys(), []);
 });
 
-test("[TXN-165] [T-09] an async commit whose owner is gone is committed at the largest demand of its keys", async () => {
+test("[TXN-165] [T-09] an abandoned async commit is committed at the largest min_commit_ts of its keys", async () => {
   await using world = await SnapshotWorld.start();
   await world.cluster.split("s");
   const startTs = await world.ts();
@@ -131,7 +131,7 @@ test("[TXN-165] [T-09] an async commit whose owner is gone is committed at the l
   assert.ok([...commits].every((ts) => ts >= startTs + 50n));
 });
 
-test("[TXN-165] an async commit that lacks a key is rolled back, on all keys", async () => {
+test("[TXN-165] an async commit with a missing secondary is rolled back on all keys", async () => {
   await using world = await SnapshotWorld.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs, primary: "p", secondaries: ["s", "t"], ttlMs: 1_000n });
@@ -143,7 +143,7 @@ test("[TXN-165] an async commit that lacks a key is rolled back, on all keys", a
   assert.equal(late.length, 1);
 });
 
-test("[T-28] an async commit with a lock that is none goes by its primary alone", async () => {
+test("[T-28] an async commit with a 2PC secondary is decided by its primary alone", async () => {
   await using world = await SnapshotWorld.start();
   const startTs = await world.ts();
   await world.prewrite(["p"], { startTs, primary: "p", secondaries: ["s"], ttlMs: 1_000n });
@@ -155,7 +155,7 @@ test("[T-28] an async commit with a lock that is none goes by its primary alone"
   assert.deepEqual(await world.lockedKeys(), []);
 });
 
-test("[TXN-161] [T-29] what is known of an async commit resolves all of its keys, also without a question", async () => {
+test("[TXN-161] [T-29] a cached async commit status resolves all keys without CheckTxnStatus", async () => {
   await using world = await SnapshotWorld.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s", "t"], { startTs, primary: "p", secondaries: ["s", "t"], ttlMs: 1_000n });
@@ -169,7 +169,7 @@ test("[TXN-161] [T-29] what is known of an async commit resolves all of its keys
   assert.deepEqual(await world.lockedKeys(), []);
 });
 
-test("[TXN-167] [T-26] [T-27] an expired pessimistic lock is released, newer ones and the transaction stay", async () => {
+test("[TXN-167] [T-26] [T-27] an expired pessimistic lock is released without affecting newer locks or the transaction", async () => {
   await using world = await SnapshotWorld.start();
   const startTs = await world.ts();
   await world.lockPessimistically(["p", "s"], { startTs, primary: "p", ttlMs: 1_000n });
@@ -189,11 +189,11 @@ test("[TXN-167] [T-26] [T-27] an expired pessimistic lock is released, newer one
   }, world.operation()));
   assert.equal(result.waitMs, 0);
   assert.deepEqual(await world.lockedKeys(), ["t"]);
-  // It was not taken for a rollback of the transaction, which can go on with another primary.
+  // No rollback record was written, so the transaction can continue with another primary.
   assert.deepEqual(await world.prewrite(["u"], { startTs, primary: "u" }), []);
 });
 
-test("[TXN-160] [T-25] a pessimistic lock that names the wrong primary is released, a write fails", async () => {
+test("[TXN-160] [T-25] a pessimistic lock with a stale primary is released, and the other locks stay", async () => {
   await using world = await SnapshotWorld.start();
   const startTs = await world.ts();
   await world.lockPessimistically(["real"], { startTs, primary: "real", ttlMs: 60_000n });
@@ -209,7 +209,7 @@ test("[TXN-160] [T-25] a pessimistic lock that names the wrong primary is releas
   assert.deepEqual(await world.lockedKeys(), ["real", "was"]);
 });
 
-test("[TXN-163] [T-76] large transactions are resolved region by region, each once per call", async () => {
+test("[TXN-163] [T-76] a large transaction is resolved with one request per region", async () => {
   await using world = await SnapshotWorld.start();
   await world.cluster.split("m");
   const startTs = await world.ts();
@@ -223,7 +223,7 @@ test("[TXN-163] [T-76] large transactions are resolved region by region, each on
   assert.deepEqual(await world.lockedKeys(), []);
 });
 
-test("[TXN-164] [T-69] what goes on behind a reader outlives its abort", async () => {
+test("[TXN-164] [T-69] background lock resolution continues after the reader aborts", async () => {
   await using world = await SnapshotWorld.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs });
@@ -238,7 +238,7 @@ test("[TXN-164] [T-69] what goes on behind a reader outlives its abort", async (
   assert.deepEqual(await world.lockedKeys(), []);
 });
 
-test("[TXN-170] endOf() waits for a live transaction, and rolls back one that its primary does not know", async () => {
+test("[TXN-170] outcomeOf() waits for a live transaction and rolls back one without a primary record", async () => {
   await using world = await SnapshotWorld.start();
   const startTs = await world.ts();
   await world.prewrite(["p"], { startTs, ttlMs: 1_000n });
@@ -257,7 +257,7 @@ test("[TXN-170] endOf() waits for a live transaction, and rolls back one that it
   assert.equal((await world.prewrite(["n"], { startTs: never })).length, 1);
 });
 
-test("[TXN-168] [T-66] forceResolve() ends live transactions for garbage collection, pessimistic locks apart", async () => {
+test("[TXN-168] [T-66] forceResolve() resolves live 2PC, async commit and pessimistic locks", async () => {
   await using world = await SnapshotWorld.start();
   const [two, async_, pess] = [await world.ts(), await world.ts(), await world.ts()];
   await world.prewrite(["a", "b"], { startTs: two, ttlMs: 60_000n });
@@ -282,10 +282,10 @@ test("[TXN-168] [T-66] forceResolve() ends live transactions for garbage collect
   ]);
 });
 
-test("[TXN-161] what became of a transaction is not taken for that of another with the same start", async () => {
+test("[TXN-161] transactions with the same startTs but different primaries have separate statuses", async () => {
   for (const isCollection of [false, true]) {
     await using world = await SnapshotWorld.start();
-    // Two clients that begin where they like, or one of them twice.
+    // Possible if clients choose their own startTs.
     const startTs = await world.ts();
     await world.prewrite(["a", "b"], { startTs });
     await world.prewrite(["c", "d"], { startTs, ttlMs: 1n });
@@ -304,7 +304,7 @@ test("[TXN-161] what became of a transaction is not taken for that of another wi
   }
 });
 
-test("[TXN-169] who waits for which lock can be seen while it waits, and not after", async () => {
+test("[TXN-169] a lock wait is listed only while it lasts", async () => {
   await using world = await SnapshotWorld.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs, secondaries: ["s"], ttlMs: 2_000n });
@@ -325,7 +325,7 @@ test("[TXN-169] who waits for which lock can be seen while it waits, and not aft
   assert.ok(world.events.some((event) => event.type === "lock" && event.action === "wait"));
 });
 
-test("[T-48] [TXN-141] at the latest timestamp only the first lock that is met can block", async () => {
+test('[T-48] [TXN-141] a read at "latest" is blocked only by the first lock that it encounters', async () => {
   await using world = await SnapshotWorld.start();
   await world.put("s");
   const first = await world.ts();
@@ -341,7 +341,7 @@ test("[T-48] [TXN-141] at the latest timestamp only the first lock that is met c
   assert.ok(world.clock.now() - before < 5_000);
 });
 
-test("[TXN-163] a resolver's own lost answer leaves no doubt at the reader", async () => {
+test("[TXN-163] a lost CheckTxnStatus response does not make a read undetermined", async () => {
   await using world = await SnapshotWorld.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs, ttlMs: 60_000n, secondaries: ["s"] });

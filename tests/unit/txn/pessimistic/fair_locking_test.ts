@@ -10,20 +10,20 @@ import { begin, keysOf, locksIn, openWatched, seed, text } from "../../../helper
 import { startWorld, type World } from "../../../helpers/txn_world.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
-/** What was asked for since the last time. */
+/** Returns the keys of each PessimisticLock request since the last call. */
 function asked({ client }: FairWorld): string[][] {
   const keys = client.bodies("KvPessimisticLock").map(keysOf);
   client.sent.length = 0;
   return keys;
 }
 
-/** What is locked, after what goes on in the background. */
+/** Returns the locked keys after background releases have finished. */
 async function lockedNow(world: World, { client }: FairWorld): Promise<string[]> {
   await world.clock.advance(500);
   return (await locksIn(world, client)).map((lock) => lock.split("@")[0] as string);
 }
 
-test("[TXN-121] a single key is locked in spite of a newer version, and that is told with the lock", async () => {
+test("[TXN-121] fair locking locks a single key despite a newer version and returns the conflict timestamp", async () => {
   await using world = await startWorld();
   const other = await openWatched(world);
   const fair = await openLocks(world);
@@ -40,7 +40,7 @@ test("[TXN-121] a single key is locked in spite of a newer version, and that is 
   assert.equal(locks.forUpdateTs, locked.conflictTs);
   const [body] = client.bodies("KvPessimisticLock");
   assert.equal(body?.wakeUpMode, PessimisticLockWakeUpMode.WakeUpModeForceLock);
-  // Held by the statement, which is not the same as by the transaction.
+  // Held by the statement; the transaction takes it over in `doneFair()`.
   const lock = { exists: true, isShared: false, forUpdateTs: locked.conflictTs };
   assert.deepEqual(locks.heldLock(utf8Encode("a")), lock);
   assert.deepEqual(fair.held, []);
@@ -50,7 +50,7 @@ test("[TXN-121] a single key is locked in spite of a newer version, and that is 
   await world.clock.run(locks.release(fair.operation()));
 });
 
-test("[TXN-121] without a conflict, the lock is as of the request", async () => {
+test("[TXN-121] without a conflict, the lock has the request's for_update_ts", async () => {
   await using world = await startWorld();
   const fair = await openLocks(world);
   const { locks } = fair;
@@ -60,7 +60,7 @@ test("[TXN-121] without a conflict, the lock is as of the request", async () => 
   assert.deepEqual([locked?.conflictTs, locked?.forUpdateTs, locked?.exists], [0n, forUpdateTs, false]);
   locks.doneFair();
   assert.equal(locks.held.get("a")?.forUpdateTs, forUpdateTs);
-  // The first one that was noted is the one that the lock has.
+  // Later statements do not change the lock's for_update_ts.
   locks.startFair();
   await fair.lock(["b"]);
   locks.retryFair();
@@ -70,7 +70,7 @@ test("[TXN-121] without a conflict, the lock is as of the request", async () => 
   await world.clock.run(locks.release(fair.operation()));
 });
 
-test("[TXN-121] [T-40] the next run uses the locks of the last one, and gives back what two did not ask for", async () => {
+test("[TXN-121] [T-40] a retry reuses the previous attempt's locks and releases those unused for two attempts", async () => {
   await using world = await startWorld();
   const fair = await openLocks(world);
   const { locks } = fair;
@@ -80,7 +80,7 @@ test("[TXN-121] [T-40] the next run uses the locks of the last one, and gives ba
   await fair.lock(["c"]);
   assert.deepEqual(asked(fair), [["a"], ["b"], ["c"]]);
   locks.retryFair();
-  // Kept for the case that they are asked for.
+  // Kept in case the retry needs them.
   assert.deepEqual(await lockedNow(world, fair), ["a", "b", "c"]);
   assert.equal(locks.heldLock(utf8Encode("a")), undefined);
   asked(fair);
@@ -101,7 +101,7 @@ test("[TXN-121] [T-40] the next run uses the locks of the last one, and gives ba
   assert.deepEqual(await lockedNow(world, fair), []);
 });
 
-test("[TXN-121] [T-40] a key is locked again when more is to be known of it than was told", async () => {
+test("[TXN-121] [T-40] a retry locks a key again if it needs existence or a value that is not cached", async () => {
   await using world = await startWorld();
   const other = await openWatched(world);
   await seed(world, other, { a: "1" });
@@ -131,7 +131,7 @@ test("[TXN-121] [T-40] a key is locked again when more is to be known of it than
   assert.deepEqual(await lockedNow(world, fair), []);
 });
 
-test("[TXN-121] [T-40] what was locked in spite of a conflict has told everything", async () => {
+test("[TXN-121] [T-40] a lock acquired with a conflict caches the value for the retry", async () => {
   await using world = await startWorld();
   const fair = await openLocks(world);
   const { locks } = fair;
@@ -143,16 +143,16 @@ test("[TXN-121] [T-40] what was locked in spite of a conflict has told everythin
   asked(fair);
   const [locked] = await fair.lock(["a"], { returnsValues: true, forUpdateTs: await fair.timestamp() });
   assert.deepEqual(asked(fair), []);
-  // To this run it is no conflict any more.
+  // The retry's for_update_ts is above the conflicting version.
   assert.deepEqual([text(locked?.value), locked?.conflictTs], ["1", 0n]);
   locks.retryFair();
-  // A run that begins before that version has not seen it.
+  // A retry must not use a for_update_ts below that version.
   await assert.rejects(fair.lock(["a"], { forUpdateTs }), hasKind("misuse"));
   locks.cancelFair();
   assert.deepEqual(await lockedNow(world, fair), []);
 });
 
-test("[TXN-121] [T-38] [T-40] with another primary keys are locked again, and that one is kept alive", async () => {
+test("[TXN-121] [T-38] [T-40] a retry with a new primary locks its keys again and moves the heartbeat", async () => {
   await using world = await startWorld();
   const fair = await openLocks(world);
   const { locks } = fair;
@@ -171,7 +171,7 @@ test("[TXN-121] [T-38] [T-40] with another primary keys are locked again, and th
   ) => [keysOf(body), text(body.primaryLock)]);
   assert.deepEqual(bodies, [[["b"], "b"], [["a"], "b"]]);
   assert.deepEqual(await fair.beats(21_000), ["b", "b"]);
-  // With the same one they are not.
+  // Keys are locked again only if the primary changes.
   locks.retryFair();
   asked(fair);
   await fair.lock(["a"]);
@@ -188,7 +188,7 @@ test("[TXN-121] [T-38] [T-40] with another primary keys are locked again, and th
   await world.clock.run(locks.release(fair.operation()));
 });
 
-test("[TXN-121] [T-40] a lock that is as old as it may get is taken again", async () => {
+test("[TXN-121] [T-40] a retry locks a key again once the lock is 18 s old", async () => {
   await using world = await startWorld();
   const fair = await openLocks(world);
   const { locks } = fair;
@@ -204,7 +204,7 @@ test("[TXN-121] [T-40] a lock that is as old as it may get is taken again", asyn
   }
 });
 
-test("[TXN-121] several keys at once are locked by races, and belong to the statement all the same", async () => {
+test("[TXN-121] a multi-key call uses WakeUpModeNormal, and its locks still belong to the statement", async () => {
   await using world = await startWorld();
   const fair = await openLocks(world);
   const { locks, client } = fair;
@@ -217,7 +217,7 @@ test("[TXN-121] several keys at once are locked by races, and belong to the stat
   assert.deepEqual(fair.held, []);
   locks.retryFair();
   asked(fair);
-  // The last primary is chosen again, so that what is locked can be used, and only the rest is asked for.
+  // Keeping the previous primary allows its locks to be reused, so only "c" is requested.
   await fair.lock(["a", "c", "m"]);
   assert.equal(text(locks.primary), "m");
   assert.deepEqual(asked(fair), [["c"]]);
@@ -229,7 +229,7 @@ test("[TXN-121] several keys at once are locked by races, and belong to the stat
   assert.deepEqual(await lockedNow(world, fair), []);
 });
 
-test("[TXN-121] [T-35] a call of several keys that fails gives back those of the last run, too", async () => {
+test("[TXN-121] [T-35] a failed multi-key call also releases its keys from the previous attempt", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const holder = await begin(world, await openWatched(world));
@@ -244,7 +244,7 @@ test("[TXN-121] [T-35] a call of several keys that fails gives back those of the
   assert.equal(locks.primary, undefined);
   assert.deepEqual(await lockedNow(world, fair), ["z"]);
   asked(fair);
-  // They are not taken for locked any more.
+  // Released keys must be requested again.
   await fair.lock(["b"]);
   assert.deepEqual(asked(fair), [["b"]]);
   locks.cancelFair();
@@ -252,7 +252,7 @@ test("[TXN-121] [T-35] a call of several keys that fails gives back those of the
   await clock.run(holder.rollback());
 });
 
-test("[TXN-121] [TXN-124] shared locks are refused while fair locking is on; it cannot be begun twice", async () => {
+test("[TXN-121] [TXN-124] fair locking rejects shared locks and a nested startFair()", async () => {
   await using world = await startWorld();
   const fair = await openLocks(world);
   const { locks } = fair;
@@ -265,7 +265,7 @@ test("[TXN-121] [TXN-124] shared locks are refused while fair locking is on; it 
   await world.clock.run(locks.release(fair.operation()));
 });
 
-test("[TXN-121] [T-38] a cancelled statement leaves no lock, no primary and no sign of life", async () => {
+test("[TXN-121] [T-38] cancelFair() leaves no lock, primary or heartbeat", async () => {
   await using world = await startWorld();
   const fair = await openLocks(world);
   const { locks } = fair;
@@ -282,7 +282,7 @@ test("[TXN-121] [T-38] a cancelled statement leaves no lock, no primary and no s
   assert.deepEqual(fair.held, []);
 });
 
-test("[TXN-121] [T-38] a primary from before the statement stays, with its sign of life", async () => {
+test("[TXN-121] [T-38] cancelFair() keeps a primary from before the statement, and its heartbeat", async () => {
   await using world = await startWorld();
   const fair = await openLocks(world);
   const { locks } = fair;
@@ -302,7 +302,7 @@ test("[TXN-121] [T-38] a primary from before the statement stays, with its sign 
   assert.deepEqual(await fair.beats(30_000), []);
 });
 
-test("[TXN-121] [T-38] a statement whose last run locked nothing leaves nothing", async () => {
+test("[TXN-121] [T-38] a statement whose last attempt locked nothing leaves no lock, primary or heartbeat", async () => {
   await using world = await startWorld();
   const fair = await openLocks(world);
   const { locks } = fair;
@@ -313,14 +313,14 @@ test("[TXN-121] [T-38] a statement whose last run locked nothing leaves nothing"
   assert.equal(locks.primary, undefined);
   assert.deepEqual(await fair.beats(30_000), []);
   assert.deepEqual(await lockedNow(world, fair), []);
-  // The next one begins from nothing.
+  // The next lock call picks a new primary.
   await fair.lock(["b"]);
   assert.equal(text(locks.primary), "b");
   assert.deepEqual(await fair.beats(10_500), ["b"]);
   await world.clock.run(locks.release(fair.operation()));
 });
 
-test("[TXN-121] [T-38] what was given back is not kept alive, while nothing else is locked", async () => {
+test("[TXN-121] [T-38] the heartbeat stops when the statement's only lock is released", async () => {
   await using world = await startWorld();
   const fair = await openLocks(world);
   const { locks } = fair;
@@ -336,7 +336,7 @@ test("[TXN-121] [T-38] what was given back is not kept alive, while nothing else
   await world.clock.run(locks.release(fair.operation()));
 });
 
-test("[TXN-121] [T-41] an exception from the end of a statement does not leave it running", async () => {
+test("[TXN-121] [T-41] an exception in doneFair() still ends the statement", async () => {
   await using world = await startWorld();
   const fair = await openLocks(world);
   const { locks } = fair;
@@ -348,7 +348,7 @@ test("[TXN-121] [T-41] an exception from the end of a statement does not leave i
   };
   assert.throws(() => locks.doneFair(), /no room/);
   fair.onHeld = () => {};
-  // Both are held all the same, so that the end of the transaction releases them.
+  // Both locks are still tracked, so the transaction releases them when it ends.
   assert.equal(locks.size, 2);
   locks.startFair();
   await fair.lock(["c"]);
@@ -358,7 +358,7 @@ test("[TXN-121] [T-41] an exception from the end of a statement does not leave i
   assert.deepEqual(await lockedNow(world, fair), []);
 });
 
-test("[TXN-121] [T-42] an insert that meets what the last run has locked is told whether the key exists", async () => {
+test("[TXN-121] [T-42] an insert checks existence against a lock reused from the previous attempt", async () => {
   await using world = await startWorld();
   await seed(world, await openWatched(world), { a: "1" });
   const fair = await openLocks(world);
@@ -377,7 +377,7 @@ test("[TXN-121] [T-42] an insert that meets what the last run has locked is told
   assert.deepEqual(await lockedNow(world, fair), []);
 });
 
-test("[TXN-121] [T-42] an insert that finds a newer version has to look again before it says so", async () => {
+test("[TXN-121] [T-42] an insert that finds a newer version retries before it reports that the key exists", async () => {
   await using world = await startWorld();
   const fair = await openLocks(world);
   const { locks } = fair;
@@ -399,7 +399,7 @@ test("[TXN-121] [T-42] an insert that finds a newer version has to look again be
   assert.deepEqual(await lockedNow(world, fair), []);
 });
 
-test("[TXN-121] [TXN-115] a key that is not there is not locked by a statement either, if that is wanted", async () => {
+test("[TXN-121] [TXN-115] fair locking with locksOnlyIfExists does not lock a missing key", async () => {
   await using world = await startWorld();
   await seed(world, await openWatched(world), { b: "1" });
   const fair = await openLocks(world);

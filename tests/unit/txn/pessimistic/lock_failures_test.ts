@@ -10,7 +10,7 @@ import { startWorld } from "../../../helpers/txn_world.ts";
 
 const REGIONS = ["a", "n", "z"];
 
-test("[TXN-116] [TXN-118] [T-35] a call that fails on one key gives back all of its keys", async () => {
+test("[TXN-116] [TXN-118] [T-35] a lock call that fails on one key releases all of its keys", async () => {
   await using world = await startWorld({ splitKeys: ["m", "t"] });
   const { clock } = world;
   const client = await openWatched(world);
@@ -26,25 +26,25 @@ test("[TXN-116] [TXN-118] [T-35] a call that fails on one key gives back all of 
   const back = watched.bodies("KVPessimisticRollback");
   assert.deepEqual(back.map(({ keys }) => keys.map(utf8Decode)), [["n"], ["z"]]);
   for (const { forUpdateTs, startVersion } of back) {
-    // A lock is given back if it was taken at or before that.
+    // PessimisticRollback only releases locks at or below its for_update_ts.
     assert.ok(asked.every((ts) => ts <= forUpdateTs));
     assert.equal(startVersion, txn.startTs);
   }
-  // The transaction goes on with what it had.
+  // The transaction keeps its earlier lock and can commit.
   txn.put("b", "1");
   await clock.run(holder.rollback());
   await clock.run(txn.commit());
   assert.equal(await valueOf(world, client, "b"), "1");
 });
 
-test("[TXN-116] [T-35] a key that was locked in spite of a conflict is given back as of that conflict", async () => {
+test("[TXN-116] [T-35] a key locked with a conflict is released at the conflict timestamp", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
   const other = await openWatched(world);
   await seed(world, other, { a: "1" });
   const txn = await begin(world, client);
-  // Its statement reads, and is then too old for the key: it fails when it is run a second time.
+  // The first attempt conflicts with a newer version, and the second throws.
   const failure = new Error("enough");
   let runs = 0;
   const failing = txn.statement(async () => {
@@ -62,7 +62,7 @@ test("[TXN-116] [T-35] a key that was locked in spite of a conflict is given bac
   await clock.run(txn.rollback());
 });
 
-test("[TXN-116] the primary of a call that failed is the primary no more, and is not kept alive", async () => {
+test("[TXN-116] a failed first lock call resets the primary and stops its heartbeat", async () => {
   await using world = await startWorld({ splitKeys: ["m", "t"] });
   const { clock } = world;
   const client = await openWatched(world);
@@ -86,7 +86,7 @@ test("[TXN-116] the primary of a call that failed is the primary no more, and is
   assert.equal(await valueOf(world, client, "z"), "1");
 });
 
-test("[TXN-116] [T-70] locks are given back also when the caller has given up", async () => {
+test("[TXN-116] [T-70] an aborted or timed-out lock call releases its locks", async () => {
   await using world = await startWorld({ splitKeys: ["m"] });
   const { clock } = world;
   const client = await openWatched(world);
@@ -105,7 +105,7 @@ test("[TXN-116] [T-70] locks are given back also when the caller has given up", 
     );
     await clock.advance(1_500);
     assert.deepEqual(await locksIn(world, client, ["a", "z"]), [`z@${holder.startTs}`]);
-    // What was on its way then is not left either: whoever waited in the store gets it, and gives it back.
+    // A request still queued in the store acquires the lock, which is then released too.
     await clock.run(holder.rollback());
     await clock.run(txn.rollback());
     await clock.advance(1_500);
@@ -113,7 +113,7 @@ test("[TXN-116] [T-70] locks are given back also when the caller has given up", 
   }
 });
 
-test("[TXN-116] [T-70] a single key of which no answer came is given back, too", async () => {
+test("[TXN-116] [T-70] a single key is released if its lock response is lost", async () => {
   await using world = await startWorld();
   const { clock, cluster } = world;
   const client = await openWatched(world);
@@ -127,7 +127,7 @@ test("[TXN-116] [T-70] a single key of which no answer came is given back, too",
   await clock.run(txn.rollback());
 });
 
-test("[TXN-116] what is being given back is not locked again before that is done", async () => {
+test("[TXN-116] a key is not locked again until its pending release completes", async () => {
   await using world = await startWorld({ splitKeys: ["m"] });
   const { clock } = world;
   const order: string[] = [];
@@ -148,7 +148,7 @@ test("[TXN-116] what is being given back is not locked again before that is done
   await seed(world, await openWatched(world), { a: "1" });
   await assert.rejects(clock.run(txn.lock(["a", "z"], { waitMs: 0 })), LockWaitTimeoutError);
   order.length = 0;
-  // The commit locks as of the start of the transaction, which the rollback on its way includes.
+  // The commit locks at startTs, which the in-flight rollback would also release.
   txn.put("b", "2");
   txn.put("a2", "2");
   await clock.run(holder.rollback());
@@ -159,7 +159,7 @@ test("[TXN-116] what is being given back is not locked again before that is done
   assert.equal(await valueOf(world, client, "b"), "2");
 });
 
-test("[TXN-116] [T-42] an insert that a statement could not do is one again when it is tried again", async () => {
+test("[TXN-116] [T-42] an insert that failed in a statement is checked again when retried", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -173,14 +173,14 @@ test("[TXN-116] [T-42] an insert that a statement could not do is one again when
     });
   await assert.rejects(clock.run(insert()), KeyExistsError);
   await clock.run(other.txns.run((again) => again.delete("a")));
-  // No duplicate that there is not any more, nor one of this transaction's own.
+  // Neither the deleted key nor the undone insert counts as a duplicate.
   await clock.run(insert());
   await assert.rejects(clock.run(insert()), KeyExistsError);
   await clock.run(txn.commit());
   assert.equal(await valueOf(world, client, "a"), "2");
 });
 
-test("[TXN-116] [T-42] an insert whose lock failed for another reason is still checked at the commit", async () => {
+test("[TXN-116] [T-42] an insert whose lock timed out is still checked at commit", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -198,7 +198,7 @@ test("[TXN-116] [T-42] an insert whose lock failed for another reason is still c
   assert.equal(await valueOf(world, client, "a"), "1");
 });
 
-test("[TXN-120] [TXN-116] a deadlock tells who waits for whom, and ends one of them only", async () => {
+test("[TXN-120] [TXN-116] a deadlock error carries the wait chain and fails only one transaction", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const tag = new Uint8Array([7]);
@@ -218,7 +218,7 @@ test("[TXN-120] [TXN-116] a deadlock tells who waits for whom, and ends one of t
     { key: "a", startTs: two.startTs, waitsForTs: one.startTs, resourceGroupTag: new Uint8Array() },
   ]);
   assert.ok(error.deadlockKeyHash > 0n);
-  // Its own key is not of the call that failed: it takes the end of the transaction to free it.
+  // "b" was locked by an earlier call, so it is held until the transaction ends.
   assert.deepEqual(await locksIn(world, client), [`a@${one.startTs}`, `b@${two.startTs}`]);
   await clock.run(two.rollback());
   await clock.run(waiting);
@@ -226,7 +226,7 @@ test("[TXN-120] [TXN-116] a deadlock tells who waits for whom, and ends one of t
   await clock.run(one.commit());
 });
 
-test("[TXN-116] [T-36] a deadlock is told when the keys that it was about are free", async () => {
+test("[TXN-116] [T-36] a deadlock is reported only after the call's keys are released", async () => {
   await using world = await startWorld({ splitKeys: ["m"] });
   const { clock } = world;
   const order: string[] = [];
@@ -234,12 +234,12 @@ test("[TXN-116] [T-36] a deadlock is told when the keys that it was about are fr
   const held = new Promise<void>((resolve) => letGo = resolve);
   const client = await openWatched(world, {
     interceptors: [async (call, next) => {
-      // The second request comes when the other transaction waits for the first.
+      // Delays the second request until the other transaction waits for the first key.
       if (call.method === "KvPessimisticLock" && keysOf(call.request as never).includes("z")) await held;
       const reply = await next(call);
       if (call.method === "KVPessimisticRollback") {
         await new Promise<void>((resolve) => clock.timer(200, resolve));
-        order.push("given back");
+        order.push("released");
       }
       return reply;
     }],
@@ -256,13 +256,13 @@ test("[TXN-116] [T-36] a deadlock is told when the keys that it was about are fr
   await clock.advance(100);
   letGo();
   assert.ok(await clock.run(failing) instanceof DeadlockError);
-  assert.deepEqual(order, ["given back", "given back", "rejected"]);
+  assert.deepEqual(order, ["released", "released", "rejected"]);
   await clock.run(waiting);
   await clock.run(other.rollback());
   await clock.run(txn.rollback());
 });
 
-test("[TXN-112] a lock of which the store does not know whether it was written is asked for again", async () => {
+test("[TXN-112] a PessimisticLock is retried after UndeterminedResult", async () => {
   await using world = await startWorld();
   const { clock, cluster } = world;
   const client = await openWatched(world);

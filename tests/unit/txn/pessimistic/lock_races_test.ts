@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Lock calls of one transaction that run at the same time, or beside its end.
+// Lock calls that race with each other or with the end of their transaction.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,7 +9,7 @@ import { openLocks } from "../../../helpers/fair_world.ts";
 import { begin, keysOf, locksIn, openWatched, seed, text, valueOf } from "../../../helpers/lock_world.ts";
 import { startWorld } from "../../../helpers/txn_world.ts";
 
-test("[TXN-113] a lock call that waits for another one ends with its own time and signal", async () => {
+test("[TXN-113] a lock call queued behind another honors its own timeout and signal", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -26,7 +26,7 @@ test("[TXN-113] a lock call that waits for another one ends with its own time an
     .then(() => clock.now());
   assert.equal(await clock.run(aborted) - beganAt, 200);
   assert.equal(await clock.run(late) - beganAt, 300);
-  // Those that follow wait for the first one all the same.
+  // Later calls still wait for the first.
   const last = txn.lock(["d"]);
   await clock.advance(1_000);
   await clock.run(holder.rollback());
@@ -36,7 +36,7 @@ test("[TXN-113] a lock call that waits for another one ends with its own time an
   await clock.run(txn.rollback());
 });
 
-test("[TXN-112] [T-39] a key that two calls lock at the same time is locked once, and can be committed", async () => {
+test("[TXN-112] [T-39] concurrent calls lock a key once, and the transaction commits", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -55,7 +55,7 @@ test("[TXN-112] [T-39] a key that two calls lock at the same time is locked once
   }
 });
 
-test("[TXN-116] a lock call that fails leaves what another one has locked at the same time", async () => {
+test("[TXN-116] a failed lock call keeps the keys locked by a concurrent call", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -71,7 +71,7 @@ test("[TXN-116] a lock call that fails leaves what another one has locked at the
   await clock.run(holder.rollback());
 });
 
-test("[TXN-112] a key that a lock on its way finds is not written over by an insert", async () => {
+test("[TXN-112] an insert fails the commit if an in-flight lock finds that the key exists", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -88,7 +88,7 @@ test("[TXN-112] a key that a lock on its way finds is not written over by an ins
   }
 });
 
-test("a key that is written while it is being locked in share mode is not committed", async () => {
+test("a write during an in-flight shared lock of the key fails the commit", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -102,7 +102,7 @@ test("a key that is written while it is being locked in share mode is not commit
   assert.deepEqual(await locksIn(world, client), []);
 });
 
-test("[TXN-121] what a statement had locked is given back when the call that wants it again fails", async () => {
+test("[TXN-121] a statement's earlier lock is released if the call that reuses it times out", async () => {
   await using world = await startWorld();
   const { clock, cluster } = world;
   const { lock, locks, client, operation } = await openLocks(world);
@@ -111,7 +111,7 @@ test("[TXN-121] what a statement had locked is given back when the call that wan
   await lock(["c"]);
   locks.retryFair();
   await lock(["a"]);
-  // "c" was not asked for twice: it is on its way back, which takes a while.
+  // "c" was unused for two attempts, so it is being released, slowly.
   using _slow = cluster.faults.add({ method: "KVPessimisticRollback", times: 1 }, fault.delay(3_000));
   locks.retryFair();
   await assert.rejects(
@@ -134,7 +134,7 @@ test("[TXN-121] what a statement had locked is given back when the call that wan
   assert.deepEqual(await locksIn(world, client), []);
 });
 
-test("[TXN-116] [T-70] a body that is over its time gives back also what may have been locked", async () => {
+test("[TXN-116] [T-70] a timed-out callback also releases keys whose lock response was lost", async () => {
   await using world = await startWorld();
   const { clock, cluster } = world;
   const client = await openWatched(world);
@@ -145,7 +145,7 @@ test("[TXN-116] [T-70] a body that is over its time gives back also what may hav
     await new Promise<void>((resolve) => clock.timer(25_000, resolve));
   }, { mode: "pessimistic", timeoutMs: 24_000 });
   clock.timer(22_000, () => {
-    // The first attempt to give it back has failed by then.
+    // The first PessimisticRollback has failed by now.
     lost[Symbol.dispose]();
     backLost[Symbol.dispose]();
     client.sent.length = 0;
@@ -156,7 +156,7 @@ test("[TXN-116] [T-70] a body that is over its time gives back also what may hav
   assert.deepEqual(await locksIn(world, client), []);
 });
 
-test("a transaction without locks has nothing to release when its client is closed", async () => {
+test("rollback after close() emits no warning if the transaction has no locks", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);

@@ -17,7 +17,7 @@ import {
 } from "../../../helpers/lock_world.ts";
 import { startWorld, type World } from "../../../helpers/txn_world.ts";
 
-/** How a promise ends, and how long it takes. */
+/** Returns the promise's error, if any, and the time it took to settle. */
 async function endOf(
   { clock }: World,
   promise: Promise<unknown>,
@@ -35,7 +35,7 @@ function asked({ sent }: Watched): bigint[] {
     .map(({ body }) => (body as CheckTxnStatusRequest).lockTs);
 }
 
-test("[TXN-113] [T-32] who does not want to wait says so on the wire, and fails at once with who is there", async () => {
+test("[TXN-113] [T-32] waitMs 0 sends a wait_timeout of -1 and fails immediately, naming the holder", async () => {
   await using world = await startWorld();
   const { clock } = world;
   for (const fairLocking of [true, false]) {
@@ -49,17 +49,17 @@ test("[TXN-113] [T-32] who does not want to wait says so on the wire, and fails 
     assert.deepEqual([error.retry, text(error.key), error.lockTs], ["never", "a", holder.startTs]);
     assert.equal(tookMs, 0);
     assert.deepEqual(client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout), [-1n]);
-    // The store has answered that it did not lock it: there is nothing to take back.
+    // The store did not grant the lock, so there is nothing to release.
     await clock.advance(1_000);
     assert.deepEqual(client.bodies("KVPessimisticRollback"), []);
-    // The transaction goes on.
+    // The transaction remains usable.
     await clock.run(holder.rollback());
     await clock.run(txn.lock(["a"], { waitMs: 0 }));
     await clock.run(txn.rollback());
   }
 });
 
-test("[TXN-113] [T-32] a limited wait is cut into what a store waits at most, never into 0", async () => {
+test("[TXN-113] [T-32] waitMs is split into store waits of at most 1 s, and never 0", async () => {
   await using world = await startWorld();
   const { clock } = world;
   for (const fairLocking of [true, false]) {
@@ -74,7 +74,7 @@ test("[TXN-113] [T-32] a limited wait is cut into what a store waits at most, ne
     const waits = client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout);
     assert.deepEqual(waits, [1_000n, 1_000n, 500n]);
     client.sent.length = 0;
-    // Less than a millisecond is one, and not the store's own limit.
+    // Rounds up to 1 ms, because 0 selects the store's default timeout.
     assert.equal((await endOf(world, txn.lock(["a"], { waitMs: 0.2 }))).tookMs, 1);
     assert.deepEqual(client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout), [1n]);
     await clock.run(txn.rollback());
@@ -82,7 +82,7 @@ test("[TXN-113] [T-32] a limited wait is cut into what a store waits at most, ne
   }
 });
 
-test("[TXN-113] a wait without a limit of its own ends with the time of the call, and in time", async () => {
+test("[TXN-113] without waitMs, a lock wait ends at the call's timeout", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const holder = await begin(world, await openWatched(world));
@@ -94,7 +94,7 @@ test("[TXN-113] a wait without a limit of its own ends with the time of the call
   assert.ok(TikvError.is(error));
   assert.equal(error.kind, "timeout");
   assert.equal(tookMs, 1_400);
-  // The last ones are back in time to say whose the lock is.
+  // The last waits are shortened so that the holder is known before the timeout.
   const waits = client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout);
   assert.deepEqual(waits, [1_000n, 300n, 50n, 50n]);
   const waiting = txn.lock(["a"]);
@@ -105,7 +105,7 @@ test("[TXN-113] a wait without a limit of its own ends with the time of the call
   await clock.run(txn.rollback());
 });
 
-test("[TXN-113] a request that waits for a lock is back before its attempt is given up", async () => {
+test("[TXN-113] wait_timeout stays below the attempt timeout", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const holder = await begin(world, await openWatched(world));
@@ -122,7 +122,7 @@ test("[TXN-113] a request that waits for a lock is back before its attempt is gi
   await clock.run(txn.rollback());
 });
 
-test("[TXN-113] the lock of a transaction that is dead is no reason to fail, also for who does not wait", async () => {
+test("[TXN-113] an expired lock is resolved even with waitMs 0", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const dead = await openWatched(world, {
@@ -137,12 +137,12 @@ test("[TXN-113] the lock of a transaction that is dead is no reason to fail, als
   await clock.run(txn.lock(["b"], { waitMs: 0 }));
   assert.deepEqual(asked(client), [holder.startTs]);
   assert.deepEqual(client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout), [-1n, -1n]);
-  // All pessimistic locks that the dead one has in the region are gone with it.
+  // The dead transaction's other pessimistic locks in the region are released too.
   assert.deepEqual(await locksIn(world, client), [`b@${txn.startTs}`]);
   await clock.run(txn.rollback());
 });
 
-test("[TXN-113] [T-32] a lock that turns out to be free when the time is up is taken without a wait", async () => {
+test("[TXN-113] [T-32] a lock resolved after waitMs has elapsed is acquired with a final no-wait request", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const dead = await openWatched(world, {
@@ -164,12 +164,12 @@ test("[TXN-113] [T-32] a lock that turns out to be free when the time is up is t
   await clock.run(txn.rollback());
 });
 
-test("[TXN-117] [T-77] what is waited for is the primary, which is kept alive, and not the secondary", async () => {
+test("[TXN-117] [T-77] a waiter honors the primary's heartbeats even if the secondary's TTL has expired", async () => {
   await using world = await startWorld({ splitKeys: ["m"] });
   const { clock } = world;
   const holder = await begin(world, await openWatched(world));
   await clock.run(holder.lock(["a", "z"]));
-  // By its own time the lock of "z" is over since long.
+  // The TTL of the lock on "z" has long expired.
   await clock.advance(45_000);
   const client = await openWatched(world);
   const txn = await begin(world, client);
@@ -182,7 +182,7 @@ test("[TXN-117] [T-77] what is waited for is the primary, which is kept alive, a
   await clock.run(txn.rollback());
 });
 
-/** Makes the locks in answers look as if they had just been changed. */
+/** Sets `duration_to_last_update_ms` on the locks in PessimisticLock responses. */
 function freshLocks(ms: bigint): Interceptor {
   return async (call, next) => {
     const reply = await next(call);
@@ -195,7 +195,7 @@ function freshLocks(ms: bigint): Interceptor {
   };
 }
 
-test("[TXN-117] [T-33] a lock that was just changed is neither resolved nor taken for free", async () => {
+test("[TXN-117] [T-33] a lock updated less than 300 ms ago is waited for without a status check", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const holder = await begin(world, await openWatched(world));
@@ -208,14 +208,14 @@ test("[TXN-117] [T-33] a lock that was just changed is neither resolved nor take
     assert.ok(error instanceof LockWaitTimeoutError);
     assert.equal(tookMs >= 2_000 && tookMs < 2_200, true, `${tookMs}`);
     assert.equal(asked(client).length > 0, isAsked, `${ms}`);
-    // The store has waited already: the client does not make many requests of it.
+    // The store does the waiting, so the client sends few requests.
     assert.ok(client.bodies("KvPessimisticLock").length <= 4);
     await clock.run(txn.rollback());
   }
   await clock.run(holder.rollback());
 });
 
-test("[TXN-117] [T-34] of a shared lock each holder is looked at, and never the lock around them", async () => {
+test("[TXN-117] [T-34] each holder of a shared lock is checked, never the wrapper", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const dead = await openWatched(world, {
@@ -233,7 +233,7 @@ test("[TXN-117] [T-34] of a shared lock each holder is looked at, and never the 
   client.sent.length = 0;
   const { error } = await endOf(world, txn.lock(["s"], { waitMs: 1_500 }));
   assert.ok(error instanceof LockWaitTimeoutError);
-  // Not 0, which is what the wrapper has.
+  // The wrapper's lock version is 0.
   assert.equal(error.lockTs, sharers[1]?.startTs);
   assert.deepEqual(new Set(asked(client)), new Set(sharers.map(({ startTs }) => startTs)));
   assert.deepEqual((await locksIn(world, client)).filter((lock) => lock.startsWith("s@")), [
@@ -245,7 +245,7 @@ test("[TXN-117] [T-34] of a shared lock each holder is looked at, and never the 
   await clock.run(txn.rollback());
 });
 
-test("[TXN-117] [T-33] [T-34] a shared lock with a holder that is at work is not resolved for that one", async () => {
+test("[TXN-117] [T-33] [T-34] a recently updated shared lock is not resolved", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -262,7 +262,7 @@ test("[TXN-117] [T-33] [T-34] a shared lock with a holder that is at work is not
   await clock.run(sharer.rollback());
 });
 
-test("[TXN-113] [TXN-117] a value that was locked and committed meanwhile is found by who waited", async () => {
+test("[TXN-113] [TXN-117] a waiter reads the value committed by the previous holder", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -280,7 +280,7 @@ test("[TXN-113] [TXN-117] a value that was locked and committed meanwhile is fou
   }
 });
 
-test("[TXN-113] a lock call whose time is over tells which transaction it waited for", async () => {
+test("[TXN-113] a lock call's timeout error names the blocking transaction", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world, { revealKeys: true });
@@ -297,7 +297,7 @@ test("[TXN-113] a lock call whose time is over tells which transaction it waited
   await clock.run(holder.rollback());
 });
 
-test("[TXN-117] who waited for a key that was not written in the end has no conflict", async () => {
+test("[TXN-117] a commit that waited for a lock succeeds if the holder rolls back", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);

@@ -20,7 +20,7 @@ import { hasKind } from "../../../helpers/error_kind.ts";
 
 const SHARED = { shared: true };
 
-/** A transaction that shares key `s` and has key `own` for itself, as its primary. */
+/** Begins a transaction with the primary `own` and a shared lock on "s". */
 async function sharer(world: World, client: Watched, own: string): Promise<Transaction> {
   const txn = await begin(world, client);
   await world.clock.run(txn.lock([own]));
@@ -32,7 +32,7 @@ async function lockedS(world: World, client: Watched): Promise<string[]> {
   return (await locksIn(world, client)).filter((lock) => lock.startsWith("s@"));
 }
 
-test("[TXN-124] who shares a lock lets others share it, and keeps those out who want it alone", async () => {
+test("[TXN-124] a shared lock admits other shared locks and blocks exclusive ones", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -46,7 +46,7 @@ test("[TXN-124] who shares a lock lets others share it, and keeps those out who 
   one.put("a", "1");
   await clock.run(one.commit());
   await clock.advance(100);
-  // While somebody waits to have it alone, nobody else joins.
+  // A waiting exclusive request blocks new shared locks.
   const late = await begin(world, client);
   await clock.run(late.lock(["c"]));
   await assert.rejects(clock.run(late.lock(["s"], { shared: true, waitMs: 0 })), LockWaitTimeoutError);
@@ -62,7 +62,7 @@ test("[TXN-124] who shares a lock lets others share it, and keeps those out who 
   assert.equal(await valueOf(world, client, "s"), "1");
 });
 
-test("[TXN-124] a shared lock is asked for as one, and is never the primary", async () => {
+test("[TXN-124] a shared lock uses SharedPessimisticLock and is never the primary", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -86,7 +86,7 @@ test("[TXN-124] a shared lock is asked for as one, and is never the primary", as
   await clock.run(txn.rollback());
 });
 
-test("[TXN-124] [TXN-112] a shared lock does not become an exclusive one, nor the key one that is written", async () => {
+test("[TXN-124] [TXN-112] a share-locked key cannot be upgraded or written", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -97,7 +97,7 @@ test("[TXN-124] [TXN-112] a shared lock does not become an exclusive one, nor th
   assert.throws(() => txn.put("s", "1"), hasKind("misuse"));
   assert.throws(() => txn.insert("s", "1"), hasKind("misuse"));
   assert.throws(() => txn.delete("s"), hasKind("misuse"));
-  // The other way round there is nothing to do, or it cannot be done.
+  // A shared lock is a no-op on an exclusively locked key, and a misuse on a written key.
   await clock.run(txn.lock(["a"], SHARED));
   txn.put("b", "1");
   await assert.rejects(clock.run(txn.lock(["b"], SHARED)), hasKind("misuse"));
@@ -106,7 +106,7 @@ test("[TXN-124] [TXN-112] a shared lock does not become an exclusive one, nor th
   assert.equal(await valueOf(world, client, "b"), "1");
 });
 
-test("[TXN-124] a commit keeps what is shared until it is over, in two phases", async () => {
+test("[TXN-124] a transaction with a shared lock commits with 2PC and releases only its share", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -126,13 +126,13 @@ test("[TXN-124] a commit keeps what is shared until it is over, in two phases", 
   ]]);
   assert.equal(text(prewrite?.primaryLock), "a");
   assert.deepEqual(await lockedS(world, client), [`s@${two.startTs}`]);
-  // Nobody who only shares is in the way of a reader.
+  // Shared locks do not block readers.
   assert.equal(await valueOf(world, client, "s"), "0");
   await clock.run(two.rollback());
   assert.deepEqual(await locksIn(world, client), []);
 });
 
-test("[TXN-124] [TXN-119] a rollback gives up a share, and leaves those of others", async () => {
+test("[TXN-124] [TXN-119] a rollback releases only its own share of a lock", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -145,7 +145,7 @@ test("[TXN-124] [TXN-119] a rollback gives up a share, and leaves those of other
   assert.deepEqual(await locksIn(world, client), []);
 });
 
-test("[TXN-124] [T-43] a statement that fails keeps its shared locks; they are committed with the rest", async () => {
+test("[TXN-124] [T-43] a failed statement keeps its shared locks, which are committed with the transaction", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -167,7 +167,7 @@ test("[TXN-124] [T-43] a statement that fails keeps its shared locks; they are c
   assert.deepEqual(await lockedS(world, client), []);
 });
 
-test("[TXN-124] in an optimistic transaction it is a lock of the commit like any other", async () => {
+test("[TXN-124] in an optimistic transaction, a shared lock is prewritten as Op.Lock", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);

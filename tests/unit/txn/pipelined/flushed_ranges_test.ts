@@ -10,7 +10,7 @@ function rangesOf(...parts: readonly (readonly [regionId: number, first: string,
   for (const [id, first, last] of parts) {
     const keys = [utf8Encode(first), utf8Encode(last)] as const;
     ranges.add(BigInt(id), ...keys);
-    // They are parts of a buffer, which may be another one's by then.
+    // The keys are views of a buffer that may be reused, so `add()` must copy them.
     for (const key of keys) key.fill(0);
   }
   return ranges.merged().map(({ start, end }) => `${utf8Decode(start)}-${utf8Decode(end.subarray(0, -1))}`);
@@ -25,12 +25,12 @@ test("[TXN-135] each region has one range, from its first key to its last", () =
   ]);
 });
 
-test("[TXN-135] ranges of regions that have split or merged are put together", () => {
+test("[TXN-135] overlapping ranges of split or merged regions are merged", () => {
   assert.deepEqual(rangesOf([1, "a", "m"], [2, "h", "k"]), ["a-m"]);
   assert.deepEqual(rangesOf([2, "h", "p"], [1, "a", "m"], [3, "q", "q"]), ["a-p", "q-q"]);
 });
 
-test("[TXN-131] a key beyond all that was flushed need not be asked for", () => {
+test("[TXN-131] mayHave() is false for keys outside the flushed bounds", () => {
   const ranges = new FlushedRanges();
   const has = (key: string): boolean => ranges.mayHave(utf8Encode(key));
   assert.equal(has("b"), false);

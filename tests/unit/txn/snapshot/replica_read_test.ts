@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Snapshots of a cluster whose replicas are behind, far away, busy or dead.
+// Replica and stale reads with lagging, remote, busy or stopped replicas.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,7 +12,7 @@ import { ReadDetails } from "../../../../src/txn/mod.ts";
 import type { ReplicaRead, Snapshot, SnapshotOptions } from "../../../../src/txn/mod.ts";
 import { physicalMsOf, type Timestamp } from "../../../../src/types.ts";
 
-/** A cluster on three stores, one in each zone, and a client of it. */
+/** A cluster with one store in each of three zones, and a client. */
 class World implements AsyncDisposable {
   readonly clock: ManualClock;
   readonly cluster: Playground;
@@ -44,7 +44,7 @@ class World implements AsyncDisposable {
     return value === undefined ? undefined : utf8Decode(value);
   }
 
-  /** Gets at each store since the last time. */
+  /** Returns the KvGet count of each store since the last call. */
   takeCounts(): number[] {
     const counts = [1, 2, 3].map((id) => this.cluster.calls.get("KvGet", `store-${id}`));
     this.cluster.calls.clear();
@@ -59,7 +59,7 @@ class World implements AsyncDisposable {
 
 const ALL: readonly ReplicaRead[] = ["leader", "follower", "mixed", "learner", "prefer-leader", "closest"];
 
-test("[TXN-150] all replicas show what was committed before", async () => {
+test("[TXN-150] every replicaRead mode sees earlier commits", async () => {
   await using world = await World.start({ labels: { zone: "c" } });
   for (const [index, replicaRead] of ALL.entries()) {
     await world.put("k", `${index}`);
@@ -67,7 +67,7 @@ test("[TXN-150] all replicas show what was committed before", async () => {
   }
 });
 
-test("[TXN-150] [TXN-152] [REG-042] [REG-076] the closest replica answers everything", async () => {
+test('[TXN-150] [TXN-152] [REG-042] [REG-076] "closest" sends every read to the replica with matching labels', async () => {
   await using world = await World.start({ labels: { zone: "c" } });
   await world.put("k", "v");
   await world.cluster.moveLeader("k", 1n);
@@ -80,7 +80,7 @@ test("[TXN-150] [TXN-152] [REG-042] [REG-076] the closest replica answers everyt
   assert.deepEqual(world.takeCounts(), [0, 1, 0]);
 });
 
-test("[TXN-150] batches and scans go to replicas as well, and so do reads of transactions", async () => {
+test("[TXN-150] batches, scans and transaction reads also use replicas", async () => {
   await using world = await World.start({ labels: { zone: "c" } });
   const { client, clock, cluster } = world;
   await world.put("a", "1");
@@ -103,7 +103,7 @@ test("[TXN-150] batches and scans go to replicas as well, and so do reads of tra
   assert.equal(await world.get("c", {}), "3");
 });
 
-test("[TXN-151] [ORA-004] [ORA-005] a stale read stays at a replica that has it all, and costs no timestamp", async () => {
+test("[TXN-151] [ORA-004] [ORA-005] a stale read stays on an up-to-date replica and needs no TSO request", async () => {
   await using world = await World.start({ labels: { zone: "c" } });
   const { clock, cluster } = world;
   await world.put("k", "old");
@@ -120,7 +120,7 @@ test("[TXN-151] [ORA-004] [ORA-005] a stale read stays at a replica that has it 
   assert.deepEqual(world.takeCounts(), [0, 0, 6]);
 });
 
-test("[TXN-151] a replica that is behind sends stale reads to the leader, which has everything", async () => {
+test("[TXN-151] a stale read falls back to the leader if the replica lags", async () => {
   await using world = await World.start({ labels: { zone: "c" } });
   const { clock, cluster } = world;
   await world.put("k", "old");
@@ -133,13 +133,13 @@ test("[TXN-151] a replica that is behind sends stale reads to the leader, which 
   world.takeCounts();
   assert.equal(await world.get("k", { staleMs: 1_000 }), "new");
   assert.deepEqual(world.takeCounts(), [1, 0, 1]);
-  // The newest that all near stores have, here the one of this zone, is before that.
+  // `maxStaleMs` picks the safe timestamp of the local zone's store, which predates the write.
   const near = await clock.run(world.client.snapshot({ maxStaleMs: 60_000 }));
   assert.equal(await world.read(near, "k"), "old");
   assert.deepEqual(world.takeCounts(), [0, 0, 1]);
 });
 
-test("[TXN-011] [TXN-151] [KV-007] maxStaleMs shows the newest that near replicas have, and no older than wanted", async () => {
+test("[TXN-011] [TXN-151] [KV-007] maxStaleMs reads at the nearby replicas' safe timestamp, within the bound", async () => {
   await using world = await World.start({ labels: { zone: "c" } });
   const { clock, cluster, client } = world;
   await world.put("k", "v");
@@ -154,7 +154,7 @@ test("[TXN-011] [TXN-151] [KV-007] maxStaleMs shows the newest that near replica
   assert.ok(await ageOf({ maxStaleMs: 10_000, matchLabels: { zone: "b" } }) < 100);
 });
 
-test("[REG-060] [REG-041] [TXN-154] [OBS-034] [OBS-035] details tell who answered, and which stale reads the first replica could", async () => {
+test("[REG-060] [REG-041] [TXN-154] [OBS-034] [OBS-035] ReadDetails counts leader and follower reads, and stale read hits and misses", async () => {
   await using world = await World.start({ labels: { zone: "c" } });
   const { clock, cluster, client } = world;
   await world.put("k", "v");
@@ -172,26 +172,26 @@ test("[REG-060] [REG-041] [TXN-154] [OBS-034] [OBS-035] details tell who answere
   assert.equal((await clock.run(snapshot.batchGet(["k"]))).size, 1);
   assert.equal((await clock.run(snapshot.scanKeys({}).toArray())).length, 1);
   assert.deepEqual(details.replicas, { leaders: 2, followers: 2, staleHits: 1, staleMisses: 2 });
-  // Those that go to the leader anyway are not counted.
+  // Plain leader reads are not counted.
   await world.get("k", { details: other });
   assert.deepEqual(other.replicas, { leaders: 0, followers: 0, staleHits: 0, staleMisses: 0 });
   other.merge(details);
   assert.deepEqual(other.replicas, details.replicas);
 });
 
-test("[T-56] [TXN-151] a stale read that meets a lock is answered by the leader once it is resolved", async () => {
+test("[T-56] [TXN-151] a stale read that hits a lock resolves it and retries on the leader", async () => {
   await using world = await World.start({ labels: { zone: "c" } });
   const { clock, cluster, client } = world;
   await world.put("k", "old");
   await cluster.moveLeader("k", 1n);
   await world.get("k", {});
-  // Its commit never comes to the stores.
+  // The Commit is lost, which leaves the lock.
   using _lost = cluster.faults.add({ method: "KvCommit" }, fault.dropRequest());
   const lost = clock.run(
     client.with({ timeoutMs: 500 }).transaction((txn) => txn.put("k", "new"), { commit: "2pc" }),
   );
   await assert.rejects(lost);
-  // Nor does its client get to take the lock away.
+  // Keeps the writer's own cleanup from removing it.
   const away = cluster.faults.add({ method: "KvCheckTxnStatus" }, fault.dropRequest());
   await clock.advance(30_000);
   away.remove();
@@ -200,7 +200,7 @@ test("[T-56] [TXN-151] a stale read that meets a lock is answered by the leader 
   assert.deepEqual(world.takeCounts(), [2, 0, 1]);
 });
 
-test("[TXN-151] a leader is not asked for a stale read: it would let others commit below it", async () => {
+test("[TXN-151] a stale read on the leader is sent as a normal read, so later commits stay above it", async () => {
   await using world = await World.start({ labels: { zone: "a" } });
   const { clock, cluster, client } = world;
   await world.put("k", "old");
@@ -219,7 +219,7 @@ test("[TXN-151] a leader is not asked for a stale read: it would let others comm
   assert.equal(await world.read(past, "k"), "old");
 });
 
-test("[TXN-152] [REG-039] a busy leader leaves reads to who has time, and answers when nobody has", async () => {
+test("[TXN-152] [REG-039] a busy leader redirects reads to an idle replica, and reads succeed if all are busy", async () => {
   await using world = await World.start();
   const { cluster } = world;
   await world.put("k", "v");
@@ -236,7 +236,7 @@ test("[TXN-152] [REG-039] a busy leader leaves reads to who has time, and answer
   assert.equal(await world.get("k", { busyThresholdMs: 100, replicaRead: "follower" }), "v");
 });
 
-test("[TXN-150] [REG-038] [REG-037] [RPC-023] prefer-leader leaves a leader whose store says that it is slow, and comes back", async () => {
+test("[TXN-150] [REG-038] [REG-037] [RPC-023] prefer-leader avoids a leader with a high slow score until it recovers", async () => {
   await using world = await World.start();
   const { cluster, clock } = world;
   await world.put("k", "v");
@@ -250,7 +250,7 @@ test("[TXN-150] [REG-038] [REG-037] [RPC-023] prefer-leader leaves a leader whos
   world.takeCounts();
   await world.get("k", how);
   assert.equal(world.takeCounts()[0], 0);
-  // It is asked after a while, and is well again.
+  // The client refreshes the slow score after a while.
   cluster.setSlowScore(1n, 1);
   await clock.advance(15_000);
   await world.get("k", how);
@@ -260,7 +260,7 @@ test("[TXN-150] [REG-038] [REG-037] [RPC-023] prefer-leader leaves a leader whos
   assert.deepEqual(world.takeCounts(), [1, 0, 0]);
 });
 
-test("[TXN-150] [TXN-151] a leader that is down does not keep replicas from answering about the past", async () => {
+test("[TXN-150] [TXN-151] replicas serve stale reads while the leader is down", async () => {
   await using world = await World.start({ storeLivenessTimeoutMs: 100 });
   const { cluster, clock } = world;
   await world.put("k", "v");
@@ -272,7 +272,7 @@ test("[TXN-150] [TXN-151] a leader that is down does not keep replicas from answ
   for (let i = 0; i < 5; i++) assert.notEqual(await clock.run(past.get("k")), undefined);
 });
 
-test("[TXN-150] [TXN-151] whoever answers, a moment looks the same, while everything changes", async () => {
+test("[TXN-150] [TXN-151] replica and leader reads agree at one timestamp under random cluster changes", async () => {
   for (const seed of [1, 2, 3, 4, 5]) {
     await using world = await World.start({ labels: { zone: "b" } });
     const { cluster, clock, client } = world;
@@ -308,7 +308,7 @@ test("[TXN-150] [TXN-151] whoever answers, a moment looks the same, while everyt
       };
       const snapshot = await clock.run(client.snapshot(how));
       const seen = await show(snapshot.ts, how);
-      // Again after more has changed, by whom a plain read asks.
+      // Reads again from the leader after another change.
       await pick(change)();
       assert.equal(await show(snapshot.ts, {}), seen, `seed ${seed}, round ${round}, ${JSON.stringify(how)}`);
       assert.ok(new Set(seen.split(",")).size === 1, `all of a transaction or nothing: ${seen}`);

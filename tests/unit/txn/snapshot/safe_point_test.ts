@@ -25,7 +25,7 @@ function isTooOld(error: unknown): boolean {
   return TikvError.is(error) && error.kind === "snapshot-too-old";
 }
 
-/** Does what a tool for garbage collection does, up to the removal of what is old. */
+/** Advances the txn safe point, and the GC safe point too if `isCollecting`. */
 async function setSafePoint(world: SnapshotWorld, target: bigint, isCollecting = false): Promise<void> {
   const { pd: [address = ""], transport } = world.cluster.connectOptions();
   const request = {
@@ -37,7 +37,7 @@ async function setSafePoint(world: SnapshotWorld, target: bigint, isCollecting =
   if (isCollecting) await world.run(unary(transport, address, PD.method.advanceGCSafePoint, request));
 }
 
-test("[TXN-012] [T-55] every kind of read of a moment before the safe point fails, newer ones do not", async () => {
+test("[TXN-012] [T-55] every kind of read below the safe point fails, and newer snapshots do not", async () => {
   await using world = await SnapshotWorld.start();
   await world.put("a");
   const old = await world.snapshot({ cacheBytes: 0 });
@@ -46,7 +46,7 @@ test("[TXN-012] [T-55] every kind of read of a moment before the safe point fail
   await world.put("a");
   const safe = await world.snapshot();
   await setSafePoint(world, safe.ts);
-  // What is known of the safe point is good for a while, as nothing is collected that soon.
+  // The cached safe point stays valid for a while, because GC waits before it deletes.
   assert.equal(await world.run(old.has("a")), true);
   await world.clock.advance(90_000);
   await assert.rejects(world.run(old.get("a")), isTooOld);
@@ -55,24 +55,24 @@ test("[TXN-012] [T-55] every kind of read of a moment before the safe point fail
   await assert.rejects(world.run(old.scan({}).toArray()), isTooOld);
   await assert.rejects(world.run(old.scanKeys({}, { reverse: true }).toArray()), isTooOld);
   assert.equal(await world.run(safe.has("a")), true);
-  // What was read in time is true for ever.
+  // Values cached before the safe point advanced remain valid.
   assert.equal(text(await world.run(begun.get("a")) ?? new Uint8Array(0)), "a!");
   await assert.rejects(world.run(begun.get("b")), isTooOld);
 });
 
-test("[TXN-012] a machine that has slept does not rely on the safe point that it knew before", async () => {
+test("[TXN-012] the cached safe point is discarded after a system suspend", async () => {
   await using world = await SnapshotWorld.start();
   await world.put("a");
   const old = await world.snapshot({ cacheBytes: 0 });
   assert.equal(await world.run(old.has("a")), true);
   await setSafePoint(world, (await world.snapshot()).ts);
   assert.equal(await world.run(old.has("a")), true);
-  // Clocks that never go back stand still meanwhile.
+  // The monotonic clock does not advance during a suspend.
   world.clock.jumpWall(3_600_000);
   await assert.rejects(world.run(old.has("a")), isTooOld);
 });
 
-test("[TXN-012] a PD that knows only what is collected at this moment is asked every few seconds", async () => {
+test("[TXN-012] without GetGCState, the GC safe point is refreshed every few seconds", async () => {
   await using world = await SnapshotWorld.start();
   using _old = world.cluster.faults.add({ method: "GetGCState" }, fault.grpcStatus(UNIMPLEMENTED));
   await world.put("a");
@@ -90,7 +90,7 @@ interface Bench {
   readonly safePoint: SafePoint;
   readonly events: ClientEvent[];
   readonly background: Background;
-  /** Answers of PD that it still owes. */
+  /** Pending PD requests. */
   readonly asked: { resolve(bound: SnapshotBound): void; reject(error: unknown): void }[];
   check(ts: bigint): Promise<void>;
 }
@@ -123,7 +123,7 @@ function bound(ts: bigint): SnapshotBound {
   return { ts: ts as Timestamp, isCollecting: false };
 }
 
-test("[TXN-012] readers that do not know the safe point wait for one question, no longer than they may", async () => {
+test("[TXN-012] readers without a cached safe point share one PD request and honor their timeouts", async () => {
   const { clock, asked, check } = bench();
   const settled = Promise.allSettled([check(5n), check(15n)]);
   const impatient = assert.rejects(check(15n), (error) => TikvError.is(error) && error.kind === "timeout");
@@ -139,7 +139,7 @@ test("[TXN-012] readers that do not know the safe point wait for one question, n
   await assert.rejects(later[0] ?? Promise.resolve(), isTooOld);
 });
 
-test("[TXN-012] it is asked for anew after 10 s, at most once a second while that fails, and never goes back", async () => {
+test("[TXN-012] the safe point is refreshed after 10 s, retried once per second, and never decreases", async () => {
   const { clock, asked, events, check } = bench();
   const first = check(50n);
   await clock.advance(0);
@@ -148,7 +148,7 @@ test("[TXN-012] it is asked for anew after 10 s, at most once a second while tha
   await clock.advance(10_000);
   await check(50n);
   assert.equal(asked.length, 2);
-  asked[1]?.reject(new TikvError("connection", "PD is away"));
+  asked[1]?.reject(new TikvError("connection", "PD is unreachable"));
   await clock.advance(500);
   await check(50n);
   assert.equal(asked.length, 2);
@@ -168,7 +168,7 @@ test("[TXN-012] it is asked for anew after 10 s, at most once a second while tha
   await assert.rejects(tooLate, isTooOld);
 });
 
-test("[TXN-012] what is asked for when the client is closed is a closed error for who waits", async () => {
+test("[TXN-012] check() rejects with a closed error after the client is closed", async () => {
   const { clock, background, check } = bench();
   await clock.run(background.close(Deadline.after(clock, 0)));
   await assert.rejects(check(5n), (error) => TikvError.is(error) && error.kind === "closed");

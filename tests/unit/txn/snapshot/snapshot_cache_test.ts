@@ -9,7 +9,7 @@ import { SnapshotCache, type Versioned } from "../../../../src/txn/snapshot/snap
 import { bytes, text } from "../../../helpers/fake_store.ts";
 import { SnapshotWorld } from "../../../helpers/snapshot_world.ts";
 
-test("[TXN-144] what was read without the commit's timestamp is not known to who needs that, nothing is", () => {
+test("[TXN-144] a value cached without a commitTs is a miss for versioned reads, but a cached absence is a hit", () => {
   const cache = new SnapshotCache(1_000_000);
   cache.set(bytes("plain"), { value: bytes("v"), commitTs: 0n });
   cache.set(bytes("versioned"), { value: bytes("v"), commitTs: 7n });
@@ -36,7 +36,7 @@ test("[TXN-144] what was read without the commit's timestamp is not known to who
   ]);
 });
 
-test("[TXN-144] the cache has a bound, which no single entry fills, and what was read first goes first", () => {
+test("[TXN-144] the cache is bounded, skips oversized entries and evicts in FIFO order", () => {
   const value = new Uint8Array(1_000);
   const cache = new SnapshotCache(8_000);
   for (let index = 0; index < 20; index++) {
@@ -48,14 +48,14 @@ test("[TXN-144] the cache has a bound, which no single entry fills, and what was
   const before = cache.sizeBytes;
   cache.set(bytes("large"), { value: new Uint8Array(3_000), commitTs: 0n });
   assert.deepEqual([cache.get(bytes("large"), false), cache.sizeBytes], [undefined, before]);
-  // Read again, an entry takes its place once.
+  // Replacing an entry does not count it twice.
   cache.set(bytes("k19"), { value, commitTs: 3n });
   assert.equal(cache.sizeBytes, before);
   cache.clear();
   assert.deepEqual([cache.sizeBytes, cache.get(bytes("k19"), false)], [0, undefined]);
 });
 
-test("[TXN-144] of a batch that is larger than the cache the last keys are remembered", async () => {
+test("[TXN-144] a batch larger than the cache leaves its last keys cached", async () => {
   await using world = await SnapshotWorld.start();
   const names = Array.from({ length: 30 }, (_, index) => `k${String(index).padStart(2, "0")}`);
   await world.put(...names);
@@ -70,7 +70,7 @@ test("[TXN-144] of a batch that is larger than the cache the last keys are remem
   assert.deepEqual([await reads("k29"), await reads("k25"), await reads("k10")], [0, 0, 1]);
 });
 
-test("[TXN-144] neither the caller nor the cache can change what the other has", () => {
+test("[TXN-144] the cache copies keys and values on set() and get()", () => {
   const cache = new SnapshotCache(1_000_000);
   const [key, value] = [bytes("k"), bytes("v")];
   cache.set(key, { value, commitTs: 0n });
@@ -80,7 +80,7 @@ test("[TXN-144] neither the caller nor the cache can change what the other has",
   assert.equal(text(cache.get(bytes("k"), false)?.value ?? bytes("")), "v");
 });
 
-test("[TXN-144] [T-47] scans, the latest moment and a cache of 0 bytes keep nothing", async () => {
+test('[TXN-144] [T-47] scans, "latest" reads and cacheBytes 0 bypass the cache', async () => {
   await using world = await SnapshotWorld.start();
   await world.put("a", "b");
   const requests = async (...reads: (() => Promise<unknown>)[]): Promise<Record<string, number>> => {
@@ -100,13 +100,13 @@ test("[TXN-144] [T-47] scans, the latest moment and a cache of 0 bytes keep noth
   });
   const latest = await world.snapshot({ ts: "latest" });
   assert.deepEqual(await requests(() => latest.get("a"), () => latest.has("a")), { KvGet: 2 });
-  // Of a batch only what is not known is read.
+  // A batch requests only its uncached keys.
   assert.deepEqual(await requests(() => one.batchGet(["a", "b", "c"]), () => one.batchGet(["c", "b"])), {
     KvBatchGet: 1,
   });
 });
 
-test("[TXN-144] a batch is kept as its reads would be one by one, whatever comes after it", async () => {
+test("[TXN-144] setAll() is equivalent to set() for each key", async () => {
   const pace = new TimeSlicer(new ManualClock());
   const names = ["", "a", "b", "cc", "ddd"];
   for (let seed = 1; seed <= 200; seed++) {
@@ -122,7 +122,7 @@ test("[TXN-144] a batch is kept as its reads would be one by one, whatever comes
       else for (const [key, read] of reads) cache.set(key, read);
       for (const [key, read] of reads) {
         model.set(key, read);
-        // They are the caller's.
+        // The cache must have copied them.
         key.fill(0);
         read?.value.fill(0);
       }

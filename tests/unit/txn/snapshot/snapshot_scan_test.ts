@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Scans and batches of snapshots against a sorted list, with locks in every state in between.
+// Snapshot scans and batches checked against a sorted list, with locks in every state.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ import { SnapshotWorld } from "../../../helpers/snapshot_world.ts";
 const SEEDS = 12;
 const KEYS = Array.from({ length: 40 }, (_, index) => `k${String(index).padStart(2, "0")}`);
 
-/** What others have left at keys; returns what a snapshot taken afterwards must see of each. */
+/** Leaves random committed data and locks, and returns the keys that a later snapshot must see. */
 async function leaveLocks(world: SnapshotWorld, pick: (bound: number) => number): Promise<Set<string>> {
   const visible = new Set<string>();
   const base = KEYS.filter(() => pick(100) < 60);
@@ -26,7 +26,7 @@ async function leaveLocks(world: SnapshotWorld, pick: (bound: number) => number)
     const ttlMs = pick(2) === 0 ? 1n : 2_000n;
     switch (pick(4)) {
       case 0:
-        // Whoever waits finds it rolled back, or committed if it is an async commit with all keys.
+        // Resolves as rolled back, or as committed if it is an async commit.
         await world.prewrite(keys, { startTs, secondaries, txnSize, ttlMs });
         if (isAsync) { for (const key of keys) visible.add(key); }
         break;
@@ -36,7 +36,7 @@ async function leaveLocks(world: SnapshotWorld, pick: (bound: number) => number)
         for (const key of keys) visible.add(key);
         break;
       case 2:
-        // Its primary was never written.
+        // The primary is never prewritten.
         await world.prewrite(keys.slice(1), { startTs, primary: keys[0] ?? "", txnSize, ttlMs });
         break;
       default:
@@ -46,7 +46,7 @@ async function leaveLocks(world: SnapshotWorld, pick: (bound: number) => number)
   return visible;
 }
 
-test("[TXN-146] [TXN-147] [T-52] [T-53] [T-54] scans see what is committed, whatever others left in the way", async () => {
+test("[TXN-146] [TXN-147] [T-52] [T-53] [T-54] scans and batches return exactly the committed keys despite leftover locks", async () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     await using world = await SnapshotWorld.start();
     const random = new SeededRandom(seed);
@@ -83,7 +83,7 @@ test("[TXN-146] [TXN-147] [T-52] [T-53] [T-54] scans see what is committed, what
   }
 });
 
-test("[TXN-142] a batch is cut into requests of 5120 keys, several of them at a time", async () => {
+test("[TXN-142] batchGet() splits keys into requests of 5120", async () => {
   await using world = await SnapshotWorld.start();
   const keys = Array.from({ length: 12_000 }, (_, index) => `n${String(index).padStart(5, "0")}`);
   await world.put("n00000", "n11999");
@@ -94,7 +94,7 @@ test("[TXN-142] a batch is cut into requests of 5120 keys, several of them at a 
   assert.deepEqual(world.takeCalls(), { KvBatchGet: 3 });
 });
 
-test("[TXN-146] [T-53] a reverse scan goes on right when a region splits between two of its pages", async () => {
+test("[TXN-146] [T-53] a reverse scan stays correct if regions split or merge between pages", async () => {
   await using world = await SnapshotWorld.start();
   const keys = ["a", "b", "c", "d", "e", "f", "g"];
   await world.put(...keys);
@@ -104,14 +104,14 @@ test("[TXN-146] [T-53] a reverse scan goes on right when a region splits between
   for (let page = await world.run(pages.next()); page.done !== true; page = await world.run(pages.next())) {
     const [key = ""] = page.value.map(text);
     seen.push(key);
-    // At the key that comes next, which belongs to the region behind the border.
+    // Splits at the next key, which then starts the right-hand region.
     if (key === "e") await world.cluster.split("d");
     if (key === "d") await world.cluster.merge("d");
   }
   assert.deepEqual(seen, ["f", "e", "d", "c", "b"]);
 });
 
-test("[TXN-147] a sample has about every n-th key, whatever the pages", async () => {
+test("[TXN-147] sampleStep returns every n-th key, and invalid scan options are rejected", async () => {
   await using world = await SnapshotWorld.start();
   await world.put(...KEYS);
   const snapshot = await world.snapshot();
@@ -124,7 +124,7 @@ test("[TXN-147] a sample has about every n-th key, whatever the pages", async ()
   assert.throws(() => snapshot.scan({}, { limit: 0 }), RangeError);
 });
 
-test("[TXN-148] [TXN-142] [TXN-146] read committed looks past every lock, in batches and scans as well", async () => {
+test("[TXN-148] [TXN-142] [TXN-146] read-committed batches and scans ignore locks", async () => {
   await using world = await SnapshotWorld.start();
   await world.put("a", "b");
   await world.prewrite(["a", "c"], { startTs: await world.ts(), ttlMs: 60_000n });

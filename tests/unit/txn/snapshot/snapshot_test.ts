@@ -20,7 +20,7 @@ function shown(value: Uint8Array | undefined): string | undefined {
   return value === undefined ? undefined : text(value);
 }
 
-test("[TXN-140] [TXN-141] get() sees what was committed before its moment, and nothing after", async () => {
+test("[TXN-140] [TXN-141] get() sees only commits before the snapshot's timestamp", async () => {
   await using world = await SnapshotWorld.start();
   const before = await world.snapshot();
   await world.put("a");
@@ -33,7 +33,7 @@ test("[TXN-140] [TXN-141] get() sees what was committed before its moment, and n
   assert.deepEqual([await world.run(after.has("a")), await world.run(after.has("b"))], [true, false]);
 });
 
-test("[TXN-142] batchGet() reads over regions, in the order of the request, without what is absent", async () => {
+test("[TXN-142] batchGet() spans regions, keeps the request order and omits missing keys", async () => {
   await using world = await SnapshotWorld.start();
   await world.put("a", "b", "z");
   await world.cluster.split("m");
@@ -46,7 +46,7 @@ test("[TXN-142] batchGet() reads over regions, in the order of the request, with
   ]);
 });
 
-test("[TXN-146] [T-53] scans go over regions, forward and backward, with limits and bounds", async () => {
+test("[TXN-146] [T-53] scans span regions in both directions, with limits and bounds", async () => {
   await using world = await SnapshotWorld.start();
   await world.put("a", "b", "c", "m", "n", "z");
   await world.cluster.split("c");
@@ -63,12 +63,12 @@ test("[TXN-146] [T-53] scans go over regions, forward and backward, with limits 
   assert.deepEqual(entries.map(({ key, value }) => [text(key), text(value)]), [["m", "m!"]]);
 });
 
-test("[TXN-146] [T-52] locked keys of a page are read by themselves, and a page full of them is not the last", async () => {
+test("[TXN-146] [T-52] a scan rereads locked keys individually and continues after a fully locked page", async () => {
   for (const isKeysOnly of [false, true]) {
     for (const reverse of [false, true]) {
       await using world = await SnapshotWorld.start();
       await world.put("a", "e", "f");
-      // "b" is committed but its lock is still there; "c" and "d" never existed at this moment.
+      // "b" is committed but still locked; "c" and "d" are never committed.
       const startTs = await world.ts();
       await world.prewrite(["a0", "b"], { startTs });
       await world.commit(["a0"], startTs);
@@ -85,7 +85,7 @@ test("[TXN-146] [T-52] locked keys of a page are read by themselves, and a page 
   }
 });
 
-test("[TXN-144] [TXN-154] [REG-058] [OBS-064] what was read is not read again, also that there was nothing; details tell", async () => {
+test("[TXN-144] [TXN-154] [REG-058] [OBS-064] values and absences are cached, and ReadDetails counts the hits", async () => {
   await using world = await SnapshotWorld.start();
   await world.put("a", "b");
   const details = new ReadDetails();
@@ -107,7 +107,7 @@ test("[TXN-144] [TXN-154] [REG-058] [OBS-064] what was read is not read again, a
   assert.deepEqual([twice.cacheHits, twice.requests.get("KvGet")?.count], [8, 4]);
 });
 
-test("[TXN-145] [T-58] getVersioned() tells the commit, also where the value was read without it", async () => {
+test("[TXN-145] [T-58] getVersioned() returns the commitTs even if the value was cached without it", async () => {
   await using world = await SnapshotWorld.start();
   const commitTs = await world.put("a", "b");
   const snapshot = await world.snapshot();
@@ -119,7 +119,7 @@ test("[TXN-145] [T-58] getVersioned() tells the commit, also where the value was
   assert.deepEqual([...both].map(([key, one]) => [text(key), one.commitTs]), [["b", commitTs]]);
 });
 
-test("[TXN-145] a lock of a committed transaction does not tell its commit: it is waited for", async () => {
+test("[TXN-145] getVersioned() waits for a committed lock to be resolved, because a lock has no commitTs", async () => {
   await using world = await SnapshotWorld.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs });
@@ -132,7 +132,7 @@ test("[TXN-145] a lock of a committed transaction does not tell its commit: it i
   assert.equal(world.takeCalls()["KvGet"], 2);
 });
 
-test("[TXN-140] [T-47] at the latest timestamp one key is read, and nothing is kept", async () => {
+test('[TXN-140] [T-47] a "latest" snapshot allows only point reads and caches nothing', async () => {
   await using world = await SnapshotWorld.start();
   const latest = await world.snapshot({ ts: "latest" });
   assert.equal(await world.run(latest.get("a")), undefined);
@@ -143,7 +143,7 @@ test("[TXN-140] [T-47] at the latest timestamp one key is read, and nothing is k
   assert.throws(() => latest.scanKeys({}), hasKind("misuse"));
 });
 
-test("[TXN-140] timestamps that mean something to stores are refused", async () => {
+test("[TXN-140] reserved timestamps and invalid options are rejected", async () => {
   await using world = await SnapshotWorld.start();
   for (const ts of [0n, -1n, 0x7fff_ffff_ffff_ffffn, 0xffff_ffff_ffff_fffen]) {
     await assert.rejects(world.snapshot({ ts: ts as Timestamp }), RangeError);
@@ -153,7 +153,7 @@ test("[TXN-140] timestamps that mean something to stores are refused", async () 
   await assert.rejects(world.snapshot({ isolaton: "snapshot" } as object), /did you mean "isolation"/);
 });
 
-test("[TXN-148] read committed looks past locks, and with the check fails on what is newer", async () => {
+test("[TXN-148] read-committed ignores locks, and read-committed-check-ts fails on them", async () => {
   await using world = await SnapshotWorld.start();
   await world.put("a");
   await world.prewrite(["a"], { startTs: await world.ts(), ttlMs: 60_000n });
@@ -167,7 +167,7 @@ test("[TXN-148] read committed looks past locks, and with the check fails on wha
   );
 });
 
-test("[TXN-012] [T-55] a snapshot from before the safe point fails, whatever the store still had", async () => {
+test("[TXN-012] [T-55] SafePoint.check() rejects a timestamp below the safe point and accepts an equal one", async () => {
   await using world = await SnapshotWorld.start();
   const old = await world.snapshot();
   await world.put("a");
@@ -191,7 +191,7 @@ test("[TXN-012] [T-55] a snapshot from before the safe point fails, whatever the
   assert.equal(moved.check(kept.ts, operation), undefined);
 });
 
-test("[TXN-155] typed views of a snapshot share what it has read", async () => {
+test("[TXN-155] views of a snapshot share its cache", async () => {
   await using world = await SnapshotWorld.start();
   await world.put("user/ada");
   const snapshot = await world.snapshot();

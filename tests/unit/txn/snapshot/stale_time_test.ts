@@ -15,14 +15,13 @@ import { logicalOf, physicalMsOf, type Timestamp, timestampOf } from "../../../.
 
 const NONE: ReadonlyMap<string, string> = new Map();
 
-/** PD and stores by script, on one clock that starts at a million. */
+/** Scripted PD and stores on a clock that starts at 1,000,000 ms. */
 class Scene {
   readonly clock = new ManualClock(1_000_000);
   readonly events: ClientEvent[] = [];
   readonly background = new Background(() => {});
   readonly environment = { clock: this.clock, random: new SeededRandom(1) };
   readonly observe = (event: ClientEvent): void => void this.events.push(event);
-  /** How often PD was asked. */
   asked = 0;
   pdFails = false;
   pdDelayMs = 0;
@@ -36,7 +35,7 @@ class Scene {
       const ts = timestampOf(BigInt(this.clock.now()), 7n);
       const delayMs = this.pdDelayMs;
       if (delayMs > 0) await new Promise<void>((resolve) => this.clock.timer(delayMs, resolve));
-      if (this.pdFails) throw new TikvError("connection", "PD is away");
+      if (this.pdFails) throw new TikvError("connection", "PD is unreachable");
       return ts;
     },
   }, this.observe);
@@ -80,10 +79,10 @@ function store(id: bigint, zone?: string): SafeTsStore {
   return { id, address: `store-${id}`, labels: zone === undefined ? NONE : new Map([["zone", zone]]) };
 }
 
-/** A timestamp this many milliseconds after the clock began. */
+/** Returns the timestamp `ms` after the clock's start. */
 const at = (ms: number): bigint => timestampOf(BigInt(1_000_000 + ms), 0n);
 
-test("[TXN-009] [ORA-007] ago() is that long before now, with one timestamp for all who ask", async () => {
+test("[TXN-009] [ORA-007] ago() extrapolates from one cached timestamp", async () => {
   const scene = new Scene();
   assert.equal(await scene.ago(5_000), at(-5_000));
   await scene.clock.advance(2_000);
@@ -92,33 +91,33 @@ test("[TXN-009] [ORA-007] ago() is that long before now, with one timestamp for 
   assert.equal(scene.asked, 1);
 });
 
-test("[TXN-009] [TXN-008] [ORA-007] [ORA-008] a timestamp is asked for ahead of time, and waited for when it is too old", async () => {
+test("[TXN-009] [TXN-008] [ORA-007] [ORA-008] ago() refreshes its timestamp in the background, and waits if it is too old", async () => {
   const scene = new Scene();
   await scene.ago(5_000);
   await scene.clock.advance(2_501);
-  // Older than half of what is wanted: good enough, but not for long.
+  // Older than half the staleness: still usable, but triggers a refresh.
   assert.equal(await scene.ago(5_000), at(-2_499));
   await scene.clock.advance(0);
   assert.equal(scene.asked, 2);
   await scene.clock.advance(5_001);
   assert.equal(await scene.ago(5_000), at(2_502));
   assert.equal(scene.asked, 3);
-  // Who wants less of the past asks sooner.
+  // A smaller staleness needs a fresher timestamp.
   await scene.clock.advance(600);
   assert.equal(await scene.ago(500), at(7_602));
   assert.equal(scene.asked, 4);
 });
 
-test("[TXN-009] ago() never is a moment that the cluster has not reached, however late PD answers", async () => {
+test("[TXN-009] ago() never exceeds the last TSO timestamp, even if PD responds slowly", async () => {
   const scene = new Scene();
   scene.pdDelayMs = 900;
   const ago = await scene.ago(100);
-  assert.ok(ago <= (scene.lockClock.last?.ts ?? 0n), "it took longer than the time that was asked for");
+  assert.ok(ago <= (scene.lockClock.last?.ts ?? 0n), "the TSO latency exceeded the staleness");
   assert.equal(ago, timestampOf(1_000_000n, 7n));
   assert.equal(logicalOf(ago), 7);
 });
 
-test("[TXN-009] while PD is away the last timestamp serves as long as it is old enough", async () => {
+test("[TXN-009] while PD is unreachable, ago() uses the last timestamp until its age exceeds the staleness", async () => {
   const scene = new Scene();
   await scene.ago(5_000);
   scene.pdFails = true;
@@ -130,13 +129,13 @@ test("[TXN-009] while PD is away the last timestamp serves as long as it is old 
   await assert.rejects(scene.ago(5_000), (error) => TikvError.is(error) && error.kind === "connection");
 });
 
-test("[TXN-009] [ORA-007] a time before all times is refused", async () => {
+test("[TXN-009] [ORA-007] ago() rejects a staleness that reaches back to the epoch", async () => {
   const scene = new Scene();
   await assert.rejects(scene.ago(1_000_000), RangeError);
   assert.equal(await scene.ago(999_999), timestampOf(1n, 0n));
 });
 
-test("[ORA-004] [ORA-005] the last timestamp only moves forward", async () => {
+test("[ORA-004] [ORA-005] the last timestamp never decreases if responses are reordered", async () => {
   const scene = new Scene();
   const operation = scene.operation();
   scene.pdDelayMs = 100;
@@ -148,15 +147,15 @@ test("[ORA-004] [ORA-005] the last timestamp only moves forward", async () => {
   assert.equal(scene.lockClock.last?.ts, fast);
 });
 
-test("[TXN-011] [KV-007] minimum() is the least of the stores that have something", async () => {
+test("[TXN-011] [KV-007] minimum() returns the smallest nonzero safe timestamp of the stores", async () => {
   const scene = new Scene();
   scene.answer = (id) => [at(-300), at(-200), 0n][Number(id) - 1] ?? 0n;
   assert.equal(await scene.minimum(), at(-300));
   scene.stores = [];
-  assert.equal(await new Scene().minimum(), 0n, "nobody has anything");
+  assert.equal(await new Scene().minimum(), 0n, "no store has a safe timestamp");
 });
 
-test("[TXN-011] [KV-007] stores with the labels count, and all when none has them", async () => {
+test("[TXN-011] [KV-007] minimum() uses the stores that match the labels, or all if none does", async () => {
   const scene = new Scene();
   scene.stores = [store(1n, "a"), store(2n, "b"), store(3n, "b")];
   scene.answer = (id) => at(-100 * Number(id));
@@ -165,7 +164,7 @@ test("[TXN-011] [KV-007] stores with the labels count, and all when none has the
   assert.equal(await scene.minimum(new Map([["zone", "c"]])), at(-300));
 });
 
-test("[TXN-011] [KV-007] a store's timestamp never goes back, and what is no timestamp does not count", async () => {
+test("[TXN-011] [KV-007] a store's safe timestamp never decreases, and 0 and the maximum are ignored", async () => {
   const scene = new Scene();
   scene.answer = (id) => id === 1n ? at(-100) : 0xffff_ffff_ffff_ffffn;
   assert.equal(await scene.minimum(), at(-100));
@@ -174,7 +173,7 @@ test("[TXN-011] [KV-007] a store's timestamp never goes back, and what is no tim
   assert.equal(await scene.minimum(), at(-100));
 });
 
-test("[TXN-011] [KV-007] stores are asked when somebody wants to know, and every two seconds at most", async () => {
+test("[TXN-011] [KV-007] stores are polled on demand, at most every 2 s", async () => {
   const scene = new Scene();
   scene.answer = () => at(-100);
   await scene.clock.advance(60_000);
@@ -193,26 +192,26 @@ test("[TXN-011] [KV-007] stores are asked when somebody wants to know, and every
   assert.equal(scene.storeCalls.length, 6);
 });
 
-test("[TXN-011] [KV-007] after a pause new answers are waited for, but a store that does not answer is left out", async () => {
+test("[TXN-011] [KV-007] after an idle period, minimum() waits for a refresh and skips stores that fail", async () => {
   const scene = new Scene();
   scene.answer = () => at(-100);
   await scene.minimum();
   await scene.clock.advance(10_000);
   scene.answer = (id) => {
-    if (id === 1n) throw new TikvError("connection", "store 1 is away");
+    if (id === 1n) throw new TikvError("connection", "store 1 is unreachable");
     return at(9_000 + Number(id));
   };
   assert.equal(await scene.minimum(), at(9_002));
 });
 
-test("[TXN-011] when no store can be asked older answers are used, and it is told", async () => {
+test("[TXN-011] if the refresh fails, minimum() uses cached values and emits a warning", async () => {
   const scene = new Scene();
   scene.answer = () => at(-100);
   await scene.minimum();
   await scene.clock.advance(10_000);
   Object.defineProperty(scene, "stores", {
     get: () => {
-      throw new TikvError("connection", "PD is away");
+      throw new TikvError("connection", "PD is unreachable");
     },
   });
   assert.equal(await scene.minimum(), at(-100));
@@ -220,14 +219,14 @@ test("[TXN-011] when no store can be asked older answers are used, and it is tol
   assert.deepEqual([...types], ["safe-ts", "warning"]);
 });
 
-test("[TXN-011] a client that is closed asks nobody", async () => {
+test("[TXN-011] a closed client polls no store", async () => {
   const scene = new Scene();
   scene.background.abort();
   assert.equal(await scene.minimum(), 0n);
   assert.equal(scene.storeCalls.length, 0);
 });
 
-test("[TXN-011] [TXN-151] newest() is what all have, not older than wanted and not newer than now", async () => {
+test("[TXN-011] [TXN-151] newest() clamps the minimum safe timestamp between the staleness bound and now", async () => {
   const scene = new Scene();
   scene.answer = () => at(-1_500);
   assert.equal(await scene.newest(5_000), at(-1_500));

@@ -27,7 +27,7 @@ import { hasKind } from "../../../helpers/error_kind.ts";
 const CURRENT = { current: true };
 const FAIR = [true, false] as const;
 
-test("[TXN-121] a statement reads current data, the rest of its transaction that of its start", async () => {
+test("[TXN-121] a current-read statement reads the latest data, and other reads stay at startTs", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -38,7 +38,7 @@ test("[TXN-121] a statement reads current data, the rest of its transaction that
   const seen = await clock.run(txn.statement(async () => {
     const one = text(await txn.get("a"));
     const many = await txn.batchGet(["a", "b", "own"]);
-    // All of its reads are of one moment.
+    // All reads of the statement share one timestamp.
     await seed(world, client, { b: "9" });
     const scanned = await txn.scan({ prefix: "" }).toArray();
     return [one, [...many].map(([, value]) => text(value)), scanned.map(({ value }) => text(value))];
@@ -50,7 +50,7 @@ test("[TXN-121] a statement reads current data, the rest of its transaction that
   await clock.run(txn.rollback());
 });
 
-test("[TXN-121] a statement is run again when what it locks was written after its reads", async () => {
+test("[TXN-121] a statement is retried if a key that it locks was written after its reads", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const other = await openWatched(world);
@@ -71,7 +71,7 @@ test("[TXN-121] a statement is run again when what it locks was written after it
     }, CURRENT));
     assert.equal(result, "done");
     assert.deepEqual(seen, ["1", "2"]);
-    // With fair locking the key is locked by the first run.
+    // Fair locking keeps the first attempt's lock.
     const locks = client.bodies("KvPessimisticLock").map(keysOf).filter((keys) => keys.includes("a"));
     assert.equal(locks.length, fairLocking ? 1 : 2);
     const retries = client.events.filter((event) =>
@@ -80,14 +80,14 @@ test("[TXN-121] a statement is run again when what it locks was written after it
     assert.equal(retries.length, 1);
     await clock.run(txn.commit());
     assert.equal(await valueOf(world, other, "a"), "2 and more");
-    // What the first run wrote is undone.
+    // The first attempt's writes are undone.
     assert.equal(await valueOf(world, other, "run1"), undefined);
     assert.equal(await valueOf(world, other, "run2"), "x");
     assert.deepEqual(await locksIn(world, other), []);
   }
 });
 
-test("[TXN-121] a statement locks what it has written, as of its reads", async () => {
+test("[TXN-121] a statement locks its written keys at its read timestamp", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const other = await openWatched(world);
@@ -105,7 +105,7 @@ test("[TXN-121] a statement locks what it has written, as of its reads", async (
     assert.equal(runs, 2);
     assert.deepEqual(await locksIn(world, other), [`a@${txn.startTs}`]);
     runs = 0;
-    // Several keys are locked in one request, which a conflict ends.
+    // Several keys are locked in one request, which fails on a conflict.
     await clock.run(txn.statement(async () => {
       await add("b");
       txn.put("c", "1");
@@ -116,7 +116,7 @@ test("[TXN-121] a statement locks what it has written, as of its reads", async (
   }
 });
 
-test("[TXN-121] what is locked before anything is read needs no second run, whoever was faster", async () => {
+test("[TXN-121] a statement that locks before it reads needs no retry after a concurrent commit", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const other = await openWatched(world);
@@ -136,7 +136,7 @@ test("[TXN-121] what is locked before anything is read needs no second run, whoe
     await clock.advance(200);
     holder.put("a", `${isStatement}`);
     await clock.run(holder.commit());
-    // The store has handed the key over, with its newest value.
+    // The store grants the lock and returns the latest value.
     assert.equal(text(await clock.run(reading)), `${isStatement}`);
     assert.equal(runs, 1);
     assert.deepEqual(client.sent.map(({ method }) => method), ["KvPessimisticLock"]);
@@ -146,7 +146,7 @@ test("[TXN-121] what is locked before anything is read needs no second run, whoe
   }
 });
 
-test("[TXN-121] [T-41] an exception undoes a statement: its writes and its locks", async () => {
+test("[TXN-121] [T-41] an exception undoes a statement's writes and releases its locks", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -171,7 +171,7 @@ test("[TXN-121] [T-41] an exception undoes a statement: its writes and its locks
     assert.deepEqual(await locksIn(world, client), [`before@${txn.startTs}`]);
   }
   assert.equal(txn.keyCount, 1);
-  // The next one is not taken for the same.
+  // The next statement starts with clean state.
   await clock.run(txn.statement(() => txn.put("z", "1"), CURRENT));
   await clock.run(txn.commit());
   assert.deepEqual(
@@ -184,7 +184,7 @@ test("[TXN-121] [T-41] an exception undoes a statement: its writes and its locks
   );
 });
 
-test("[TXN-121] a body that hides the conflict, or fails because of it, is run again all the same", async () => {
+test("[TXN-121] a statement is retried even if its callback swallows or replaces the conflict", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const other = await openWatched(world);
@@ -211,7 +211,7 @@ test("[TXN-121] a body that hides the conflict, or fails because of it, is run a
   }
 });
 
-test("[TXN-121] a statement gives up after so many runs, and with that its transaction begins again", async () => {
+test("[TXN-121] a statement that exceeds maxRuns retries the whole transaction", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const other = await openWatched(world);
@@ -222,7 +222,7 @@ test("[TXN-121] a statement gives up after so many runs, and with that its trans
     attempts++;
     await txn.statement(async () => {
       await txn.get(`a${runs}`);
-      // Each run has a conflict with another key, until the third attempt.
+      // Each run conflicts on a different key until the third transaction attempt.
       if (runs < 6) await seed(world, other, { [`a${runs}`]: "x" });
       await txn.lock([`a${runs++}`]);
     }, { current: true, maxRuns: 3 });
@@ -237,7 +237,7 @@ test("[TXN-121] a statement gives up after so many runs, and with that its trans
   await clock.run(txn.rollback());
 });
 
-test("[TXN-121] [T-36] a deadlock that the failed call was part of ends with it, and the statement goes on", async () => {
+test("[TXN-121] [T-36] a statement is retried after a deadlock on keys of the same lock call", async () => {
   await using world = await startWorld({ splitKeys: ["m"] });
   const { clock } = world;
   let letGo = (): void => {};
@@ -273,7 +273,7 @@ test("[TXN-121] [T-36] a deadlock that the failed call was part of ends with it,
   await clock.run(txn.rollback());
 });
 
-test("[TXN-121] a commit waits for no statement that is running: it is refused", async () => {
+test("[TXN-121] commit() is rejected while a statement is running", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -285,7 +285,7 @@ test("[TXN-121] a commit waits for no statement that is running: it is refused",
   txn.put("a", "1");
   await clock.run(txn.commit());
   assert.equal(await valueOf(world, client, "a"), "1");
-  // Forgotten in the retrying call, it ends the attempt, and nothing stays locked.
+  // In `transaction()`, a statement that is not awaited fails the attempt and leaves no locks.
   const running = client.txns.run(async (txn) => {
     await txn.lock(["b"]);
     txn.statement(async () => {
@@ -299,7 +299,7 @@ test("[TXN-121] a commit waits for no statement that is running: it is refused",
   assert.deepEqual(await locksIn(world, client), []);
 });
 
-test("[TXN-119] [TXN-121] a rollback in the middle of a statement gives everything back", async () => {
+test("[TXN-119] [TXN-121] a rollback during a statement releases all locks", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -310,7 +310,7 @@ test("[TXN-119] [TXN-121] a rollback in the middle of a statement gives everythi
     if (++runs === 1) await seed(world, client, { a: "1" });
     await txn.lock(["a"]);
     await txn.lock(["b"]);
-    // Of the run before and of this one.
+    // Releases the locks of both runs.
     await txn.rollback();
     txn.put("c", "1");
   }, CURRENT);
@@ -323,7 +323,7 @@ test("[TXN-119] [TXN-121] a rollback in the middle of a statement gives everythi
   assert.deepEqual(client.bodies("KvTxnHeartBeat"), []);
 });
 
-test("[TXN-121] statements on current data are no part of each other, nor of an optimistic transaction", async () => {
+test("[TXN-121] current-read statements cannot nest or run in an optimistic transaction", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -347,7 +347,7 @@ test("[TXN-121] statements on current data are no part of each other, nor of an 
   assert.equal(await valueOf(world, client, "kept"), "1");
 });
 
-test("[TXN-121] a statement on current data may be part of another one, and is undone with it", async () => {
+test("[TXN-121] a current-read statement inside a plain statement is undone with it", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -367,7 +367,7 @@ test("[TXN-121] a statement on current data may be part of another one, and is u
   assert.deepEqual(values, ["1", "1", undefined]);
 });
 
-test("[TXN-121] a call that a run leaves behind ends with the run", async () => {
+test("[TXN-121] a lock call still pending when its statement fails is canceled", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -390,7 +390,7 @@ test("[TXN-121] a call that a run leaves behind ends with the run", async () => 
   await clock.run(txn.rollback());
 });
 
-test("[TXN-121] an insert in a statement fails with the key that exists, also when it came to exist meanwhile", async () => {
+test("[TXN-121] an insert in a statement fails with key-exists if the key was created concurrently", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -408,7 +408,7 @@ test("[TXN-121] an insert in a statement fails with the key that exists, also wh
   assert.deepEqual([await valueOf(world, client, "a"), await valueOf(world, client, "b")], ["1", "2"]);
 });
 
-test("[TXN-121] [TXN-125] what is left to the commit to check is not locked by a statement", async () => {
+test("[TXN-121] [TXN-125] a statement does not lock lazy inserts or inserts that it deleted", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -424,7 +424,7 @@ test("[TXN-121] [TXN-125] what is left to the commit to check is not locked by a
   assert.equal(await valueOf(world, client, "lazy"), "1");
 });
 
-test("[TXN-121] nobody's addition is lost, whoever meets, and nobody begins again", async () => {
+test("[TXN-121] concurrent increments lose no update and retry no transaction", async () => {
   await using world = await startWorld();
   const { clock } = world;
   for (const fairLocking of FAIR) {
@@ -459,7 +459,7 @@ test("[TXN-121] nobody's addition is lost, whoever meets, and nobody begins agai
   }
 });
 
-test("[TXN-122] [T-39] a lock of another request than the one that was answered fails the commit", async () => {
+test("[TXN-122] [T-39] the commit fails if a delayed request replaced the lock with another for_update_ts", async () => {
   await using world = await startWorld();
   const { clock } = world;
   for (const fairLocking of [true, false]) {
@@ -470,7 +470,7 @@ test("[TXN-122] [T-39] a lock of another request than the one that was answered 
     await clock.run(txn.getForUpdate("a"));
     const [first] = client.bodies("KvPessimisticLock");
     txn.put("a", "2");
-    // The lock is lost, and a request that was sent before comes late, when it is not expected any more.
+    // The lock is lost, and a delayed duplicate request then acquires it again.
     world.cluster.losePessimisticLocks("a");
     await sendLate(world, client, first as PessimisticLockBody);
     assert.deepEqual(await locksIn(world, client), [`a@${txn.startTs}`]);
@@ -491,7 +491,7 @@ async function sendLate(world: World, { parts }: Watched, body: PessimisticLockB
   await world.clock.run(sendToKey(session.routing, utf8Encode("a"), { request, operation }));
 }
 
-test("[TXN-122] [T-39] what for-update timestamp each lock must have goes with its key", async () => {
+test("[TXN-122] [T-39] a prewrite carries a for_update_ts constraint for every locked key", async () => {
   await using world = await startWorld({ splitKeys: ["m"] });
   const { clock } = world;
   const client = await openWatched(world);
@@ -506,6 +506,6 @@ test("[TXN-122] [T-39] what for-update timestamp each lock must have goes with i
   const sent = client.bodies("KvPrewrite").map(({ mutations, forUpdateTsConstraints = [] }) =>
     forUpdateTsConstraints.map(({ index }) => text(mutations[index]?.key))
   );
-  // "y" is locked by the commit itself. What is locked and not written is released, and checked as well.
+  // The commit itself locks "y". "c" is locked but not written, and is checked too.
   assert.deepEqual(sent.flat().sort(), ["a", "b", "c", "y", "z"]);
 });

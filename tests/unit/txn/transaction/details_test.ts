@@ -8,7 +8,7 @@ import { TransactionDetails } from "../../../../src/txn/transaction/details.ts";
 
 const MS = 1_000_000n;
 
-/** Notes requests, each with when it was sent and answered. */
+/** Records requests with the given send and response times. */
 function noteAll(
   details: TransactionDetails,
   requests: readonly (readonly [name: string, sentAt: number, endedAt: number, regionId: bigint])[],
@@ -29,7 +29,7 @@ function noteAll(
   }
 }
 
-test("[TXN-042] requests are tallied by kind: how many, to how many regions, together and at once", () => {
+test("[TXN-042] requests are aggregated per RPC: count, regions, total, busy and slowest time", () => {
   const details = new TransactionDetails();
   noteAll(details, [
     ["KvPrewrite", 0, 10, 1n],
@@ -61,7 +61,7 @@ test("[TXN-042] requests are tallied by kind: how many, to how many regions, tog
   );
 });
 
-test("[TXN-042] merge() adds everything, and leaves the other one as it is", () => {
+test("[TXN-042] merge() sums all counters and leaves its argument unchanged", () => {
   const one = new TransactionDetails();
   const two = new TransactionDetails();
   noteAll(one, [["KvPrewrite", 0, 10, 1n]]);
@@ -89,7 +89,7 @@ test("[TXN-042] merge() adds everything, and leaves the other one as it is", () 
   assert.deepEqual(one.requests.get("KvCommit")?.count, 1);
 });
 
-test("[TXN-042] [RPC-025] [OBS-051] [OBS-061] [OBS-005] what stores tell of writes is taken apart and summed up", () => {
+test("[TXN-042] [RPC-025] [OBS-051] [OBS-061] [OBS-005] the stores' write and time details are summed by stage", () => {
   const details = new TransactionDetails();
   const execDetailsV2Bytes = toBinary(
     ExecDetailsV2Schema,
@@ -153,7 +153,7 @@ test("[TXN-042] [RPC-025] [OBS-051] [OBS-061] [OBS-005] what stores tell of writ
   });
 });
 
-test("[TXN-042] [OBS-065] a line for logs says it all, and nothing of keys", () => {
+test("[TXN-042] [OBS-065] toString() summarizes the details in one line", () => {
   const details = new TransactionDetails();
   assert.equal(
     String(details),

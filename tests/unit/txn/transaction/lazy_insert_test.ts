@@ -11,7 +11,7 @@ import { startWorld } from "../../../helpers/txn_world.ts";
 const LAZY = { lazy: true };
 const { DO_CONSTRAINT_CHECK, DO_PESSIMISTIC_CHECK } = PrewriteRequest_PessimisticAction;
 
-test("[TXN-125] a lazy insert is not locked, and checked by the prewrite", async () => {
+test("[TXN-125] a lazy insert is not locked and is checked in the prewrite", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -34,7 +34,7 @@ test("[TXN-125] a lazy insert is not locked, and checked by the prewrite", async
   assert.equal(await valueOf(world, client, "lazy"), "1");
 });
 
-test("[TXN-125] lazy inserts alone are committed in one request", async () => {
+test("[TXN-125] a transaction with only lazy inserts commits in one request", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -45,12 +45,12 @@ test("[TXN-125] lazy inserts alone are committed in one request", async () => {
   assert.equal((await clock.run(txn.commit())).path, "1pc");
   assert.deepEqual(client.sent.map(({ method }) => method), ["KvPrewrite"]);
   const [prewrite] = client.bodies("KvPrewrite");
-  // Without a for-update timestamp it would be an optimistic prewrite, to stores.
+  // TiKV treats a prewrite without for_update_ts as optimistic.
   assert.ok(prewrite !== undefined && (prewrite.forUpdateTs ?? 0n) >= txn.startTs);
   assert.equal(await valueOf(world, client, "b"), "1");
 });
 
-test("[TXN-125] a key that is there fails the commit; one that came meanwhile is a conflict first", async () => {
+test("[TXN-125] a lazy insert fails with key-exists on an old key and a write conflict on a concurrent one", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -76,7 +76,7 @@ test("[TXN-125] a key that is there fails the commit; one that came meanwhile is
     undefined,
     "1",
   ]);
-  // Run again, it knows better.
+  // The retry sees the key and fails with key-exists.
   let attempts = 0;
   const running = client.txns.run(async (txn) => {
     if (++attempts === 1) await seed(world, client, { again: "1" });
@@ -86,7 +86,7 @@ test("[TXN-125] a key that is there fails the commit; one that came meanwhile is
   assert.equal(attempts, 2);
 });
 
-test("[TXN-125] what is locked all the same, or written again, needs no lazy check", async () => {
+test("[TXN-125] a lazy insert that is also locked or overwritten gets a pessimistic check instead", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -112,7 +112,7 @@ test("[TXN-125] what is locked all the same, or written again, needs no lazy che
   await clock.run(next.rollback());
 });
 
-test("[TXN-125] [T-43] what a savepoint or a statement undoes is not checked", async () => {
+test("[TXN-125] [T-43] a lazy insert undone by a savepoint or statement is not checked", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -135,7 +135,7 @@ test("[TXN-125] [T-43] what a savepoint or a statement undoes is not checked", a
 });
 
 for (const commit of ["1pc", "async", "2pc"] as const) {
-  test(`[TXN-125] a lazy insert waits for a key that another one has locked (${commit})`, async () => {
+  test(`[TXN-125] a lazy insert waits for another transaction's lock (${commit})`, async () => {
     await using world = await startWorld({ splitKeys: ["m"] });
     const { clock } = world;
     const client = await openWatched(world);
@@ -159,7 +159,7 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
   });
 }
 
-test("[TXN-125] a lazy insert and another transaction that wait for each other are a deadlock", async () => {
+test("[TXN-125] a deadlock between a lazy insert and another transaction is detected", async () => {
   await using world = await startWorld({ splitKeys: ["m"] });
   const { clock } = world;
   const client = await openWatched(world);
@@ -168,7 +168,7 @@ test("[TXN-125] a lazy insert and another transaction that wait for each other a
     const other = await begin(world, await openWatched(world));
     await clock.run(other.lock([first]));
     const txn = await begin(world, client, { commit: "2pc" });
-    // What the commit has written already is waited for as well as what was locked before.
+    // Covers both a pessimistic lock and a lock written by the prewrite.
     if (isLocked) await clock.run(txn.lock([last]));
     txn.insert(first, "mine", LAZY);
     txn.insert(last, "mine", LAZY);
@@ -177,13 +177,12 @@ test("[TXN-125] a lazy insert and another transaction that wait for each other a
     const beganAt = clock.now();
     const locking = other.lock([last]).then(() => "locked", (error) => error.kind as string)
       .finally(() => other.rollback());
-    // One gives way, and the other one goes on.
     assert.deepEqual(await clock.run(Promise.all([committing, locking])), ["committed", "deadlock"]);
     assert.ok(clock.now() - beganAt < 3_000, `${clock.now() - beganAt} ms`);
   }
 });
 
-test("[TXN-125] what a dead transaction has locked does not stop a lazy insert for long", async () => {
+test("[TXN-125] a lazy insert resolves the expired lock of a crashed transaction", async () => {
   await using world = await startWorld();
   const { clock, cluster } = world;
   const dead = await begin(world, await openWatched(world, { interceptors: [mute("KvTxnHeartBeat")] }));
@@ -196,7 +195,7 @@ test("[TXN-125] what a dead transaction has locked does not stop a lazy insert f
   assert.equal(await valueOf(world, client, "a"), "mine");
 });
 
-test("[TXN-125] [TXN-123] while lazy inserts wait for one after the other, the primary lives on", async () => {
+test("[TXN-125] [TXN-123] the primary stays alive while lazy inserts wait for successive locks", async () => {
   await using world = await startWorld({ splitKeys: ["m", "z"] });
   const { clock } = world;
   const client = await openWatched(world);
@@ -209,7 +208,7 @@ test("[TXN-125] [TXN-123] while lazy inserts wait for one after the other, the p
   await clock.advance(1_000);
   await clock.run(first.rollback());
   await clock.advance(8_000);
-  // Whoever reads takes a primary away whose time is over.
+  // This read would roll back an expired primary.
   assert.equal(await valueOf(world, client, "a"), undefined);
   await clock.run(second.rollback());
   assert.equal(await clock.run(committing), "committed");
@@ -220,7 +219,7 @@ function mute(method: string): NonNullable<ClientOptions["interceptors"]>[number
   return (call, next) => call.method === method ? new Promise<never>(() => {}) : next(call);
 }
 
-test("[TXN-125] in an optimistic transaction it makes no difference", async () => {
+test("[TXN-125] the lazy option has no effect in an optimistic transaction", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);

@@ -8,7 +8,7 @@ import { begin, keysOf, locksIn, openWatched, seed, valueOf } from "../../../hel
 import { startWorld } from "../../../helpers/txn_world.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
-test("[TXN-119] the rollback of an optimistic transaction asks nobody anything", async () => {
+test("[TXN-119] an optimistic rollback sends no request", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -24,7 +24,7 @@ test("[TXN-119] the rollback of an optimistic transaction asks nobody anything",
   await clock.run(txn.rollback());
 });
 
-test("[TXN-118] [TXN-119] that of a pessimistic one gives back every lock before it is done", async () => {
+test("[TXN-118] [TXN-119] a pessimistic rollback releases every lock before it resolves", async () => {
   await using world = await startWorld({ splitKeys: ["m"] });
   const { clock } = world;
   const client = await openWatched(world);
@@ -34,7 +34,7 @@ test("[TXN-118] [TXN-119] that of a pessimistic one gives back every lock before
   txn.put("c", "1");
   client.sent.length = 0;
   await clock.run(txn.rollback());
-  // Nothing that goes on in the background is waited for here.
+  // Checked without waiting for background tasks.
   assert.deepEqual(await locksIn(world, client, ["a", "z"]), []);
   const back = client.bodies("KVPessimisticRollback");
   assert.deepEqual(back.map(({ keys }) => keys.map(utf8Decode).sort()).sort(), [["a", "b"], ["z"]]);
@@ -48,7 +48,7 @@ test("[TXN-118] [TXN-119] that of a pessimistic one gives back every lock before
   );
 });
 
-test("[TXN-118] a split on the way, and a lost answer, leave no lock either", async () => {
+test("[TXN-118] a rollback releases all locks despite a region split and a lost response", async () => {
   await using world = await startWorld();
   const { clock, cluster } = world;
   const client = await openWatched(world);
@@ -60,7 +60,7 @@ test("[TXN-118] a split on the way, and a lost answer, leave no lock either", as
   assert.deepEqual(await locksIn(world, client, ["a", "z"]), []);
 });
 
-test("[TXN-118] [TXN-119] a rollback that is aborted, or out of time, goes on in the background", async () => {
+test("[TXN-118] [TXN-119] an aborted or timed-out rollback continues in the background", async () => {
   await using world = await startWorld();
   const { clock, cluster } = world;
   const client = await openWatched(world);
@@ -71,7 +71,7 @@ test("[TXN-118] [TXN-119] a rollback that is aborted, or out of time, goes on in
     const controller = new AbortController();
     clock.timer(300, () => controller.abort(new Error("the caller went away")));
     const options = how === "abort" ? { signal: controller.signal } : { timeoutMs: 300 };
-    // It is not to be told from one that worked: nobody can do anything about it.
+    // Resolves normally, because the caller could not act on the failure.
     await clock.run(txn.rollback(options));
     assert.equal(txn.state, "rolled-back");
     cluster.faults.clear();
@@ -82,12 +82,12 @@ test("[TXN-118] [TXN-119] a rollback that is aborted, or out of time, goes on in
   }
 });
 
-test("[TXN-119] a lock that is under way when its transaction is rolled back is not left", async () => {
+test("[TXN-119] a rollback also releases a lock whose response is still in flight", async () => {
   await using world = await startWorld({ splitKeys: ["m"] });
   const { clock } = world;
   const client = await openWatched(world, {
     interceptors: [async (call, next) => {
-      // It is done by the store when the client has given up.
+      // The store grants the lock, but the response arrives after the rollback.
       const reply = await next(call);
       if (call.method === "KvPessimisticLock" && keysOf(call.request as never).includes("z")) {
         await new Promise<void>((resolve) => clock.timer(400, resolve));
@@ -108,7 +108,7 @@ test("[TXN-119] a lock that is under way when its transaction is rolled back is 
   assert.deepEqual(client.bodies("KvTxnHeartBeat"), []);
 });
 
-test("[TXN-119] the end of a scope, and a body that throws, roll back", async () => {
+test("[TXN-119] disposal and an exception in the callback both roll back", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);
@@ -127,7 +127,7 @@ test("[TXN-119] the end of a scope, and a body that throws, roll back", async ()
   assert.equal(await valueOf(world, client, "a"), undefined);
 });
 
-test("[TXN-118] [T-43] locks of a part that was undone are held until the end, and committed as locks", async () => {
+test("[TXN-118] [T-43] locks survive a savepoint or statement rollback and are held until commit", async () => {
   await using world = await startWorld();
   const { clock } = world;
   const client = await openWatched(world);

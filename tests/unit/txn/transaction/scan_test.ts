@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Reads of a transaction, which show its own writes, against a sorted list.
+// Reads that merge the write buffer with the snapshot, checked against a sorted list.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -19,7 +19,7 @@ interface Expected {
   readonly value: string;
 }
 
-/** What a transaction sees: what was there when it began, and over it what it has written. */
+/** The transaction's writes layered over its snapshot. */
 class Model {
   readonly #there: ReadonlyMap<string, string>;
   readonly #own = new Map<string, string | undefined>();
@@ -36,7 +36,7 @@ class Model {
     return this.#own.has(key) ? this.#own.get(key) : this.#there.get(key);
   }
 
-  /** All of a range, in the order of the scan. */
+  /** Returns the range's entries in scan order. */
   range(start: string, end: string, isReverse: boolean): Expected[] {
     const keys = [...new Set([...this.#there.keys(), ...this.#own.keys()])].sort();
     const found = keys.flatMap((key) => {
@@ -89,7 +89,7 @@ function writeSome({ dice, txn, model }: Run, count: number): void {
   }
 }
 
-/** One scan, with writes and splits between its pages. Each page is right for what was written before it. */
+/** Runs one scan with writes and splits between pages. Each page must reflect the writes before it. */
 async function scanOnce(run: Run): Promise<void> {
   const { world, dice, txn, model } = run;
   const [a, b] = [dice.chance(30) ? "" : dice.key(), dice.chance(30) ? "" : dice.key()];
@@ -153,7 +153,7 @@ async function readOnce({ world, dice, txn, model, note }: Run): Promise<void> {
   assert.deepEqual([...found].map(([one, there]) => [text(one), text(there)]), expected, note);
 }
 
-test("[TXN-030] [TXN-031] [TXN-032] [T-73] reads and scans show a transaction's writes, as in a sorted list", async () => {
+test("[TXN-030] [TXN-031] [TXN-032] [T-73] random reads and scans match a model of the snapshot plus buffered writes", async () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     await using world = await startWorld();
     const { txns } = await world.open();
@@ -165,7 +165,7 @@ test("[TXN-030] [TXN-031] [TXN-032] [T-73] reads and scans show a transaction's 
     }));
     for (let splits = dice.below(5); splits > 0; splits--) await world.cluster.split(dice.key());
     const txn = await world.clock.run(txns.begin());
-    // What others commit after it began is none of its business.
+    // Commits after startTs must stay invisible.
     await world.clock.run(txns.run((other) => {
       for (let count = 0; count < 10; count++) other.put(dice.key(), "too late");
     }));
@@ -179,7 +179,7 @@ test("[TXN-030] [TXN-031] [TXN-032] [T-73] reads and scans show a transaction's 
   }
 });
 
-test("[TXN-030] [TXN-031] what was written or deleted here is not asked for, and comes in the order of the keys", async () => {
+test("[TXN-030] [TXN-031] buffered keys are not requested from the store, and batchGet() keeps the request order", async () => {
   await using world = await startWorld();
   const asked: string[] = [];
   const { txns } = await world.open({
@@ -209,7 +209,7 @@ test("[TXN-030] [TXN-031] what was written or deleted here is not asked for, and
   assert.equal(await world.clock.run(txn.has("c")), false);
   assert.equal(text(await world.clock.run(txn.get("n")) ?? new Uint8Array(0)), "own");
   assert.deepEqual(asked, []);
-  // What is undone is as it was.
+  // After `rollbackTo()`, the read returns the snapshot's value again.
   const savepoint = txn.savepoint();
   txn.delete("a");
   assert.equal(await world.clock.run(txn.get("a")), undefined);
@@ -218,7 +218,7 @@ test("[TXN-030] [TXN-031] what was written or deleted here is not asked for, and
   await world.clock.run(txn.rollback());
 });
 
-test("[TXN-032] a limit over many deleted keys is read in rounds that double", async () => {
+test("[TXN-032] a limited scan over many deleted keys doubles its page size", async () => {
   await using world = await startWorld();
   const asked: number[] = [];
   const { txns } = await world.open({
@@ -240,7 +240,7 @@ test("[TXN-032] a limit over many deleted keys is read in rounds that double", a
   await world.clock.run(txn.rollback());
 });
 
-test("[TXN-032] what is deleted while it is scanned does not come, and leaving early ends the read-ahead", async () => {
+test("[TXN-032] a scan reflects deletes and puts made ahead of its position", async () => {
   await using world = await startWorld();
   const { txns } = await world.open();
   await world.clock.run(txns.run((txn) => {
@@ -261,7 +261,7 @@ test("[TXN-032] what is deleted while it is scanned does not come, and leaving e
   await world.clock.run(txn.rollback());
 });
 
-test("[TXN-032] a scan that is left, or has what it wanted, waits for nothing", async () => {
+test("[TXN-032] a scan that is closed or reaches its limit leaves no request in flight", async () => {
   await using world = await startWorld();
   let underWay = 0;
   const { txns } = await world.open({
@@ -293,7 +293,7 @@ test("[TXN-032] a scan that is left, or has what it wanted, waits for nothing", 
   await world.clock.run(txn.rollback());
 });
 
-test("[TXN-032] a scan ends with its transaction, and a commit does not go on beside one", async () => {
+test("[TXN-032] commit() is rejected during a scan request, and rollback() fails open scans", async () => {
   await using world = await startWorld();
   const { txns } = await world.open();
   const txn = await world.clock.run(txns.begin());
@@ -312,7 +312,7 @@ test("[TXN-032] a scan ends with its transaction, and a commit does not go on be
   await assert.rejects(world.clock.run(half.next()), hasKind("misuse"));
 });
 
-test("[TXN-032] a scan does not go on beside a commit", async () => {
+test("[TXN-032] scans are rejected while a commit is in flight", async () => {
   await using world = await startWorld();
   const { txns } = await world.open();
   const txn = await world.clock.run(txns.begin());
@@ -326,7 +326,7 @@ test("[TXN-032] a scan does not go on beside a commit", async () => {
   assert.notEqual((await world.clock.run(committing)).commitTs, undefined);
 });
 
-test("[TXN-032] an empty range, an empty buffer, and a range of own keys only", async () => {
+test("[TXN-032] scans handle an empty range, an empty buffer and buffered keys only", async () => {
   await using world = await startWorld();
   const { txns } = await world.open();
   const txn = await world.clock.run(txns.begin());
@@ -342,7 +342,7 @@ test("[TXN-032] an empty range, an empty buffer, and a range of own keys only", 
   assert.deepEqual(await keys({ prefix: "b" }), ["b"]);
   assert.deepEqual(await keys({}, { limit: 1, reverse: true }), ["b"]);
   const first = await world.clock.run(txn.scan({}).toArray());
-  // The caller's bytes are the caller's.
+  // Results are copies.
   first[0]?.value.fill(0);
   first[0]?.key.fill(0);
   assert.deepEqual(await keys({}), ["a", "b"]);

@@ -28,7 +28,7 @@ const STATES: Readonly<Record<TransactionStateName, TransactionState>> = {
   "rolled-back": rolledBack(CAUSE),
 };
 
-// Written out again, and not taken from the table under test: a changed table has to fail here.
+// Duplicated on purpose, so that a change to the transition table fails here.
 const ALLOWED: ReadonlySet<string> = new Set([
   "active > committing",
   "active > rolling-back",
@@ -38,7 +38,7 @@ const ALLOWED: ReadonlySet<string> = new Set([
   "rolling-back > rolled-back",
 ]);
 
-test("every constructor makes the state it is named after, with what is known there", () => {
+test("each constructor creates its state with the given data", () => {
   for (const [name, state] of Object.entries(STATES)) assert.equal(state.name, name);
   assert.deepEqual(committed(undefined), { name: "committed", commitTs: undefined });
   assert.deepEqual(committed(timestampOf(1n, 2n)), { name: "committed", commitTs: timestampOf(1n, 2n) });
@@ -47,7 +47,7 @@ test("every constructor makes the state it is named after, with what is known th
   assert.deepEqual(rolledBack(CAUSE), { name: "rolled-back", cause: CAUSE });
 });
 
-test("the table of moves lists exactly the allowed ones", () => {
+test("the transition table lists exactly the allowed transitions", () => {
   const listed = Object.entries(TRANSACTION_TRANSITIONS).flatMap(([from, moves]) =>
     moves.map((to) => `${from} > ${to}`)
   );
@@ -59,11 +59,11 @@ for (const from of Object.values(STATES)) {
   for (const to of Object.values(STATES)) {
     const move = `${from.name} > ${to.name}`;
     if (ALLOWED.has(move)) {
-      test(`transition() goes ${move}`, () => {
+      test(`transition() allows ${move}`, () => {
         assert.equal(transition(from, to), to);
       });
     } else {
-      test(`transition() refuses ${move} as a misuse that names both states`, () => {
+      test(`transition() rejects ${move} with a misuse error that names both states`, () => {
         assert.throws(() => transition(from, to), (error: unknown) => {
           assert.ok(TikvError.is(error));
           assert.equal(error.kind, "misuse");
@@ -76,13 +76,13 @@ for (const from of Object.values(STATES)) {
   }
 }
 
-test("a transaction that ended in any way never moves again", () => {
+test("committed, undetermined and rolled-back are terminal states", () => {
   for (const name of ["committed", "undetermined", "rolled-back"] as const) {
     assert.deepEqual(TRANSACTION_TRANSITIONS[name], []);
   }
 });
 
-test("what may be committed can be reached by the commit only, and is never rolled back", () => {
+test("undetermined is reachable only from committing and cannot be rolled back", () => {
   const into = Object.entries(TRANSACTION_TRANSITIONS).filter(([, moves]) =>
     (moves as readonly string[]).includes("undetermined")
   );
