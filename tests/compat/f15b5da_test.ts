@@ -73,7 +73,7 @@ test("f15b5da: an API V1 data directory has every version, and its backup resume
   }
 });
 
-test("f15b5da: an API V2 data directory opens whole", SLOW, async () => {
+test("f15b5da: an API V2 data directory opens with all its data", SLOW, async () => {
   await using file = await temporaryFiles();
   await cp(fixture("playground_v2"), file("data"), { recursive: true });
   await checkHistory(file("data"), JSON.parse(readFileSync(fixture("playground_v2.json"), "utf8")));

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Bytes that the first release has stored; see README.md. They are read for ever, and written the same.
+// Encodings recorded by the first release, which must never change; see README.md.
 
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
@@ -12,7 +12,7 @@ const hexOf = (bytes: Uint8Array): string =>
 const bytesOf = (hex: string): Uint8Array =>
   Uint8Array.from(hex.match(/../g) ?? [], (byte) => Number.parseInt(byte, 16));
 
-test("codecs and keyspaces write the bytes that they have always written, and read them", async () => {
+test("codecs and keyspaces encode and decode the golden bytes", async () => {
   const golden = await readFile(fileURLToPath(new URL("golden/bytes.txt", import.meta.url)), "utf8");
   assert.equal(CASES.map(({ name, encode }) => `${name}: ${hexOf(encode())}\n`).join(""), golden);
   const lines = golden.trimEnd().split("\n");

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A program of the first release; see README.md. PD, plans and messages: every call with every option.
+// The PD, plan and protobuf APIs as used with the first release; see README.md.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -58,7 +58,7 @@ import { kvrpcpb, metapb, pdpb, tikvpb } from "./entries/proto.ts";
 const text = (bytes: Uint8Array): string => new TextDecoder().decode(bytes);
 const call: CallOptions = { signal: new AbortController().signal, timeoutMs: 10_000 };
 
-test("Pd.connect() takes every option, and every call answers", async () => {
+test("Pd.connect() accepts every option, and every method works", async () => {
   await using cluster = await Playground.start({ stores: 3, pdMembers: 3, splitKeys: ["m"], mode: "raw" });
   const { pd: addresses, transport, environment } = cluster.connectOptions();
   const connection: PdConnectionOptions = {
@@ -164,7 +164,7 @@ test("Pd.connect() takes every option, and every call answers", async () => {
   assert.equal(pd.isClosed, true);
 });
 
-test("keyspaces are found, listed and switched", async () => {
+test("keyspaces can be looked up, listed and disabled", async () => {
   await using cluster = await Playground.start({ apiVersion: "v2", keyspaces: ["orders"] });
   await using client = await connect(cluster, { keyspace: "orders" });
   await client.raw.put("a", "1");
@@ -181,7 +181,7 @@ test("keyspaces are found, listed and switched", async () => {
   assert.equal((await keyspaces.setState(orders.id, "disabled", call)).state, "disabled");
 });
 
-test("the codecs of API versions turn keys and ranges into those of the cluster, and back", () => {
+test("the API V2 key codec round-trips keys, ranges and region keys", () => {
   const version: ApiVersion = "v2";
   const keys = v2Codec("txn", 7);
   assert.deepEqual([keys.apiVersion, keys.mode, keys.keyspaceId], [version, "txn", 7]);
@@ -194,7 +194,7 @@ test("the codecs of API versions turn keys and ranges into those of the cluster,
   assert.deepEqual(keys.decodeBucketKeys([keys.encodeRegionKey(key)]).length > 0, true);
 });
 
-test("plans send any request to regions, keys and stores", async () => {
+test("plans send requests by region, key and store", async () => {
   await using cluster = await Playground.start({ stores: 2, splitKeys: ["m"], mode: "raw" });
   await using client = await connect(cluster);
   await client.raw.batchPut([["a", "1"], ["x", "2"]]);
@@ -222,7 +222,7 @@ test("plans send any request to regions, keys and stores", async () => {
   assert.deepEqual([path, any.isWrite, any.path, none], ["RawGet", false, "/tikvpb.Tikv/RawGet", undefined]);
 });
 
-test("the messages of TiKV and PD are there by package", () => {
+test("TiKV and PD messages are exported by protobuf package", () => {
   const request: Pick<kvrpcpb.RawGetRequest, "key"> = { key: new Uint8Array(1) };
   const names = [kvrpcpb.RawGetRequestSchema, metapb.RegionSchema, pdpb.GetRegionRequestSchema].map((
     { typeName },

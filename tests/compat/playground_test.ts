@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A program of the first release; see README.md. The playground and its faults, clocks and chance.
+// The playground, faults and test utilities as used with the first release; see README.md.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -35,7 +35,7 @@ import type {
 import { fault, ManualClock, MemoryNetwork, Playground, SeededRandom } from "./entries/playground.ts";
 import * as testing from "./entries/testing.ts";
 
-test("Playground.start() takes every option", async () => {
+test("Playground.start() accepts every option", async () => {
   const clock = new ManualClock(5_000);
   const environment: testing.Environment = { clock, random: new SeededRandom(1) };
   const links: MemoryLink["direction"][] = [];
@@ -73,7 +73,7 @@ test("Playground.start() takes every option", async () => {
   await clock.run(cluster.close());
 });
 
-test("a playground listens on real ports as well", async () => {
+test("a playground listens on TCP ports", async () => {
   const tls: PlaygroundTls | undefined = undefined;
   const ports: PlaygroundPorts = {
     pdPort: 0,
@@ -88,7 +88,7 @@ test("a playground listens on real ports as well", async () => {
   assert.equal(await client.raw.has("a"), true);
 });
 
-test("regions, leaders, stores and members move as they are told", async () => {
+test("the playground's region, leader, store and PD member actions work", async () => {
   await using cluster = await Playground.start({ stores: 3, pdMembers: 3, apiVersion: "v2" });
   const orders: Keyspace = cluster.createKeyspace("orders", { id: 9 });
   assert.deepEqual([orders.id, orders.name, orders.createdAt >= 0n], [9, "orders", true]);
@@ -143,7 +143,7 @@ test("regions, leaders, stores and members move as they are told", async () => {
   assert.equal(cluster.network.openCalls(address), 0);
 });
 
-test("faults hit the calls that match", async () => {
+test("fault rules apply to matching requests, and every fault can be constructed", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   await client.raw.put("a", "1");
@@ -212,7 +212,7 @@ test("faults hit the calls that match", async () => {
   assert.ok(effects.every(({ type }) => type.length > 0));
 });
 
-test("clocks and chance are in a test's hands", async () => {
+test("ManualClock and SeededRandom are deterministic", async () => {
   const clock: testing.Clock = new testing.ManualClock();
   assert.ok(clock instanceof ManualClock);
   const fired: string[] = [];

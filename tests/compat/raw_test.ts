@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A program of the first release; see README.md. Raw data: every call with every option.
+// The raw API as used with the first release; see README.md.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -36,7 +36,7 @@ const text = (bytes: Uint8Array | undefined): string | undefined =>
 
 const call: CallOptions = { signal: new AbortController().signal, timeoutMs: 10_000 };
 
-test("raw data: single keys, batches, ranges, with every option", async () => {
+test("raw: point, batch and range calls accept every option", async () => {
   await using cluster = await Playground.start({ apiVersion: "v1ttl", splitKeys: ["m"] });
   await using client = await connect(cluster, { apiVersion: "v1ttl" });
   const raw: Raw = client.raw;
@@ -83,7 +83,7 @@ test("raw data: single keys, batches, ranges, with every option", async () => {
   assert.deepEqual((await raw.scanKeys({}).toArray()).map(text), ["b", "k2"]);
 });
 
-test("raw data: views with codecs, defaults, column families", async () => {
+test("raw: views with codecs, default options and column families", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   interface User {
@@ -112,7 +112,7 @@ test("raw data: views with codecs, defaults, column families", async () => {
   assert.equal(await copy(client.raw.sub("c/", { key: codec.utf8, value: codec.utf8 })), 1);
 });
 
-test("raw data: compare-and-swap", async () => {
+test("raw: compare-and-swap", async () => {
   await using cluster = await Playground.start({ apiVersion: "v2" });
   await using client = await connect(cluster);
   const atomic: AtomicRaw = client.raw.atomic();
@@ -130,7 +130,7 @@ test("raw data: compare-and-swap", async () => {
   assert.equal(typeof atomic.columnFamily, "function");
 });
 
-test("raw data: a coprocessor plugin, and what it is asked", async () => {
+test("raw: coprocessor() passes the ranges to its data callback", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const asked: (readonly CoprocessorRange[])[] = [];
@@ -151,7 +151,7 @@ test("raw data: a coprocessor plugin, and what it is asked", async () => {
   assert.deepEqual(asked[0]?.map(({ start, end }) => [text(start), text(end)]), [["a", "b"]]);
 });
 
-test("raw data: the types of keys, values and ranges can be named", () => {
+test("raw: the key, value and range types are exported", () => {
   type Keys = typeof codec.utf8;
   const key: KeyIn<Keys> = "a";
   const out: KeyOut<Keys> = "a";

@@ -45,7 +45,7 @@ test("deprecated client options set the current ones, which take precedence", ()
     timestampsThroughFollowers: true,
     maxConcurrentParts: 5,
   } as const;
-  // An object with a prototype is read option by option, a plain one by its own names.
+  // Objects with a prototype and plain objects take different code paths.
   for (const options of [old, Object.create(old)]) {
     const { dataMode, gcSchedule, tsoConcurrency, tsoFollowerProxy, regionConcurrency } = resolveSettings(
       options,

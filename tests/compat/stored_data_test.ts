@@ -112,7 +112,7 @@ for (const release of RELEASES) {
       const result = await kv.atomic().check(check).set(["new"], 1).commit();
       assert.ok(result.ok && result.versionstamp > check.versionstamp);
       world.cluster.jumpTso(2 * HOUR_MS);
-      // get() sends no request to PD, so the client has to see the jump first.
+      // get() does not contact PD, so fetch a timestamp first to observe the jump.
       await world.client.snapshot();
       assert.equal((await kv.get(check.key)).value, null);
     },

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A program of the first release; see README.md. Transactions and snapshots: every call with every option.
+// The transaction and snapshot APIs as used with the first release; see README.md.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -85,7 +85,7 @@ async function start(): Promise<{ readonly client: Client; close(): Promise<void
   };
 }
 
-test("transactions: the call with every option, and what it tells", async () => {
+test("transaction() accepts every option and reports through callbacks and details", async () => {
   const { client, close } = await start();
   const infos: CommitInfo[] = [];
   const tasks: BackgroundTask[] = [];
@@ -161,7 +161,7 @@ test("transactions: the call with every option, and what it tells", async () => 
   await close();
 });
 
-test("transactions: begin() with every option, writes, locks, savepoints, statements", async () => {
+test("begin() accepts every option and supports writes, locks, savepoints and statements", async () => {
   const { client, close } = await start();
   await client.transaction((txn) => {
     for (const key of ["a", "b", "c"]) txn.put(key, key);
@@ -217,7 +217,7 @@ test("transactions: begin() with every option, writes, locks, savepoints, statem
   await close();
 });
 
-test("snapshots: every option, versions, other moments", async () => {
+test("snapshot() accepts every option and supports versioned and historical reads", async () => {
   const { client, close } = await start();
   const first = await client.transaction((txn) => txn.put("a", "1")).then(() => client.snapshot());
   await client.transaction((txn) => txn.put("a", "2"));
@@ -276,7 +276,7 @@ test("snapshots: every option, versions, other moments", async () => {
   await close();
 });
 
-test("locks: what is waited for, how a transaction ended, and resolving", async () => {
+test("client.locks lists waits, reports a transaction's status and resolves locks", async () => {
   const { client, close } = await start();
   const locks: Locks = client.locks;
   const waiting: readonly ResolvingLock[] = locks.waiting();

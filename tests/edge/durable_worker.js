@@ -40,7 +40,7 @@ export class Keeper extends DurableObject {
     return { sockets: this.#sockets.size, timers: this.#timers.size };
   }
 
-  /** A client that connects inside the block can be used there. */
+  /** Connects and uses a client inside blockConcurrencyWhile(). */
   block() {
     return this.ctx.blockConcurrencyWhile(async () => {
       const client = await connectTxn(this.env.PD_ADDRESS, { transport: streamTransport(dial) });

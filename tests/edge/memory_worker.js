@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A Worker that reads more than one response or a feed's buffer may hold by default.
+// A Worker that reads more data than the default response and feed buffer limits.
 
 import { connect as connectSocket } from "cloudflare:sockets";
 import { connect } from "../../mod.ts";

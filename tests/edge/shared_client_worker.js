@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A Worker that makes the mistake of keeping a client, and what it returned, in globals.
+// A Worker that incorrectly shares a client and its objects between requests.
 
 import { connect as connectSocket } from "cloudflare:sockets";
 import { connect } from "@tikv/client";

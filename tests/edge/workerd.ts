@@ -11,7 +11,6 @@ import { promisify } from "node:util";
 import { toolBinary } from "../../tools/runtimes.ts";
 import { temporaryFiles } from "../helpers/command_line.ts";
 
-/** The root of the repository. */
 export const ROOT: string = join(import.meta.dirname ?? ".", "..", "..");
 
 /** Returns the minified bundle of a file. The platform is neutral, so a `node:` import is an error. */
@@ -26,7 +25,6 @@ export async function bundle(file: string, extraFlags: readonly string[] = []): 
   return stdout;
 }
 
-/** Options of {@linkcode startWorker}. */
 export interface WorkerOptions {
   readonly variables: Readonly<Record<string, string>>;
   readonly compatibilityDate: string;
@@ -34,11 +32,10 @@ export interface WorkerOptions {
   readonly durableObject?: string | undefined;
 }
 
-/** A running workerd process. */
 export interface RunningWorker extends AsyncDisposable {
   readonly url: string;
   readonly pid: number | undefined;
-  /** What it has logged. */
+  /** The output so far. */
   log(): string;
 }
 

@@ -17,7 +17,7 @@ import { bundle, type RunningWorker, startWorker } from "./workerd.ts";
 const CONCURRENCY = 50;
 /** Without Node.js compatibility: no `process`, no `setImmediate`. */
 const BARE = "2025-06-01";
-/** With it, by default. */
+/** Node.js compatibility is on by default. */
 const CURRENT = "2026-12-01";
 
 interface Cluster extends AsyncDisposable {
@@ -112,7 +112,7 @@ for (const [way, compatibilityDate] of [["directly", BARE], ["through the relay"
 }
 
 for (const compatibilityDate of [BARE, CURRENT]) {
-  test(`a client that Worker requests share fails before it sends anything (${compatibilityDate})`, async () => {
+  test(`a client shared between Worker requests fails before sending anything (${compatibilityDate})`, async () => {
     await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
     const variables = { PD_ADDRESS: cluster.pdAddresses.join() };
     await using worker = await startWorker(await bundle("tests/edge/shared_client_worker.js"), {
@@ -136,7 +136,7 @@ for (const compatibilityDate of [BARE, CURRENT]) {
   });
 }
 
-test("gzip works in a Worker with Node.js compatibility, and is refused without it", async () => {
+test("gzip works in a Worker with Node.js compatibility and is rejected without it", async () => {
   await using cluster = await Playground.start({ stores: 1, dataMode: "txn", ports: {} });
   const store = cluster.stores()[0]?.address ?? "";
   const proxy = await startTcpProxy(store);
@@ -207,7 +207,7 @@ test("a Durable Object's idle client holds no timers and no sockets, and reconne
   assert.doesNotMatch(worker.log(), /uncaught|different request|hung/i);
 });
 
-test("a Worker has lower memory defaults, and still reads and follows more data than they allow at once", async () => {
+test("a Worker has lower memory limits by default, and reads and feeds that exceed them still complete", async () => {
   await using cluster = await Playground.start({ stores: 1, dataMode: "txn", ports: {} });
   await using client = await connect(cluster, { timeoutMs: 60_000, attemptTimeoutMs: 60_000 });
   const since = await client.pd.timestamp();

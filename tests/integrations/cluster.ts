@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The client on which suites of others run: of a cluster that TIKV_PD_ADDRS names, or of one of their own.
+// The cluster for third-party suites: the one in TIKV_PD_ADDRS, or a new playground.
 
 import process from "node:process";
 import { type Client, connect } from "../../mod.ts";
@@ -8,10 +8,9 @@ import type { Capability } from "../contract/backend.ts";
 import { SERVER_PROFILES } from "../contract/server_profiles.ts";
 import { commitInTwoPhases } from "../helpers/two_phases.ts";
 
-/** What a suite runs on. */
 export interface SuiteCluster {
   readonly client: Client;
-  /** What the keys of the suite begin with, so that it finds a cluster that stays as good as empty. */
+  /** A unique key prefix, which isolates the suite on a long-lived cluster. */
   readonly prefix: string;
   close(): Promise<void>;
 }
@@ -22,13 +21,12 @@ const {
   TIKV_SERVER_PROFILE: profile = "",
 } = process.env;
 
-/** Why the cluster cannot do something; false if it can. `TIKV_SERVER_PROFILE` says what kind of servers it has. */
+/** Returns a skip reason if the servers of `TIKV_SERVER_PROFILE` lack the capability, otherwise false. */
 export function lacks(what: Capability): string | false {
   const reason = addresses === "" ? undefined : SERVER_PROFILES[profile]?.[what];
   return reason !== undefined && `the cluster lacks "${what}": ${reason}`;
 }
 
-/** Finds the cluster, or starts one. */
 export async function openCluster(): Promise<SuiteCluster> {
   const own = addresses === "" ? await Playground.start() : undefined;
   const client = own === undefined

@@ -13,7 +13,7 @@ export type Untyped = any;
 export interface Comparison {
   /** Opens both sides. `id` is unique to the run and ends with a slash. */
   open(id: string): Promise<readonly Untyped[]> | readonly [actual: Untyped, reference: Untyped];
-  /** Both sides get generators in the same state. */
+  /** Both sides receive identically seeded generators. */
   readonly steps: Readonly<Record<string, (subject: Untyped, random: SeededRandom) => unknown>>;
   close?(subject: Untyped): Promise<unknown>;
 }

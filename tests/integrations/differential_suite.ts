@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The adapters against the in-memory stores of their packages. `PACKAGES` says where the packages are.
+// Compares the adapters with their packages' in-memory stores. `PACKAGES` is the install directory.
 
 import { createRequire } from "node:module";
 import process from "node:process";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// As much of a test framework as the suites of others ask for.
+// The subset of Vitest's API that third-party suites use.
 
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, test } from "node:test";
@@ -13,7 +13,6 @@ interface Expectation {
   toBeNull(): void;
 }
 
-/** What a suite says of a value. */
 function expect(seen: unknown): Expectation {
   return {
     toBe: (wanted) => assert.equal(seen, wanted),
@@ -40,7 +39,6 @@ async function run(body: (context: Context) => unknown): Promise<void> {
   if (wanted !== undefined) assert.equal(seen, wanted, "not as many expectations as the suite has said");
 }
 
-/** The names by which suites register tests. */
 export const framework = {
   expect,
   beforeEach,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The application of a recipe, served by Deno, and looked at in a browser where there is one.
+// Serves the guest book recipe with Deno, and loads it in Chromium if that is installed.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -12,7 +12,7 @@ import { until } from "../helpers/until.ts";
 
 const ROOT = join(import.meta.dirname ?? ".", "..", "..");
 
-/** The page as a browser has it after its scripts; undefined where there is no browser. */
+/** Returns the rendered DOM, or undefined if Chromium is not installed. */
 async function seenByBrowser(url: string, folder: string): Promise<string | undefined> {
   const profile = await mkdtemp(join(folder, "profile-"));
   const quiet = [
@@ -41,7 +41,7 @@ async function seenByBrowser(url: string, folder: string): Promise<string | unde
   }
 }
 
-test("the guest book shows what visitors have written", async () => {
+test("the guest book lists posted entries, newest first and escaped", async () => {
   const folder = join(CACHE_DIR, "interfaces", "hono");
   await installPackages(folder, { "hono": "4.10.7" });
   const page = await readFile(join(ROOT, "docs", "recipes", "guest-book.md"), "utf8");

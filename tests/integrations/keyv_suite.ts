@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Runs the suite that Keyv has for its storage adapters. `PACKAGES` says where the packages are.
+// Runs Keyv's storage adapter suite. `PACKAGES` is the install directory.
 
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
@@ -46,7 +46,7 @@ test("entries that were stored without their namespace stay readable until it is
   assert.equal(await b.get("kept"), "old");
 });
 
-test("a namespace without key prefixes neither reads nor removes the entries of others", async () => {
+test("a namespace without key prefixes neither reads nor removes other namespaces' entries", async () => {
   const bare = new Keyv({ store: store(), namespace: "cache", useKeyPrefix: false });
   const others = [
     [{ namespace: "user" }, "1", "user:1"],
@@ -63,7 +63,7 @@ test("a namespace without key prefixes neither reads nor removes the entries of 
   }
 });
 
-test("a store that two namespaces share refuses clear(), but a renamed namespace is cleared", async () => {
+test("clear() rejects on a store shared by two namespaces, but clears a renamed namespace", async () => {
   const shared = store();
   const [a, b] = ["one", "two"].map((namespace) =>
     new Keyv({ store: shared, namespace, throwOnErrors: true })

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Uses a KV database over the network with the client of Deno, or with the package for Node. Its arguments: the URL,
-// and where the package is.
+// Exercises a KV Connect server with Deno's client or `@deno/kv`. Arguments: the URL, and optionally the
+// package path.
 
 import assert from "node:assert/strict";
 import process from "node:process";
@@ -11,10 +11,10 @@ const { openKv, KvU64 }: typeof Deno = packageFile === undefined
   ? Deno
   : await import(pathToFileURL(packageFile).href);
 const kv = await openKv(url);
-// Another client may have been here.
+// An earlier client may have set this key.
 await kv.delete(["n"]);
 
-// All kinds of values and keys.
+// Key and value types.
 const value = {
   text: "\u20ac",
   list: [1, 2.5, 3n],
@@ -29,7 +29,7 @@ const keys: Deno.KvKey[] = [];
 for await (const entry of kv.list({ prefix: ["v"] }, { batchSize: 3, reverse: true })) keys.push(entry.key);
 assert.deepEqual(keys.map((key) => typeof key[1]), ["number", "bigint", "string", "object"]);
 
-// Calculations, checks, and both at once from several sides.
+// Concurrent sums, and checks.
 await Promise.all(Array.from({ length: 10 }, () => kv.atomic().sum(["n"], 5n).commit()));
 const sum = await kv.get<Deno.KvU64>(["n"]);
 assert.equal(sum.value?.value, 50n);
@@ -42,7 +42,7 @@ assert.deepEqual((await kv.getMany([["n"], ["none"]])).map((entry: { value: unkn
 await kv.set(["n"], "text");
 await assert.rejects(kv.atomic().sum(["n"], 1n).commit());
 
-// Time and changes.
+// Expiry and watch.
 await kv.set(["short"], 1, { expireIn: 1 });
 await kv.set(["w"], "old");
 const reader = kv.watch([["w"]]).getReader();
@@ -50,9 +50,9 @@ assert.equal((await reader.read()).value?.[0].value, "old");
 await kv.set(["w"], "new");
 assert.equal((await reader.read()).value?.[0].value, "new");
 await reader.cancel();
-// The time is that of the cluster, which goes on in steps of 50 ms.
+// Expiry uses the TSO's physical time, which advances in steps of 50 ms.
 for (let i = 0; (await kv.get(["short"])).value !== null; i++) {
-  assert.ok(i < 100, "an entry is there long after its time");
+  assert.ok(i < 100, "the entry did not expire");
   await new Promise((resolve) => setTimeout(resolve, 10));
 }
 kv.close();

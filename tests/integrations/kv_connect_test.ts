@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The clients that others have made for KV Connect, on a server in each runtime.
+// Tests third-party KV Connect clients against the server in each runtime.
 
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
@@ -24,7 +24,7 @@ async function firstLine(program: ChildProcess): Promise<string> {
     text += String(part);
     if (text.includes("\n")) return text.split("\n")[0] ?? "";
   }
-  throw new Error("The program has ended without a word");
+  throw new Error("The program exited without output");
 }
 
 function start(binary: string, args: readonly string[]): ChildProcess {
@@ -68,7 +68,7 @@ for (const runtime of ["deno", "bun", "node"] as const) {
   });
 }
 
-test("tikv serve-kv serves until it is asked to end", async () => {
+test("tikv serve-kv serves requests and exits cleanly on SIGTERM", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const pd = `--pd=${cluster.pdAddresses[0]}`;
   const program = join(HERE, "..", "..", "tools", "tikv.ts");
@@ -91,7 +91,7 @@ test("tikv serve-kv serves until it is asked to end", async () => {
   assert.equal(await ended, 0);
 });
 
-test("tikv serve-kv says what it needs, by the names under which it is set", async () => {
+test("tikv serve-kv reports a missing or invalid setting by its variable name", async () => {
   const run = async (token: string | undefined, ...args: readonly string[]): Promise<string> => {
     const before = Deno.env.get("DENO_KV_ACCESS_TOKEN");
     if (token === undefined) Deno.env.delete("DENO_KV_ACCESS_TOKEN");
@@ -110,7 +110,7 @@ test("tikv serve-kv says what it needs, by the names under which it is set", asy
   assert.match(await run("a-long-secret"), /no PD address: give --pd HOST:PORT, or set TIKV_PD_ADDRS/);
 });
 
-test("tikv import-kv copies the file of Deno, and what a server has", async () => {
+test("tikv import-kv imports from a Deno KV file and from a KV Connect server", async () => {
   await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   await using client = await connect(cluster);
   const folder = await mkdtemp(join(tmpdir(), "tikv-kv-"));
@@ -142,13 +142,13 @@ test("tikv import-kv copies the file of Deno, and what a server has", async () =
       assert.deepEqual((await kv.get(["n", 599])).value, { i: 599, text: "\u20ac" });
       assert.deepEqual((await kv.get(["sum"])).value, new KvU64(7n));
     }
-    await assert.rejects(run("import-kv", file), /without a word/);
+    await assert.rejects(run("import-kv", file), /without output/);
   } finally {
     await rm(folder, { recursive: true, force: true });
   }
 });
 
-test("a server in Deno outlives clients that leave in the middle", async () => {
+test("a server in Deno survives clients that disconnect mid-request", async () => {
   const server = start(Deno.execPath(), [...SCRIPT_ARGUMENTS.deno, join(HERE, "kv_server.ts")]);
   const ended = new Promise((resolve) => server.once("exit", resolve));
   const url = await firstLine(server);
@@ -167,7 +167,7 @@ test("a server in Deno outlives clients that leave in the middle", async () => {
   assert.equal(await ended, 0);
 });
 
-test("servers of Node that end send what they have begun to answer, to the last byte", async () => {
+test("a closing server in Node finishes its in-flight responses", async () => {
   const module = new URL("../../src/server/web_server.ts", import.meta.url).href;
   const servers = start(await runtimeBinary("node"), [
     "--no-warnings",
@@ -187,7 +187,7 @@ test("servers of Node that end send what they have begun to answer, to the last 
     console.log(JSON.stringify(urls));`,
   ]);
   const ended = new Promise((resolve) => servers.once("exit", resolve));
-  // The client of Deno does not read on when it cannot write any more.
+  // Deno's client stops reading as soon as a write fails.
   const script = `let cut = 0;
     for (const url of ${await firstLine(servers)}) {
       const client = Deno.createHttpClient({ http1: false, http2: true });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A KV Connect server, until it is asked to end.
+// Runs a KV Connect server until SIGTERM.
 
 import process from "node:process";
 import { serveKv } from "../../src/kv_connect/mod.ts";

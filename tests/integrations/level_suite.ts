@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Runs the suite that the package `abstract-level` has for its databases. `PACKAGES` says where the packages
-// are.
+// Runs the `abstract-level` test suite. `PACKAGES` is the install directory.
 
 import { createRequire } from "node:module";
 import process from "node:process";

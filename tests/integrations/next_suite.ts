@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The cache handler against the default handler of Next.js. `PACKAGES` says where the package is.
+// Compares the cache handler with the default handler of Next.js. `PACKAGES` is the install directory.
 
 import { createRequire } from "node:module";
 import process from "node:process";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Packages without a suite of their own for stores, on ours. `PACKAGES` says where they are.
+// Adapter tests for packages that publish no conformance suite. `PACKAGES` is the install directory.
 
 import assert from "node:assert/strict";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
@@ -25,7 +25,7 @@ const require = createRequire(`${process.env["PACKAGES"]}/`);
 const { client, prefix, close } = await openCluster();
 after(close);
 
-test("unstorage keeps all that its storage can have", async () => {
+test("unstorage stores, lists, expires and clears every type of value", async () => {
   const { createStorage, snapshot } = require("unstorage");
   const driver = createUnstorageDriver(client, { prefix: `${prefix}storage/` });
   const storage = createStorage({ driver });
@@ -69,20 +69,24 @@ test("unstorage keeps all that its storage can have", async () => {
   await storage.dispose();
 });
 
-test("unstorage hears of changes", { skip: lacks("change-feed") }, async () => {
-  const { createStorage } = require("unstorage");
-  const storage = createStorage({ driver: createUnstorageDriver(client, { prefix: `${prefix}watched/` }) });
-  await storage.setItem("a", "text");
-  const seen: unknown[] = [];
-  const unwatch = await storage.watch((event: string, key: string) => void seen.push([event, key]));
-  await createUnstorageDriver(client, { prefix: `${prefix}watched/`, sweepEveryMs: 0 }).removeItem("a");
-  await until(() => seen.length > 0, "the change is told", 10_000);
-  assert.deepEqual(seen, [["remove", "a"]]);
-  await unwatch();
-  await storage.dispose();
-});
+test(
+  "unstorage's watch() reports changes made by another driver",
+  { skip: lacks("change-feed") },
+  async () => {
+    const { createStorage } = require("unstorage");
+    const storage = createStorage({ driver: createUnstorageDriver(client, { prefix: `${prefix}watched/` }) });
+    await storage.setItem("a", "text");
+    const seen: unknown[] = [];
+    const unwatch = await storage.watch((event: string, key: string) => void seen.push([event, key]));
+    await createUnstorageDriver(client, { prefix: `${prefix}watched/`, sweepEveryMs: 0 }).removeItem("a");
+    await until(() => seen.length > 0, "the change is reported", 10_000);
+    assert.deepEqual(seen, [["remove", "a"]]);
+    await unwatch();
+    await storage.dispose();
+  },
+);
 
-test("Keyv 6 takes the store as Keyv 5 does", async () => {
+test("the Keyv store also works with Keyv 6", async () => {
   const { default: Keyv } = require("keyv");
   const [one, two] = ["one", "two"].map((namespace) =>
     new Keyv({ store: createKeyvStore(client, { prefix: `${prefix}keyv/`, sweepEveryMs: 0 }), namespace })
@@ -137,14 +141,14 @@ test("express-session keeps sessions between requests", async () => {
   await store.close();
 });
 
-test("rate-limiter-flexible counts for all at once", async () => {
+test("rate-limiter-flexible shares counters between limiter instances", async () => {
   const limiters = require("rate-limiter-flexible");
   const { RateLimiterRes } = limiters;
   const RateLimiterStoreAbstract = require("rate-limiter-flexible/lib/RateLimiterStoreAbstract.js");
   const options = { storeClient: client, points: 3, duration: 60, keyPrefix: "login", storePrefix: prefix };
   const Limiter = defineRateLimiter(limiters);
   const OfItsParts = defineRateLimiter({ RateLimiterStoreAbstract, RateLimiterRes });
-  // The package's methods are its own.
+  // The inherited methods are untyped.
   // deno-lint-ignore no-explicit-any
   const [here, there]: any[] = [new Limiter(options), new OfItsParts(options)];
   const all = await Promise.allSettled([here, there, here, there, here].map((one) => one.consume("ada")));
@@ -233,7 +237,7 @@ test("a read-only request costs one read until its touch extends the session by 
     assert.equal(await call("get"), null);
   }));
 
-test("a Level database with a prefix gets the entries stored while that option was ignored, once", () =>
+test("a Level database with a prefix migrates, once, the entries stored while that option was ignored", () =>
   inWorld(async ({ client }) => {
     const Level: Untyped = defineLevel(require("abstract-level"));
     const count = async (options: object): Promise<number> =>
@@ -323,7 +327,7 @@ test("Level copies the buffers of a call before it returns", async () => {
   assert.deepEqual(await db.keys().all(), []);
 });
 
-test("two handlers of Next.js share entries and the ends of tags", async () => {
+test("two Next.js handlers share entries and tag invalidations", async () => {
   const [here, there] = ["a", "b"].map(() =>
     createNextCacheHandler(client, { prefix: `${prefix}next/`, sweepEveryMs: 0 })
   );

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The suites that others have for what implements their interfaces, in Node, on the versions that are named here.
+// Runs the adapter suites in Node against pinned versions of the third-party packages.
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ import { lacks } from "./cluster.ts";
 
 interface Suite {
   readonly packages: Readonly<Record<string, string>>;
-  /** How many tests have passed, in what it prints. */
+  /** Extracts the number of passed tests from the output. */
   readonly passed: RegExp;
   readonly least: number;
   readonly needs?: Capability;

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The examples for other packages, as TypeScript sees them with the types of these packages.
 
 import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
@@ -20,7 +19,7 @@ const PACKAGES = {
   "@types/node": "24",
 };
 
-test("the examples of the stores have the types that the packages ask for", async () => {
+test("the examples of docs/stores.md type-check against the third-party packages", async () => {
   const folder = join(CACHE_DIR, "interfaces", "examples");
   await installPackages(folder, PACKAGES);
   const page = await readFile(join(ROOT, "docs/integrations/adapters.md"), "utf8");

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The relay and the KV Connect server behind nginx, with no settings besides those shown.
+// The relay and the KV Connect server behind nginx with a minimal configuration.
 
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
@@ -24,7 +24,6 @@ import { until } from "../helpers/until.ts";
 
 interface Nginx extends AsyncDisposable {
   readonly address: string;
-  /** The file of the CA that issued its certificate. */
   readonly caFile: string;
 }
 
@@ -59,7 +58,7 @@ async function startNginx(locations: string, { hasTls = false } = {}): Promise<N
     stdio: "inherit",
   });
   const closed = once(child, "close");
-  // It writes the file after it has bound the port.
+  // nginx writes its PID file after binding the port.
   await until(() => existsSync(file("pid")) || child.exitCode !== null, "nginx starts");
   assert.equal(child.exitCode, null);
   return {
@@ -124,7 +123,7 @@ test("a client works through nginx and the relay, with the documented WebSocket 
   assert.deepEqual(await (await client.snapshot()).get("large"), value);
 });
 
-test("without those settings, connecting fails and the relay logs what the proxy lacks", async () => {
+test("without the WebSocket settings, connecting fails and the relay logs the required proxy settings", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const warnings: string[] = [];
   const relay = await listenRelay({

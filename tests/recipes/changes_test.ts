@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// The programs that follow changes, as a reader runs them.
 
 import assert from "node:assert/strict";
 import { request } from "node:http";
@@ -26,7 +25,7 @@ async function put(client: Client, key: string, value: string): Promise<void> {
   await client.transaction((txn) => txn.put(key, value));
 }
 
-test("the cache forgets what was changed", async () => {
+test("the cache invalidates changed keys", async () => {
   await withProgram("cache.ts", async (client, start) => {
     await put(client, "user/ada", '{"name":"Ada"}');
     const program = start();
@@ -38,7 +37,7 @@ test("the cache forgets what was changed", async () => {
   });
 });
 
-test("the cache is left alone when nobody tells of changes any more", async () => {
+test("the cache is bypassed while the feed is stalled", async () => {
   await withProgram("cache.ts", async (client, start, cluster) => {
     await put(client, "user/ada", '{"name":"Ada"}');
     const program = start();
@@ -54,7 +53,7 @@ test("the cache is left alone when nobody tells of changes any more", async () =
   });
 });
 
-test("the search index has what was there, and what has changed", async () => {
+test("the search index includes existing entries and follows changes", async () => {
   await withProgram("search.ts", async (client, start) => {
     await put(client, "article/1", "Green tea");
     const program = start();
@@ -66,7 +65,7 @@ test("the search index has what was there, and what has changed", async () => {
   });
 });
 
-test("the outbox sends what was saved, also what came while it was away", async () => {
+test("the outbox delivers every message, including those written while it was stopped", async () => {
   await withProgram("outbox.ts", async (client, start) => {
     await put(client, "outbox/1", '{"to":"ada","text":"hello"}');
     const first = start();
@@ -82,7 +81,7 @@ test("the outbox sends what was saved, also what came while it was away", async 
   });
 });
 
-/** Reads events until one has data; resolves to them. */
+/** Reads server-sent events up to the first one with data, and returns their text. */
 function listen(port: number, lastId?: string, onCursor?: () => void): Promise<string> {
   return new Promise((resolve, reject) => {
     const headers = lastId === undefined ? {} : { "last-event-id": lastId };
@@ -103,7 +102,7 @@ function listen(port: number, lastId?: string, onCursor?: () => void): Promise<s
   });
 }
 
-test("a browser that comes back gets what it has missed", async () => {
+test("a reconnecting browser receives the changes it missed", async () => {
   await withProgram("live.ts", async (client, start) => {
     const program = start();
     const port = Number((await program.waitFor(/port: (\d+)/))[1]);
@@ -116,7 +115,7 @@ test("a browser that comes back gets what it has missed", async () => {
     await put(client, "price/tea", "4");
     const id = [...text.matchAll(/^id: (.*)$/gm)].at(-1)?.[1];
     assert.match(await listen(port, id), /data: \[\["tea",4\]\]\n\n/);
-    // Once nobody holds what it has missed, it is told to load the page again, and to forget its id.
+    // After GC passes the cursor, the server sends a "late" event and resets the event ID.
     await until(
       async () => (await client.gc({ keepMs: 0 }, { waitMs: 0 })).blocker === undefined,
       "garbage collection",

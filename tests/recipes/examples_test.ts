@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The examples of the README and the manual, as Node and Bun run them. `tools/docs/main.ts` checks their types, and
+// Runs the examples of the README and the manual in Node and Bun. `tools/docs/main.ts` type-checks them and
 // runs them in Deno.
 
 import { readdirSync, readFileSync } from "node:fs";
@@ -17,7 +17,7 @@ for (const page of "Deno" in globalThis ? [] : ["README.md", ...PAGES.sort()]) {
   const programs = markdownExamples(page, readFileSync(join(ROOT, page), "utf8"))
     .filter(({ name }) => name === undefined);
   if (programs.length === 0) continue;
-  test(`[TST-020] the examples of ${page} run and print what they say`, async () => {
+  test(`[TST-020] the examples of ${page} print their documented output`, async () => {
     await using folder = await openRecipe(page);
     for (const program of programs) {
       const file = await folder.write(program);

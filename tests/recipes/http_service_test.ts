@@ -8,14 +8,14 @@ import { fault, Playground } from "../../src/playground/mod.ts";
 import { until } from "../helpers/until.ts";
 import { openRecipe } from "./recipe.ts";
 
-/** Begins a request; `answer` resolves to its status, or `undefined` when it was left. */
+/** Sends a request; `status` resolves to undefined if it is aborted. */
 function send(
   port: number,
   method: string,
   body?: string,
-): { answer: Promise<number | undefined>; leave(): void } {
+): { status: Promise<number | undefined>; abort(): void } {
   const outgoing = request({ host: "127.0.0.1", port, path: "/users/ada", method });
-  const answer = new Promise<number | undefined>((resolve) => {
+  const status = new Promise<number | undefined>((resolve) => {
     outgoing.once("error", () => resolve(undefined));
     outgoing.once("response", (response) => {
       response.resume();
@@ -23,10 +23,10 @@ function send(
     });
   });
   outgoing.end(body);
-  return { answer, leave: () => void outgoing.destroy() };
+  return { status, abort: () => void outgoing.destroy() };
 }
 
-test("the HTTP service stores nothing for users who leave, and answers what it has before it ends", async () => {
+test("the HTTP service cancels the write of an aborted request, and drains requests on shutdown", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await using client = await connect(cluster);
   await using recipe = await openRecipe("docs/recipes/http-service.md");
@@ -37,20 +37,20 @@ test("the HTTP service stores nothing for users who leave, and answers what it h
   const lock = await client.begin({ mode: "pessimistic" });
   await lock.lock(["user/ada"]);
   const left = send(port, "PUT", '{"name":"Eve"}');
-  await until(() => cluster.calls.get("KvPrewrite") > 0, "the write that meets the lock", 30_000);
-  left.leave();
+  await until(() => cluster.calls.get("KvPrewrite") > 0, "the write blocked by the lock", 30_000);
+  left.abort();
   await service.waitFor(/PUT \/users\/ada 499/);
   await lock.rollback();
-  assert.equal(await send(port, "GET").answer, 404);
-  assert.equal(await send(port, "PUT", "no JSON").answer, 400);
-  assert.equal(await send(port, "PUT", "null").answer, 400);
-  assert.equal(await send(port, "PUT", '{"name":"Ada"}').answer, 200);
+  assert.equal(await send(port, "GET").status, 404);
+  assert.equal(await send(port, "PUT", "no JSON").status, 400);
+  assert.equal(await send(port, "PUT", "null").status, 400);
+  assert.equal(await send(port, "PUT", '{"name":"Ada"}').status, 200);
 
   const slow = cluster.faults.add({ method: "KvGet", times: 1 }, fault.delay(300));
   const last = send(port, "GET");
-  await until(() => slow.hits > 0, "the read that is slow", 30_000);
+  await until(() => slow.hits > 0, "the slow read", 30_000);
   service.terminate();
-  assert.equal(await last.answer, 200);
+  assert.equal(await last.status, 200);
   assert.equal(await service.ended, 0, service.output());
   assert.match(service.output(), /GET \/users\/ada 200\nstopped\n$/);
 });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The programs of recipes that need more than one process, or a tool of the runtime.
+// Recipes that need several processes, a test runner or a bundler.
 
 import assert from "node:assert/strict";
 import { rm, writeFile } from "node:fs/promises";
@@ -16,7 +16,7 @@ test("the test file of the manual passes in the test runner of this runtime", as
   assert.match(run.output(), /\b2 pass|pass 2\b/);
 });
 
-test("the serverless function connects once and answers", async () => {
+test("the serverless handler serves concurrent invocations", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await using client = await connect(cluster);
   await client.transaction((txn) => txn.put("user/ada", "Ada"));
@@ -24,8 +24,8 @@ test("the serverless function connects once and answers", async () => {
   const platform = [
     'import process from "node:process";',
     'import { handler } from "./handler.ts";',
-    'const answers = await Promise.all([handler({ id: "ada" }), handler({ id: "bob" })]);',
-    "console.log(answers.map((answer) => answer.statusCode).join());",
+    'const responses = await Promise.all([handler({ id: "ada" }), handler({ id: "bob" })]);',
+    "console.log(responses.map((response) => response.statusCode).join());",
     "process.exit();",
   ];
   await writeFile(join(recipe.path, "platform.ts"), platform.join("\n"));
@@ -34,7 +34,7 @@ test("the serverless function connects once and answers", async () => {
   assert.match(run.output(), /^200,404$/m);
 });
 
-test("each thread has a client of its own", async () => {
+test("each worker thread uses a separate client", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await using recipe = await openRecipe("docs/recipes/serverless-and-threads.md");
   const run = recipe.run("threads.ts", { env: { PD_ADDRESS: `http://${cluster.pdAddresses[0]}` } });

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Runs the programs of a recipe in the runtime of the test, in a folder as a reader has it: the files of the page,
-// and the package in `node_modules`.
+// Runs a recipe in the current runtime, in a project folder with the page's files and the package in
+// `node_modules`.
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
@@ -11,37 +11,33 @@ import { until } from "../helpers/until.ts";
 
 const ROOT = join(import.meta.dirname ?? ".", "..", "..");
 
-/** A program that runs. */
 export interface RunningProgram {
-  /** What it has printed so far, errors included. */
+  /** stdout and stderr so far. */
   readonly output: () => string;
-  /** Waits until it has printed something; resolves to what matched. */
+  /** Waits for the output to match. */
   waitFor(pattern: RegExp): Promise<RegExpMatchArray>;
-  /** Asks it to end. */
+  /** Sends SIGTERM. */
   terminate(): void;
   /** Resolves to its exit code. */
   readonly ended: Promise<number | null>;
 }
 
-/** A folder with the files of a page. */
 export interface RecipeFolder extends AsyncDisposable {
   readonly path: string;
-  /** Runs one of the files, or the test runner on it. */
   run(file: string, options?: RunOptions): RunningProgram;
-  /** Writes an example without a name beside the files; resolves to its path. */
+  /** Writes an unnamed example to the folder and returns its path. */
   write(example: Example): Promise<string>;
-  /** Starts the runtime of the test with these arguments. */
+  /** Spawns the current runtime. */
   start(args: readonly string[], env?: Readonly<Record<string, string>>): RunningProgram;
 }
 
-/** How a file is run. */
 export interface RunOptions {
   readonly env?: Readonly<Record<string, string>>;
-  /** Runs it as a file of tests. */
+  /** Runs the file with the runtime's test runner. */
   readonly isTest?: boolean;
 }
 
-/** Writes the files that a page names into a new folder. */
+/** Writes the named code blocks of a page to a new folder. */
 export async function openRecipe(page: string): Promise<RecipeFolder> {
   await mkdir(join(ROOT, ".cache", "recipes"), { recursive: true });
   const path = await mkdtemp(join(ROOT, ".cache", "recipes", "run-"));
@@ -51,7 +47,7 @@ export async function openRecipe(page: string): Promise<RecipeFolder> {
   await installPackage(path);
   const programs: ChildProcess[] = [];
   const start = (args: readonly string[], env: Readonly<Record<string, string>> = {}): RunningProgram => {
-    // A test runner in a test of Node would take itself for a part of that one.
+    // With this variable, a nested Node test runner would report to the outer one.
     const { NODE_TEST_CONTEXT: _, ...own } = process.env;
     const program = spawn(process.execPath, [...args], {
       cwd: path,
@@ -77,7 +73,7 @@ export async function openRecipe(page: string): Promise<RecipeFolder> {
   };
 }
 
-/** The package as an installation has it, but with the sources of this checkout behind it. */
+/** Installs the package as symlinks to this checkout. */
 async function installPackage(path: string): Promise<void> {
   const { exports, imports } = JSON.parse(await readFile(join(ROOT, "deno.json"), "utf8"));
   const own = join(path, "node_modules", "@tikv", "client");
@@ -110,13 +106,13 @@ function running(program: ChildProcess): RunningProgram {
   return {
     output: () => text,
     async waitFor(pattern): Promise<RegExpMatchArray> {
-      const isOver = (): boolean => program.exitCode !== null;
-      await until(() => pattern.test(text) || isOver(), `${pattern} in the output: ${text}`, 60_000);
+      const hasExited = (): boolean => program.exitCode !== null;
+      await until(() => pattern.test(text) || hasExited(), `${pattern} in the output: ${text}`, 60_000);
       const match = text.match(pattern);
       if (match === null) throw new Error(`The program ended without ${pattern}: ${text}`);
       return match;
     },
-    // Not `program.kill()`: in Deno the exit code is then lost, whatever the program does.
+    // Not `program.kill()`, which loses the exit code in Deno.
     terminate: () => void process.kill(program.pid ?? 0, "SIGTERM"),
     ended,
   };

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The messages that `docs/production/troubleshooting.md` explains are those that users see.
+// Checks that `docs/troubleshooting.md` quotes the real error messages.
 
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
@@ -16,13 +16,13 @@ const PAGE = await readFile(
   "utf8",
 );
 
-/** What the page quotes in its first columns; "…" stands for anything. */
+/** The messages in the first column of the page's tables, without a trailing "…". */
 const QUOTES: readonly string[] = Array.from(
   PAGE.matchAll(/^\| `([^`]+)`/gm),
   ([, quote = ""]) => quote.replace(/…$/, ""),
 );
 
-/** Connects, does something that fails, and checks that the page has the message. */
+/** Asserts that connecting or `work` fails with a message that the page quotes. */
 async function assertExplained(
   pd: string | Playground,
   options: ConnectOptions,
@@ -57,7 +57,7 @@ test("the page explains why connect() fails", async () => {
   await assertExplained(`https://${cluster.pdAddresses[0]}`, {});
 });
 
-test("the page explains why certificates are refused", async () => {
+test("the page explains TLS errors", async () => {
   const authority = createAuthority();
   const tls = { ...authority.issue({ ips: ["127.0.0.1"] }), ca: authority.cert };
   await using cluster = await Playground.start({ ports: { tls } });
@@ -66,14 +66,14 @@ test("the page explains why certificates are refused", async () => {
   await assertExplained(`https://${cluster.pdAddresses[0]}`, { tls: { ca: authority.cert } });
 });
 
-test("the page explains what happens when PD tells addresses that cannot be reached", async () => {
+test("the page explains unreachable advertised addresses", async () => {
   await using cluster = await Playground.start({ ports: { advertiseHost: "127.0.0.9" } });
   const address = `http://127.0.0.1:${cluster.pdAddresses[0]?.split(":").at(-1)}`;
   await assertExplained(address, { timeoutMs: 400 }, put);
   await assertExplained(address, { timeoutMs: 400 }, (client) => client.raw.put("a", "1"));
 });
 
-test("the page explains settings that do not match", async () => {
+test("the page explains mismatched settings", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await assertExplained(cluster, { keyspace: "shop" });
   const address = `http://${cluster.pdAddresses[0]}`;
@@ -85,7 +85,7 @@ test("the page explains settings that do not match", async () => {
   });
 });
 
-test("the page explains calls that a cluster in trouble fails", async () => {
+test("the page explains busy stores, full disks, leaderless regions and lost responses", async () => {
   await using cluster = await Playground.start({ stores: 3 });
   await assertExplained(cluster, { timeoutMs: 1_000 }, async (client) => {
     using _busy = cluster.faults.add({ method: "KvPrewrite" }, fault.serverIsBusy());
@@ -107,7 +107,7 @@ test("the page explains calls that a cluster in trouble fails", async () => {
   });
 });
 
-test("the page explains locks of others, and mistakes in a program", async () => {
+test("the page explains lock waits and API misuse", async () => {
   await using cluster = await Playground.start();
   await using other = await connect(cluster);
   const lock = await other.begin({ mode: "pessimistic" });

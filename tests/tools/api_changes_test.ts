@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What counts as a change that breaks programs, and what does not: two small reports side by side.
 
 import assert from "node:assert/strict";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -8,7 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { breakingChanges, protoBreakingChanges } from "../../tools/api/changes.ts";
 
-/** Compares two reports of one entry. */
+/** Returns the breaking changes between two API reports. */
 async function changes(released: string, current: string): Promise<string[]> {
   const folder = await mkdtemp(join(tmpdir(), "api-"));
   try {
@@ -22,7 +21,7 @@ async function changes(released: string, current: string): Promise<string[]> {
   }
 }
 
-test("what a program can no longer do is listed, by the place where it meets it", async () => {
+test("breakingChanges() lists each incompatible change by its API path", async () => {
   const found = await changes(
     `
     export declare function gone(): void;
@@ -78,7 +77,7 @@ test("what a program can no longer do is listed, by the place where it meets it"
   ]);
 });
 
-test("what only grows breaks no program", async () => {
+test("breakingChanges() ignores additive changes", async () => {
   const found = await changes(
     `
     export type Kind = "timeout" | "closed";
@@ -131,7 +130,7 @@ test("a generated message that lost a field is listed", () => {
   ]);
 });
 
-test("overloads on two generic types that return themselves are compared to an end", async () => {
+test("comparing overloads on recursive generic types terminates", async () => {
   const report = (added: string): string => `
     export interface Reader<K> { sub<L>(key: L): Reader<L>; get(key: K): void; ${added} }
     export interface Writer<K> { sub<L>(key: L): Writer<L>; put(key: K): void }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Deno only: the linter's own rules that the style guide relies on are on, and fire.
+// Checks that the built-in lint rules required by the style guide are enabled. Deno only.
 
 import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
@@ -17,7 +17,7 @@ const CASES: readonly (readonly [rule: string, source: string])[] = [
 ];
 
 for (const [rule, source] of CASES) {
-  test(`the rules of deno.json refuse ${rule}`, async () => {
+  test(`deno.json enables the lint rule ${rule}`, async () => {
     const folder = await mkdtemp(join(tmpdir(), "tikv-lint-"));
     try {
       const { lint } = JSON.parse(

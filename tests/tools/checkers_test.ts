@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The project's own checkers are shown to say no.
+// Negative controls for the manifest, parity and documentation checks.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -47,13 +47,13 @@ test("manifestProblems() names each field that differs", () => {
   }
 });
 
-test("manifestProblems() refuses a package that run time must not need", () => {
+test("manifestProblems() rejects an unexpected runtime dependency", () => {
   const deno = { ...DENO, imports: { ...DENO.imports, "left-pad": "npm:left-pad@1.0.0" } };
   const npm = { ...NPM, dependencies: { ...NPM.dependencies, "left-pad": "1.0.0" } };
   assert.equal(manifestProblems(deno, deno, npm).length, 1);
 });
 
-test("manifestProblems() wants a package that one entry needs to be an optional peer, at the version tested", () => {
+test("manifestProblems() requires a single entry point's dependency to be an optional peer at the tested version", () => {
   const name = "@connectrpc/connect-node";
   const deno = { ...DENO, imports: { ...DENO.imports, [name]: `npm:${name}@2.2.0` } };
   const npm = { ...NPM, devDependencies: { [name]: "2.2.0" }, peerDependencies: { [name]: "^2.2.0" } };
@@ -63,19 +63,19 @@ test("manifestProblems() wants a package that one entry needs to be an optional 
   assert.equal(manifestProblems(deno, deno, { ...npm, ...optional, devDependencies: {} }).length, 1);
 });
 
-test("manifestProblems() refuses another version in package.json, and a public package.json", () => {
+test("manifestProblems() rejects a dependency version mismatch and a non-private package.json", () => {
   const npm = { ...NPM, private: false, dependencies: { "@bufbuild/protobuf": "2.0.1" } };
   assert.equal(manifestProblems(DENO, DENO, npm).length, 2);
 });
 
-test("manifestProblems() wants package.json to have the entries of deno.json, with what is built of them", () => {
+test("manifestProblems() requires package.json to export every entry point of deno.json", () => {
   const deno = { ...DENO, exports: { ...DENO.exports, "./raw": "./src/raw/mod.ts" } };
   const [problem, ...others] = manifestProblems(deno, deno, NPM);
   assert.deepEqual(others, []);
   assert.match(problem ?? "", /"exports" differs: package.json .* expected .*\.\/dist\/raw\.js/);
 });
 
-test("parseParity() reads rows and refuses what only looks like one", () => {
+test("parseParity() parses rows and rejects an unknown status", () => {
   const row = "| RAW-001 | Client | done |  | 3 |";
   assert.deepEqual(parseParity(`# x\n\n${row}\n`), [{
     id: "RAW-001",
@@ -91,7 +91,7 @@ test("idsOf() reads one or many IDs in brackets", () => {
   assert.deepEqual(idsOf("[RAW-001, KS-002] [BO-003] get() does RAW-009"), ["RAW-001", "KS-002", "BO-003"]);
 });
 
-test("parseJunit() tells passed, failed and skipped tests apart", () => {
+test("parseJunit() distinguishes passed, failed and skipped tests", () => {
   const xml =
     `<testsuite><testcase name="a &amp; b" time="1"/><testcase name="c"><failure message="no">at x</failure>` +
     `</testcase><testcase name="d"><skipped/></testcase></testsuite>`;
@@ -111,7 +111,7 @@ test("markdownExamples() and jsdocExamples() find the programs and the files tha
   const source = "\n/**\n * Text.\n *\n * ```ts\n * f();\n * ```\n */\nexport function f() {}\n";
   assert.deepEqual(jsdocExamples("a.ts", source), [{ source: "a.ts:5", name: undefined, code: "f();\n" }]);
 });
-test("fileOf() gives an example nothing that it does not have but the port of its cluster", () => {
+test("fileOf() changes nothing in an example except the PD address", () => {
   const own = { source: "a", name: undefined, code: 'await client.raw.put("a", "b");\n' };
   assert.equal(needsCluster(own), false);
   assert.equal(fileOf(own), own.code);
@@ -119,14 +119,14 @@ test("fileOf() gives an example nothing that it does not have but the port of it
   assert.equal(needsCluster(other), true);
   assert.equal(fileOf(other), 'await connect([`http://${process.env["TIKV_EXAMPLE_PD"]}`]);\n');
 });
-test("missingOutput() finds what an example says that it prints and does not", () => {
+test("missingOutput() returns the first expected line that was not printed in order", () => {
   const code = 'console.log(1 + 1); // 2\nconsole.log("quiet");\nconsole.log(user.get("a")); // { a: 1 }\n';
   const expected = expectedOutput({ source: "a", name: undefined, code });
   assert.deepEqual(expected, ["2", "{ a: 1 }"]);
   assert.equal(missingOutput(expected, ["2", "quiet", "{ a: 1 }"]), undefined);
   assert.equal(missingOutput(expected, ["{ a: 1 }", "2"]), "{ a: 1 }");
 });
-test("brokenLinks() finds files and headings that are not there", async () => {
+test("brokenLinks() reports missing files and headings", async () => {
   const files: Record<string, string> = {
     "docs/a.md": "[b](b.md#two-words) [b](b.md#none) [c](c.md) [out](https://a.b/c) [own](#top)\n# Top\n",
     "docs/b.md": "```sh\n# none\n```\n## Two `words`\n",
@@ -137,7 +137,7 @@ test("brokenLinks() finds files and headings that are not there", async () => {
   ]);
   assert.deepEqual([...anchorsOf("# A\n# A\n")], ["a", "a-1"]);
 });
-test("missingFiles() finds sources that a page names and that are not there", () => {
+test("missingFiles() reports references to nonexistent source files", () => {
   const exists = (file: string): boolean => file === "src/txn/retry.ts" || file === "tools/tikv.ts";
   assert.deepEqual(missingFiles("a.md", "`txn/retry.ts` `tools/tikv.ts` `txn/run.ts` `state.ts`", exists), [
     'a.md names "txn/run.ts", which does not exist',
@@ -145,7 +145,7 @@ test("missingFiles() finds sources that a page names and that are not there", ()
 });
 
 test("taggedTests() finds the tests that connect, also through helpers and tables", () => {
-  // Assembled, so that this file has no such tags itself.
+  // Built at run time, so that the parity check finds no tags in this file.
   const tag = (number: number): string => `"[${"AB"}-00${number}] name"`;
   const sources = new Map([
     [

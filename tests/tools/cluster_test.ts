@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// `deno task cluster` on a machine without TiKV: a stand-in `pd-server` runs a whole playground, and a stand-in
-// `tikv-server` only has a process and a log.
+// Tests `deno task cluster` without TiKV: a stub `pd-server` runs a playground, and a stub `tikv-server` only
+// sleeps.
 
 import assert from "node:assert/strict";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -119,7 +119,7 @@ test("a server counts as running during exec(), when it has no command line", as
   assert.ok(server.isStopped);
 });
 
-test("cluster refuses invalid arguments and a folder without binaries", async () => {
+test("cluster rejects invalid arguments and a folder without binaries", async () => {
   await using bin = await standIns();
   for (const args of ["up --api-version v3", "up --stores none", "up --tls-ca ca.pem", "sideways"]) {
     assert.equal((await bin.run(...args.split(" "))).code, 2, args);

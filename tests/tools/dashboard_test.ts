@@ -5,7 +5,7 @@ import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { DASHBOARD_FILE, dashboardText } from "../../tools/reference/dashboard.ts";
 
-test("the dashboard is what tools/reference/dashboard.ts writes", async () => {
+test("the generated dashboard is up to date", async () => {
   const written = await readFile(new URL(`../../${DASHBOARD_FILE}`, import.meta.url), "utf8");
   assert.equal(written, dashboardText(), "run `deno run -A tools/reference/dashboard.ts`");
 });

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the demo makes of people's files.
 
 import assert from "node:assert/strict";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -26,7 +25,7 @@ function utf16(text: string): Uint8Array {
   return new Uint8Array(Uint16Array.from(`\ufeff${text}`, (character) => character.charCodeAt(0)).buffer);
 }
 
-test("the demo keeps a record of a table whole, whatever its name, line ends and encoding", async () => {
+test("the demo keeps multi-line CSV records intact for any extension case, line ending and encoding", async () => {
   await withFolder(async (folder) => {
     const records = ["id;text", '1;"two\nlines, é"', "2;b"];
     for (const name of ["people.csv", "people.CSV", "people.Tsv"]) {
@@ -42,7 +41,7 @@ test("the demo keeps a record of a table whole, whatever its name, line ends and
   });
 });
 
-test("the demo takes every line of a text, and of a folder what is text", async () => {
+test("the demo loads every line of a folder's text files and skips binary files", async () => {
   await withFolder(async (folder) => {
     await mkdir(join(folder, "sub"));
     await writeFile(join(folder, "sub", "a.txt"), "one\0\r\n\r\ntwo\rthree");
@@ -53,7 +52,7 @@ test("the demo takes every line of a text, and of a folder what is text", async 
   });
 });
 
-test("the demo says what is wrong with a file that was named, and where", async () => {
+test("the demo reports the position and cause of an error in a file", async () => {
   await withFolder(async (folder) => {
     const cases: readonly (readonly [name: string, content: string | Uint8Array, says: RegExp])[] = [
       ["a.jsonl", '{"a":1}\n{"a":1,}\n', /a\.jsonl", line 2, column 8: found "}" after a trailing comma/],

@@ -17,7 +17,7 @@ seed 8 FAILS: Error: another
 
 const TITLE = 'Simulation: Error: "a" has N and `N`';
 
-test("the first seed that has failed is told whole, and its text stays text", () => {
+test("issueFromLog() quotes the first failed seed in a code fence", () => {
   assert.deepEqual(issueFromLog(LOG), {
     title: TITLE,
     body:
@@ -27,26 +27,26 @@ test("the first seed that has failed is told whole, and its text stays text", ()
   assert.equal(issueFromLog("2 seeds, 0 failed\n"), undefined);
 });
 
-test("a fault that is known gets a comment, and one that is not an issue", async () => {
+test("a known failure gets a comment, and a new one gets an issue", async () => {
   const folder = await mkdtemp(join(tmpdir(), "tikv-finding-"));
   try {
-    const asked = join(folder, "asked");
+    const calls = join(folder, "calls");
     await writeFile(join(folder, "log"), LOG);
-    const script = '#!/bin/sh\n[ "$2" = list ] && cat "$KNOWN" || printf "%s\\n" "$@" >> "$ASKED"\n';
+    const script = '#!/bin/sh\n[ "$2" = list ] && cat "$KNOWN" || printf "%s\\n" "$@" >> "$CALLS"\n';
     await writeFile(join(folder, "gh"), script, { mode: 0o755 });
     const file = async (known: object[]): Promise<string[]> => {
       await writeFile(join(folder, "known"), JSON.stringify(known));
-      await writeFile(asked, "");
+      await writeFile(calls, "");
       const { success } = await new Deno.Command(Deno.execPath(), {
         args: ["run", "-A", "--no-check", "tools/simulate/file_issue.ts", join(folder, "log")],
         env: {
           PATH: `${folder}${delimiter}${Deno.env.get("PATH")}`,
           KNOWN: join(folder, "known"),
-          ASKED: asked,
+          CALLS: calls,
         },
       }).output();
       assert.ok(success);
-      return (await readFile(asked, "utf8")).split("\n");
+      return (await readFile(calls, "utf8")).split("\n");
     };
     assert.deepEqual((await file([{ number: 3, title: "x" }])).slice(0, 4), [
       "issue",

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Negative controls: each check of the gate fails on the fault that it exists to find.
+// Negative controls: each gate check fails on the fault it targets.
 
 import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Whether the known bugs are noticed is what `deno task known-bugs` tries; here they only have to fit the sources.
+// Checks that the known-bug patches still apply. `deno task known-bugs` checks that the tests catch them.
 
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
@@ -10,7 +10,7 @@ import { changed } from "../known_bugs/known_bug.ts";
 
 const ROOT = new URL("../../", import.meta.url);
 
-test("each known bug can be brought back, and has a test that is there", async () => {
+test("each known-bug patch applies and names an existing test file", async () => {
   assert.equal(new Set(KNOWN_BUGS.map(({ name }) => name)).size, KNOWN_BUGS.length);
   for (const { name, changes, caughtBy } of KNOWN_BUGS) {
     const suite = await readFile(new URL(caughtBy.file, ROOT), "utf8");
@@ -33,7 +33,7 @@ test("a known bug is caught only by its expected assertion", async () => {
   assert.equal(await checkBugs([unrelated], 1), 0);
 });
 
-test("a change says so when its source has moved on", () => {
+test("a patch fails if its text is missing or ambiguous", () => {
   const change = { file: "a.ts", text: "if (isLost)", by: "if (false)" };
   assert.equal(changed("if (isLost) stop();", change), "if (false) stop();");
   assert.throws(() => changed("if (wasLost) stop();", change), /a\.ts.*is not there/);

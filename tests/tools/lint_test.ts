@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Deno only: it has the linter. Each rule is shown to fire, and to keep quiet.
+// A violating and a conforming sample for each custom lint rule. Deno only.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -137,7 +137,7 @@ test("layers/no-cycle reports import cycles, including type-only and transitive 
   assert.deepEqual(idsOf(layers, "src/rpc/http2/tls.ts", SPDX + 'import { readPem } from "./pem.ts";'), []);
 });
 
-test("the way back is the shortest, and there is none where nothing comes back", () => {
+test("findCycle() returns the shortest import path, or undefined without a cycle", () => {
   const imports: Readonly<Record<string, readonly string[]>> = {
     a: ["b"],
     b: ["c", "d"],
@@ -169,7 +169,7 @@ const LAYER_CASES: readonly (readonly [file: string, imported: string, isAllowed
 ];
 
 for (const [file, imported, isAllowed] of LAYER_CASES) {
-  test(`layerViolation() ${isAllowed ? "allows" : "refuses"} ${file} -> ${imported}`, () => {
+  test(`layerViolation() ${isAllowed ? "allows" : "rejects"} ${file} -> ${imported}`, () => {
     assert.equal(layerViolation(file, imported) === undefined, isAllowed);
   });
 }

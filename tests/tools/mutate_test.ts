@@ -10,11 +10,11 @@ function changesOf(source: string): string[] {
   return mutantsOf("a.ts", source).map(({ change }) => change);
 }
 
-test("mutants turn comparisons around, and move their border by one", () => {
+test("mutants negate comparisons and shift their boundary", () => {
   assert.deepEqual(changesOf("const c = () => a < b;"), ["a < b → a <= b", "a < b → a >= b"]);
 });
 
-test("mutants leave out statements, and the await of those that matter", () => {
+test("mutants remove statements and significant awaits", () => {
   assert.deepEqual(changesOf("async function f() { await g(); return await h(); }"), [
     "await g(); → nothing",
     "await g() → g()",
@@ -26,7 +26,7 @@ test("mutants leave out statements, and the await of those that matter", () => {
   ]);
 });
 
-test("all mutants of a source can be in it at once, each behind its switch", () => {
+test("instrument() embeds all mutants of a source, each behind a switch", () => {
   const source = "(a) => { let b = 0; if (a > 1 && a < 9) b += a - 1; return b; }";
   const mutants = mutantsOf("a.ts", source).map((mutant, id) => ({ id, mutant }));
   const resultsWith = (fault: number): unknown[] => {
@@ -40,11 +40,11 @@ test("all mutants of a source can be in it at once, each behind its switch", () 
   assert.deepEqual(changed.get("b += a - 1; → nothing"), [0, 0, 0, 0, 0]);
 });
 
-test("mutants leave types, imports and messages as they are", () => {
+test("types, imports and messages are not mutated", () => {
   assert.deepEqual(changesOf('import a from "a";\ntype B = 1 | 2;\nconst c = () => `${a + 1}`;'), []);
 });
 
-test("each mutant that is explained is one that the sources still allow", async () => {
+test("every explained mutant still exists in the source", async () => {
   for (const { file, code, change } of EXPLAINED) {
     const mutants = mutantsOf(file, await readFile(file, "utf8"));
     assert.ok(

@@ -16,11 +16,11 @@ test("the generated reference pages match the source", { timeout: 600_000 }, asy
   }
 });
 
-test("the documented defaults of the client are the real ones", async () => {
+test("the documented client defaults match resolveSettings()", async () => {
   const page = await readFile(new URL("../../docs/reference/options.md", import.meta.url), "utf8");
   const items = page.split("\n## ").find((section) => section.startsWith("ClientOptions\n"))?.split("\n- ");
   for (const [name, value] of Object.entries(resolveSettings())) {
-    // 0 and Infinity switch a feature off, which the page says in words.
+    // 0 and Infinity disable a feature; the page describes those defaults in prose.
     if (!["number", "boolean"].includes(typeof value) || value === 0 || value === Infinity) continue;
     const item = items?.find((text) => text.startsWith(`**\`${name}\``)) ?? "";
     assert.equal(/Default: `(\w+)`/.exec(item)?.[1], String(value), name);

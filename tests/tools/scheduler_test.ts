@@ -5,8 +5,8 @@ import { test } from "node:test";
 import { nextTurn } from "../../src/async/time/clock.ts";
 import { type Job, runJobs } from "../../tools/gate/scheduler.ts";
 
-/** Jobs that end when they are told to. */
-class Stage {
+/** Runs jobs that the test finishes manually. */
+class Fixture {
   readonly running = new Map<string, () => void>();
   readonly done: Promise<void>;
 
@@ -16,7 +16,7 @@ class Stage {
     this.done = runJobs(jobs.map((job) => ({ ...job, run: () => run(job.name) })), room);
   }
 
-  /** Ends a job, and returns what runs then. */
+  /** Finishes a job and returns the names of the running jobs. */
   async end(name: string): Promise<string[]> {
     const resolve = this.running.get(name);
     assert.ok(resolve !== undefined, `${name} runs`);
@@ -28,35 +28,35 @@ class Stage {
 }
 
 test("runJobs() fills the capacity, and lets small jobs overtake those that do not fit", async () => {
-  const stage = new Stage([
+  const fixture = new Fixture([
     { name: "a" },
     { name: "waits", load: 0.5 },
     { name: "b" },
     { name: "waits too", load: 0.5 },
     { name: "huge", load: 9 },
   ], 2);
-  assert.deepEqual([...stage.running.keys()], ["a", "waits", "waits too"]);
-  assert.deepEqual(await stage.end("waits"), ["a", "waits too"]);
-  assert.deepEqual(await stage.end("waits too"), ["a", "b"]);
-  assert.deepEqual(await stage.end("a"), ["b"]);
-  assert.deepEqual(await stage.end("b"), ["huge"]);
-  assert.deepEqual(await stage.end("huge"), []);
-  await stage.done;
+  assert.deepEqual([...fixture.running.keys()], ["a", "waits", "waits too"]);
+  assert.deepEqual(await fixture.end("waits"), ["a", "waits too"]);
+  assert.deepEqual(await fixture.end("waits too"), ["a", "b"]);
+  assert.deepEqual(await fixture.end("a"), ["b"]);
+  assert.deepEqual(await fixture.end("b"), ["huge"]);
+  assert.deepEqual(await fixture.end("huge"), []);
+  await fixture.done;
 });
 
 test("runJobs() runs an exclusive job alone, and starts no job before its dependencies", async () => {
-  const stage = new Stage([
+  const fixture = new Fixture([
     { name: "a" },
     { name: "needs a", needs: ["a", "not in the list"] },
     { name: "alone", isAlone: true },
     { name: "last" },
   ], 2);
-  assert.deepEqual([...stage.running.keys()], ["a"]);
-  assert.deepEqual(await stage.end("a"), ["needs a"]);
-  assert.deepEqual(await stage.end("needs a"), ["alone"]);
-  assert.deepEqual(await stage.end("alone"), ["last"]);
-  await stage.end("last");
-  await stage.done;
+  assert.deepEqual([...fixture.running.keys()], ["a"]);
+  assert.deepEqual(await fixture.end("a"), ["needs a"]);
+  assert.deepEqual(await fixture.end("needs a"), ["alone"]);
+  assert.deepEqual(await fixture.end("alone"), ["last"]);
+  await fixture.end("last");
+  await fixture.done;
 });
 
 test("runJobs() rejects jobs whose dependencies would deadlock", async () => {

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// A seed is the same run in every runtime, and the task that plays seeds tells how to see one again.
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -7,7 +6,7 @@ import { test } from "node:test";
 import { runtimeBinary, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
 
 const ROOT = join(import.meta.dirname ?? ".", "..", "..");
-/** With raw data, transactions, garbage collection and a feed among them. */
+/** These seeds cover raw data, transactions, GC and a change feed. */
 const SEEDS = ["3", "4", "7", "10", "12"];
 
 async function run(program: string, args: readonly string[]): Promise<{ code: number; text: string }> {
@@ -20,7 +19,7 @@ async function run(program: string, args: readonly string[]): Promise<{ code: nu
   return { code, text: `${new TextDecoder().decode(stdout)}${new TextDecoder().decode(stderr)}` };
 }
 
-test("a seed leads to the same requests and answers in Deno, Bun and Node", async () => {
+test("a seed produces the same trace in Deno, Bun and Node", async () => {
   const traces: Record<string, string> = {};
   for (const name of ["deno", "bun", "node"] as const) {
     const args = [...SCRIPT_ARGUMENTS[name], "tests/simulation/simulator/print_traces.ts", ...SEEDS];
@@ -33,14 +32,14 @@ test("a seed leads to the same requests and answers in Deno, Bun and Node", asyn
   assert.equal(traces["node"], traces["deno"]);
 });
 
-test("deno task simulate plays seeds, and refuses what it does not know", async () => {
+test("deno task simulate runs seeds and rejects invalid arguments", async () => {
   const simulate = (...args: string[]): ReturnType<typeof run> =>
     run(Deno.execPath(), ["run", "-A", "--no-check", "tools/simulate/main.ts", ...args]);
   const seedsOf = ({ text }: { readonly text: string }): string[] => text.match(/^seed .*$/gm) ?? [];
   const played = await simulate("--seed", "5", "--seeds", "3", "--jobs", "3");
   assert.equal(played.code, 0, played.text);
   assert.match(played.text, /^seed 5: [\s\S]*^seed 6: [\s\S]*^seed 7: [\s\S]*^3 seeds, 0 failed/m);
-  // As many at a time as there are wanted, and the same comes of each.
+  // The results do not depend on --jobs.
   assert.deepEqual(seedsOf(await simulate("--seed", "5", "--seeds", "3", "--jobs", "1")), seedsOf(played));
   for (
     const args of [

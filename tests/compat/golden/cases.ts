@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Values whose bytes were written down by the first release; a line of `bytes.txt` for each, in this order.
+// Values whose encoding the first release recorded: one line of `bytes.txt` each, in this order.
 
 import type { Codec } from "../entries/client.ts";
 import {
@@ -15,11 +15,11 @@ import {
 } from "../entries/codec.ts";
 import { type ApiKeyCodec, v1Codec, v1TtlCodec, v2Codec } from "../entries/pd.ts";
 
-/** Something that has bytes, which have to stay the same, and from which it is read again. */
+/** A value whose encoding must never change. */
 export interface Case {
   readonly name: string;
   encode(): Uint8Array;
-  /** What the bytes are read as, and what that has to be. */
+  /** Returns the decoded and the expected value. */
   decode(stored: Uint8Array): readonly [seen: unknown, expected: unknown];
 }
 

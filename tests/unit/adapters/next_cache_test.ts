@@ -21,7 +21,7 @@ function entry(text: string, fields: Partial<NextCacheEntry> = {}): Promise<Next
   });
 }
 
-test("what a server has cached is there for others until a tag of it ends", async () => {
+test("handlers share an entry until it expires or one of its tags is invalidated", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const [here, there] = [0, 1].map(() => createNextCacheHandler(client, { sweepEveryMs: 0 }));
@@ -44,12 +44,12 @@ test("what a server has cached is there for others until a tag of it ends", asyn
     undefined,
   ]);
   assert.ok(await there.getExpiration(["posts", "none"]) > 0);
-  // What is made anew is not over.
+  // An entry written after the invalidation is valid.
   await there.set("a", entry("page a2", { timestamp: Date.now() + 1 }));
   assert.equal(await read("a"), "page a2");
 });
 
-test("a tag that is to end later has its entries made anew at once, and ends them then", async () => {
+test("a tag with a future expiry marks its entries stale immediately, and one with none expires them", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const handler = createNextCacheHandler(client, { sweepEveryMs: 0 });
@@ -59,7 +59,7 @@ test("a tag that is to end later has its entries made anew at once, and ends the
   // As revalidateTag("posts", "max") does.
   await handler.updateTags(["posts"], { expire: 31_536_000 });
   assert.equal(await revalidateOf("a"), -1);
-  // Next.js takes what is older than this for over.
+  // Next.js treats entries older than this time as expired.
   assert.equal(await handler.getExpiration(["posts"]), 0);
   await handler.set("a", entry("page 2", { timestamp: Date.now() + 1 }));
   assert.equal(await revalidateOf("a"), 30);
@@ -67,13 +67,13 @@ test("a tag that is to end later has its entries made anew at once, and ends the
   await handler.set("b", entry("page", { tags: ["news"] }));
   await handler.updateTags(["news"]);
   await handler.updateTags(["news"], { expire: 3_600 });
-  assert.equal(await revalidateOf("b"), undefined, "an end that was is not taken back");
+  assert.equal(await revalidateOf("b"), undefined, "a later update does not revive an expired entry");
   await handler.set("c", entry("page", { tags: ["short"] }));
   await handler.updateTags(["short"], { expire: 0 });
   assert.equal(await revalidateOf("c"), undefined);
 });
 
-test("an entry that is being written is waited for", async () => {
+test("get() waits for a pending set() of the same key", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const handler = createNextCacheHandler(client, { sweepEveryMs: 0 });
@@ -95,14 +95,14 @@ test("an entry may have a key of any length", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const handler = createNextCacheHandler(client, { sweepEveryMs: 0 });
-  // Next.js puts the arguments of the function into it.
+  // Next.js includes the function's arguments in the key.
   const key = "argument".repeat(10_000);
   await handler.set(key, entry("page"));
   assert.equal(await new Response((await handler.get(key, []))?.value).text(), "page");
   assert.equal(await handler.get(`${key}2`, []), undefined);
 });
 
-test("pages are made without the cache while the cluster is away", async () => {
+test("reads are cache misses and updateTags() rejects once the client is closed", async () => {
   await using cluster = await Playground.start();
   const client = await connect(cluster);
   const handler = createNextCacheHandler(client, { sweepEveryMs: 0 });

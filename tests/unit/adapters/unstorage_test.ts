@@ -49,7 +49,7 @@ test("a watch resumes from its cursor when the feed fails", () =>
     await here.dispose();
   }));
 
-test("a local write is reported at once, and the last event of a key is its current state", () =>
+test("a local write is reported immediately, and the last event of a key is its current state", () =>
   inWorld(async ({ client, elapse }) => {
     const here = open(client);
     const seen: string[] = [];

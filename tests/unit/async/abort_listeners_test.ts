@@ -6,21 +6,21 @@ import { test } from "node:test";
 import { onAborted } from "../../../src/async/sync/abort.ts";
 import { WaitQueue } from "../../../src/async/sync/wait_queue.ts";
 
-test("everybody who listens hears of an abort once, in their order, and others do not", () => {
+test("onAborted() calls listeners once in registration order, except removed ones", () => {
   const controller = new AbortController();
-  const heard: string[] = [];
-  const stops = ["a", "b", "c", "d"].map((name) => onAborted(controller.signal, () => heard.push(name)));
+  const called: string[] = [];
+  const stops = ["a", "b", "c", "d"].map((name) => onAborted(controller.signal, () => called.push(name)));
   stops[1]?.();
   stops[1]?.();
-  // Who leaves because of another one does not hear of it any more.
+  // A listener removed by an earlier listener is not called.
   onAborted(controller.signal, () => stops[4]?.());
-  stops.push(onAborted(controller.signal, () => heard.push("e")));
+  stops.push(onAborted(controller.signal, () => called.push("e")));
   controller.abort();
   for (const stop of stops) stop();
-  assert.deepEqual(heard, ["a", "c", "d"]);
+  assert.deepEqual(called, ["a", "c", "d"]);
 });
 
-test("a signal has one listener for all, and none when nobody listens", () => {
+test("onAborted() shares one signal listener and removes it with the last subscriber", () => {
   const { signal } = new AbortController();
   const count = (): number => getEventListeners(signal, "abort").length;
   for (let round = 0; round < 3; round++) {
@@ -31,20 +31,20 @@ test("a signal has one listener for all, and none when nobody listens", () => {
   }
 });
 
-test("those who are done leave a line, and those who come back are the first", () => {
-  const line = new WaitQueue<{ readonly name: number; isDone: boolean }>();
+test("WaitQueue skips finished waiters, and putBack() requeues at the front", () => {
+  const queue = new WaitQueue<{ readonly name: number; isDone: boolean }>();
   const all = Array.from({ length: 10 }, (_, name) => ({ name, isDone: false }));
-  for (const one of all) line.add(one);
+  for (const one of all) queue.add(one);
   const [first, , third] = all;
   for (const one of [first, third]) {
     if (one !== undefined) one.isDone = true;
-    line.noteDone();
+    queue.noteDone();
   }
-  assert.deepEqual([line.size, [...line].map(({ name }) => name)], [8, [1, 3, 4, 5, 6, 7, 8, 9]]);
-  const taken = line.take(3);
-  assert.deepEqual([taken.map(({ name }) => name), line.size], [[1, 3, 4], 5]);
+  assert.deepEqual([queue.size, [...queue].map(({ name }) => name)], [8, [1, 3, 4, 5, 6, 7, 8, 9]]);
+  const taken = queue.take(3);
+  assert.deepEqual([taken.map(({ name }) => name), queue.size], [[1, 3, 4], 5]);
   if (taken[0] !== undefined) taken[0].isDone = true;
-  line.putBack(taken);
-  assert.deepEqual([line.size, line.take(Infinity).map(({ name }) => name)], [7, [3, 4, 5, 6, 7, 8, 9]]);
-  assert.deepEqual([line.size, line.take(1)], [0, []]);
+  queue.putBack(taken);
+  assert.deepEqual([queue.size, queue.take(Infinity).map(({ name }) => name)], [7, [3, 4, 5, 6, 7, 8, 9]]);
+  assert.deepEqual([queue.size, queue.take(1)], [0, []]);
 });

@@ -19,7 +19,7 @@ function setup(): Setup {
   return { clock, errors, background };
 }
 
-test("close() waits for what runs and takes no more", async () => {
+test("close() waits for running tasks and rejects new ones", async () => {
   const { clock, background, errors } = setup();
   let finish = () => {};
   let ended = false;
@@ -36,7 +36,7 @@ test("close() waits for what runs and takes no more", async () => {
   await background.close(Deadline.after(clock, 1000));
 });
 
-test("close() ends what runs when its time is up", async () => {
+test("close() aborts running tasks at its deadline", async () => {
   const { clock, background, errors } = setup();
   const reasons: unknown[] = [];
   background.start("heartbeat", async (signal) => {
@@ -48,7 +48,7 @@ test("close() ends what runs when its time is up", async () => {
   assert.deepEqual([reasons, errors, background.size], [["ended"], [], 0]);
 });
 
-test("an error of the work is reported with its name", async () => {
+test("a task's error is reported with the task name", async () => {
   const { background, errors } = setup();
   const error = new Error("no");
   background.start("resolve", () => Promise.reject(error));
@@ -60,7 +60,7 @@ test("an error of the work is reported with its name", async () => {
   assert.deepEqual(errors, [["resolve", error], ["throw", error]]);
 });
 
-test("abort() ends everything at once", () => {
+test("abort() aborts the signal and rejects new tasks", () => {
   const { background } = setup();
   background.abort();
   assert.deepEqual([background.signal.aborted, background.start("x", () => Promise.resolve())], [
