@@ -6,7 +6,7 @@ import { compareBytes } from "../../../src/bytes/compare.ts";
 import { contains, containsByEnd, type KeyRange } from "../../../src/bytes/key_range.ts";
 import { PackedRange } from "../../../src/region/cache/region.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
-import { bytes } from "../../helpers/region_world.ts";
+import { bytes } from "../../helpers/region_fixture.ts";
 
 const range = (start: string, end: string): KeyRange => ({ start: bytes(start), end: bytes(end) });
 

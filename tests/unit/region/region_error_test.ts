@@ -12,14 +12,14 @@ import { STALE, type Stale } from "../../../src/region/send.ts";
 import {
   bytes,
   failure,
-  inWorld,
   regionError,
+  RegionFixture,
   regionMeta,
   type StoreStep,
   wireRegion,
-} from "../../helpers/region_world.ts";
+} from "../../helpers/region_fixture.ts";
 import {
-  type Any,
+  type AnyCommand,
   assertKind,
   notLeader,
   OK,
@@ -27,18 +27,18 @@ import {
   request,
   routeOf,
   send,
-  sendThrough,
+  sendWithRetry,
   TXN_GET,
 } from "./sending.ts";
 
 /** The expected handling of an error from the only region, whose leader is on store 1. */
 interface Expectation {
   readonly script: StoreStep[];
-  readonly command?: Any;
+  readonly command?: AnyCommand;
   readonly route?: ReadRoute;
   readonly result: "ok" | "stale" | ErrorKind;
   /** The stores that receive the attempts, if their order is deterministic. */
-  readonly asked?: bigint[];
+  readonly storeIds?: bigint[];
   readonly retries: (BackoffName | RegionErrorName)[];
   readonly invalidated?: string[];
   readonly isMaybeExecuted?: boolean;
@@ -49,19 +49,19 @@ const ROWS: Record<RegionErrorName, Expectation> = {
     script: [regionError({ undeterminedResult: { message: "lost" } })],
     command: PUT,
     result: "undetermined",
-    asked: [1n],
+    storeIds: [1n],
     retries: [],
   },
   undeterminedRead: {
     script: [regionError({ undeterminedResult: {} })],
     result: "stale",
-    asked: [1n],
+    storeIds: [1n],
     retries: ["undeterminedRead", "regionMiss"],
   },
   notLeaderHinted: {
     script: [notLeader(3n)],
     result: "ok",
-    asked: [1n, 3n],
+    storeIds: [1n, 3n],
     retries: ["notLeaderHinted"],
   },
   notLeaderHintUnreachable: {
@@ -70,13 +70,13 @@ const ROWS: Record<RegionErrorName, Expectation> = {
       return notLeader(2n)(call);
     }],
     result: "ok",
-    asked: [1n, 3n],
+    storeIds: [1n, 3n],
     retries: ["notLeaderHintUnreachable"],
   },
   notLeaderHintUnknown: {
     script: [regionError({ notLeader: { leader: { id: 19n, storeId: 9n } } })],
     result: "stale",
-    asked: [1n],
+    storeIds: [1n],
     retries: ["notLeaderHintUnknown", "regionMiss"],
     invalidated: ["store-not-found"],
   },
@@ -88,20 +88,20 @@ const ROWS: Record<RegionErrorName, Expectation> = {
   diskFull: {
     script: [regionError({ diskFull: { storeId: [1n] } }), regionError({ diskFull: {} })],
     result: "ok",
-    asked: [1n, 1n, 1n],
+    storeIds: [1n, 1n, 1n],
     retries: ["tikvDiskFull", "tikvDiskFull"],
   },
   recoveryInProgress: {
     script: [regionError({ RecoveryInProgress: { regionId: 1n } })],
     result: "stale",
-    asked: [1n],
+    storeIds: [1n],
     retries: ["regionRecoveryInProgress", "regionMiss"],
     invalidated: ["other"],
   },
   isWitness: {
     script: [regionError({ isWitness: { regionId: 1n } })],
     result: "stale",
-    asked: [1n],
+    storeIds: [1n],
     retries: ["isWitness", "regionMiss"],
     invalidated: ["other"],
   },
@@ -114,13 +114,13 @@ const ROWS: Record<RegionErrorName, Expectation> = {
   flashbackInProgress: {
     script: [regionError({ FlashbackInProgress: { regionId: 1n } })],
     result: "region-unavailable",
-    asked: [1n],
+    storeIds: [1n],
     retries: [],
   },
   flashbackNotPrepared: {
     script: [regionError({ FlashbackNotPrepared: { regionId: 1n } })],
     result: "server",
-    asked: [1n],
+    storeIds: [1n],
     retries: [],
   },
   regionNotFoundOnReplica: {
@@ -137,21 +137,21 @@ const ROWS: Record<RegionErrorName, Expectation> = {
   regionNotFound: {
     script: [regionError({ regionNotFound: { regionId: 1n } })],
     result: "stale",
-    asked: [1n],
+    storeIds: [1n],
     retries: ["regionNotFound", "regionMiss"],
     invalidated: ["region-not-found"],
   },
   keyNotInRegion: {
     script: [regionError({ keyNotInRegion: { key: bytes("k") } })],
     result: "stale",
-    asked: [1n],
+    storeIds: [1n],
     retries: ["keyNotInRegion", "regionMiss"],
     invalidated: ["other"],
   },
   epochNotMatchEmpty: {
     script: [regionError({ epochNotMatch: {} })],
     result: "stale",
-    asked: [1n],
+    storeIds: [1n],
     retries: ["epochNotMatchEmpty", "regionMiss"],
     invalidated: ["epoch-not-match"],
   },
@@ -162,7 +162,7 @@ const ROWS: Record<RegionErrorName, Expectation> = {
       }),
     ],
     result: "ok",
-    asked: [1n, 1n],
+    storeIds: [1n, 1n],
     retries: ["regionMiss"],
   },
   epochNotMatch: {
@@ -172,14 +172,14 @@ const ROWS: Record<RegionErrorName, Expectation> = {
       }),
     ],
     result: "stale",
-    asked: [1n],
+    storeIds: [1n],
     retries: ["epochNotMatch"],
     invalidated: ["epoch-not-match"],
   },
   bucketVersionNotMatch: {
     script: [regionError({ bucketVersionNotMatch: { version: 9n, keys: [bytes(""), bytes("")] } })],
     result: "stale",
-    asked: [1n],
+    storeIds: [1n],
     retries: ["bucketVersionNotMatch", "regionMiss"],
   },
   serverIsBusyDeadline: {
@@ -198,25 +198,25 @@ const ROWS: Record<RegionErrorName, Expectation> = {
   serverIsBusyEstimated: {
     script: [regionError({ serverIsBusy: { estimatedWaitMs: 700 } })],
     result: "ok",
-    asked: [1n, 1n],
+    storeIds: [1n, 1n],
     retries: ["tikvServerBusy"],
   },
   serverIsBusy: {
     script: [regionError({ serverIsBusy: { reason: "busy" } })],
     result: "ok",
-    asked: [1n, 1n],
+    storeIds: [1n, 1n],
     retries: ["tikvServerBusy"],
   },
   staleCommand: {
     script: [regionError({ staleCommand: {} })],
     result: "ok",
-    asked: [1n, 1n],
+    storeIds: [1n, 1n],
     retries: ["staleCommand"],
   },
   storeNotMatch: {
     script: [regionError({ storeNotMatch: { requestStoreId: 1n, actualStoreId: 4n } })],
     result: "stale",
-    asked: [1n],
+    storeIds: [1n],
     retries: ["storeNotMatch", "regionMiss"],
     invalidated: ["store-not-found"],
   },
@@ -224,31 +224,31 @@ const ROWS: Record<RegionErrorName, Expectation> = {
     script: [regionError({ raftEntryTooLarge: { regionId: 1n, entrySize: 9n } })],
     command: PUT,
     result: "too-large",
-    asked: [1n],
+    storeIds: [1n],
     retries: [],
   },
   maxTimestampNotSynced: {
     script: [regionError({ maxTimestampNotSynced: {} })],
     result: "ok",
-    asked: [1n, 1n],
+    storeIds: [1n, 1n],
     retries: ["maxTsNotSynced"],
   },
   regionNotInitialized: {
     script: [regionError({ regionNotInitialized: { regionId: 1n } })],
     result: "ok",
-    asked: [1n, 1n],
+    storeIds: [1n, 1n],
     retries: ["regionNotInitialized"],
   },
   readIndexNotReady: {
     script: [regionError({ readIndexNotReady: { regionId: 1n } })],
     result: "ok",
-    asked: [1n, 1n],
+    storeIds: [1n, 1n],
     retries: ["regionScheduling"],
   },
   proposalInMergingMode: {
     script: [regionError({ proposalInMergingMode: { regionId: 1n } })],
     result: "ok",
-    asked: [1n, 1n],
+    storeIds: [1n, 1n],
     retries: ["regionScheduling"],
   },
   dataIsNotReady: {
@@ -256,7 +256,7 @@ const ROWS: Record<RegionErrorName, Expectation> = {
     command: TXN_GET,
     route: routeOf({ isStale: true, storeIds: new Set([2n]) }),
     result: "ok",
-    asked: [2n, 1n],
+    storeIds: [2n, 1n],
     retries: ["dataIsNotReady"],
   },
   deadlineExceeded: {
@@ -268,27 +268,27 @@ const ROWS: Record<RegionErrorName, Expectation> = {
   mismatchPeerId: {
     script: [regionError({ mismatchPeerId: { requestPeerId: 11n, storePeerId: 17n } })],
     result: "stale",
-    asked: [1n],
+    storeIds: [1n],
     retries: ["mismatchPeerId", "regionMiss"],
     invalidated: ["other"],
   },
   invalidMaxTsUpdate: {
     script: [regionError({ message: "invalid max_ts update: ..." })],
     result: "server",
-    asked: [1n],
+    storeIds: [1n],
     retries: [],
   },
   timestampMissing: {
     script: [regionError({ message: "Fail to get ts: TSO batch(3000) used up" })],
     command: PUT,
     result: "ok",
-    asked: [1n, 1n],
+    storeIds: [1n, 1n],
     retries: ["pdRPC"],
   },
   unknown: {
     script: [regionError({ message: "something new" })],
     result: "ok",
-    asked: [1n, 1n],
+    storeIds: [1n, 1n],
     retries: ["unknown", "regionScheduling"],
   },
 };
@@ -300,28 +300,26 @@ const DEAD_LEADER = { liveness: "unreachable" as "reachable" | "unreachable" };
 describe("Region error handling", () => {
   for (const name of Object.keys(REGION_ERRORS) as RegionErrorName[]) {
     const row = ROWS[name];
-    it(
-      `[REG-057] [OBS-074] ${name}: ${REGION_ERRORS[name].next}`,
-      inWorld(async (world) => {
-        const region = await world.locate("k");
-        if (name === "notLeaderHintUnreachable") bind(region, 1, DEAD_HINT, "reachable");
-        if (name === "regionNotFoundOnReplica") bind(region, 0, DEAD_LEADER, "unreachable");
-        world.net.script.push(...row.script);
-        const operation = world.operation();
-        const result = await world.clock.run(
-          world.sender.send(region, request(world, row.command, { route: row.route }), operation).catch((
-            error: unknown,
-          ) => error),
-        );
-        if (row.result === "ok") assert.deepEqual(result, OK);
-        else if (row.result === "stale") assert.equal(result, STALE as Stale);
-        else assertKind(result, row.result);
-        if (row.asked !== undefined) assert.deepEqual(world.net.asked, row.asked);
-        assert.deepEqual(world.retries, row.retries);
-        assert.deepEqual(world.invalidated, row.invalidated ?? []);
-        assert.equal(operation.isUndetermined, row.result === "undetermined");
-      }),
-    );
+    it(`[REG-057] [OBS-074] ${name}: ${REGION_ERRORS[name].next}`, async () => {
+      await using fixture = new RegionFixture();
+      const region = await fixture.locate("k");
+      if (name === "notLeaderHintUnreachable") bind(region, 1, DEAD_HINT, "reachable");
+      if (name === "regionNotFoundOnReplica") bind(region, 0, DEAD_LEADER, "unreachable");
+      fixture.net.script.push(...row.script);
+      const operation = fixture.operation();
+      const result = await fixture.clock.run(
+        fixture.sender.send(region, request(fixture, row.command, { route: row.route }), operation).catch((
+          error: unknown,
+        ) => error),
+      );
+      if (row.result === "ok") assert.deepEqual(result, OK);
+      else if (row.result === "stale") assert.equal(result, STALE as Stale);
+      else assertKind(result, row.result);
+      if (row.storeIds !== undefined) assert.deepEqual(fixture.net.storeIds, row.storeIds);
+      assert.deepEqual(fixture.retries, row.retries);
+      assert.deepEqual(fixture.invalidated, row.invalidated ?? []);
+      assert.equal(operation.isUndetermined, row.result === "undetermined");
+    });
   }
 
   it('classifies "Deadline is exceeded" only for reads with a timeout', () => {
@@ -358,182 +356,152 @@ function bind(
 }
 
 describe("Side effects of region errors", () => {
-  it(
-    "[REG-016] notLeaderHinted makes the hinted peer the leader for later requests",
-    inWorld(async (world) => {
-      const { region } = await send(world, [notLeader(3n)]);
-      assert.equal(region.leader.storeId, 3n);
-      await send(world, []);
-      assert.deepEqual(world.net.asked, [1n, 3n, 3n]);
-    }),
-  );
+  it("[REG-016] notLeaderHinted makes the hinted peer the leader for later requests", async () => {
+    await using fixture = new RegionFixture();
+    const { region } = await send(fixture, [notLeader(3n)]);
+    assert.equal(region.leader.storeId, 3n);
+    await send(fixture, []);
+    assert.deepEqual(fixture.net.storeIds, [1n, 3n, 3n]);
+  });
 
-  it(
-    "[REG-014] [BO-009] epochNotMatch caches the current regions with the responding store as leader and the old buckets",
-    inWorld(async (world) => {
-      const buckets = { version: 3n, keys: [bytes(""), bytes("")] };
-      world.meta.regions = [regionMeta(1n, "", "", { buckets, leader: 1 })];
-      const halves = [regionMeta(1n, "", "m", { version: 2n }), regionMeta(2n, "m", "", { version: 2n })];
-      const { result } = await send(world, [
-        regionError({ epochNotMatch: { currentRegions: halves.map(wireRegion) } }),
-      ]);
-      assert.equal(result, STALE);
-      const [left, right] = [world.regions.peek(bytes("a")), world.regions.peek(bytes("z"))];
-      assert.deepEqual([left?.id, right?.id], [1n, 2n]);
-      assert.deepEqual([left?.leader.storeId, right?.leader.storeId], [2n, 2n]);
-      assert.deepEqual([left?.buckets, right?.buckets], [buckets, buckets]);
-      assert.equal(world.meta.count("regionByKey"), 1, "no second PD lookup");
-    }),
-  );
+  it("[REG-014] [BO-009] epochNotMatch caches the current regions with the responding store as leader and the old buckets", async () => {
+    await using fixture = new RegionFixture();
+    const buckets = { version: 3n, keys: [bytes(""), bytes("")] };
+    fixture.meta.regions = [regionMeta(1n, "", "", { buckets, leader: 1 })];
+    const halves = [regionMeta(1n, "", "m", { version: 2n }), regionMeta(2n, "m", "", { version: 2n })];
+    const { result } = await send(fixture, [
+      regionError({ epochNotMatch: { currentRegions: halves.map(wireRegion) } }),
+    ]);
+    assert.equal(result, STALE);
+    const [left, right] = [fixture.regions.peek(bytes("a")), fixture.regions.peek(bytes("z"))];
+    assert.deepEqual([left?.id, right?.id], [1n, 2n]);
+    assert.deepEqual([left?.leader.storeId, right?.leader.storeId], [2n, 2n]);
+    assert.deepEqual([left?.buckets, right?.buckets], [buckets, buckets]);
+    assert.equal(fixture.meta.count("regionByKey"), 1, "no second PD lookup");
+  });
 
-  it(
-    "[REG-014] epochNotMatch does not invalidate a region whose epoch is listed as current",
-    inWorld(async (world) => {
-      const { region, result } = await send(world, [
-        regionError({ epochNotMatch: { currentRegions: [wireRegion(regionMeta(1n, "", ""))] } }),
-      ]);
-      assert.equal(result, STALE);
-      assert.equal(region.isValid, true);
-    }),
-  );
+  it("[REG-014] epochNotMatch does not invalidate a region whose epoch is listed as current", async () => {
+    await using fixture = new RegionFixture();
+    const { region, result } = await send(fixture, [
+      regionError({ epochNotMatch: { currentRegions: [wireRegion(regionMeta(1n, "", ""))] } }),
+    ]);
+    assert.equal(result, STALE);
+    assert.equal(region.isValid, true);
+  });
 
-  it(
-    "[REG-015] bucketVersionNotMatch replaces the buckets",
-    inWorld(async (world) => {
-      const keys = [bytes(""), bytes("m"), bytes("")];
-      const { region } = await send(world, [regionError({ bucketVersionNotMatch: { version: 9n, keys } })]);
-      assert.deepEqual([region.buckets?.version, region.buckets?.keys], [9n, keys]);
-      await send(world, []);
-      assert.equal(world.net.calls.at(-1)?.context.bucketsVersion, 9n);
-    }),
-  );
+  it("[REG-015] bucketVersionNotMatch replaces the buckets", async () => {
+    await using fixture = new RegionFixture();
+    const keys = [bytes(""), bytes("m"), bytes("")];
+    const { region } = await send(fixture, [regionError({ bucketVersionNotMatch: { version: 9n, keys } })]);
+    assert.deepEqual([region.buckets?.version, region.buckets?.keys], [9n, keys]);
+    await send(fixture, []);
+    assert.equal(fixture.net.calls.at(-1)?.context.bucketsVersion, 9n);
+  });
 
-  it(
-    "storeNotMatch closes the address's connections and reloads the store",
-    inWorld(async (world) => {
-      await send(world, [regionError({ storeNotMatch: {} })]);
-      assert.deepEqual(world.net.closed, [{ address: "store-1:20160", version: undefined }]);
-      assert.equal(world.meta.calls.filter(({ method }) => method === "store").length, 4);
-    }),
-  );
+  it("storeNotMatch closes the address's connections and reloads the store", async () => {
+    await using fixture = new RegionFixture();
+    await send(fixture, [regionError({ storeNotMatch: {} })]);
+    assert.deepEqual(fixture.net.closed, [{ address: "store-1:20160", version: undefined }]);
+    assert.equal(fixture.meta.calls.filter(({ method }) => method === "store").length, 4);
+  });
 
-  it(
-    "[REG-039] serverIsBusy records the store's estimated wait",
-    inWorld(async (world) => {
-      const { region } = await send(world, [
-        regionError({ serverIsBusy: { estimatedWaitMs: 60_000 } }),
-      ]);
-      assert.ok(region.leader.store.estimatedWaitMs(world.clock.now()) > 50_000);
-    }),
-  );
+  it("[REG-039] serverIsBusy records the store's estimated wait", async () => {
+    await using fixture = new RegionFixture();
+    const { region } = await send(fixture, [
+      regionError({ serverIsBusy: { estimatedWaitMs: 60_000 } }),
+    ]);
+    assert.ok(region.leader.store.estimatedWaitMs(fixture.clock.now()) > 50_000);
+  });
 
-  it(
-    "keyNotInRegion emits a warning",
-    inWorld(async (world) => {
-      await send(world, [regionError({ keyNotInRegion: { key: bytes("k") } })]);
-      assert.equal(world.events.filter(({ type }) => type === "warning").length, 1);
-    }),
-  );
+  it("keyNotInRegion emits a warning", async () => {
+    await using fixture = new RegionFixture();
+    await send(fixture, [regionError({ keyNotInRegion: { key: bytes("k") } })]);
+    assert.equal(fixture.events.filter(({ type }) => type === "warning").length, 1);
+  });
 
-  it(
-    "[REG-073] a probed follower that serves a leader request becomes the cached leader",
-    inWorld(async (world) => {
-      const { region, result } = await send(world, [regionError({ notLeader: {} })]);
-      assert.deepEqual(result, OK);
-      assert.equal(region.leader.storeId, world.net.asked[1]);
-      assert.notEqual(region.leader.storeId, 1n);
-    }),
-  );
+  it("[REG-073] a probed follower that serves a leader request becomes the cached leader", async () => {
+    await using fixture = new RegionFixture();
+    const { region, result } = await send(fixture, [regionError({ notLeader: {} })]);
+    assert.deepEqual(result, OK);
+    assert.equal(region.leader.storeId, fixture.net.storeIds[1]);
+    assert.notEqual(region.leader.storeId, 1n);
+  });
 
-  it(
-    "[REG-075] [REG-074] two serverIsBusy errors without an estimate trigger a leader probe on another peer",
-    inWorld(async (world) => {
-      const busy = regionError({ serverIsBusy: {} });
-      const elsewhere: StoreStep = (call) => notLeader(call.storeId === 2n ? 3n : 2n)(call);
-      const { region, result } = await send(world, [busy, busy, elsewhere]);
-      assert.deepEqual(result, OK);
-      assert.equal(new Set(world.net.asked).size, 3);
-      assert.equal(region.leader.storeId, world.net.asked.at(-1));
-      assert.deepEqual(world.retries, ["tikvServerBusy", "serverIsBusy", "notLeaderHinted"]);
-    }),
-  );
+  it("[REG-075] [REG-074] two serverIsBusy errors without an estimate trigger a leader probe on another peer", async () => {
+    await using fixture = new RegionFixture();
+    const busy = regionError({ serverIsBusy: {} });
+    const elsewhere: StoreStep = (call) => notLeader(call.storeId === 2n ? 3n : 2n)(call);
+    const { region, result } = await send(fixture, [busy, busy, elsewhere]);
+    assert.deepEqual(result, OK);
+    assert.equal(new Set(fixture.net.storeIds).size, 3);
+    assert.equal(region.leader.storeId, fixture.net.storeIds.at(-1));
+    assert.deepEqual(fixture.retries, ["tikvServerBusy", "serverIsBusy", "notLeaderHinted"]);
+  });
 
-  it(
-    "[REG-074] a pending backoff is applied when its replica is retried",
-    inWorld(async (world) => {
-      const busy = regionError({ serverIsBusy: {} });
-      const { result } = await send(world, [busy, busy, notLeader(1n)]);
-      assert.deepEqual(result, OK);
-      assert.deepEqual(world.net.asked.filter((id) => id === 1n).length, 3);
-      assert.deepEqual(world.retries, [
-        "tikvServerBusy",
-        "serverIsBusy",
-        "notLeaderHinted",
-        "tikvServerBusy",
-      ]);
-    }),
-  );
+  it("[REG-074] a pending backoff is applied when its replica is retried", async () => {
+    await using fixture = new RegionFixture();
+    const busy = regionError({ serverIsBusy: {} });
+    const { result } = await send(fixture, [busy, busy, notLeader(1n)]);
+    assert.deepEqual(result, OK);
+    assert.deepEqual(fixture.net.storeIds.filter((id) => id === 1n).length, 3);
+    assert.deepEqual(fixture.retries, [
+      "tikvServerBusy",
+      "serverIsBusy",
+      "notLeaderHinted",
+      "tikvServerBusy",
+    ]);
+  });
 
-  it(
-    "[REG-056] [REG-072] [REG-074] if all replicas fail, the region is invalidated after the largest pending backoff",
-    inWorld(async (world) => {
-      const denied = regionError({ notLeader: {} });
-      const busy = regionError({ serverIsBusy: {} });
-      const { result } = await send(world, [denied, busy, busy]);
-      assert.equal(result, STALE);
-      assert.deepEqual(world.retries, [
-        "regionScheduling",
-        "serverIsBusy",
-        "serverIsBusy",
-        "tikvServerBusy",
-        "regionMiss",
-      ]);
-      assert.deepEqual(world.invalidated, ["no-leader"]);
-    }),
-  );
+  it("[REG-056] [REG-072] [REG-074] if all replicas fail, the region is invalidated after the largest pending backoff", async () => {
+    await using fixture = new RegionFixture();
+    const denied = regionError({ notLeader: {} });
+    const busy = regionError({ serverIsBusy: {} });
+    const { result } = await send(fixture, [denied, busy, busy]);
+    assert.equal(result, STALE);
+    assert.deepEqual(fixture.retries, [
+      "regionScheduling",
+      "serverIsBusy",
+      "serverIsBusy",
+      "tikvServerBusy",
+      "regionMiss",
+    ]);
+    assert.deepEqual(fixture.invalidated, ["no-leader"]);
+  });
 
-  it(
-    "cyclic leader hints are retried with backoff",
-    inWorld(async (world) => {
-      world.net.usual = (call) => notLeader(call.storeId === 1n ? 2n : 1n)(call);
-      const operation = world.operation(2_000);
-      const call = sendThrough(world, request(world), operation).catch((error: unknown) => error);
-      assertKind(await world.clock.run(call), "region-unavailable");
-      assert.ok(world.net.calls.length < 100, `${world.net.calls.length} requests in two seconds`);
-    }),
-  );
+  it("cyclic leader hints are retried with backoff", async () => {
+    await using fixture = new RegionFixture();
+    fixture.net.fallback = (call) => notLeader(call.storeId === 1n ? 2n : 1n)(call);
+    const operation = fixture.operation(2_000);
+    const call = sendWithRetry(fixture, request(fixture), operation).catch((error: unknown) => error);
+    assertKind(await fixture.clock.run(call), "region-unavailable");
+    assert.ok(fixture.net.calls.length < 100, `${fixture.net.calls.length} requests in two seconds`);
+  });
 
-  it(
-    "persistent serverIsBusy or diskFull fails with server-busy by the deadline",
-    inWorld(async (world) => {
-      for (const init of [{ serverIsBusy: { estimatedWaitMs: 1 } }, { diskFull: {} }]) {
-        const start = world.clock.now();
-        const { result } = await send(world, Array(100).fill(regionError(init)));
-        assertKind(result, "server-busy");
-        assert.ok(world.clock.now() - start <= 20_000);
-        world.net.script.length = 0;
-      }
-    }),
-  );
+  it("persistent serverIsBusy or diskFull fails with server-busy by the deadline", async () => {
+    await using fixture = new RegionFixture();
+    for (const init of [{ serverIsBusy: { estimatedWaitMs: 1 } }, { diskFull: {} }]) {
+      const start = fixture.clock.now();
+      const { result } = await send(fixture, Array(100).fill(regionError(init)));
+      assertKind(result, "server-busy");
+      assert.ok(fixture.clock.now() - start <= 20_000);
+      fixture.net.script.length = 0;
+    }
+  });
 
-  it(
-    "epochNotMatch backs off only if it lists no current regions",
-    inWorld(async (world) => {
-      const currentRegions = [wireRegion(regionMeta(1n, "", "", { version: 2n }))];
-      const start = world.clock.now();
-      await send(world, [regionError({ epochNotMatch: { currentRegions } })]);
-      assert.equal(world.clock.now(), start);
-      await send(world, [regionError({ epochNotMatch: {} })]);
-      assert.equal(world.clock.now(), start + 2);
-    }),
-  );
+  it("epochNotMatch backs off only if it lists no current regions", async () => {
+    await using fixture = new RegionFixture();
+    const currentRegions = [wireRegion(regionMeta(1n, "", "", { version: 2n }))];
+    const start = fixture.clock.now();
+    await send(fixture, [regionError({ epochNotMatch: { currentRegions } })]);
+    assert.equal(fixture.clock.now(), start);
+    await send(fixture, [regionError({ epochNotMatch: {} })]);
+    assert.equal(fixture.clock.now(), start + 2);
+  });
 });
 
-it(
-  "a probed follower that reports a flashback does not fail the request",
-  inWorld(async (world) => {
-    const flashback = regionError({ FlashbackInProgress: { regionId: 1n } });
-    const { result } = await send(world, [regionError({ notLeader: {} }), flashback]);
-    assert.deepEqual(result, OK);
-  }),
-);
+it("a probed follower that reports a flashback does not fail the request", async () => {
+  await using fixture = new RegionFixture();
+  const flashback = regionError({ FlashbackInProgress: { regionId: 1n } });
+  const { result } = await send(fixture, [regionError({ notLeader: {} }), flashback]);
+  assert.deepEqual(result, OK);
+});

@@ -7,10 +7,10 @@ import { CachedStore } from "../../../src/region/cache/store.ts";
 import { peerOf, Region } from "../../../src/region/cache/region.ts";
 import { RegionIndex } from "../../../src/region/cache/region_index.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
-import { bytes, peerMeta, regionMeta, type RegionSketch } from "../../helpers/region_world.ts";
+import { bytes, peerMeta, regionMeta, type RegionOverrides } from "../../helpers/region_fixture.ts";
 
-function region(id: bigint, start: string, end: string, sketch?: RegionSketch): Region {
-  const meta = regionMeta(id, start, end, sketch);
+function region(id: bigint, start: string, end: string, overrides?: RegionOverrides): Region {
+  const meta = regionMeta(id, start, end, overrides);
   return new Region({ meta, peers: [peerOf(peerMeta(id, 1n), new CachedStore(1n))], leaderIndex: 0 });
 }
 
@@ -161,11 +161,11 @@ describe("RegionIndex", () => {
     const random = new SeededRandom(11);
     const index = new RegionIndex();
     const model = new Map<number, Region>();
-    const border = (at: number): string => String(at).padStart(5, "0");
+    const boundary = (at: number): string => String(at).padStart(5, "0");
     for (let step = 0; step < 20_000; step++) {
       const start = random.int(6_000);
       const end = start + (random.next() < 0.0005 ? 700 : 1);
-      const next = region(BigInt(step), border(start), border(end), { version: BigInt(step) });
+      const next = region(BigInt(step), boundary(start), boundary(end), { version: BigInt(step) });
       const replaced = index.insert(next);
       const inside = Array.from({ length: end - start }, (_, at) => model.get(start + at)).filter((one) =>
         one

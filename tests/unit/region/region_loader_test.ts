@@ -6,120 +6,104 @@ import { TikvError } from "../../../src/errors.ts";
 import type { Region } from "../../../src/region/cache/region.ts";
 import type { CachedStore } from "../../../src/region/cache/store.ts";
 import { hasGap } from "../../../src/region/cache/loader.ts";
-import { bytes, inWorld, peerMeta, regionMeta, storeMeta, World } from "../../helpers/region_world.ts";
+import { bytes, peerMeta, RegionFixture, regionMeta, storeMeta } from "../../helpers/region_fixture.ts";
 
 const unavailable = (error: unknown): boolean => TikvError.is(error) && error.kind === "region-unavailable";
 
 describe("RegionLoader", () => {
-  it(
-    "[REG-002] omits peers that are down, on removed stores or on stores without an address",
-    inWorld(async (world) => {
-      const peers = [1n, 2n, 3n, 4n].map((storeId) => peerMeta(1n, storeId));
-      world.meta.storeList.set(3n, { ...storeMeta(3n), address: "" });
-      // Store 4 is unknown to PD, as a removed one is.
-      world.meta.regions = [regionMeta(1n, "", "", { peers, downPeers: [11n], leader: 1 })];
-      const found = await world.locate("k");
-      assert.deepEqual(found.peers.map(({ storeId }) => storeId), [2n]);
-      assert.equal(found.leader.storeId, 2n);
-      assert.equal(found.mustExpire, true);
-    }),
-  );
+  it("[REG-002] omits peers that are down, on removed stores or on stores without an address", async () => {
+    await using fixture = new RegionFixture();
+    const peers = [1n, 2n, 3n, 4n].map((storeId) => peerMeta(1n, storeId));
+    fixture.meta.storeList.set(3n, { ...storeMeta(3n), address: "" });
+    // Store 4 is unknown to PD, as a removed one is.
+    fixture.meta.regions = [regionMeta(1n, "", "", { peers, downPeers: [11n], leader: 1 })];
+    const found = await fixture.locate("k");
+    assert.deepEqual(found.peers.map(({ storeId }) => storeId), [2n]);
+    assert.equal(found.leader.storeId, 2n);
+    assert.equal(found.mustExpire, true);
+  });
 
-  it(
-    "[REG-031] loads the stores of a large cluster with one request",
-    inWorld(async (world) => {
-      for (let id = 1n; id <= 200n; id++) world.meta.storeList.set(id, storeMeta(id));
-      const border = (i: number): string => i === 0 || i === 100 ? "" : String(i).padStart(3, "0");
-      world.meta.regions = Array.from({ length: 100 }, (_, i) => {
-        const peers = [0, 1, 2].map((at) => peerMeta(BigInt(i), BigInt((2 * i + at) % 200 + 1)));
-        return regionMeta(BigInt(i), border(i), border(i + 1), { peers });
-      });
-      await world.clock.run(
-        world.regions.locateRange({ start: bytes(""), end: bytes("") }, world.operation()),
-      );
-      assert.deepEqual([world.meta.count("stores"), world.meta.count("store")], [1, 0]);
-      assert.equal(world.stores.all().length, 200);
-    }),
-  );
+  it("[REG-031] loads the stores of a large cluster with one request", async () => {
+    await using fixture = new RegionFixture();
+    for (let id = 1n; id <= 200n; id++) fixture.meta.storeList.set(id, storeMeta(id));
+    const boundary = (i: number): string => i === 0 || i === 100 ? "" : String(i).padStart(3, "0");
+    fixture.meta.regions = Array.from({ length: 100 }, (_, i) => {
+      const peers = [0, 1, 2].map((at) => peerMeta(BigInt(i), BigInt((2 * i + at) % 200 + 1)));
+      return regionMeta(BigInt(i), boundary(i), boundary(i + 1), { peers });
+    });
+    await fixture.clock.run(
+      fixture.regions.locateRange({ start: bytes(""), end: bytes("") }, fixture.operation()),
+    );
+    assert.deepEqual([fixture.meta.count("stores"), fixture.meta.count("store")], [1, 0]);
+    assert.equal(fixture.stores.all().length, 200);
+  });
 
-  it(
-    "[REG-033] [REG-002] omits TiFlash peers without marking the region for expiry",
-    inWorld(async (world) => {
-      const labels = (engine: string): ReadonlyMap<string, string> => new Map([["engine", engine]]);
-      world.meta.storeList.set(1n, { ...storeMeta(1n), labels: labels("tiflash") });
-      world.meta.storeList.set(2n, { ...storeMeta(2n), labels: labels("tiflash_compute") });
-      world.meta.storeList.set(3n, { ...storeMeta(3n), labels: labels("tikv") });
-      world.meta.regions = [regionMeta(1n, "", "", { leader: 7 })];
-      const found = await world.locate("k");
-      assert.deepEqual(found.peers.map(({ storeId }) => storeId), [3n]);
-      // PD reported no leader, so the first eligible peer is used.
-      assert.equal(found.leader.storeId, 3n);
-      assert.equal(found.mustExpire, false);
-    }),
-  );
+  it("[REG-033] [REG-002] omits TiFlash peers without marking the region for expiry", async () => {
+    await using fixture = new RegionFixture();
+    const labels = (engine: string): ReadonlyMap<string, string> => new Map([["engine", engine]]);
+    fixture.meta.storeList.set(1n, { ...storeMeta(1n), labels: labels("tiflash") });
+    fixture.meta.storeList.set(2n, { ...storeMeta(2n), labels: labels("tiflash_compute") });
+    fixture.meta.storeList.set(3n, { ...storeMeta(3n), labels: labels("tikv") });
+    fixture.meta.regions = [regionMeta(1n, "", "", { leader: 7 })];
+    const found = await fixture.locate("k");
+    assert.deepEqual(found.peers.map(({ storeId }) => storeId), [3n]);
+    // PD reported no leader, so the first eligible peer is used.
+    assert.equal(found.leader.storeId, 3n);
+    assert.equal(found.mustExpire, false);
+  });
 
-  it(
-    "[REG-002] omits witnesses, except for the leader",
-    inWorld(async (world) => {
-      const peers = [1n, 2n, 3n].map((storeId) => ({ ...peerMeta(1n, storeId), isWitness: storeId !== 2n }));
-      world.meta.regions = [regionMeta(1n, "", "", { peers, leader: 2 })];
-      const found = await world.locate("k");
-      assert.deepEqual(found.peers.map(({ storeId }) => storeId), [2n, 3n]);
-      assert.equal(found.leader.storeId, 3n);
-    }),
-  );
+  it("[REG-002] omits witnesses, except for the leader", async () => {
+    await using fixture = new RegionFixture();
+    const peers = [1n, 2n, 3n].map((storeId) => ({ ...peerMeta(1n, storeId), isWitness: storeId !== 2n }));
+    fixture.meta.regions = [regionMeta(1n, "", "", { peers, leader: 2 })];
+    const found = await fixture.locate("k");
+    assert.deepEqual(found.peers.map(({ storeId }) => storeId), [2n, 3n]);
+    assert.equal(found.leader.storeId, 3n);
+  });
 
-  it(
-    "[REG-002] an omitted leader is replaced by the first peer",
-    inWorld(async (world) => {
-      world.meta.regions = [regionMeta(1n, "", "", { downPeers: [11n] })];
-      const found = await world.locate("k");
-      assert.equal(found.leader.storeId, 2n);
-      assert.equal(found.mustExpire, true);
-    }),
-  );
+  it("[REG-002] an omitted leader is replaced by the first peer", async () => {
+    await using fixture = new RegionFixture();
+    fixture.meta.regions = [regionMeta(1n, "", "", { downPeers: [11n] })];
+    const found = await fixture.locate("k");
+    assert.equal(found.leader.storeId, 2n);
+    assert.equal(found.mustExpire, true);
+  });
 
-  it(
-    "[REG-002] keeps all peers if PD reports all of them as down, as after a cluster restart",
-    inWorld(async (world) => {
-      world.meta.regions = [regionMeta(1n, "", "", { downPeers: [11n, 12n, 13n] })];
-      assert.equal((await world.locate("k")).peers.length, 3);
-    }),
-  );
+  it("[REG-002] keeps all peers if PD reports all of them as down, as after a cluster restart", async () => {
+    await using fixture = new RegionFixture();
+    fixture.meta.regions = [regionMeta(1n, "", "", { downPeers: [11n, 12n, 13n] })];
+    assert.equal((await fixture.locate("k")).peers.length, 3);
+  });
 
-  it(
-    "[REG-002] a region without a usable peer fails its lookup and is skipped in a range load",
-    inWorld(async (world) => {
-      const peers = [peerMeta(2n, 8n)];
-      world.meta.regions = [
-        regionMeta(1n, "", "c"),
-        regionMeta(2n, "c", "e", { peers }),
-        regionMeta(3n, "e", ""),
-      ];
-      const operation = world.operation(3_000);
-      await assert.rejects(world.clock.run(world.regions.locate(bytes("d"), operation)), (error) => {
-        return TikvError.is(error) && (error.kind === "connection" || unavailable(error));
-      });
-      const load = world.loader.byRanges([{ start: bytes(""), end: bytes("") }], 10, {
-        signal: new AbortController().signal,
-        leaderOnly: false,
-      });
-      const { regions, isComplete } = await world.clock.run(load);
-      assert.deepEqual(regions.map(({ id }) => id), [1n, 3n]);
-      assert.equal(isComplete, true);
-    }),
-  );
+  it("[REG-002] a region without a usable peer fails its lookup and is skipped in a range load", async () => {
+    await using fixture = new RegionFixture();
+    const peers = [peerMeta(2n, 8n)];
+    fixture.meta.regions = [
+      regionMeta(1n, "", "c"),
+      regionMeta(2n, "c", "e", { peers }),
+      regionMeta(3n, "e", ""),
+    ];
+    const operation = fixture.operation(3_000);
+    await assert.rejects(fixture.clock.run(fixture.regions.locate(bytes("d"), operation)), (error) => {
+      return TikvError.is(error) && (error.kind === "connection" || unavailable(error));
+    });
+    const load = fixture.loader.byRanges([{ start: bytes(""), end: bytes("") }], 10, {
+      signal: new AbortController().signal,
+      leaderOnly: false,
+    });
+    const { regions, isComplete } = await fixture.clock.run(load);
+    assert.deepEqual(regions.map(({ id }) => id), [1n, 3n]);
+    assert.equal(isComplete, true);
+  });
 
-  it(
-    "[REG-020] [OBS-009] [OBS-010] [OBS-011] emits region-load with the reason and region count",
-    inWorld(async (world) => {
-      await world.locate("k");
-      assert.deepEqual(
-        world.events.flatMap((event) => event.type === "region-load" ? [[event.reason, event.regions]] : []),
-        [["key", 1]],
-      );
-    }),
-  );
+  it("[REG-020] [OBS-009] [OBS-010] [OBS-011] emits region-load with the reason and region count", async () => {
+    await using fixture = new RegionFixture();
+    await fixture.locate("k");
+    assert.deepEqual(
+      fixture.events.flatMap((event) => event.type === "region-load" ? [[event.reason, event.regions]] : []),
+      [["key", 1]],
+    );
+  });
 
   it("[REG-012] hasGap() detects ranges that the returned regions do not cover", () => {
     const range = (start: string, end: string) => ({ start: bytes(start), end: bytes(end) });
@@ -142,17 +126,15 @@ describe("RegionLoader", () => {
 });
 
 describe("Region", () => {
-  async function withBuckets(...borders: string[]): Promise<Region> {
-    const world = new World();
-    const buckets = { version: 2n, keys: borders.map(bytes) };
-    world.meta.regions = [
+  async function withBuckets(...boundaries: string[]): Promise<Region> {
+    await using fixture = new RegionFixture();
+    const buckets = { version: 2n, keys: boundaries.map(bytes) };
+    fixture.meta.regions = [
       regionMeta(1n, "", "b"),
       regionMeta(2n, "b", "y", { buckets }),
       regionMeta(3n, "y", ""),
     ];
-    const found = await world.locate("m");
-    await world.close();
-    return found;
+    return await fixture.locate("m");
   }
 
   it("[REG-015] bucketOf() returns a key's bucket, clamped to the region", async () => {
@@ -174,19 +156,17 @@ describe("Region", () => {
     assert.equal(found.buckets?.version, 3n);
   });
 
-  it(
-    "[REG-016] updateLeader() switches the leader, refreshes its store epoch and emits one event",
-    inWorld(async (world) => {
-      const found = await world.locate("m");
-      const second = found.peers[1]?.store as CachedStore;
-      second.epoch++;
-      const leaderEvents = () => world.events.filter(({ type }) => type === "region-leader");
-      world.regions.updateLeader(found, 1);
-      assert.deepEqual(leaderEvents(), [{ type: "region-leader", regionId: 1n, storeId: 2n }]);
-      world.regions.updateLeader(found, 1);
-      assert.equal(leaderEvents().length, 1);
-      assert.equal(found.leader.storeId, 2n);
-      assert.equal(found.leader.storeEpoch, found.leader.store.epoch);
-    }),
-  );
+  it("[REG-016] updateLeader() switches the leader, refreshes its store epoch and emits one event", async () => {
+    await using fixture = new RegionFixture();
+    const found = await fixture.locate("m");
+    const second = found.peers[1]?.store as CachedStore;
+    second.epoch++;
+    const leaderEvents = () => fixture.events.filter(({ type }) => type === "region-leader");
+    fixture.regions.updateLeader(found, 1);
+    assert.deepEqual(leaderEvents(), [{ type: "region-leader", regionId: 1n, storeId: 2n }]);
+    fixture.regions.updateLeader(found, 1);
+    assert.equal(leaderEvents().length, 1);
+    assert.equal(found.leader.storeId, 2n);
+    assert.equal(found.leader.storeEpoch, found.leader.store.epoch);
+  });
 });

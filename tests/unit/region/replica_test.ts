@@ -11,7 +11,7 @@ import {
 } from "../../../src/region/replica/selector.ts";
 import { CachedStore } from "../../../src/region/cache/store.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
-import { peerMeta, regionMeta } from "../../helpers/region_world.ts";
+import { peerMeta, regionMeta } from "../../helpers/region_fixture.ts";
 
 interface Options {
   readonly isTimedRead?: boolean;

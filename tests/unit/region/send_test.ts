@@ -7,183 +7,167 @@ import { STALE } from "../../../src/region/send.ts";
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";
 import type { ResourceTagger } from "../../../src/rpc/commands/context.ts";
 import { text } from "../../helpers/fake_store.ts";
-import { bytes, failure, inWorld, regionError } from "../../helpers/region_world.ts";
-import { type Any, GET, OK, PUT, request, send, TXN_GET } from "./sending.ts";
+import { bytes, failure, regionError, RegionFixture } from "../../helpers/region_fixture.ts";
+import { type AnyCommand, GET, OK, PUT, request, send, TXN_GET } from "./sending.ts";
 
 describe("RegionSender.send()", () => {
-  it(
-    "[REG-052] [KS-002] sets the region, peer, cluster ID and execution time limit in the Context",
-    inWorld(async (world) => {
-      const { result } = await send(world, []);
-      assert.deepEqual(result, OK);
-      const [call] = world.net.calls;
-      assert.ok(call !== undefined);
-      assert.equal(call.address, "store-1:20160");
-      assert.equal(call.context.regionId, 1n);
-      assert.equal(call.context.regionEpoch?.version, 1n);
-      assert.equal(call.context.regionEpoch?.confVer, 1n);
-      assert.equal(call.context.peer?.id, 11n);
-      assert.equal(call.context.peer?.storeId, 1n);
-      assert.equal(call.context.clusterId, 99n);
-      assert.equal(call.context.apiVersion, 0);
-      assert.deepEqual(call.context.keyspace, { case: "keyspaceId", value: 0xffff_ffff });
-      assert.equal(call.context.isRetryRequest, false);
-      assert.equal(call.context.maxExecutionDurationMs, 5_000n);
-      assert.equal(call.options.attempt, 1);
-      assert.equal(call.options.operation, "test");
-      assert.equal(call.options.regionId, 1n);
-      assert.deepEqual(world.retries, []);
-    }),
-  );
+  it("[REG-052] [KS-002] sets the region, peer, cluster ID and execution time limit in the Context", async () => {
+    await using fixture = new RegionFixture();
+    const { result } = await send(fixture, []);
+    assert.deepEqual(result, OK);
+    const [call] = fixture.net.calls;
+    assert.ok(call !== undefined);
+    assert.equal(call.address, "store-1:20160");
+    assert.equal(call.context.regionId, 1n);
+    assert.equal(call.context.regionEpoch?.version, 1n);
+    assert.equal(call.context.regionEpoch?.confVer, 1n);
+    assert.equal(call.context.peer?.id, 11n);
+    assert.equal(call.context.peer?.storeId, 1n);
+    assert.equal(call.context.clusterId, 99n);
+    assert.equal(call.context.apiVersion, 0);
+    assert.deepEqual(call.context.keyspace, { case: "keyspaceId", value: 0xffff_ffff });
+    assert.equal(call.context.isRetryRequest, false);
+    assert.equal(call.context.maxExecutionDurationMs, 5_000n);
+    assert.equal(call.options.attempt, 1);
+    assert.equal(call.options.operation, "test");
+    assert.equal(call.options.regionId, 1n);
+    assert.deepEqual(fixture.retries, []);
+  });
 
-  it(
-    "[REG-051] an attempt's timeout is capped by the operation's deadline",
-    inWorld(async (world) => {
-      await send(world, [], GET, 1_200);
-      await send(world, [], COMMANDS.RawChecksum as unknown as Any, 200_000);
-      const [short, long] = world.net.calls;
-      assert.equal(short?.context.maxExecutionDurationMs, 1_200n);
-      assert.equal(short?.options.deadline.remainingMs(), 1_200);
-      assert.equal(long?.context.maxExecutionDurationMs, 60_000n);
-    }),
-  );
+  it("[REG-051] an attempt's timeout is capped by the operation's deadline", async () => {
+    await using fixture = new RegionFixture();
+    await send(fixture, [], GET, 1_200);
+    await send(fixture, [], COMMANDS.RawChecksum as unknown as AnyCommand, 200_000);
+    const [short, long] = fixture.net.calls;
+    assert.equal(short?.context.maxExecutionDurationMs, 1_200n);
+    assert.equal(short?.options.deadline.remainingMs(), 1_200);
+    assert.equal(long?.context.maxExecutionDurationMs, 60_000n);
+  });
 
-  it(
-    "[REG-051] max_execution_duration_ms is set after a request with extra Context fields",
-    inWorld(async (world) => {
-      await send(world, [], GET, undefined, { context: { requestSource: "import" } });
-      await send(world, []);
-      const seen = world.net.calls.map((
-        { context },
-      ) => [context.requestSource, context.maxExecutionDurationMs]);
-      assert.deepEqual(seen, [["leader_import", 5_000n], ["", 5_000n]]);
-    }),
-  );
+  it("[REG-051] max_execution_duration_ms is set after a request with extra Context fields", async () => {
+    await using fixture = new RegionFixture();
+    await send(fixture, [], GET, undefined, { context: { requestSource: "import" } });
+    await send(fixture, []);
+    const seen = fixture.net.calls.map((
+      { context },
+    ) => [context.requestSource, context.maxExecutionDurationMs]);
+    assert.deepEqual(seen, [["leader_import", 5_000n], ["", 5_000n]]);
+  });
 
-  it(
-    "[T-57] [TXN-153] firstAttemptTimeoutMs is sent to the store for the first attempt only",
-    inWorld(async (world) => {
-      const script = [failure("timeout"), regionError({ serverIsBusy: {} }), () => OK];
-      const { result } = await send(world, script, TXN_GET, 60_000, { firstAttemptTimeoutMs: 80 });
-      assert.deepEqual(result, OK);
-      const limits = world.net.calls.map(({ context }) => context.maxExecutionDurationMs);
-      assert.deepEqual(limits, [80n, 5_000n, 5_000n]);
-      await send(world, [], TXN_GET, 50, { firstAttemptTimeoutMs: 80 });
-      assert.equal(world.net.calls.at(-1)?.context.maxExecutionDurationMs, 50n);
-    }),
-  );
+  it("[T-57] [TXN-153] firstAttemptTimeoutMs is sent to the store for the first attempt only", async () => {
+    await using fixture = new RegionFixture();
+    const script = [failure("timeout"), regionError({ serverIsBusy: {} }), () => OK];
+    const { result } = await send(fixture, script, TXN_GET, 60_000, { firstAttemptTimeoutMs: 80 });
+    assert.deepEqual(result, OK);
+    const limits = fixture.net.calls.map(({ context }) => context.maxExecutionDurationMs);
+    assert.deepEqual(limits, [80n, 5_000n, 5_000n]);
+    await send(fixture, [], TXN_GET, 50, { firstAttemptTimeoutMs: 80 });
+    assert.equal(fixture.net.calls.at(-1)?.context.maxExecutionDurationMs, 50n);
+  });
 
-  it(
-    "[TXN-017] [TXN-155] a resource tagger is called per request, and its failure only omits the tag",
-    inWorld(async (world) => {
-      const region = await world.locate("k");
-      const seen: unknown[] = [];
-      const taggers: readonly ResourceTagger[] = [
-        (tagged) => {
-          seen.push(tagged);
-          return bytes(tagged.method);
-        },
-        () => {
-          throw new Error("no tag today");
-        },
-        () => undefined,
-        () => "text" as unknown as Uint8Array,
-      ];
-      for (const resourceGroupTag of [bytes("fixed"), ...taggers]) {
-        const context = { priority: 2, resourceGroupTag };
-        const tagged = world.sender.request(COMMANDS.RawGet, { key: bytes("k"), cf: "" }, { context });
-        await world.clock.run(world.sender.send(region, tagged, world.operation()));
-      }
-      const sent = world.net.calls.map(({ context }) => [context.priority, text(context.resourceGroupTag)]);
-      assert.deepEqual(sent, [[2, "fixed"], [2, "RawGet"], [2, ""], [2, ""], [2, ""]]);
-      assert.deepEqual(seen, [{ method: "RawGet", request: { key: bytes("k"), cf: "" } }]);
-      // One tagger throws, and one returns a string.
-      assert.equal(world.events.filter(({ type }) => type === "warning").length, 2);
-    }),
-  );
+  it("[TXN-017] [TXN-155] a resource tagger is called per request, and its failure only omits the tag", async () => {
+    await using fixture = new RegionFixture();
+    const region = await fixture.locate("k");
+    const seen: unknown[] = [];
+    const taggers: readonly ResourceTagger[] = [
+      (tagged) => {
+        seen.push(tagged);
+        return bytes(tagged.method);
+      },
+      () => {
+        throw new Error("no tag today");
+      },
+      () => undefined,
+      () => "text" as unknown as Uint8Array,
+    ];
+    for (const resourceGroupTag of [bytes("fixed"), ...taggers]) {
+      const context = { priority: 2, resourceGroupTag };
+      const tagged = fixture.sender.request(COMMANDS.RawGet, { key: bytes("k"), cf: "" }, { context });
+      await fixture.clock.run(fixture.sender.send(region, tagged, fixture.operation()));
+    }
+    const sent = fixture.net.calls.map(({ context }) => [context.priority, text(context.resourceGroupTag)]);
+    assert.deepEqual(sent, [[2, "fixed"], [2, "RawGet"], [2, ""], [2, ""], [2, ""]]);
+    assert.deepEqual(seen, [{ method: "RawGet", request: { key: bytes("k"), cf: "" } }]);
+    // One tagger throws, and one returns a string.
+    assert.equal(fixture.events.filter(({ type }) => type === "warning").length, 2);
+  });
 
-  it(
-    "[REG-052] is_retry_request is set from a request's second attempt on",
-    inWorld(async (world) => {
-      const region = await world.locate("k");
-      const again = request(world);
-      world.net.script.push(regionError({ epochNotMatch: {} }));
-      const operation = world.operation();
-      assert.equal(await world.clock.run(world.sender.send(region, again, operation)), STALE);
-      const next = await world.locate("k");
-      await world.clock.run(world.sender.send(next, again, operation));
-      await world.clock.run(world.sender.send(next, request(world), operation));
-      assert.deepEqual(world.net.calls.map(({ context }) => context.isRetryRequest), [false, true, false]);
-      assert.deepEqual(world.net.calls.map(({ options }) => options.attempt), [1, 2, 3]);
-    }),
-  );
+  it("[REG-052] is_retry_request is set from a request's second attempt on", async () => {
+    await using fixture = new RegionFixture();
+    const region = await fixture.locate("k");
+    const again = request(fixture);
+    fixture.net.script.push(regionError({ epochNotMatch: {} }));
+    const operation = fixture.operation();
+    assert.equal(await fixture.clock.run(fixture.sender.send(region, again, operation)), STALE);
+    const next = await fixture.locate("k");
+    await fixture.clock.run(fixture.sender.send(next, again, operation));
+    await fixture.clock.run(fixture.sender.send(next, request(fixture), operation));
+    assert.deepEqual(fixture.net.calls.map(({ context }) => context.isRetryRequest), [false, true, false]);
+    assert.deepEqual(fixture.net.calls.map(({ options }) => options.attempt), [1, 2, 3]);
+  });
 
-  it(
-    "nothing is sent to an invalidated region",
-    inWorld(async (world) => {
-      const region = await world.locate("k");
-      world.regions.invalidate(region, "other");
-      const result = await world.clock.run(world.sender.send(region, request(world), world.operation()));
-      assert.equal(result, STALE);
-      assert.deepEqual(world.net.calls, []);
-      assert.deepEqual(world.retries, ["regionMiss"]);
-    }),
-  );
+  it("nothing is sent to an invalidated region", async () => {
+    await using fixture = new RegionFixture();
+    const region = await fixture.locate("k");
+    fixture.regions.invalidate(region, "other");
+    const result = await fixture.clock.run(
+      fixture.sender.send(region, request(fixture), fixture.operation()),
+    );
+    assert.equal(result, STALE);
+    assert.deepEqual(fixture.net.calls, []);
+    assert.deepEqual(fixture.retries, ["regionMiss"]);
+  });
 
-  it(
-    "a region whose leader is on a removed store is invalidated",
-    inWorld(async (world) => {
-      const region = await world.locate("k");
-      world.meta.storeList.delete(1n);
-      world.stores.markNeedsCheck(region.leader.store);
-      await world.clock.advance(0);
-      region.setLeader(region.leaderIndex);
-      const result = await world.clock.run(world.sender.send(region, request(world), world.operation()));
-      assert.equal(result, STALE);
-      assert.deepEqual(world.invalidated, ["store-not-found"]);
-    }),
-  );
+  it("a region whose leader is on a removed store is invalidated", async () => {
+    await using fixture = new RegionFixture();
+    const region = await fixture.locate("k");
+    fixture.meta.storeList.delete(1n);
+    fixture.stores.markNeedsCheck(region.leader.store);
+    await fixture.clock.advance(0);
+    region.setLeader(region.leaderIndex);
+    const result = await fixture.clock.run(
+      fixture.sender.send(region, request(fixture), fixture.operation()),
+    );
+    assert.equal(result, STALE);
+    assert.deepEqual(fixture.invalidated, ["store-not-found"]);
+  });
 
-  it(
-    "nothing is sent after the deadline or an abort",
-    inWorld(async (world) => {
-      const region = await world.locate("k");
-      const expired = world.operation(0);
-      await assert.rejects(world.sender.send(region, request(world), expired), (error) => {
-        return TikvError.is(error) && error.kind === "timeout";
-      });
-      const aborted = world.operation(1_000, AbortSignal.abort("left"));
-      await assert.rejects(
-        world.sender.send(region, request(world, PUT), aborted),
-        (error) => error === "left",
-      );
-      assert.equal(aborted.isUndetermined, false);
-      assert.deepEqual(world.net.calls, []);
-    }),
-  );
+  it("nothing is sent after the deadline or an abort", async () => {
+    await using fixture = new RegionFixture();
+    const region = await fixture.locate("k");
+    const expired = fixture.operation(0);
+    await assert.rejects(fixture.sender.send(region, request(fixture), expired), (error) => {
+      return TikvError.is(error) && error.kind === "timeout";
+    });
+    const aborted = fixture.operation(1_000, AbortSignal.abort("left"));
+    await assert.rejects(
+      fixture.sender.send(region, request(fixture, PUT), aborted),
+      (error) => error === "left",
+    );
+    assert.equal(aborted.isUndetermined, false);
+    assert.deepEqual(fixture.net.calls, []);
+  });
 
-  it(
-    "late.take() receives lost responses and those still pending at the caller's deadline",
-    inWorld(async (world) => {
-      const taken: Promise<unknown>[] = [];
-      const late = { withinMs: 9_000, take: (response: Promise<unknown>) => void taken.push(response) };
-      const slow = () => new Promise((resolve) => world.clock.timer(800, () => resolve(OK)));
-      const { result } = await send(world, [failure("connection"), slow], PUT, 500, { late });
-      assert.equal(TikvError.is(result) && result.kind, "undetermined");
-      const [lost, response] = taken;
-      assert.equal(taken.length, 2);
-      await assert.rejects(
-        lost ?? Promise.resolve(),
-        (error) => TikvError.is(error) && error.kind === "connection",
-      );
-      assert.deepEqual(await world.clock.run(response ?? Promise.resolve()), OK);
-      // The store gets the caller's deadline, not the longer one for late responses.
-      const last = world.net.calls.at(-1);
-      assert.ok(last !== undefined && (last.context.maxExecutionDurationMs ?? 0n) <= 500n);
-      assert.ok(last.options.deadline.at >= 9_000);
+  it("late.take() receives lost responses and those still pending at the caller's deadline", async () => {
+    await using fixture = new RegionFixture();
+    const taken: Promise<unknown>[] = [];
+    const late = { withinMs: 9_000, take: (response: Promise<unknown>) => void taken.push(response) };
+    const slow = () => new Promise((resolve) => fixture.clock.timer(800, () => resolve(OK)));
+    const { result } = await send(fixture, [failure("connection"), slow], PUT, 500, { late });
+    assert.equal(TikvError.is(result) && result.kind, "undetermined");
+    const [lost, response] = taken;
+    assert.equal(taken.length, 2);
+    await assert.rejects(
+      lost ?? Promise.resolve(),
+      (error) => TikvError.is(error) && error.kind === "connection",
+    );
+    assert.deepEqual(await fixture.clock.run(response ?? Promise.resolve()), OK);
+    // The store gets the caller's deadline, not the longer one for late responses.
+    const last = fixture.net.calls.at(-1);
+    assert.ok(last !== undefined && (last.context.maxExecutionDurationMs ?? 0n) <= 500n);
+    assert.ok(last.options.deadline.at >= 9_000);
 
-      const { result: quick } = await send(world, [], PUT, 500, { late });
-      assert.deepEqual([quick, taken.length], [OK, 2]);
-    }),
-  );
+    const { result: quick } = await send(fixture, [], PUT, 500, { late });
+    assert.deepEqual([quick, taken.length], [OK, 2]);
+  });
 });

@@ -9,14 +9,14 @@ import type { ReadRoute } from "../../../src/region/replica/selector.ts";
 import { type RegionRequest, type RequestOptions, STALE } from "../../../src/region/send.ts";
 import type { Descriptor } from "../../../src/rpc/commands/descriptor.ts";
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";
-import { bytes, regionError, type StoreStep, type World } from "../../helpers/region_world.ts";
+import { bytes, regionError, type RegionFixture, type StoreStep } from "../../helpers/region_fixture.ts";
 
-export type Any = Descriptor<unknown, unknown>;
+export type AnyCommand = Descriptor<unknown, unknown>;
 
-export const GET = COMMANDS.RawGet as unknown as Any;
-export const PUT = COMMANDS.RawPut as unknown as Any;
-export const CAS = COMMANDS.RawCompareAndSwap as unknown as Any;
-export const TXN_GET = COMMANDS.KvGet as unknown as Any;
+export const GET = COMMANDS.RawGet as unknown as AnyCommand;
+export const PUT = COMMANDS.RawPut as unknown as AnyCommand;
+export const CAS = COMMANDS.RawCompareAndSwap as unknown as AnyCommand;
+export const TXN_GET = COMMANDS.KvGet as unknown as AnyCommand;
 
 /** Builds a read route; by default all replicas are equally eligible. */
 export function routeOf(route: Partial<ReadRoute> = {}): ReadRoute {
@@ -31,11 +31,11 @@ export function routeOf(route: Partial<ReadRoute> = {}): ReadRoute {
 }
 
 export function request(
-  world: World,
-  command: Any = GET,
+  fixture: RegionFixture,
+  command: AnyCommand = GET,
   options?: RequestOptions,
 ): RegionRequest<unknown, unknown> {
-  return world.sender.request(command, { key: bytes("k"), value: bytes("v"), version: 1n }, options);
+  return fixture.sender.request(command, { key: bytes("k"), value: bytes("v"), version: 1n }, options);
 }
 
 export interface Sent {
@@ -45,17 +45,17 @@ export interface Sent {
 
 /** Sends one request to the region of "k"; `script` supplies the stores' responses. */
 export async function send(
-  world: World,
+  fixture: RegionFixture,
   script: StoreStep[],
-  command?: Any,
+  command?: AnyCommand,
   timeoutMs?: number,
   options?: RequestOptions,
 ): Promise<Sent> {
-  const region = await world.locate("k");
-  world.net.script.push(...script);
-  const operation = world.operation(timeoutMs);
-  const result = await world.clock.run(
-    world.sender.send(region, request(world, command, options), operation).catch((error: unknown) =>
+  const region = await fixture.locate("k");
+  fixture.net.script.push(...script);
+  const operation = fixture.operation(timeoutMs);
+  const result = await fixture.clock.run(
+    fixture.sender.send(region, request(fixture, command, options), operation).catch((error: unknown) =>
       operation.fail(error)
     ),
   );
@@ -63,14 +63,14 @@ export async function send(
 }
 
 /** Sends a request, and locates the region again after each stale result. */
-export async function sendThrough(
-  world: World,
+export async function sendWithRetry(
+  fixture: RegionFixture,
   again: RegionRequest<unknown, unknown>,
   operation: Operation,
 ): Promise<unknown> {
   for (;;) {
-    const region = await world.regions.locate(bytes("k"), operation);
-    const reply = await world.sender.send(region, again, operation);
+    const region = await fixture.regions.locate(bytes("k"), operation);
+    const reply = await fixture.sender.send(region, again, operation);
     if (reply !== STALE) return reply;
   }
 }

@@ -5,7 +5,7 @@ import { describe, it } from "node:test";
 import { HotRegions } from "../../../src/region/cache/cached.ts";
 import { type PeerContext, peerOf, Region } from "../../../src/region/cache/region.ts";
 import { CachedStore } from "../../../src/region/cache/store.ts";
-import { bytes, peerMeta, regionMeta } from "../../helpers/region_world.ts";
+import { bytes, peerMeta, regionMeta } from "../../helpers/region_fixture.ts";
 
 function region(): Region {
   const peers = [peerOf(peerMeta(1n, 1n), new CachedStore(1n))];
@@ -19,22 +19,22 @@ function contextOf(store: CachedStore): PeerContext {
 
 describe("HotRegions", () => {
   it("caches the latest context per store of a region", () => {
-    const [busy, one] = [new HotRegions(), region()];
+    const [cache, one] = [new HotRegions(), region()];
     const [first, second] = [new CachedStore(1n), new CachedStore(2n)];
     const contexts = [first, second, first].map(contextOf);
-    for (const context of contexts) busy.keep(one, context);
+    for (const context of contexts) cache.keep(one, context);
     assert.deepEqual(one.hot?.contexts, contexts.slice(1));
     assert.deepEqual([one.start, one.end], [bytes("a"), bytes("b")]);
   });
 
   it("evicts the contexts of the oldest region when full", () => {
-    const busy = new HotRegions();
+    const cache = new HotRegions();
     const regions = Array.from({ length: 2_050 }, region);
-    for (const one of regions) busy.keep(one, contextOf(one.leader.store));
-    const isForgotten = regions.map(({ hot }) => hot === undefined);
-    assert.deepEqual([isForgotten.indexOf(false), isForgotten.lastIndexOf(true)], [2, 1]);
+    for (const one of regions) cache.keep(one, contextOf(one.leader.store));
+    const isEvicted = regions.map(({ hot }) => hot === undefined);
+    assert.deepEqual([isEvicted.indexOf(false), isEvicted.lastIndexOf(true)], [2, 1]);
     assert.deepEqual(regions[0]?.start, bytes("a"));
-    busy.clear();
+    cache.clear();
     assert.ok(regions.every(({ hot }) => hot === undefined));
   });
 });

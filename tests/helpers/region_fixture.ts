@@ -29,7 +29,7 @@ import { SeededRandom } from "../../src/testing/seeded_random.ts";
 export const bytes = utf8Encode;
 
 /** Overrides for the default region, which has three voters with the first as leader. */
-export interface RegionSketch extends Partial<Omit<RegionMeta, "id" | "start" | "end" | "leader">> {
+export interface RegionOverrides extends Partial<Omit<RegionMeta, "id" | "start" | "end" | "leader">> {
   readonly leader?: number | undefined;
 }
 
@@ -38,9 +38,14 @@ export function peerMeta(regionId: bigint, storeId: bigint): RegionMeta["peers"]
   return { id: regionId * 10n + storeId, storeId, role: "voter", isWitness: false };
 }
 
-export function regionMeta(id: bigint, start: string, end: string, sketch: RegionSketch = {}): RegionMeta {
-  const peers = sketch.peers ?? [1n, 2n, 3n].map((storeId) => peerMeta(id, storeId));
-  const { leader = 0, ...rest } = sketch;
+export function regionMeta(
+  id: bigint,
+  start: string,
+  end: string,
+  overrides: RegionOverrides = {},
+): RegionMeta {
+  const peers = overrides.peers ?? [1n, 2n, 3n].map((storeId) => peerMeta(id, storeId));
+  const { leader = 0, ...rest } = overrides;
   return {
     id,
     confVer: 1n,
@@ -88,7 +93,7 @@ export class FakeMeta implements MetaSource {
   /** Each call consumes one step. A step that throws or returns a value overrides the response. */
   readonly script: ((method: MetaMethod) => unknown)[] = [];
   /** Whether PD supports looking up several keys in one request. */
-  takesKeys = true;
+  supportsQueryRegion = true;
   /** Calls block until this resolves. */
   gate: Promise<void> = Promise.resolve();
 
@@ -97,19 +102,22 @@ export class FakeMeta implements MetaSource {
   }
 
   regionByKey(key: Uint8Array, o: MetaOptions): Promise<RegionMeta | undefined> {
-    return this.#answer("regionByKey", o, () => this.regions.find((region) => contains(region, key)));
+    return this.#respond("regionByKey", o, () => this.regions.find((region) => contains(region, key)));
   }
 
   regionsByKeys(keys: readonly Uint8Array[], o: MetaOptions): Promise<RegionMeta[]> {
-    return this.#answer(
+    return this.#respond(
       "regionsByKeys",
       o,
-      () => this.regions.filter((region) => this.takesKeys && keys.some((key) => contains(region, key))),
+      () =>
+        this.regions.filter((region) =>
+          this.supportsQueryRegion && keys.some((key) => contains(region, key))
+        ),
     );
   }
 
   previousRegion(key: Uint8Array, o: MetaOptions): Promise<RegionMeta | undefined> {
-    return this.#answer("previousRegion", o, () => {
+    return this.#respond("previousRegion", o, () => {
       const at = this.regions.findIndex((region) => contains(region, key));
       return this.regions[at - 1];
     });
@@ -120,7 +128,7 @@ export class FakeMeta implements MetaSource {
     { limit = 0 }: { readonly limit?: number | undefined },
     o: MetaOptions,
   ): Promise<RegionMeta[]> {
-    return this.#answer(
+    return this.#respond(
       "batchScanRegions",
       o,
       () =>
@@ -132,19 +140,19 @@ export class FakeMeta implements MetaSource {
   }
 
   store(id: bigint, o: MetaOptions): Promise<StoreMeta | undefined> {
-    return this.#answer("store", o, () => this.storeList.get(id));
+    return this.#respond("store", o, () => this.storeList.get(id));
   }
 
   stores(o: MetaOptions): Promise<StoreMeta[]> {
-    return this.#answer("stores", o, () => [...this.storeList.values()]);
+    return this.#respond("stores", o, () => [...this.storeList.values()]);
   }
 
-  async #answer<T>(method: MetaMethod, o: MetaOptions, usual: () => T): Promise<T> {
+  async #respond<T>(method: MetaMethod, o: MetaOptions, fallback: () => T): Promise<T> {
     this.calls.push({ method, leaderOnly: o.leaderOnly === true });
     const step = this.script.shift();
-    await o.deadline.race(this.gate, "ask PD");
-    const answer = step?.(method);
-    return answer === undefined ? usual() : answer as T;
+    await o.deadline.race(this.gate, "query PD");
+    const response = step?.(method);
+    return response === undefined ? fallback() : response as T;
   }
 }
 
@@ -163,7 +171,7 @@ export class FakeStores {
   readonly calls: StoreCall[] = [];
   readonly closed: { address: string; version: number | undefined }[] = [];
   readonly script: StoreStep[] = [];
-  usual: StoreStep = () => ({ ok: true });
+  fallback: StoreStep = () => ({ ok: true });
 
   async call<I, O>(
     ref: StoreRef,
@@ -174,14 +182,14 @@ export class FakeStores {
     const context = fromBinary(ContextSchema, request.context);
     const call = { address: ref.address, storeId: ref.id, command: command.name, context, options };
     this.calls.push(call);
-    return await (this.script.shift() ?? this.usual)(call) as O;
+    return await (this.script.shift() ?? this.fallback)(call) as O;
   }
 
   closeAddress(address: string, version?: number): void {
     this.closed.push({ address, version });
   }
 
-  get asked(): (bigint | undefined)[] {
+  get storeIds(): (bigint | undefined)[] {
     return this.calls.map(({ storeId }) => storeId);
   }
 }
@@ -205,7 +213,7 @@ export function failure(kind: "connection" | "timeout" | "tls" | "server" = "con
   };
 }
 
-export interface WorldOptions {
+export interface RegionFixtureOptions {
   readonly regionCacheBytes?: number;
   readonly allowForwarding?: boolean;
   readonly storeLivenessTimeoutMs?: number;
@@ -214,7 +222,7 @@ export interface WorldOptions {
 }
 
 /** Starts with three stores and one region that covers all keys. */
-export class World {
+export class RegionFixture implements AsyncDisposable {
   readonly clock = new ManualClock();
   readonly events: ClientEvent[] = [];
   readonly meta = new FakeMeta();
@@ -222,7 +230,7 @@ export class World {
   readonly probes: string[] = [];
   readonly liveness = new Map<string, Liveness>();
   /** IDs of the stores whose slow score was requested. */
-  readonly questions: bigint[] = [];
+  readonly scoreRequests: bigint[] = [];
   /** Applies to operations created afterwards. */
   tracing: Tracing | undefined;
   slowScore: () => Promise<number> = () => Promise.resolve(1);
@@ -232,7 +240,7 @@ export class World {
   readonly sender: RegionSender;
   readonly random: SeededRandom;
 
-  constructor(options: WorldOptions = {}) {
+  constructor(options: RegionFixtureOptions = {}) {
     this.random = new SeededRandom(options.seed ?? 1);
     const { clock, random, meta, events } = this;
     const environment = { clock, random };
@@ -260,7 +268,7 @@ export class World {
         return Promise.resolve(this.liveness.get(address) ?? "reachable");
       },
       loadScore: ({ id }) => {
-        this.questions.push(id);
+        this.scoreRequests.push(id);
         return this.slowScore();
       },
       closeAddress: (address) => this.net.closeAddress(address),
@@ -304,21 +312,10 @@ export class World {
     return this.events.flatMap((event) => event.type === "region-invalidated" ? [event.reason] : []);
   }
 
-  async close(): Promise<void> {
+  /** Closes the caches and checks for leaked timers. */
+  async [Symbol.asyncDispose](): Promise<void> {
     this.regions.close();
     await this.stores.close();
+    if (this.clock.pendingTimers > 0) throw new Error(`${this.clock.pendingTimers} timers are left`);
   }
-}
-
-/** Wraps a test body in a new fixture, closes it afterwards and checks for leaked timers. */
-export function inWorld(body: (world: World) => Promise<void>, options?: WorldOptions): () => Promise<void> {
-  return async () => {
-    const world = new World(options);
-    try {
-      await body(world);
-    } finally {
-      await world.close();
-    }
-    if (world.clock.pendingTimers > 0) throw new Error(`${world.clock.pendingTimers} timers are left`);
-  };
 }
