@@ -108,7 +108,7 @@ for (const [trigger, interrupt] of Object.entries(TRIGGERS)) {
     for (const [commit, end] of Object.entries(ends) as [Commit, End][]) {
       for (const mode of ["optimistic", "pessimistic"] as const) {
         const ids = end === "undetermined" ? "[TXN-070] [T-01] [T-03]" : "[TXN-070] [T-18]";
-        test(`${ids} ${trigger} gives a commit up ${what}: ${end} (${commit}, ${mode})`, async () => {
+        test(`${ids} a commit interrupted by ${trigger} ${what} is ${end} (${commit}, ${mode})`, async () => {
           await using world = await CommitWorld.start(PLAIN);
           const txn = await open(world, { commit, mode });
           stall(world);

@@ -21,7 +21,7 @@ for (const fairLocking of [true, false]) {
   const how = fairLocking ? "fair locking" : "no fair locking";
 
   for (const timing of ["before", "while"] as const) {
-    test(`what others write ${timing} a lock call is given up is not overwritten (${how})`, async () => {
+    test(`a write committed ${timing} a lock call times out is not overwritten (${how})`, async () => {
       await using world = await startWorld();
       const { clock, cluster } = world;
       const client = await openWatched(world);
@@ -41,7 +41,7 @@ for (const fairLocking of [true, false]) {
       assert.equal(await valueOf(world, other, "a"), "100");
     });
 
-    test(`an insert does not replace what is written ${timing} a lock call is given up (${how})`, async () => {
+    test(`an insert does not replace a write committed ${timing} a lock call times out (${how})`, async () => {
       await using world = await startWorld();
       const { clock, cluster } = world;
       const client = await openWatched(world);
