@@ -21,6 +21,7 @@ import {
   type Plan,
   PLANS,
   SERIALIZABLE,
+  snapshotAppend,
   SPLIT_KEY,
   sumOf,
   VARIANTS,
@@ -73,6 +74,7 @@ for (const [name, plan] of Object.entries<(pick: Pick) => Plan>(PLANS)) {
 for (const [name, next] of Object.entries(SERIALIZABLE)) {
   await report(name, next, rowsOf("serializable", next));
 }
+await report("append", snapshotAppend, rowsOf("default", snapshotAppend));
 await admin?.close();
 
 function rowsOf(variant: string, next: (pick: Pick) => Call): Row[] {

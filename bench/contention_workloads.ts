@@ -35,6 +35,7 @@ export interface Call {
 /** Workloads that every variant can run. */
 export const PLANS = {
   counter: () => ({ reads: [], updates: [{ key: "counter", by: 1 }] }),
+  "numbered orders": () => ({ reads: [], updates: [{ key: "counter", by: 1 }], record: "order/" }),
   "64 shards": (pick) => ({ reads: [], updates: [{ key: `counter/${pick(64)}`, by: 1 }] }),
   "delta keys": (pick) => ({ reads: [], updates: [], record: `counter/${pick(2 ** 30)}/${pick(2 ** 30)}` }),
   transfer: (pick) => {
@@ -112,6 +113,11 @@ type SerializableName =
   | "scan 8, write 1"
   | "scan any 8, write 1"
   | "read 4, write 1, new keys per attempt";
+
+/** "append" with default options: two callers that read the same last key write the same next one. */
+export function snapshotAppend(pick: Pick): Call {
+  return { ...SERIALIZABLE.append(pick), options: {} };
+}
 
 /** Writes the rows, and the jobs that "pop" removes. */
 export function load(txn: Counters, jobs: number): void {

@@ -15,7 +15,6 @@ import {
 } from "./transaction/options.ts";
 import { Contender } from "./contention/contender.ts";
 import { KeyQueue } from "./contention/key_queue.ts";
-import type { AttemptHooks } from "./transaction/data.ts";
 import { type TxnIdentity } from "./identity.ts";
 import { MinCommitTs } from "./commit/limits.ts";
 import { measured, measuredLocks, measuredSession } from "./transaction/measured.ts";
@@ -150,7 +149,7 @@ export class Transactions {
     );
   }
 
-  async #open(settings: TxnSettings, operation: Operation, hooks?: AttemptHooks): Promise<TransactionCore> {
+  async #open(settings: TxnSettings, operation: Operation, hooks?: Contender): Promise<TransactionCore> {
     const { pipelining } = this.#parts;
     if (settings.pipelined !== undefined && pipelining === undefined) {
       throw new TypeError('Cannot use "pipelined" with connectTxn(): use connect()');
@@ -180,10 +179,12 @@ export class Transactions {
     const { startTs: readTs = startTs } = settings;
     await this.#parts.clock.assertPast(readTs, operation, "begin at");
     const reads = { ...transactionReads(settings.context, settings.routes), details: details?.reads };
-    // What it has flushed must not be in its own way.
-    const ofReads = settings.pipelined === undefined
-      ? reads
-      : { ...reads, context: { ...reads.context, resolvedLocks: [startTs] } };
+    // A pipelined transaction must not block on the locks that it has flushed.
+    const resolvedLocks = settings.pipelined && [startTs];
+    const committedLocks = hooks?.committedLocks(readTs);
+    const ofReads = (resolvedLocks ?? committedLocks)?.length
+      ? { ...reads, context: { ...reads.context, resolvedLocks, committedLocks } }
+      : reads;
     const txn: TxnIdentity = {
       ...YOUNG,
       session,

@@ -20,7 +20,7 @@ import { hasYielded } from "../serializable/range_queue.ts";
 import type { TransactionCore } from "../transaction/core.ts";
 import type { AttemptHooks, TransactionData } from "../transaction/data.ts";
 import { type Access, type Footprint, footprintOf, isWrite } from "./footprint.ts";
-import { type KeyQueue, LEASE_MS, type Turn } from "./key_queue.ts";
+import { type KeyQueue, LEASE_MS, type Turn, WAIT_FOR_QUEUE } from "./key_queue.ts";
 
 /** What an attempt has reserved. */
 interface Reservation {
@@ -29,6 +29,7 @@ interface Reservation {
   readonly locks: readonly Uint8Array[];
   /** Background tasks that still hold locks on the keys. */
   readonly tasks: Promise<void>[];
+  core?: TransactionCore;
   lease?: Timer;
   /** When the attempt had its locks. */
   lockedAt?: number;
@@ -89,12 +90,22 @@ export class Contender implements AttemptHooks {
     this.#reservation = { keys, turn, locks: [...locks], tasks: [] };
   }
 
+  /** Returns the `committed_locks` of the attempt's reads, so that they do not block on its predecessors. */
+  committedLocks(readTs: bigint): bigint[] | undefined {
+    // An async commitTs can be ahead of PD if another client has read at a future timestamp.
+    return this.#reservation?.turn.predecessors.flatMap(({ startTs, commitTs }) =>
+      commitTs <= readTs ? startTs : []
+    );
+  }
+
   /** Takes the locks, and fetches in one round trip what the callback would read one by one. */
   async prepare(core: TransactionCore, operation: Operation): Promise<void> {
     const reservation = this.#reservation;
     if (reservation === undefined) return;
     const { keys, turn, locks } = reservation;
+    reservation.core = core;
     if (locks.length > 0) {
+      await this.#awaitPredecessors(operation);
       await core.lockAhead(locks, operation);
       const { clock } = operation.environment;
       reservation.lockedAt = clock.now();
@@ -117,9 +128,16 @@ export class Contender implements AttemptHooks {
   end(): void {
     this.#hasEnded = true;
     if (this.#reservation === undefined) return;
-    const { turn, tasks, lease } = this.#reservation;
+    const { turn, tasks, lease, locks, core } = this.#reservation;
     lease?.cancel();
     this.#reservation = undefined;
+    // A waiter for pessimistic locks gains nothing from starting before they are released.
+    if (
+      core?.state.name === "committed" && core.state.commitTs !== undefined && tasks.length > 0 &&
+      locks.length === 0
+    ) {
+      turn.handOver(core.txn.startTs, core.state.commitTs);
+    }
     void Promise.all(tasks).then(turn.release);
   }
 
@@ -127,11 +145,26 @@ export class Contender implements AttemptHooks {
     this.#reservation?.tasks.push(done);
   }
 
-  beforeCommit(data: TransactionData): boolean {
-    const { txn: { startTs, session }, settings, locks } = data;
+  async beforeCommit(data: TransactionData, operation: Operation): Promise<boolean> {
+    const { txn: { startTs, session }, settings, locks, buffer } = data;
+    const reserved = this.#reservation;
+    if (reserved !== undefined) await this.#awaitPredecessors(operation);
     if (this.#attempt >= this.#maxAttempts) return false;
     // A wait would be out of key order, and TiKV can take a second to find a deadlock among such waits.
-    if (this.locksAhead) return true;
+    if (this.locksAhead) {
+      if (settings.isPessimistic || this.#locksAll) return true;
+      // An unpredicted put is usually derived from a locked value. The prewrite checks it for conflicts since
+      // startTs, which is stricter than a lock at readTs and saves a round trip while the hot keys are locked.
+      for (const [key, access] of footprintOf(data).keys) {
+        if (access.endsWith("write") && !reserved?.keys.has(key) && buffer.get(key)?.kind === "value") {
+          buffer.updateFlags(key, ["need-constraint-check"]);
+        }
+      }
+      return true;
+    }
+    // A prewrite polls a lock with backoff, which would stall the whole queue. The retry waits in TiKV instead.
+    // A serializable attempt keeps polling, because its retry may have to lock everything that it reads.
+    if (reserved !== undefined && !data.commitsLocked && !settings.isSerializable) return true;
     if (this.#queue.isIdle) return false;
     const keys = [...footprintOf(data).keys];
     if (!keys.some(([, access]) => isWrite(access))) return false;
@@ -170,6 +203,12 @@ export class Contender implements AttemptHooks {
     for (const [key, access] of keys) {
       if (access === "update" || (this.#locksAll && isRemembered(access))) this.#queue.markRemote(key);
     }
+  }
+
+  /** A lock or prewrite request would mistake a predecessor's lock for that of another client. */
+  async #awaitPredecessors({ deadline }: Operation): Promise<void> {
+    const pending = this.#reservation?.turn.predecessors ?? [];
+    await deadline.race(Promise.all(pending.map(({ done }) => done)), WAIT_FOR_QUEUE);
   }
 
   /** Returns the reserved keys that need a lock in the store. */

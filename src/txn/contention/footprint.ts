@@ -43,8 +43,18 @@ export function footprintOf({ buffer, reads }: TransactionData): Footprint {
     keys.set(copyBytes(key), isLocked || isFetched.has(key) ? "update" : "write");
   }
   const read = reads.readSet?.readsUpTo(MAX_ORDERED_KEYS);
-  if (read === undefined) return { keys, fetched };
   const written = [...keys.keys()];
+  if (read === undefined) {
+    // At least one write per requested row means an append or a pop: all callers compete for one end of the
+    // range, and the next attempt writes other keys. Other scans do not conflict under snapshot isolation.
+    const { range = ALL_KEYS, limit = Infinity } = reads.lastScan ?? {};
+    const inside = written.filter((key) => contains(range, key));
+    if (inside.length >= limit) {
+      for (const key of inside) keys.set(key, "range-write");
+      keys.set(queueKeyOf(range), "update");
+    }
+    return { keys, fetched };
+  }
   const queues = new KeyMap<Access>();
   const spans = [...read.ranges, ...read.counts.map(({ range }) => ({ range, scan: { range } }))];
   for (const { range, scan } of spans) {

@@ -17,8 +17,20 @@ export interface KeyClaim {
 export interface Turn {
   /** Whether one of its keys was hot when it began. */
   readonly isHot: boolean;
-  /** Lets the next transactions run. Idempotent. */
+  /** The last commits that were handed over on its keys. */
+  readonly predecessors: readonly PendingCommit[];
+  /** Admits the next attempts at the commit point, while this one's locks are still being committed. */
+  handOver(startTs: bigint, commitTs: bigint): void;
+  /** Admits the next attempts, and reports that this one has no locks left. Idempotent. */
   release(): void;
+}
+
+/** A committed transaction that may still have prewrite locks. */
+export interface PendingCommit {
+  readonly startTs: bigint;
+  readonly commitTs: bigint;
+  /** Resolves when its locks are committed or its lease expires. */
+  readonly done: Promise<void>;
 }
 
 /** The attempt that asks for a turn. */
@@ -35,6 +47,9 @@ export interface TurnRequest {
  * holder may be awaiting one of them, and no deadlock detector would see that.
  */
 export const LEASE_MS = 1_000;
+
+/** Describes the wait in timeout errors. */
+export const WAIT_FOR_QUEUE = "wait for conflicting transactions of this client";
 
 /**
  * Grants a transaction all its keys at once, so that none holds a key while it waits for another. A transaction
@@ -103,17 +118,30 @@ export class KeyQueue {
         start: () => {
           stopWaiting();
           const startedAt = this.#clock.now();
-          const lease = this.#clock.timer(leaseMs, () => this.#leave(entry), { background: true });
-          const release = (): void => {
+          const ended = Promise.withResolvers<void>();
+          const end = (turnMs?: number): void => {
             lease.cancel();
-            this.#leave(entry, this.#clock.now() - startedAt);
+            ended.resolve();
+            this.#leave(entry, turnMs);
           };
-          resolve({ isHot: entry.places.some(({ line }) => line.isHot), release });
+          const lease = this.#clock.timer(leaseMs, () => end(), { background: true });
+          const release = (): void => end(this.#clock.now() - startedAt);
+          resolve({
+            isHot: entry.places.some(({ line }) => line.isHot),
+            predecessors: entry.places.flatMap(({ line }) => line.lastCommit ?? []),
+            handOver: (startTs, commitTs) => {
+              for (const { line, isWrite } of entry.places) {
+                if (isWrite) line.lastCommit = { startTs, commitTs, done: ended.promise };
+              }
+              this.#leave(entry, this.#clock.now() - startedAt);
+            },
+            release,
+          });
         },
       };
       entry.places = claims.map((claim) => this.#join(entry, claim));
       if (tryStart(entry)) return;
-      stopWaiting = deadline.onExpired("wait for conflicting transactions of this client", (reason) => {
+      stopWaiting = deadline.onExpired(WAIT_FOR_QUEUE, (reason) => {
         this.#leave(entry);
         reject(reason);
       });
@@ -211,6 +239,7 @@ interface Line {
   readonly running: Set<Place>;
   /** Whether two entries have conflicted since the line was last empty. */
   isHot: boolean;
+  lastCommit?: PendingCommit;
 }
 
 function tryStart(entry: Entry): boolean {

@@ -34,7 +34,7 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
     return await commitFlushed(source, pipeline, operation);
   }
   if (data.guards !== undefined) await data.guards.check(data.buffer, storedOf(data), operation);
-  const isContended = data.hooks?.beforeCommit(data);
+  const isContended = await data.hooks?.beforeCommit(data, operation);
   const plan = await planOf(data, operation, { isContended });
   if (plan === undefined) {
     // Locking reads and `current` statements read at different timestamps, also without writes.

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+import type { Operation } from "../../async/operation/operation.ts";
 import type { Timestamp } from "../../types.ts";
 import type { WriteBuffer } from "../buffer/buffer.ts";
 import type { CommitPath } from "../commit/run.ts";
@@ -41,7 +42,7 @@ export interface AttemptHooks {
    * Throws a write conflict if the commit is bound to fail. Returns whether it must fail instead of waiting
    * for a lock.
    */
-  beforeCommit(data: TransactionData): boolean;
+  beforeCommit(data: TransactionData, operation: Operation): Promise<boolean>;
   /** Called while the writes and the read set still exist. */
   onRollback(data: TransactionData, cause: unknown): void;
   onBackground(task: BackgroundTask): void;

@@ -3,6 +3,7 @@
 
 import type { Operation } from "../../async/operation/operation.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
+import type { KeyRange } from "../../bytes/key_range.ts";
 import { runShards } from "../../plan/shard.ts";
 import type { Timestamp } from "../../types.ts";
 import type { BufferView } from "../buffer/buffer_store.ts";
@@ -42,6 +43,8 @@ export type Validated = "values" | "existence" | "nothing";
 export class TransactionReads {
   /** The running attempt of a `current` statement, if any. */
   statement: StatementRun | undefined;
+  /** The last scan of a snapshot isolation transaction, which has no read set to predict a retry's keys from. */
+  lastScan: { readonly range: KeyRange; readonly limit: number } | undefined;
   readonly #options: TransactionReadsOptions;
   #snapshot: SnapshotSource;
   #ts: Timestamp;

@@ -28,6 +28,7 @@ export function scanTransaction(
   const { session } = core.txn;
   const log = view.isUnvalidated ? undefined : core.reads.log;
   return (limit, timing) => {
+    core.reads.lastScan = { range: scan.range, limit };
     const read = (part: ScanRequest): Pages => {
       const start = { name: scan.name, options: scan, defaults: core.defaults };
       const calls = pageCallsOf(session, start, timing);

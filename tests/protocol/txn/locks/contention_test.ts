@@ -11,10 +11,12 @@ import {
   type Pick,
   PLANS,
   SERIALIZABLE,
+  snapshotAppend,
   VARIANTS,
 } from "../../../../bench/contention_workloads.ts";
 import {
   type Client,
+  codec,
   KeyExistsError,
   type TikvError,
   type Transaction,
@@ -40,7 +42,9 @@ for (
   const [name, next] of Object.entries({
     counter: () => VARIANTS.default(PLANS.counter()),
     tpcc: (pick: Pick) => VARIANTS.default(PLANS.tpcc(pick)),
+    "numbered orders": () => VARIANTS.default(PLANS["numbered orders"]()),
     append: SERIALIZABLE.append,
+    "append under snapshot isolation": snapshotAppend,
     "read 4, write 1": SERIALIZABLE["read 4, write 1"],
     "scan 8, write 1": SERIALIZABLE["scan 8, write 1"],
   })
@@ -132,6 +136,28 @@ test("an attempt that locks up front detects a lost update of a key that it read
     return 1n;
   }));
 
+for (const conflict of ["written", "locked"] as const) {
+  test(`an attempt that locks up front is retried if an unpredicted key was ${conflict} concurrently`, () =>
+    whileHot(async (scene) => {
+      const rival = await scene.client.begin({ mode: "pessimistic" });
+      let runs = 0;
+      await lockedAhead(scene, async (txn) => {
+        if (++runs > 1) return;
+        txn.put("derived", "mine");
+        await rival.lock(["derived"]);
+        rival.put("derived", "theirs");
+        if (conflict === "written") await rival.commit();
+        else void sleep(scene, 100).then(() => rival.commit());
+      });
+      await sleep(scene, 200);
+      assert.equal(
+        await (await scene.client.snapshot()).sub("", { value: codec.utf8 }).get("derived"),
+        "theirs",
+      );
+      return 1n;
+    }));
+}
+
 test("inserting an existing key that was locked up front fails the commit, even if it is then deleted", () =>
   whileHot(async (scene) => {
     for (const isDeleted of [false, true]) {
@@ -191,6 +217,24 @@ test("after contention has ended, a call runs once and sends the requests of an 
     "KvGet",
     "KvPrewrite",
   ]);
+});
+
+test("the next attempt in the queue reads through its predecessor's locks, and commits after they are gone", async () => {
+  await using scene = await startScene({}, { splitKeys: ["m"] });
+  const { client, cluster, run } = scene;
+  cluster.faults.add({ method: "KvCommit" }, fault.delay(200));
+  const reads: [number, bigint][] = [];
+  await run(Promise.all(Array.from({ length: 4 }, () =>
+    client.transaction(async (txn) => {
+      const count = await txn.sub("", CODECS).increment("hot");
+      txn.put(`z/${count}`, "1");
+      reads.push([scene.clock.now(), count]);
+    }))));
+  const [third, fourth] = reads.slice(-2);
+  assert.deepEqual([third?.[1], fourth?.[1]], [3n, 4n]);
+  // The last callback has run before the third transaction's delayed KvCommit.
+  assert.ok(scene.clock.now() - (fourth?.[0] ?? Infinity) >= 200);
+  assert.ok(scene.calls.every(({ method }) => method !== "KvPessimisticLock"));
 });
 
 test("keys that a pessimistic retry has only read are not locked beyond maxKeys", async () => {
