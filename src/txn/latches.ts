@@ -7,32 +7,31 @@ import { shortKey } from "../bytes/redact.ts";
 import { WriteConflictError } from "../errors.ts";
 import { physicalMsOf, type Timestamp } from "../types.ts";
 
-/** The latches that one commit holds. */
+/** The latches held by one commit. */
 export interface LatchHold {
   /**
-   * Lets the next ones go on. With the timestamp of the commit those that began before it fail; without
-   * one nobody learns anything, because nothing was committed, or nobody knows. The first call counts.
+   * Releases the latches; only the first call has an effect. With `commitTs`, transactions that started
+   * before it fail on these keys. Omit it if the commit failed or is undetermined. `unwritten` lists the keys
+   * that the commit only checked.
    *
    * @param unwritten keys of which the commit has left nothing
    */
   release(commitTs?: Timestamp, unwritten?: KeySet): void;
 }
 
-/** Who wants latches. */
+/** The transaction that acquires latches. */
 export interface LatchCall {
-  /** When the transaction began. */
   readonly startTs: Timestamp;
   readonly deadline: Deadline;
-  /** Shows keys in messages in full. */
+  /** Disables key redaction in error messages. */
   readonly revealKeys: boolean;
 }
 
 /**
- * Finds conflicts between the commits of this client before anything is sent: who comes to a key later
- * waits for who is there, and fails if that one was committed after his own start.
+ * Detects write conflicts among this client's commits before prewrite, like client-go's `latch` package. A
+ * commit waits for the holder of each key, and fails if the key was committed after its startTs.
  *
- * It only ever spares work. What it does not know of, above all every other process, is found by the
- * stores all the same; so old knowledge may be forgotten at any time.
+ * This only saves RPCs. TiKV detects all conflicts, so an idle latch can be evicted at any time.
  */
 export class Latches {
   readonly #mask: number;
@@ -40,12 +39,16 @@ export class Latches {
   #releases = 0;
   #recycledMs = 0;
 
-  /** @param slots rounded up to a power of two; each remembers a few keys */
+  /**
+   * `slots` is rounded up to a power of two. Each slot holds the latches of a few keys.
+   *
+   * @param slots rounded up to a power of two; each remembers a few keys
+   */
   constructor(slots: number) {
     this.#mask = 2 ** Math.ceil(Math.log2(slots)) - 1;
   }
 
-  /** How many keys are remembered or held. */
+  /** The number of latches, held or idle. */
   get size(): number {
     let size = 0;
     for (const slot of this.#slots.values()) size += slot.length;
@@ -53,9 +56,8 @@ export class Latches {
   }
 
   /**
-   * Takes the latches of keys, which are in order and differ, one after the other: that all do it in the
-   * same order is why none of them wait for each other in a circle. Rejects with a
-   * {@linkcode WriteConflictError} when a key was committed after the start.
+   * Acquires the latches of `keys`, which must be sorted and distinct so that commits cannot deadlock.
+   * Rejects with a {@linkcode WriteConflictError} if a key was committed after startTs.
    */
   async acquire(keys: readonly Uint8Array[], call: LatchCall): Promise<LatchHold> {
     const held: Latch[] = [];
@@ -101,7 +103,9 @@ export class Latches {
     return latch;
   }
 
-  /** Gives a latch to the first that waits and is not too late; the others of those are told. */
+  /**
+   * Fails the waiters that started before the last commit, and grants the latch to the first remaining one.
+   */
   #free(latch: Latch): void {
     for (const waiter of latch.waiters) {
       if (latch.commitTs > waiter.startTs) settle(waiter, "stale");
@@ -119,7 +123,7 @@ export class Latches {
     const found = slot.find((latch) => equalBytes(latch.key, key));
     if (found !== undefined) return found;
     const kept = slot.length < SLOT_LATCHES ? slot : this.#recycle(number, physicalMsOf(startTs));
-    // What is still too much goes from the oldest on, but for what is in use.
+    // If the slot is still full, evict its oldest idle latch.
     if (kept.length >= MAX_SLOT_LATCHES) {
       const oldest = kept.findIndex(isIdle);
       if (oldest >= 0) kept.splice(oldest, 1);
@@ -136,7 +140,7 @@ export class Latches {
     else this.#slots.set(latch.number, rest);
   }
 
-  /** Forgets what was committed long before a point in the time of the cluster. */
+  /** Evicts a slot's idle latches whose last commit is older than `EXPIRY_MS`. `nowMs` is TSO time. */
   #recycle(number: number, nowMs: number): Latch[] {
     const rest = (this.#slots.get(number) ?? []).filter((latch) =>
       !isIdle(latch) || nowMs - physicalMsOf(latch.commitTs as Timestamp) < REMEMBER_MS
@@ -156,9 +160,8 @@ export class Latches {
 
 interface Latch {
   readonly key: Uint8Array;
-  /** The slot that it is in. */
   readonly number: number;
-  /** The newest commit of the key that is known; 0 for none. */
+  /** The key's latest known commitTs, or 0. */
   commitTs: bigint;
   isHeld: boolean;
   waiters: Waiter[];
@@ -192,18 +195,18 @@ function staleError({ key, commitTs }: Latch, { startTs, revealKeys }: LatchCall
   );
 }
 
-/** FNV-1a: short, and spreads keys that differ at their end. */
+/** FNV-1a, which spreads keys that differ only in their last bytes. */
 function hashOf(key: Uint8Array): number {
   let hash = 0x811c9dc5;
   for (const byte of key) hash = Math.imul(hash ^ byte, 0x01000193);
   return (hash ^ (hash >>> 15)) >>> 0;
 }
 
-/** Keys of a slot from which on old ones are looked for; client-go's `latchListCount`. */
+/** The slot size at which expired latches are evicted; client-go's `latchListCount`. */
 const SLOT_LATCHES = 5;
-/** Keys of a slot at most, but for those in use; client-go has no such bound. */
+/** The maximum slot size, unless all its latches are in use. client-go has no limit. */
 const MAX_SLOT_LATCHES = 16;
-/** How long a commit is remembered: a transaction that began before it is likely over by then. */
+/** How long a commitTs is kept. Transactions that started before it have usually finished by then. */
 const REMEMBER_MS = 120_000;
 const RECYCLE_MS = 60_000;
 const RECYCLE_RELEASES = 50_000;

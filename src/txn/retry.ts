@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The call that runs a transaction again until it is committed or there is no use in it.
+// The retry loop of `client.transaction()`.
 
 import { fittingWaitMs, nextWaitMs } from "../async/operation/backoff.ts";
 import { markThrownByCaller } from "../async/operation/caller_frames.ts";
@@ -9,55 +9,54 @@ import { YOUNG } from "../bytes/young_array.ts";
 import { type AnyTikvError, TikvError, TimeoutError, withContext } from "../errors.ts";
 import { queueKeyOf } from "./serializable/range_queue.ts";
 
-/** One attempt. */
+/** One transaction that runs the callback. */
 export interface Attempt<H> {
-  /** What the body gets. */
+  /** The argument of the callback. */
   readonly handle: H;
   /**
-   * Whether the attempt has left nothing behind that could be done twice. Not a getter: in a literal V8 makes a
-   * hidden class for each object then, which keeps the attempt until the next full collection.
+   * Whether the attempt can never commit, so that a retry cannot apply it twice. Not a getter: V8 would
+   * create a hidden class per object literal, which retains the attempt until the next major GC.
    */
   readonly isUndone: () => boolean;
-  /** What a body that still runs is held up by. */
+  /** Describes the pending work of a callback that timed out. */
   whyUnfinished(): string;
-  /** What comes before the body. */
+  /** Runs before the callback. */
   prepare(operation: Operation): Promise<void>;
-  /** Refuses what was left running, and commits. */
+  /** Commits, or rejects if the callback left calls running. */
   finish(operation: Operation): Promise<void>;
-  /** Ends what is left of it and takes its locks away; the handle says why from then on. */
+  /** Rolls back and releases locks. Later calls on the handle report `reason`. */
   abandon(reason: unknown, operation: Operation): Promise<void>;
 }
 
-/** What an attempt is begun with. */
+/** The parameters of one attempt. */
 export interface AttemptPlan {
-  /** Counted from 1. */
+  /** Starts at 1. */
   readonly number: number;
   readonly isPessimistic: boolean;
-  /** Keys that others were faster with in earlier attempts. */
+  /** The keys on which earlier attempts conflicted; empty until `pessimisticAfter` is reached. */
   readonly contested: readonly Uint8Array[];
 }
 
-/** How often, and how. */
+/** The options of {@linkcode runTransaction}. */
 export interface RunOptions<H> {
   readonly maxAttempts: number;
-  /** Conflicts after which further attempts lock before they write. */
+  /** The number of conflicts after which attempts are pessimistic. */
   readonly pessimisticAfter: number;
   readonly isPessimistic: boolean;
-  /** Makes the transaction of an attempt, at a new timestamp. */
+  /** Begins an attempt's transaction at a new startTs. */
   readonly begin: (plan: AttemptPlan, operation: Operation) => Promise<Attempt<H>>;
   /** Aborted when the client is closed. */
   readonly closing: AbortSignal;
-  /** Whether the next attempt can begin at once after an error. */
+  /** Whether the retry after this error needs no backoff. */
   readonly skipsBackoff?: ((error: TikvError) => boolean) | undefined;
-  /** Called when an attempt has ended, also if it failed to begin. */
+  /** Called after each attempt, even if `begin` failed. */
   readonly onEnd?: (() => void) | undefined;
   readonly onRetry: (error: TikvError, attempt: number, waitMs: number) => void;
 }
 
 /**
- * Runs the body on a new transaction and commits that, again and again while it fails for a reason
- * that a new timestamp can help against. After an undetermined commit the body is never run again:
- * what it did may have happened.
+ * Runs the callback in a new transaction and commits it, retrying errors that a new startTs can fix. Never
+ * retries an undetermined commit, which may have been applied.
  */
 export async function runTransaction<H, T>(
   body: (handle: H) => Promise<T> | T,
@@ -99,7 +98,7 @@ async function tryOnce<H, T>(
     readonly operation: Operation;
   },
 ): Promise<Outcome<T>> {
-  // What is in doubt is told by the error of the commit; the next attempt begins without doubts.
+  // The commit's error reports an undetermined outcome. That state must not carry over to the next attempt.
   const part = operation.fork({ isolatesUndetermined: true });
   try {
     const attempt = await options.begin(plan, part);
@@ -118,7 +117,7 @@ async function tryOnce<H, T>(
   }
 }
 
-/** The body ends when it settles, when time is up, when the caller aborts, or with the client. */
+/** Runs the callback until it settles, the deadline expires, the caller aborts or the client closes. */
 async function runBody<H, T>(
   body: (handle: H) => Promise<T> | T,
   { attempt, closing }: { readonly attempt: Attempt<H>; readonly closing: AbortSignal },
@@ -136,7 +135,7 @@ async function runBody<H, T>(
       isRunning = false;
     }
   })();
-  // What a body does after it was given up is its own business; it is not unhandled.
+  // An abandoned callback may still reject, which must not be an unhandled rejection.
   running.catch(() => {});
   try {
     return await operation.deadline.withSignal(closing).race(running, "run the transaction");
@@ -172,8 +171,8 @@ async function waitBeforeRetry<H>(
 }
 
 /**
- * The error for which running everything again can help: the thrown one, or what led to it. The
- * first error of the library decides, whatever was behind that.
+ * Returns the first `TikvError` in the cause chain if a transaction retry can fix it. Its own causes are
+ * ignored.
  */
 export function retryReasonOf(error: unknown): AnyTikvError | undefined {
   let at = error;
@@ -184,17 +183,17 @@ export function retryReasonOf(error: unknown): AnyTikvError | undefined {
   return undefined;
 }
 
-/** Returns the keys that a transaction has lost to others; undefined if the error is no conflict. */
+/** Returns the keys of a write conflict or deadlock; undefined for any other error. */
 export function conflictKeysOf(reason: AnyTikvError): Uint8Array[] | undefined {
   if (reason.kind !== "write-conflict" && reason.kind !== "deadlock") return undefined;
   const keys = reason.kind === "deadlock"
     ? [reason.key, reason.deadlockKey]
     : [reason.range === undefined ? reason.key : queueKeyOf(reason.range)];
-  // A response need not name the key, and a caller's own error of the kind has none.
+  // A response may omit the key, and so may an error that the caller constructed.
   return keys.filter((key): key is Uint8Array => key !== undefined && key.length > 0);
 }
 
-// Chance keeps those apart that met before; whoever lost often waits longer.
+// Full jitter keeps conflicting transactions from retrying in lockstep.
 const BETWEEN_ATTEMPTS = { baseMs: 10, capMs: 1_000, jitter: "full", exhausted: "timeout" } as const;
 
 const MAX_CAUSES = 16;

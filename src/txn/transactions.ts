@@ -32,18 +32,18 @@ import type { TxnSession } from "./session.ts";
 
 export type { TransactionOptions };
 
-/** What transactions are made with. */
+/** The dependencies of {@linkcode Transactions}. */
 export interface TransactionsParts extends SnapshotDependencies {
   readonly session: TxnSession;
-  /** Absent in a client of `connectTxn()`. */
+  /** Undefined with `connectTxn()`. */
   readonly pipelining?: Pipelining | undefined;
 }
 
-/** The transactions of a client. */
+/** Implements `client.begin()` and `client.transaction()`. */
 export class Transactions {
   readonly #parts: TransactionsParts;
   readonly #defaults: CallOptions;
-  /** What the calls of transactions go through. */
+  /** The session of running transactions, whose calls are still accepted during a graceful close. */
   readonly #begun: TxnSession;
   readonly #queue: KeyQueue;
 
@@ -54,12 +54,13 @@ export class Transactions {
     this.#queue = parts.session.keyQueue ?? new KeyQueue(parts.session.settings.environment.clock);
   }
 
-  /** Begins one transaction, which the caller ends. */
+  /** Begins a transaction that the caller commits or rolls back. */
   async begin(options: BeginOptions = {}): Promise<Transaction> {
     const { session } = this.#parts;
     const settings = checkBeginOptions(options, session.settings);
     const { timeoutMs = this.#defaults.timeoutMs } = options;
-    // The caller's signal and time hold for this call; those of the client for all that follow.
+    // `signal` and `timeoutMs` apply to this call only. Later calls on the transaction use the client's
+    // defaults.
     const core = await runOperation(
       session,
       { name: "begin", options: { timeoutMs, signal: options.signal }, defaults: this.#defaults },
@@ -70,7 +71,7 @@ export class Transactions {
     return createTransactionView(core, handle);
   }
 
-  /** Runs a body until its transaction is committed. */
+  /** Runs a callback in a transaction, with retries. */
   async run<T>(body: (txn: Transaction) => Promise<T> | T, options: TransactionOptions = {}): Promise<T> {
     const { session } = this.#parts;
     if (typeof body !== "function") throw new TypeError("Cannot run the transaction: expected a function");
@@ -109,8 +110,8 @@ export class Transactions {
                 () => contender.reserve(plan, ofAttempt.deadline.withSignal(session.closing)),
               );
             }
-            // Whose lock it would wait for may wait for those of its own, and no store finds that out. Where the
-            // locks come first they do.
+            // The deadlock detector does not see a prewrite's lock wait. So the prewrite fails instead, and
+            // the retry waits with pessimistic locks.
             const yieldsToLocks = !isPessimistic && canQueue;
             const canYield = number < maxAttempts && canQueue;
             const queueRole = contender?.locksAhead === true ? "holds" : canYield ? "yields" : undefined;
@@ -155,7 +156,7 @@ export class Transactions {
       throw new TypeError('Cannot use "pipelined" with connectTxn(): use connect()');
     }
     const { details } = settings;
-    // What its calls take is time of the whole as well, where somebody keeps an account.
+    // The time spent in the transaction's calls also counts toward the enclosing operation.
     const { times } = operation;
     const begunSession = times === undefined ? this.#begun : { ...this.#begun, times };
     const session = details === undefined ? begunSession : measuredSession(begunSession, details);
@@ -166,11 +167,11 @@ export class Transactions {
     const { safePoint } = this.#parts;
     safePoint.prepare();
     details?.addAttempt();
-    // Before the timestamp is asked for: the age of the transaction is not underestimated.
+    // Read the clock before the TSO request, so that the transaction's age is never underestimated.
     const beganAt = clock.now();
     const begun = new Instant(clock);
-    // Also where an older moment is to be read: stores know a transaction by its start alone, and take the
-    // writes and locks of a second one for those of the first.
+    // Allocate a new startTs even to read an older snapshot. TiKV identifies a transaction by its startTs,
+    // and would confuse the writes and locks of two that share one.
     const startTs = await measured(
       { details, session },
       { step: "begin" },
@@ -226,7 +227,8 @@ export class Transactions {
   }
 
   #runSeparately(body: (txn: Transaction) => Promise<void>): Promise<void> {
-    // Part of an accepted transaction, so it runs during a graceful close. Other transactions may await it too.
+    // This is part of an accepted transaction, so it runs during a graceful close. It bypasses the caller's
+    // options because other transactions may await it too.
     const { timeoutMs } = this.#defaults;
     return new Transactions({ ...this.#parts, session: this.#begun }, { timeoutMs }).run(body, {
       isolation: "snapshot",

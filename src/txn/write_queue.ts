@@ -1,18 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-// Group commit for hot keys. Transactions of one process that write the same key would conflict and retry; here they
-// wait in call order, and all that are waiting commit in one transaction.
+// Group commit for hot keys. Concurrent transactions that write the same key would conflict and retry, so
+// writes are queued in call order, and all waiting writes commit in one transaction.
 
 import { copyOf, TikvError, type UndeterminedError, type WriteOutcome } from "../errors.ts";
 import type { Transaction } from "./transaction/api.ts";
 import type { TransactionOptions } from "./transactions.ts";
 
-/** The part of a client that a {@linkcode WriteQueue} uses. */
+/** The client methods that a {@linkcode WriteQueue} uses. */
 export interface WriteQueueClient {
   readonly isClosed?: boolean | undefined;
   transaction<T>(body: (txn: Transaction) => Promise<T> | T, options?: TransactionOptions): Promise<T>;
 }
 
-/** How writes of type `W` are applied, each with a result of type `R`. */
+/** The options of a {@linkcode WriteQueue} with writes of type `W` and results of type `R`. */
 export interface WriteQueueOptions<W, R> {
   /**
    * Applies the writes in order and returns one result per write. It runs again after a conflict. If it throws, the
@@ -23,7 +23,7 @@ export interface WriteQueueOptions<W, R> {
   readonly bytesOf?: ((write: W) => number) | undefined;
   /** Whether a result means that the write changed nothing. Such a write is never reported as undetermined. */
   readonly isNoOp?: ((result: R) => boolean) | undefined;
-  /** Whether to run `apply` again after an error that left nothing written. */
+  /** Whether to retry `apply` after an error that wrote nothing. */
   readonly retriesOn?: ((error: unknown) => boolean) | undefined;
   /** Commits the writes that are still queued while the client closes. */
   readonly draining?: WriteQueueClient | undefined;
@@ -35,14 +35,17 @@ interface Pending<W, R> {
   readonly keys: readonly string[];
   readonly write: W;
   readonly result: PromiseWithResolvers<R>;
-  /** The next write of each of its keys. */
+  /** The next write for each of this write's keys. */
   readonly successors: Set<Pending<W, R>>;
-  /** The number of unfinished writes that have it as a successor. */
+  /** The number of unfinished predecessors. */
   blockers: number;
   outage?: Outage | undefined;
 }
 
-/** A batch timed out. Writes up to `lastSequence` that are queued behind it have waited for just as long. */
+/**
+ * The timeout of a batch. Its successors up to `lastSequence` have waited as long, and fail with the same
+ * error.
+ */
 interface Outage {
   readonly error: TikvError;
   readonly lastSequence: number;
@@ -119,7 +122,7 @@ export class WriteQueue<W, R> {
     for (const next of ready) void this.#run(next);
   }
 
-  /** A write joins the batch once everything that it waits for is in the batch. */
+  /** Collects a batch. A write joins it once all its predecessors have. */
   #batchFrom(first: Pending<W, R>): Pending<W, R>[] {
     const { bytesOf = () => 0 } = this.#options;
     const batch = [first];
@@ -163,7 +166,7 @@ export class WriteQueue<W, R> {
   /** Throws only if nothing was written. */
   async #commit(batch: readonly Pending<W, R>[]): Promise<void> {
     const { apply, isNoOp, retriesOn, draining = this.#client } = this.#options;
-    // Its users lock what they depend on, so a serializable default of the client would only add cost.
+    // Callers lock the keys that they depend on, so a serializable client default would only add cost.
     const transaction = { isolation: "snapshot", ...this.#options.transaction } as const;
     const writes = batch.map(({ write }) => write);
     let results: readonly R[] = [];
@@ -193,7 +196,7 @@ export class WriteQueue<W, R> {
   }
 }
 
-/** Asks the cluster for the outcome of an undetermined commit. Never rejects. */
+/** Queries the outcome of an undetermined commit. Never rejects. */
 export async function fateOf(error: UndeterminedError): Promise<WriteOutcome["state"]> {
   try {
     return (await error.resolve()).state;

@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-// How one call of `client.transaction()` gets past its competitors. After a conflict it knows its keys, and its next
-// attempt reserves them before it takes its snapshot:
+// Contention handling for `client.transaction()`. A failed attempt's read and write set predicts the next
+// attempt's, which reserves those keys before it takes its snapshot:
 //
-// 1. It takes a turn in the client's queue, which costs no request and settles contention within the client.
-// 2. If other clients compete too, it also locks the keys in the stores, in key order.
+// 1. It acquires a permit from the client's `KeyQueue`. That needs no RPC and orders the calls of this
+//    client.
+// 2. If other clients contend too, it also acquires pessimistic locks on the keys, in key order.
 //
-// Neither changes the transaction's mode or what the commit checks.
+// Both are hints. The transaction keeps its mode and the commit detects the same conflicts, so a wrong
+// prediction or an expired lease costs only a retry.
 
 import type { Timer } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
@@ -22,35 +24,38 @@ import type { AttemptHooks, TransactionData } from "../transaction/data.ts";
 import { type Access, type Footprint, footprintOf, isWrite } from "./footprint.ts";
 import { type KeyQueue, LEASE_MS, type Turn, WAIT_FOR_QUEUE } from "./key_queue.ts";
 
-/** What an attempt has reserved. */
+/** The permit and pessimistic locks of one attempt. */
 interface Reservation {
   readonly keys: KeyMap<Access>;
   readonly turn: Turn;
   readonly locks: readonly Uint8Array[];
-  /** Background tasks that still hold locks on the keys. */
+  /** Background commits and rollbacks that still hold locks on the keys. */
   readonly tasks: Promise<void>[];
   core?: TransactionCore;
   lease?: Timer;
-  /** When the attempt had its locks. */
+  /** The time at which the locks were acquired. */
   lockedAt?: number;
 }
 
-/** The state of one call across its attempts. */
+/** The contention state of one `transaction()` call across its attempts. */
 export class Contender implements AttemptHooks {
   readonly #queue: KeyQueue;
   readonly #maxAttempts: number;
   readonly #maxKeys: number;
   #attempt = 1;
   #hasEnded = false;
-  /** Of the last attempt that conflicted. */
+  /** The footprint of the last attempt that conflicted. */
   #footprint: Footprint | undefined;
   #conflictKeys: readonly Uint8Array[] = [];
   #reservation: Reservation | undefined;
-  /** Whether the locks that usually suffice have failed to protect an attempt. */
+  /** Set when an attempt conflicts despite its locks. Later attempts lock their whole footprint. */
   #locksAll = false;
-  /** Whether the callback accesses other keys in each attempt, so that locking the previous ones is of no use. */
+  /**
+   * Whether the callback accesses different keys in each attempt, which makes locking the predicted ones
+   * useless.
+   */
   #isErratic = false;
-  /** Follows the duration of the last attempt, so that a slow callback can finish within its turn. */
+  /** Grows with the duration of the last attempt, so that a slow callback can finish within its lease. */
   #leaseMs = LEASE_MS;
   #skipped: WriteConflictError | undefined;
 
@@ -68,12 +73,15 @@ export class Contender implements AttemptHooks {
     return (this.#reservation?.locks.length ?? 0) > 0;
   }
 
-  /** Whether an error ended an attempt before it sent its commit, so that no backoff is needed. */
+  /**
+   * Whether `error` is the conflict thrown by `beforeCommit()`. Nothing was sent, so the retry needs no
+   * backoff.
+   */
   hasSkipped(error: unknown): boolean {
     return error === this.#skipped;
   }
 
-  /** Waits for the turn of a repeated attempt, and decides what it locks. */
+  /** Acquires the permit of a retry and chooses the keys to lock. */
   async reserve({ number, contested }: AttemptPlan, deadline: Deadline): Promise<void> {
     this.#attempt = number;
     this.#hasEnded = false;
@@ -98,7 +106,7 @@ export class Contender implements AttemptHooks {
     );
   }
 
-  /** Takes the locks, and fetches in one round trip what the callback would read one by one. */
+  /** Acquires the locks, and prefetches the previous attempt's point reads with one BatchGet. */
   async prepare(core: TransactionCore, operation: Operation): Promise<void> {
     const reservation = this.#reservation;
     if (reservation === undefined) return;
@@ -124,7 +132,10 @@ export class Contender implements AttemptHooks {
     }
   }
 
-  /** Ends an attempt. The next turn begins when its locks are gone, since readers of a lock back off. */
+  /**
+   * Releases the permit once the attempt's locks are gone, because readers would back off on them. A commit
+   * that took no locks up front hands the permit over earlier.
+   */
   end(): void {
     this.#hasEnded = true;
     if (this.#reservation === undefined) return;
@@ -150,7 +161,7 @@ export class Contender implements AttemptHooks {
     const reserved = this.#reservation;
     if (reserved !== undefined) await this.#awaitPredecessors(operation);
     if (this.#attempt >= this.#maxAttempts) return false;
-    // A wait would be out of key order, and TiKV can take a second to find a deadlock among such waits.
+    // A lock wait at commit would violate key order, and TiKV can take a second to detect such a deadlock.
     if (this.locksAhead) {
       if (settings.isPessimistic || this.#locksAll) return true;
       // An unpredicted put is usually derived from a locked value. The prewrite checks it for conflicts since
@@ -188,7 +199,7 @@ export class Contender implements AttemptHooks {
     const { beganAt, session: { settings: { environment: { clock } } } } = data.txn;
     this.#leaseMs = LEASE_MS + 2 * (clock.now() - (reserved?.lockedAt ?? beganAt));
     this.#conflictKeys = this.hasSkipped(reason) ? [] : conflictKeys;
-    // A callback that did not run or was cut short has told less than the attempt before it.
+    // Keep the previous footprint if this attempt failed before it accessed a key.
     const footprint = footprintOf(data);
     if (footprint.keys.size > 0 || this.#footprint === undefined) this.#footprint = footprint;
     const keys = [...footprint.keys];
@@ -211,19 +222,20 @@ export class Contender implements AttemptHooks {
     await deadline.race(Promise.all(pending.map(({ done }) => done)), WAIT_FOR_QUEUE);
   }
 
-  /** Returns the reserved keys that need a lock in the store. */
+  /** Returns the reserved keys that need a pessimistic lock. */
   #locksOf(keys: KeyMap<Access>, isForced: boolean): Uint8Array[] {
     const remote = [...keys].filter(([key]) => this.#queue.isRemote(key));
     if (remote.length === 0 && !isForced) return [];
-    // Locks count toward `maxKeys`, also those that the attempt turns out not to need.
+    // Locks count toward `maxKeys`, even if the attempt does not use them.
     if (2 * keys.size > this.#maxKeys) {
       return [...keys].filter(([, access]) => access === "update").map(([key]) => key);
     }
-    // A key that all read and none writes would serialize everyone, so reads are locked on evidence only.
+    // Locking a read-only key would serialize all its readers, so reads are locked only after conflicts on
+    // them.
     if (this.#locksAll || remote.filter(([, access]) => !isDirectWrite(access)).length > 1) {
       return [...keys.keys()];
     }
-    // Without an update there is no value that a written key could be derived from.
+    // Blind writes are predictable only without an update, whose value their keys could be derived from.
     const locksWrites = remote.length > 0 && ![...this.#footprint?.keys.values() ?? []].includes("update");
     return [
       ...[...keys].filter(([, access]) => access === "update" || (access === "write" && locksWrites)),
@@ -233,8 +245,8 @@ export class Contender implements AttemptHooks {
 }
 
 /**
- * Whether a conflict shows sustained competition that the queue does not control. A call that merely finds a newer
- * version, and is alone in the queue, retries without locks.
+ * Whether a conflict indicates sustained contention with other clients. A call that only finds a newer
+ * version and has no local waiters retries without locks.
  */
 function isRemoteConflict(reason: AnyTikvError, turn: Turn | undefined): boolean {
   if (reason.kind !== "write-conflict" || hasYielded(reason)) return true;
@@ -243,8 +255,8 @@ function isRemoteConflict(reason: AnyTikvError, turn: Turn | undefined): boolean
 }
 
 /**
- * Whether competition for an attempt's keys is remembered for a key with this access. That includes all rows of a range
- * that it writes to: overlapping ranges have different queue keys, so only locks on their rows order them.
+ * Whether a key with this access is marked as contended by other clients. That includes all rows of a range
+ * that is written to: overlapping ranges have different queue keys, so only row locks order them.
  */
 function isRemembered(access: Access): boolean {
   return access !== "read";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The keys that an attempt has accessed, as a prediction for the next attempt.
+// The read and write set of an attempt, which predicts the keys of the next one.
 
 import { copyBytes } from "../../bytes/concat.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
@@ -19,10 +19,10 @@ import type { TransactionData } from "../transaction/data.ts";
  */
 export type Access = "update" | "write" | "read" | "range-write" | "range-read";
 
-/** What an attempt has accessed. */
+/** The keys that an attempt accessed. */
 export interface Footprint {
   readonly keys: KeyMap<Access>;
-  /** Its point reads at either isolation level, if they are few. */
+  /** The keys of point reads at either isolation level; empty if there are too many. */
   readonly fetched: readonly Uint8Array[];
 }
 
@@ -31,7 +31,7 @@ export function isWrite(access: Access): boolean {
   return access !== "read" && access !== "range-read";
 }
 
-/** Returns the footprint of a transaction that has not ended. Large write sets and read sets are left out. */
+/** Returns the footprint of an unfinished transaction. Omits large write sets and read sets. */
 export function footprintOf({ buffer, reads }: TransactionData): Footprint {
   const fetched = reads.snapshot.cachedKeys?.(MAX_ORDERED_KEYS) ?? [];
   const keys = new KeyMap<Access>();

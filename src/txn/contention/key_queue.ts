@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Schedules the transactions of one client that have conflicted, so that their next attempts do not overlap.
-// Correctness never depends on it: the stores still detect every conflict.
+// An in-process reader-writer lock table for the retries of conflicting transactions. It only avoids wasted
+// attempts: TiKV still detects every conflict.
 
 import type { Clock } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
@@ -9,13 +9,13 @@ import { KeyMap } from "../../bytes/key_map.ts";
 /** A key that an attempt expects to access. */
 export interface KeyClaim {
   readonly key: Uint8Array;
-  /** Writers exclude everyone; readers exclude only writers. */
+  /** Claims are exclusive for writes and shared for reads. */
   readonly isWrite: boolean;
 }
 
 /** Permission to run one attempt. */
 export interface Turn {
-  /** Whether one of its keys was hot when it began. */
+  /** Whether one of its keys was hot when it was granted. */
   readonly isHot: boolean;
   /** The last commits that were handed over on its keys. */
   readonly predecessors: readonly PendingCommit[];
@@ -33,18 +33,18 @@ export interface PendingCommit {
   readonly done: Promise<void>;
 }
 
-/** The attempt that asks for a turn. */
+/** The options of {@linkcode KeyQueue.acquire}. */
 export interface TurnRequest {
   readonly deadline: Deadline;
-  /** Whether the attempt can still commit; its turn also covers its background cleanup. */
+  /** Whether the attempt can still commit. It may keep its permit after that, for background cleanup. */
   readonly isActive: () => boolean;
-  /** When the turn expires, counted from its start. */
+  /** The permit expires this long after it is granted. */
   readonly leaseMs?: number | undefined;
 }
 
 /**
- * How much longer than expected a turn, or the locks of an optimistic callback, may hold up other transactions. The
- * holder may be awaiting one of them, and no deadlock detector would see that.
+ * How long a permit, or the locks of an optimistic callback, may block other transactions beyond the
+ * attempt's expected duration. The callback may be awaiting one of them, a deadlock that no detector sees.
  */
 export const LEASE_MS = 1_000;
 
@@ -52,14 +52,17 @@ export const LEASE_MS = 1_000;
 export const WAIT_FOR_QUEUE = "wait for conflicting transactions of this client";
 
 /**
- * Grants a transaction all its keys at once, so that none holds a key while it waits for another. A transaction
- * whose keys are free overtakes blocked ones, but at most `WINDOW` places, and none on a key that other clients
- * compete for: there a turn includes lock waits, so each overtaker would add a long delay.
+ * Grants an attempt all its keys atomically, so that it holds none while it waits. An attempt whose keys are
+ * free overtakes up to `WINDOW` blocked ones per key. Keys that other clients contend for are strictly FIFO:
+ * their permits include lock waits in TiKV, so each overtaking attempt would add a long delay.
  */
 export class KeyQueue {
   readonly #clock: Clock;
   readonly #lines = new KeyMap<Line>();
-  /** For each key that other clients compete for: the number of turns that still lock it, and until when. */
+  /**
+   * Keys that other clients contend for, with the number of uncontended locks and the time until each is
+   * dropped.
+   */
   readonly #remote = new KeyMap<{ readonly turns: number; readonly until: number }>();
   #remoteUntil = 0;
   #sequence = 0;
@@ -68,13 +71,13 @@ export class KeyQueue {
     this.#clock = clock;
   }
 
-  /** Whether no key is claimed or remembered. */
+  /** Whether no key is claimed or marked as remote. */
   get isIdle(): boolean {
     if (this.#remote.size > 0 && this.#clock.now() >= this.#remoteUntil) this.#remote.clear();
     return this.#lines.size === 0 && this.#remote.size === 0;
   }
 
-  /** Whether a commit with this claim would conflict with transactions that queue for a hot key. */
+  /** Whether a commit with this claim would conflict with attempts that are queued for a hot key. */
   isQueued({ key, isWrite }: KeyClaim): boolean {
     const line = this.#lines.get(key);
     if (line === undefined || (!line.isHot && !this.isRemote(key))) return false;
@@ -86,26 +89,26 @@ export class KeyQueue {
     return false;
   }
 
-  /** Whether other clients have recently competed for a key, so that only a lock in the store protects it. */
+  /** Whether other clients recently contended for a key, so that only a pessimistic lock protects it. */
   isRemote(key: Uint8Array): boolean {
     return (this.#remote.get(key)?.until ?? 0) > this.#clock.now();
   }
 
-  /** Records that another client has competed for a key. */
+  /** Records a conflict with another client. */
   markRemote(key: Uint8Array): void {
     if (this.#remote.size >= MAX_REMOTE_KEYS) this.#remote.clear();
     this.#remoteUntil = this.#clock.now() + REMOTE_MS;
     this.#remote.set(key, { turns: REMOTE_TURNS, until: this.#remoteUntil });
   }
 
-  /** Records that a key was locked without competition. */
+  /** Records that a key was locked without contention. */
   markFree(key: Uint8Array): void {
     const known = this.#remote.get(key);
     if (known !== undefined && known.turns > 1) this.#remote.set(key, { ...known, turns: known.turns - 1 });
     else this.#remote.delete(key);
   }
 
-  /** Waits until the keys, which are distinct, are free. */
+  /** Waits for a permit for the claimed keys, which must be distinct. */
   enter(claims: readonly KeyClaim[], { deadline, isActive, leaseMs = LEASE_MS }: TurnRequest): Promise<Turn> {
     return new Promise((resolve, reject) => {
       let stopWaiting = (): void => {};
@@ -188,8 +191,9 @@ export class KeyQueue {
   }
 
   /**
-   * Moves the first waiters to the back, once each, if they have less than `neededMs` left. Returns their places.
-   * Otherwise a line that is longer than the timeout would give every turn to a call that times out during it.
+   * Moves waiters with less than `neededMs` left from the front of the queue to the back, once each, and
+   * returns their claims. Otherwise, once the queueing delay reaches the timeout, every permit would go to a
+   * call that times out while it holds it.
    */
   #deferLate({ waiting }: Line, neededMs: number): Place[] {
     const moved: Place[] = [];
@@ -207,7 +211,7 @@ export class KeyQueue {
   }
 }
 
-/** A transaction that waits or runs. */
+/** A waiting or running attempt. */
 interface Entry {
   sequence: number;
   places: Place[];
@@ -217,7 +221,7 @@ interface Entry {
   readonly start: () => void;
 }
 
-/** An entry's place in the line of one key. */
+/** An attempt's claim in the queue of one key. */
 interface Place {
   readonly entry: Entry;
   readonly line: Line;
@@ -225,19 +229,19 @@ interface Place {
   ticket: number;
 }
 
-/** The entries that claim one key. */
+/** The holders and waiters of one key. */
 interface Line {
   readonly key: Uint8Array;
   tickets: number;
-  /** How many places a waiter may overtake. */
+  /** The number of waiters that a claim may overtake. */
   window: number;
   /** In order of arrival. */
   readonly waiting: Set<Place>;
-  /** Those of `waiting` that write. */
+  /** The exclusive claims in `waiting`. */
   readonly writers: Set<Place>;
   /** One writer, or any number of readers. */
   readonly running: Set<Place>;
-  /** Whether two entries have conflicted since the line was last empty. */
+  /** Whether two claims have conflicted since the key was last unclaimed. */
   isHot: boolean;
   lastCommit?: PendingCommit;
 }
@@ -258,7 +262,7 @@ function isTaken({ line, isWrite }: Place): boolean {
   return holder !== undefined && (isWrite || holder.isWrite);
 }
 
-/** The waiters that conflict with a place. */
+/** Returns the waiting claims that are incompatible with a claim. */
 function rivalsOf({ line, isWrite }: Place): ReadonlySet<Place> {
   return isWrite ? line.waiting : line.writers;
 }
@@ -270,7 +274,7 @@ function isInWindow(place: Place): boolean {
 
 /** Bounds both starvation and the work of a release. */
 const WINDOW = 16;
-/** After this many uncontended locks, or this long without a contended one, a key needs no lock any more. */
+/** A key stops being remote after this many uncontended locks, or this long after the last contended one. */
 const REMOTE_TURNS = 3;
 const REMOTE_MS = 2_000;
 const MAX_REMOTE_KEYS = 4_096;

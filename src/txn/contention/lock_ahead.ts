@@ -11,7 +11,7 @@ import { ALL_KEYS } from "../../bytes/key_range.ts";
 import type { TransactionData } from "../transaction/data.ts";
 import { lockKeys } from "../transaction/locks.ts";
 
-/** Locks distinct keys, and moves the snapshot behind the locks. */
+/** Locks distinct keys, then moves the read timestamp past the locks. */
 export async function lockAhead(
   data: TransactionData,
   keys: readonly Uint8Array[],
@@ -35,7 +35,7 @@ export async function lockAhead(
       operation,
     );
   }
-  // A new one: what the locks have met may be ahead of what the cluster has reached.
+  // Use a new timestamp from PD: the `locked_with_conflict_ts` of a lock can be ahead of the TSO.
   reads.moveTo(await txn.session.oracle.timestamp(operation));
 }
 
