@@ -13,7 +13,9 @@ export interface Act {
   readonly losesResponses?: boolean;
 }
 
-/** Returns the acts that a cluster supports. Unistore keeps its data in memory, so it is never restarted. */
+/**
+ * Returns the faults that a cluster supports. Unistore keeps its data in memory, so it is never restarted.
+ */
 export function actsOn(cluster: LocalCluster): Act[] {
   const leader = async (): Promise<Server[]> => [await cluster.leader()];
   const onStores = (name: string, signal: Act["signal"], stores: readonly Server[]): Act => (

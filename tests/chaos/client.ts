@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// One client process of the chaos test: `client.ts PD_ADDRESSES NAME SEED API_VERSION`. It works until its input
-// ends, prints a line of JSON for each call, and exits with an error if it has seen a wrong result.
+// A client process of the chaos test: `client.ts PD_ADDRESSES NAME SEED API_VERSION`. It runs until stdin
+// closes, prints one JSON line per call, and exits non-zero if it saw a wrong result.
 
 import assert from "node:assert/strict";
 import process from "node:process";
@@ -10,7 +10,7 @@ import { ACCOUNTS, ACCOUNTS_PREFIX, type CallRecord, TIMEOUT_MS, TOTAL } from ".
 
 const RAW_WORKERS = 4;
 const TXN_WORKERS = 4;
-/** Between two calls, so that the machine is not what is measured. */
+/** Pause between calls, to avoid saturating the CPU. */
 const PAUSE_MS = 20;
 
 const [addresses = "", name = "", seed = "1", apiVersion] = process.argv.slice(2);
@@ -19,7 +19,7 @@ const COMMITS: readonly ("2pc" | "auto")[] = process.env["TIKV_CHAOS_SPEC"] ? ["
 const wrong: string[] = [];
 let isEnded = false;
 
-/** Makes a call and keeps what it came to. */
+/** Runs a call and prints its outcome. */
 async function call(kind: CallRecord["kind"], work: () => Promise<void>): Promise<void> {
   const startedAt = Date.now();
   let outcome = "ok";
@@ -36,7 +36,7 @@ async function call(kind: CallRecord["kind"], work: () => Promise<void>): Promis
   );
 }
 
-/** A worker with a key of its own, whose value counts up: what it may be is known. */
+/** Writes an increasing counter to a private key and checks each read against the possible values. */
 async function countUp(client: Client, id: number): Promise<void> {
   const counter = client.raw.sub(`chaos/${name}/`, { key: codec.utf8, value: codec.float64 });
   const key = `${id}`;
@@ -64,7 +64,7 @@ async function countUp(client: Client, id: number): Promise<void> {
   }
 }
 
-/** Moves money between accounts that every process uses. */
+/** Transfers money between accounts shared by all processes. */
 async function transfer(client: Client, random: SeededRandom): Promise<void> {
   while (!isEnded) {
     await call("transaction", () =>
@@ -77,7 +77,7 @@ async function transfer(client: Client, random: SeededRandom): Promise<void> {
         const to = random.pick(ACCOUNTS.filter((key) => key !== from));
         accounts.put(from, (balances.get(from) ?? 0n) - 1n);
         accounts.put(to, (balances.get(to) ?? 0n) + 1n);
-        // A client that is killed leaves locks here.
+        // Widens the window in which a kill interrupts the transaction.
         await new Promise((resolve) => setTimeout(resolve, random.int(5)));
       }, { commit: random.pick(COMMITS) }));
     await pause();

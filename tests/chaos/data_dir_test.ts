@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `tikv playground --data-dir` under SIGKILL and on a full disk. One directory passes between the runtimes.
+// `tikv playground --data-dir` under SIGKILL and on a full disk. The runtimes share one data directory.
 // `TIKV_KILLS=200` sets the number of kills, and `TIKV_SEED` their timing.
 
 import assert from "node:assert/strict";
@@ -77,7 +77,7 @@ async function clientOf(server: Server, timeoutMs = 60_000): Promise<Client> {
   return await connect(address, { apiVersion: 2, dataMode: "mixed", timeoutMs });
 }
 
-/** What the servers have acknowledged so far. Each writer numbers its writes from 1. */
+/** The acknowledged writes. Each writer numbers its writes from 1. */
 interface Ledger {
   readonly transfers: number[];
   rawWrites: number;
@@ -162,7 +162,7 @@ test(`no acknowledged write is lost in ${KILLS} kills (seed ${SEED})`, async (t)
     const runtime = RUNTIMES[kills % RUNTIMES.length] ?? "deno";
     await using server = await serve(runtime, dataDir);
     if (kills % 10 === 9) {
-      // During startup or recovery.
+      // Kill it during startup or recovery.
       await new Promise<void>((resolve) => systemClock.timer(random.int(1_000), resolve));
       continue;
     }
@@ -178,7 +178,7 @@ test(`no acknowledged write is lost in ${KILLS} kills (seed ${SEED})`, async (t)
       const running = Promise.all(all.map(async (write) => {
         while (!stop.signal.aborted) await write().catch((error) => assert.ok(stop.signal.aborted, error));
       }));
-      // Alternately at a random time, and as soon as a compaction is seen.
+      // Alternate between killing at a random time and as soon as a compaction starts.
       const watcher = watch(dataDir, () => kills % 2 === 0 && existsSync(temporary) && server.kill());
       const timer = kills % 2 === 1 ? systemClock.timer(random.int(400), server.kill) : undefined;
       await Promise.race([server.ended, running]).finally(() => {

@@ -67,7 +67,7 @@ async function moneyOf(client: Client): Promise<bigint> {
 const skip = binaries === undefined && "Go is not installed";
 
 test(
-  "servers are killed, frozen and restarted, and no client loses or invents anything",
+  "clients see no lost or phantom writes while servers are killed, frozen and restarted",
   { skip },
   async () => {
     await withCluster({ binaries, apiVersion, stores: 3, members: 3 }, async (cluster) => {
@@ -88,7 +88,7 @@ test(
       const [workers, victims] = [await start(1), await start(11)];
       try {
         await untilCalls([...workers, ...victims], "succeed", "at the start");
-        // They leave locks that the others meet.
+        // Killed clients leave locks for the others to resolve.
         await Promise.all(victims.map((victim) => victim.kill()));
         const losses = [];
         for (const act of actsOn(cluster)) {
@@ -104,7 +104,8 @@ test(
         const isInDoubt = workers.some(({ calls }) =>
           calls.some(({ outcome }) => outcome === "undetermined")
         );
-        // A raw write to a frozen store always is. A transaction is only if the fault hits its commit.
+        // A raw write to a frozen store is always undetermined; a transaction only if the fault hits its
+        // commit.
         assert.ok(isInDoubt || apiVersion !== "v2", "the frozen stores left no write undetermined");
         assert.equal(await moneyOf(client), TOTAL);
         assert.deepEqual(cluster.crashes(), []);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// A real PD in microservice mode, whose TSO servers are killed and shut down gracefully, and which switches
-// modes. It prints the longest wait for a timestamp in each of these acts.
+// Runs a real PD in microservice mode, kills and gracefully stops its TSO servers, and switches modes. Prints
+// the highest TSO latency of each step.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,7 +13,7 @@ import { poll } from "../../tools/cluster/poll.ts";
 import type { Server } from "../../tools/cluster/server.ts";
 import { withCluster } from "../../tools/cluster/local_cluster.ts";
 
-/** Takes timestamps without a break, and checks that they increase. */
+/** Requests timestamps continuously and checks that they increase. */
 class Taker {
   readonly #pd: Pd;
   readonly #done: Promise<void>;
@@ -27,12 +27,12 @@ class Taker {
     this.#done = this.#run();
   }
 
-  /** Waits for some more, and returns the longest wait since the last look. */
+  /** Waits for 20 more timestamps and returns the highest latency since the last call. */
   async look(): Promise<number> {
     const wanted = this.#count + 20;
     await Promise.race([
       this.#done,
-      poll("timestamps come", () => Promise.resolve(this.#count >= wanted || undefined)),
+      poll("timestamps arrive", () => Promise.resolve(this.#count >= wanted || undefined)),
     ]);
     const longestMs = Math.round(this.#longestMs);
     this.#longestMs = 0;
@@ -61,7 +61,7 @@ const binaries = await goBinaries();
 const skip = binaries === undefined && "Go is not installed";
 
 test(
-  "[PD-015] [PD-043] timestamps go on through the services of a real PD, and back to it",
+  "[PD-015] [PD-043] timestamps keep increasing across TSO service failovers and PD mode switches",
   { skip },
   async () => {
     assert.ok(binaries);
@@ -88,9 +88,9 @@ test(
       const act = async (name: string, body: () => Promise<unknown>): Promise<void> => {
         await body();
         const waits = await Promise.all(takers.map((taker) => taker.look()));
-        console.log(`${name}: ${waits.join(" and ")} ms at most, timestamps of ${address}`);
+        console.log(`${name}: ${waits.join(" and ")} ms at most, served by ${address}`);
       };
-      // Each keyspace finds the service by itself, and uses PD until then.
+      // Each keyspace discovers the TSO service separately and uses PD until then.
       const primary = (): Promise<Server> =>
         poll(
           "the service is used",
@@ -98,7 +98,7 @@ test(
         );
 
       await act(
-        "at rest",
+        "steady state",
         () => poll("the service is found", () => Promise.resolve(address !== launch.address || undefined)),
       );
       const first = await primary();
@@ -108,7 +108,7 @@ test(
       await act("the primary is killed", () => second.stop());
       await second.start();
       await act("a keyspace gets its own group", async () => {
-        await poll("both serve", async () => {
+        await poll("both TSO servers are registered", async () => {
           const members = await pd.http("GET", "/pd/api/v2/ms/members/tso") as readonly unknown[];
           return members.length === 2 || undefined;
         });
@@ -117,12 +117,12 @@ test(
         });
       });
       await client.transaction((txn) => txn.put("key", "value"));
-      await act("another one is killed", async () => {
+      await act("a TSO server is killed after the split", async () => {
         await servers.services[1]?.stop();
         await servers.services[1]?.start();
       });
       await act(
-        "the groups are one again",
+        "the keyspace groups are merged",
         () => pd.http("POST", "/pd/api/v2/tso/keyspace-groups/0/merge", { body: { "merge-list": [1] } }),
       );
       const restartPd = async (hasServices: boolean): Promise<void> => {
@@ -133,12 +133,12 @@ test(
         });
         await servers.leader();
       };
-      await act("PD does it itself again", async () => {
+      await act("PD serves TSO itself", async () => {
         await Promise.all(servers.services.map((server) => server.stop()));
         await restartPd(false);
       });
       assert.equal(address, launch.address);
-      await act("PD leaves it to others once more", async () => {
+      await act("PD returns to microservice mode", async () => {
         for (const server of servers.services) await server.start();
         await restartPd(true);
       });

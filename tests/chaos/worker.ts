@@ -35,7 +35,7 @@ export class Worker {
     assert.equal(this.#child.exitCode ?? this.#child.signalCode, null, `${this.name} has crashed`);
   }
 
-  /** Lets it finish its calls. It exits with an error if it has seen a wrong result. */
+  /** Waits for the worker to finish its calls. Fails if it saw a wrong result. */
   async finish(): Promise<void> {
     this.#child.stdin?.end();
     assert.deepEqual(await this.#closed, [0, null], `${this.name} has failed, see its output`);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the suites of this folder run on, and how they say what a cluster cannot do. A suite never
-// asks which cluster it has: it names what it needs.
+// The harness of the contract tests. A test declares the capabilities it needs and never checks which backend
+// it runs on.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,43 +9,42 @@ import { assertNoTimers, countingEnvironment } from "../helpers/leaks.ts";
 import { sharding } from "../helpers/shard.ts";
 import { commitInTwoPhases } from "../helpers/two_phases.ts";
 
-/** What not every cluster can do, and what is meant by it. */
+/** Optional cluster capabilities and their meaning. */
 export const CAPABILITIES = {
   "ttl": "entries can have a TTL",
   "plain-v1": "clients use API version 1 without TTL",
-  "no-ttl": "stores of API version 1 without TTL refuse one",
-  "strict-api":
-    "requests of other API versions, of keys of another mode and of unknown column families are refused",
-  "size-limits": "keys and entries above the limits of TiKV are refused",
-  "cluster-checks": "stores refuse requests for another cluster",
-  "peer-checks": "a store asks which of its peers is meant, of which term, and not for changes of peers",
-  "followers": "regions have more replicas than one",
-  "stored-keys": "errors tell of keys in the form in which the store keeps them",
+  "no-ttl": "API V1 stores without TTL support reject a TTL",
+  "strict-api": "stores reject a wrong API version, key mode or column family",
+  "size-limits": "stores enforce TiKV's key and entry size limits",
+  "cluster-checks": "stores reject requests with another cluster ID",
+  "peer-checks": "stores check the peer ID and term, but not conf_ver",
+  "followers": "regions have more than one replica",
+  "stored-keys": "errors report keys in their stored encoding",
   "conflict-keys": "a read's conflict with a newer version names the key",
-  "split-checks": "a split at a key outside the region is refused with the region",
-  "range-checks": "a range that is deleted must be in the region",
-  "pair-errors": "a batch of reads tells of each key that is not in the region by itself",
+  "split-checks": "a split key outside the region returns a region error",
+  "range-checks": "DeleteRange rejects a range outside the region",
+  "pair-errors": "BatchGet reports an error for each key outside the region",
   "column-families": "there is more than one column family",
   "atomic": "compare-and-swap is linearizable",
-  "checksum": "the stores digest ranges as TiKV does",
+  "checksum": "stores compute range checksums as TiKV does",
   "txn-size": "a lock records the size of its transaction",
   "txn-checksum": "the coprocessor computes checksums of transactional data",
-  "coprocessor": "coprocessor requests are answered, if only by an error",
-  "keyspaces": "keyspaces can be made",
-  "prefixes": "raw keys and those of transactions are told apart by their first byte",
+  "coprocessor": "coprocessor requests get a response, even if only an error",
+  "keyspaces": "keyspaces can be created",
+  "prefixes": "the first byte distinguishes raw and transactional keys",
   "no-prefixes": "keys have no prefixes",
-  "transactions": "requests of transactions are served",
-  "memory-locks": "a commit whose timestamp a store chooses is isolated from who reads meanwhile",
-  "secondary-checks": "a key of an async commit that was found missing stays so",
-  "lock-records": "what was only locked when it was committed is a conflict as well",
+  "transactions": "transactional requests are supported",
+  "memory-locks": "in-memory locks isolate 1PC and async commit from concurrent readers",
+  "secondary-checks": "CheckSecondaryLocks writes a rollback record for a missing lock",
+  "lock-records": "a committed Lock record causes write conflicts",
   "flushed-keys": "an insert finds the key that its own transaction has flushed",
-  "missing-keys": "a key that is not there is told from one with an empty value",
-  "commit-ts": "reads tell when a value was committed",
-  "no-commit-ts": "reads do not tell when a value was committed",
-  "reverse-snapshots": "scans from the end read at their timestamp",
+  "missing-keys": "a missing key is distinguishable from an empty value",
+  "commit-ts": "reads return the commit timestamp",
+  "no-commit-ts": "reads do not return the commit timestamp",
+  "reverse-snapshots": "reverse scans respect their timestamp",
   "shared-locks": "keys can be locked in share mode",
-  "change-feed": "stores tell of changes (TiKV 7.5 or later)",
-  "gc": "the safe point of garbage collection can be moved",
+  "change-feed": "stores support CDC (TiKV 7.5 or later)",
+  "gc": "the GC safe point can be advanced",
   "new-pd": "PD has the RPCs of version 9: GC states, global barriers, keyspaces by ID",
   "old-pd": "PD lacks the RPCs of version 9",
   "batch-scan": "PD scans the regions of several ranges in one RPC",
@@ -56,14 +55,13 @@ export const CAPABILITIES = {
   "leaderless": "regions can be left without a leader",
   "stores": "stores can be stopped, started and moved to other addresses",
   "command-line": "the CLI can reach the cluster: it has sockets and needs no custom transport",
-  "faults": "single calls can be made to fail",
-  "own-cluster": "nobody else uses the cluster, and it begins empty",
+  "faults": "faults can be injected into individual calls",
+  "own-cluster": "the cluster is exclusive to the test and starts empty",
 } as const;
 
-/** Name of something that not every cluster can do. */
 export type Capability = keyof typeof CAPABILITIES;
 
-/** Changes to a cluster while it is used. Each is there if the capability is. */
+/** Cluster operations available to tests. Each is defined if the backend has the matching capability. */
 export interface ClusterControl {
   split?(key: KeyInput): Promise<void>;
   merge?(key: KeyInput): Promise<void>;
@@ -74,13 +72,12 @@ export interface ClusterControl {
   startStore?(id: bigint): Promise<void>;
   readdressStore?(id: bigint): Promise<void>;
   createKeyspace?(name: string, config?: Record<string, string>): Promise<void>;
-  /** Makes calls of a method fail; the rule ends with the cluster. */
+  /** Injects a fault into calls of a method. The rule lasts until the cluster closes. */
   fail?(method: string, how: FaultName, options?: { readonly times?: number; readonly skip?: number }): void;
-  /** How often a method was called. */
+  /** Returns the number of calls of a method. */
   calls?(method: string): number;
 }
 
-/** The faults that suites use. */
 export type FaultName =
   | "drop-request"
   | "drop-reply"
@@ -90,61 +87,58 @@ export type FaultName =
   | "pad"
   | "corrupt";
 
-/** A cluster that runs. */
 export interface OpenCluster {
   readonly control: ClusterControl;
-  /** What `connect()` is called with. */
+  /** The first argument of `connect()`. */
   readonly target: Parameters<typeof import("../../mod.ts").connect>[0];
-  /** Options without which the cluster cannot be reached. */
+  /** Options required to connect. */
   readonly options: ConnectOptions;
-  /** What a client has left behind after it was closed: calls on the network, stores that it has ended. */
+  /** Reports calls still open and stores that crashed, after all clients have closed. */
   leftovers(): readonly string[];
   close(): Promise<void>;
 }
 
-/** The keyspace that the clients of a cluster use, which has one in API version 2. */
+/** The clients' keyspace in API V2. */
 export function keyspaceOf({ options }: Pick<OpenCluster, "options">): string {
   return options.keyspace ?? "DEFAULT";
 }
 
-/** A kind of cluster that suites can run on. */
+/** A kind of cluster that the suites run on. */
 export interface Backend {
   readonly name: string;
-  /** Whose keys are in it; the suites are those of this mode. */
+  /** The data mode, which selects the suites. */
   readonly mode: "raw" | "txn";
-  /** What it cannot do, with the reason. Everything else it can. */
+  /** Missing capabilities, each with a reason. All others are assumed present. */
   readonly lacks: Readonly<Partial<Record<Capability, string>>>;
-  /** Starts, or finds, a cluster for one test. */
+  /** Starts or connects to a cluster for one test. */
   open(): Promise<OpenCluster>;
 }
 
-/** What a test of a suite gets. */
 export interface Scene {
   readonly client: Client;
   readonly control: Required<ClusterControl>;
-  /** Keys of the test begin with it, so that tests do not meet on a cluster that stays. */
+  /** A unique key prefix that isolates the test on a shared cluster. */
   readonly prefix: string;
   readonly cluster: OpenCluster;
-  /** Another client of the same cluster; closed with the test. */
+  /** Connects another client, which is closed when the test ends. */
   connect(options?: ConnectOptions): Promise<Client>;
 }
 
-/** Options of {@linkcode contract}. */
 export interface ContractOptions {
   readonly needs?: readonly Capability[];
-  /** Its transactions read and write the same keys at once: they commit in a way that the backend isolates. */
+  /** The test's transactions contend for keys, so they use 2PC on backends without in-memory locks. */
   readonly hasRivals?: boolean;
   readonly client?: ConnectOptions;
 }
 
-/** The tests that do not apply to a backend, by reason. */
+/** Names of the omitted tests, by reason. */
 const omitted = new Map<string, string[]>();
 const applied = new Set<string>();
 const isInShard = sharding();
 let nextPrefix = 0;
 const run = Math.floor(performance.timeOrigin + performance.now()).toString(36);
 
-/** Registers a test on a backend, unless the backend lacks what it needs. */
+/** Registers a test unless the backend lacks a required capability. */
 export function contract(
   backend: Backend,
   name: string,
@@ -162,7 +156,7 @@ export function contract(
   if (isInShard()) test(title, () => playScene(backend, options, body));
 }
 
-/** The tests that apply to none of the backends so far, by reason. */
+/** Returns the tests that no backend has registered so far, by reason. */
 export function omittedEverywhere(): [reason: string, names: string[]][] {
   return [...omitted].flatMap(([reason, all]): [string, string[]][] => {
     const names = all.filter((name) => !applied.has(name));
@@ -188,7 +182,7 @@ async function playScene(
   try {
     const client = await open(options.client);
     const prefix = `t${run}${nextPrefix++}/`;
-    // What is not there was not asked for: `needs` has been checked.
+    // `needs` has been checked, so every control that the test uses is defined.
     const control = cluster.control as Required<ClusterControl>;
     await body({ client, control, prefix, cluster, connect: open });
     await Promise.all(clients.map((each) => each.close()));

@@ -44,25 +44,30 @@ function cliContract(
 }
 
 function keysAndDumps(backend: Backend): void {
-  cliContract(backend, "put, get, scan, delete, dump and load", [], async ({ at, prefix, file }) => {
-    const scan = async (): Promise<unknown> => {
-      const lines = (await tikvOk(...at, "scan", "--prefix", prefix, "--json")).split("\n").filter((line) =>
-        line !== ""
-      );
-      return Object.fromEntries(
-        lines.map((line) => JSON.parse(line)).map(({ key, value }) => [key.slice(prefix.length), value]),
-      );
-    };
-    for (const [key, value] of Object.entries(DATA)) await tikvOk(...at, "put", prefix + key, value);
-    assert.equal(await tikvOk(...at, "get", `${prefix}path`), DATA.path);
-    await writeFile(file("dump"), await tikvOk(...at, "dump", "--prefix", prefix));
-    await tikvOk(...at, "delete", `${prefix}path`);
-    assert.equal((await tikv(...at, "get", `${prefix}path`)).code, 1);
-    await tikvOk(...at, "delete", "--prefix", prefix, "--yes");
-    assert.deepEqual(await scan(), {});
-    await tikvOk(...at, "load", file("dump"));
-    assert.deepEqual(await scan(), DATA);
-  });
+  cliContract(
+    backend,
+    "put, get, scan, delete, dump and load round-trip keys and values",
+    [],
+    async ({ at, prefix, file }) => {
+      const scan = async (): Promise<unknown> => {
+        const lines = (await tikvOk(...at, "scan", "--prefix", prefix, "--json")).split("\n").filter((line) =>
+          line !== ""
+        );
+        return Object.fromEntries(
+          lines.map((line) => JSON.parse(line)).map(({ key, value }) => [key.slice(prefix.length), value]),
+        );
+      };
+      for (const [key, value] of Object.entries(DATA)) await tikvOk(...at, "put", prefix + key, value);
+      assert.equal(await tikvOk(...at, "get", `${prefix}path`), DATA.path);
+      await writeFile(file("dump"), await tikvOk(...at, "dump", "--prefix", prefix));
+      await tikvOk(...at, "delete", `${prefix}path`);
+      assert.equal((await tikv(...at, "get", `${prefix}path`)).code, 1);
+      await tikvOk(...at, "delete", "--prefix", prefix, "--yes");
+      assert.deepEqual(await scan(), {});
+      await tikvOk(...at, "load", file("dump"));
+      assert.deepEqual(await scan(), DATA);
+    },
+  );
 
   cliContract(
     backend,
@@ -78,7 +83,6 @@ function keysAndDumps(backend: Backend): void {
   );
 }
 
-/** Registers the tests on raw data. */
 export function rawCliSuite(backend: Backend): void {
   keysAndDumps(backend);
 
@@ -124,7 +128,7 @@ export function rawCliSuite(backend: Backend): void {
 interface Target extends AsyncDisposable {
   readonly client: Client;
   readonly prefix: string;
-  /** The command line that copies to it, without a range. */
+  /** The `copy` arguments for this target, without a range. */
   readonly copy: readonly string[];
 }
 
@@ -166,7 +170,6 @@ async function withoutLeader(
   }
 }
 
-/** Registers the tests on transactional data. */
 export function txnCliSuite(backend: Backend): void {
   keysAndDumps(backend);
   exportTests(backend);
@@ -278,7 +281,7 @@ function copyTests(backend: Backend): void {
     "gc",
   ], async (scene) => {
     await using opened = await targetOf(backend, scene);
-    // A range without an end must not contain the keys of other tests.
+    // An unbounded range must not contain the keys of other tests.
     const prefix = `\u{10ffff}${scene.prefix}`;
     const [source, target] = [{ ...scene, prefix }, { ...opened, prefix }];
     const copy = [...target.copy, "--start", `${prefix}zone/`, "--once"];

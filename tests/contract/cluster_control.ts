@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What can be done to a cluster that somebody else started: through the client, and as an
-// administrator does it, over PD's HTTP interface.
+// Controls an external cluster through the client and PD's HTTP API.
 
 import { type Client, connect, type ConnectOptions, type KeyInput, TikvError } from "../../mod.ts";
 import { equalBytes } from "../../src/bytes/compare.ts";
@@ -11,13 +10,12 @@ import { poll } from "../../tools/cluster/poll.ts";
 import { until } from "../helpers/until.ts";
 import type { ClusterControl } from "./backend.ts";
 
-/** The changes that a running cluster allows. */
 export function clusterControl(target: readonly string[], options: ConnectOptions): ClusterControl {
   return {
     async split(key): Promise<void> {
       await using client = await connect([...target], { ...options, dataMode: options.dataMode ?? "raw" });
       const start = toBytes(key);
-      // PD waits for a split that will not come when it was doing something else with the region.
+      // PD waits for a split that never happens if another operator holds the region, so retry.
       await until(
         async () => {
           await client.pd.splitRegions([start], { timeoutMs: SPLIT_LIMIT_MS }).catch(ignoreTimeouts);
@@ -36,7 +34,7 @@ export function clusterControl(target: readonly string[], options: ConnectOption
         if (!equalBytes(right.start, start)) return true;
         for await (const left of client.pd.regions({ start: start.subarray(0, -1), end: start })) {
           if (!equalBytes(left.end, start)) continue;
-          // PD refuses while either region has an operator or a pending peer.
+          // PD rejects the merge while either region has an operator or a pending peer.
           await client.pd.mergeRegions(right.id, left.id).catch((error) => refusal = error);
         }
         return false;
@@ -53,11 +51,11 @@ export function clusterControl(target: readonly string[], options: ConnectOption
         async () => {
           const { id, leader, peers } = await regionOf(client, key);
           if (leader?.storeId !== first) return true;
-          // PD refuses while it does something else with the region, and gives up what it was told when the
-          // region is split meanwhile: so it is told again.
+          // PD rejects the operator while another one is running and cancels it if the region splits, so
+          // resubmit it.
           if (performance.now() < orderedAt + ORDER_INTERVAL_MS) return false;
           orderedAt = performance.now();
-          // PD lets no store lead that it finds slow.
+          // Rotate the target: PD does not transfer leaders to a slow store.
           const others = peers.filter(({ storeId }) => storeId !== leader?.storeId);
           const next = others[orders++ % others.length];
           if (next === undefined) throw new Error(`Region ${id} has no other peer that could lead`);
@@ -65,7 +63,7 @@ export function clusterControl(target: readonly string[], options: ConnectOption
           await client.pd.http("POST", "/pd/api/v1/operators", { body: order }).catch(() => {});
           return false;
         },
-        "the region is led elsewhere",
+        "the leader has moved",
         MOVE_LIMIT_MS,
       );
     },
@@ -74,7 +72,7 @@ export function clusterControl(target: readonly string[], options: ConnectOption
       try {
         await client.pd.http("POST", "/pd/api/v2/keyspaces", { body: { name, config } });
       } catch (cause) {
-        // One that is there already will do.
+        // An existing keyspace is fine.
         await client.pd.keyspaces.getEnabled(name).catch(() => Promise.reject(cause));
       }
     },
@@ -84,7 +82,7 @@ export function clusterControl(target: readonly string[], options: ConnectOption
 /** After a split, PD has a gap until it has received the heartbeats of both halves. */
 function regionOf(client: Client, key: KeyInput): Promise<PdRegion> {
   const start = toBytes(key);
-  return poll("PD knows the region of the key", async () => {
+  return poll("PD has a region for the key", async () => {
     for await (const region of client.pd.regions({ start, end: keyAfter(start) })) return region;
     return undefined;
   });

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// The suites on a cluster that somebody else started, named by TIKV_PD_ADDRS. More variables:
-// TIKV_API_VERSION (1, v1ttl or 2), TIKV_MODE (raw or txn: in version 1 a cluster has keys of one
-// kind only), TIKV_KEYSPACE, TIKV_TLS_CA, TIKV_TLS_CERT, TIKV_TLS_KEY (paths of
-// PEM files), TIKV_SERVER_PROFILE (a name of server_profiles.ts) and TIKV_LACKS (more capabilities that
-// it does not have, separated by commas), TIKV_HAS (what tests may
-// do to it although it is not theirs: keyspaces, leaders, gc). TIKV_CLUSTER_DIR, which `deno task cluster up`
-// prints, also lets them kill stores and merge regions. TIKV_TRANSPORT=edge selects the edge transport.
+// Runs the suites on the external cluster at TIKV_PD_ADDRS. Other variables:
+// - TIKV_API_VERSION (1, v1ttl or 2), TIKV_KEYSPACE, TIKV_MODE (raw or txn; API V1 holds only one kind).
+// - TIKV_TLS_CA, TIKV_TLS_CERT, TIKV_TLS_KEY: paths of PEM files.
+// - TIKV_SERVER_PROFILE (see server_profiles.ts), TIKV_LACKS (more missing capabilities, comma-separated).
+// - TIKV_HAS: disruptive operations that tests may perform (keyspaces, leaders, gc).
+// - TIKV_CLUSTER_DIR, printed by `deno task cluster up`, also lets tests kill stores and merge regions.
+// - TIKV_TRANSPORT=edge selects the edge transport.
 
 import { readFileSync } from "node:fs";
 import process from "node:process";
@@ -37,16 +37,16 @@ const {
   TIKV_CLUSTER_DIR: folder,
 } = process.env;
 
-const OUTSIDE = "the cluster is not ours to break";
+const OUTSIDE = "tests must not disrupt an external cluster";
 const BASE: Readonly<Partial<Record<Capability, string>>> = {
   "merge": OUTSIDE,
   "leaders": OUTSIDE,
   "leaderless": OUTSIDE,
   "stores": OUTSIDE,
   "gc": OUTSIDE,
-  "faults": "faults are made in the embedded cluster only",
-  "own-cluster": "others may use the cluster",
-  "keyspaces": "keyspaces are made by an administrator",
+  "faults": "fault injection needs the playground",
+  "own-cluster": "the cluster may be shared",
+  "keyspaces": "creating keyspaces needs an administrator",
 };
 
 function apiVersionOf(text: string): ApiVersion {
@@ -85,22 +85,22 @@ function clusterBackend(target: string): Backend {
     dataMode: mode === "txn" ? mode : undefined,
     tls: tlsOf(),
     transport: isOverStreams ? streamTransport(socketDialer) : undefined,
-    // It may be busy, and far away.
+    // The cluster may be loaded or remote.
     timeoutMs: 60_000,
     logger: undefined,
   };
   const reasons: Partial<Record<Capability, string>> = { ...BASE, ...profileOf(profile) };
-  if (apiVersion === 1) reasons["ttl"] = "plain API version 1 keeps no TTL";
-  else reasons["no-ttl"] = reasons["plain-v1"] = "the stores keep a TTL";
+  if (apiVersion === 1) reasons["ttl"] = "plain API V1 has no TTL support";
+  else reasons["no-ttl"] = reasons["plain-v1"] = "the stores support TTL";
   if (apiVersion === 2) {
     reasons["column-families"] = "API version 2 has no column families";
     reasons["no-prefixes"] = "keys have prefixes in API version 2";
   } else {
     reasons["prefixes"] = "keys have prefixes in API version 2 only";
   }
-  if (reasons["commit-ts"] === undefined) reasons["no-commit-ts"] = "reads tell when a value was committed";
+  if (reasons["commit-ts"] === undefined) reasons["no-commit-ts"] = "reads return the commit timestamp";
   if (reasons["new-pd"] === undefined) reasons["old-pd"] = "its PD has GC states";
-  if (apiVersion === "v1ttl") reasons["transactions"] = "there are none beside a TTL in API version 1";
+  if (apiVersion === "v1ttl") reasons["transactions"] = "API V1 with TTL does not support transactions";
   for (const name of capabilitiesOf("TIKV_HAS", grants)) {
     if (name !== "keyspaces" && name !== "leaders" && name !== "gc") {
       throw new RangeError(`Cannot have "${name}" (TIKV_HAS): expected keyspaces, leaders or gc`);
@@ -113,7 +113,7 @@ function clusterBackend(target: string): Backend {
     if (local.spec.stores >= 3) delete reasons["stores"];
     else reasons["stores"] = reasons["leaders"] = reasons["followers"] = "it has fewer than three stores";
   }
-  for (const name of capabilitiesOf("TIKV_LACKS", lacks)) reasons[name] ??= "TIKV_LACKS says so";
+  for (const name of capabilitiesOf("TIKV_LACKS", lacks)) reasons[name] ??= "listed in TIKV_LACKS";
   let processes: ClusterControl | undefined;
   return {
     name: `cluster at ${target}`,
@@ -140,7 +140,7 @@ function capabilitiesOf(variable: string, list: string): Capability[] {
 }
 
 if (addresses === undefined || addresses === "") {
-  test("the contract on a real cluster", { skip: true }, () => {});
+  test("contract tests pass on a real cluster", { skip: true }, () => {});
   console.log("skipped: the contract on a real cluster, because TIKV_PD_ADDRS is not set");
 } else {
   runSuites(clusterBackend(addresses));

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What collections promise: whoever writes, an index leads to each entry that it should, and to no other.
+// Collection indexes stay consistent with their entries under concurrent writes.
 
 import assert from "node:assert/strict";
 import { codec, type Entry, KeyExistsError, type Reader, type Transaction } from "../../mod.ts";
@@ -27,16 +27,15 @@ function keysOf(entries: readonly Entry<string, User>[]): string[] {
   return entries.map(({ key }) => key);
 }
 
-/** All keys of indexes, as text, to see that nothing is left behind. */
+/** Counts all index keys, to detect stale ones. */
 async function indexSize(view: Reader): Promise<number> {
   return (await view.scanKeys({ prefix: "index/" }).toArray()).length;
 }
 
-/** Registers the tests of collections with transactions. */
 export function collectionSuite(backend: Backend): void {
   contract(
     backend,
-    "entries of a collection are found by their indexes, as they are at that moment",
+    "index lookups return the entries as of their snapshot",
     { needs: ["missing-keys"] },
     async ({ client, prefix }) => {
       for (const mode of MODES) {
@@ -48,7 +47,7 @@ export function collectionSuite(backend: Backend): void {
           await all.put("ada", { email: "a", city: "London", age: 36 });
           await all.insert("bob", { email: "b", city: "Paris", age: 41 });
           await all.insert("cy", { city: "London", age: 20 });
-          // Its own writes are found as well.
+          // A transaction sees its own writes.
           assert.deepEqual(keysOf(await all.byCity.scan({ prefix: ["London"] }).toArray()), ["cy", "ada"]);
           assert.equal((await all.byEmail.get("b"))?.key, "bob");
         });
@@ -79,7 +78,7 @@ export function collectionSuite(backend: Backend): void {
 
   contract(
     backend,
-    "an index is read page by page, with cursors",
+    "an index scan paginates with cursors",
     { needs: ["missing-keys"] },
     async ({ client, prefix }) => {
       const names = Array.from({ length: 10 }, (_, i) => `u${i}`);
@@ -101,7 +100,7 @@ export function collectionSuite(backend: Backend): void {
 
   contract(
     backend,
-    "of two that insert the same unique value one gets an error that names the index",
+    "one of two concurrent inserts of a unique value fails with UniqueIndexError",
     { hasRivals: true },
     async ({ client, prefix, connect }) => {
       const clients = [client, await connect()];
@@ -114,7 +113,8 @@ export function collectionSuite(backend: Backend): void {
             (clients[i] ?? client).transaction(async (txn) => {
               attempts++;
               await users.in(txn.sub(within)).insert(name, { email: "same", city: "x", age: 1 });
-              // Neither is committed before both have found the value free. With locks the second one waits.
+              // Optimistic: both see the value as free before either commits. Pessimistic: the second waits
+              // for the lock.
               inserted++;
               if (mode === "optimistic") await until(() => inserted >= 2, "both insert");
             }, { mode })
@@ -128,7 +128,7 @@ export function collectionSuite(backend: Backend): void {
         assert.match(error.message, /"byEmail"/);
         const now = users.in((await client.snapshot()).sub(within));
         assert.equal((await now.scan({}).toArray()).length, 1);
-        // The one that was late has been run again.
+        // The optimistic loser was retried.
         assert.equal(attempts, mode === "optimistic" ? 3 : 2);
       }
     },
@@ -136,7 +136,7 @@ export function collectionSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a write that is refused leaves nothing in a transaction that goes on",
+    "a rejected collection write leaves nothing in its transaction",
     { needs: ["missing-keys"] },
     async ({ client, prefix }) => {
       for (const mode of MODES) {
@@ -150,12 +150,12 @@ export function collectionSuite(backend: Backend): void {
             all.insert("ada", { city: "z", age: 3 }),
             (error) => error instanceof KeyExistsError && !(error instanceof UniqueIndexError),
           );
-          // Both at once: neither is committed by then, and only one may have it.
+          // Concurrent puts of one unique value in the same transaction: only one may succeed.
           const both = await Promise.allSettled(
             ["b1", "b2"].map((name) => all.put(name, { email: "b", city: "y", age: 2 })),
           );
           assert.deepEqual(both.map(({ status }) => status).sort(), ["fulfilled", "rejected"]);
-          // One entry twice at once leaves the index of the last value only.
+          // Concurrent puts of one entry leave only the last value indexed.
           await Promise.all([1, 2, 3].map((age) => all.put("c", { city: "c", age })));
         }, { mode });
         const view = (await client.snapshot()).sub(within);
@@ -169,7 +169,7 @@ export function collectionSuite(backend: Backend): void {
 
   contract(
     backend,
-    "indexes stay true while several clients change the same entries",
+    "indexes stay consistent while several clients update the same entries",
     { needs: ["missing-keys"], hasRivals: true },
     async ({ client, prefix, connect }) => {
       const clients = [client, await connect()];
@@ -192,7 +192,7 @@ export function collectionSuite(backend: Backend): void {
 
   contract(
     backend,
-    "reindex() finds what was written before the definition, while others write",
+    "reindex() backfills existing entries during concurrent writes",
     { hasRivals: true },
     async ({ client, prefix }) => {
       const codecs = { key: codec.utf8, value: codec.json<User>() };
@@ -235,14 +235,14 @@ export function collectionSuite(backend: Backend): void {
         added: 0,
         removed: 0,
       });
-      // An index that is not in the definition any more is removed, and one that changed is made anew.
+      // reindex() drops indexes removed from the definition and rebuilds changed ones.
       const last = defineCollection({ ...codecs, prefix: "user/", indexes: { byAge: (user) => -user.age } });
       const done = await last.reindex(client, { within: prefix });
       assert.deepEqual(done, { entries: entries.length, added: entries.length, removed: entries.length * 2 });
       assert.deepEqual(
         keysOf(await last.in(view).byAge.scan({}).toArray()),
         [],
-        "a snapshot of before has the index of before",
+        "an older snapshot has the older index",
       );
       const twice = defineCollection({ ...codecs, prefix: "user/", unique: { byCity: (user) => user.city } });
       const error = await rejectsKind(twice.reindex(client, { within: prefix }), "key-exists");
@@ -251,11 +251,10 @@ export function collectionSuite(backend: Backend): void {
   );
 }
 
-/** Registers the tests of collections on raw data. */
 export function rawCollectionSuite(backend: Backend): void {
   contract(
     backend,
-    "a collection on raw data is a view, and is refused there with indexes",
+    "a collection works on raw data unless it has indexes",
     { needs: ["atomic"] },
     async ({ client, prefix }) => {
       const counts = defineCollection({ prefix: "n/", key: codec.utf8, value: codec.uint64 });

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What connect() says to addresses that are wrong, over real sockets, and that a failed connect
-// leaves nothing behind: no timer, no socket, nothing unhandled.
+// connect() with bad addresses over real sockets. A failure must not leak timers, sockets or rejections.
 
 import assert from "node:assert/strict";
 import { createServer as createHttpServer } from "node:http";
@@ -21,7 +20,7 @@ async function listen(
     sockets.add(socket);
     socket.on("close", () => sockets.delete(socket));
     socket.on("error", () => {});
-    // Without a reader the end of the other side would not be seen.
+    // Without a reader, the socket would never see the peer's FIN.
     socket.resume();
   });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
@@ -41,7 +40,7 @@ async function freeAddress(): Promise<string> {
   return `127.0.0.1:${await deadPort()}`;
 }
 
-/** Connects, expects one of the kinds, and checks that nothing is left. */
+/** Asserts that connect() fails with one of the error kinds and leaks no timer. */
 async function connectFails(
   pd: string | string[],
   kinds: readonly string[],
@@ -61,7 +60,7 @@ async function connectFails(
   return error;
 }
 
-test("[RAW-001] connect() to a port where nobody listens fails and says where", async () => {
+test("[RAW-001] connect() to a closed port fails with an error that names the port", async () => {
   const address = await freeAddress();
   const error = await connectFails(address, ["connection", "timeout"]);
   assert.ok(
@@ -71,7 +70,7 @@ test("[RAW-001] connect() to a port where nobody listens fails and says where", 
   );
 });
 
-test("connect() to a server that accepts and says nothing fails at the end of its time", async () => {
+test("connect() times out if the server accepts but never responds", async () => {
   const silent = await listen(createServer());
   try {
     await connectFails(silent.address, ["timeout", "connection"]);
@@ -81,7 +80,7 @@ test("connect() to a server that accepts and says nothing fails at the end of it
   }
 });
 
-test("connect() to a server that closes at once fails", async () => {
+test("connect() fails if the server closes the connection immediately", async () => {
   const rude = await listen(createServer((socket) => socket.destroy()));
   try {
     await connectFails(rude.address, ["connection", "timeout", "protocol"]);
@@ -90,7 +89,7 @@ test("connect() to a server that closes at once fails", async () => {
   }
 });
 
-test("connect() to a server that speaks HTTP/1 fails", async () => {
+test("connect() to an HTTP/1 server fails", async () => {
   const web = await listen(createHttpServer((_, response) => response.end("hello")));
   try {
     await connectFails(web.address, ["protocol", "connection", "timeout"]);
@@ -100,7 +99,7 @@ test("connect() to a server that speaks HTTP/1 fails", async () => {
   }
 });
 
-test("connect() to a store instead of PD fails with what the store says", async () => {
+test("connect() to a store instead of PD fails", async () => {
   const cluster = await Playground.start({ ports: {} });
   try {
     const [store] = cluster.stores();
@@ -119,7 +118,7 @@ test("connect() with https:// to a cluster without TLS fails with kind tls or co
   }
 });
 
-test("connect() goes on when only some of the addresses answer", async () => {
+test("connect() succeeds if only some PD addresses are reachable", async () => {
   const cluster = await Playground.start({ ports: {} });
   const environment = countingEnvironment();
   try {
@@ -132,7 +131,7 @@ test("connect() goes on when only some of the addresses answer", async () => {
   }
 });
 
-test("connect() ends with the caller's own reason when it is aborted", async () => {
+test("an aborted connect() rejects with the abort reason", async () => {
   const silent = await listen(createServer());
   const environment = countingEnvironment();
   const reason = new Error("enough");
@@ -152,7 +151,7 @@ test("connect() ends with the caller's own reason when it is aborted", async () 
   }
 });
 
-test("connect() refuses addresses and options that cannot be meant, and repeats no password", async () => {
+test("connect() rejects invalid addresses and options without echoing a password", async () => {
   const refused: readonly [unknown, ConnectOptions | undefined, ErrorConstructor][] = [
     [undefined, undefined, TypeError],
     [5, undefined, TypeError],
@@ -177,7 +176,7 @@ test("connect() refuses addresses and options that cannot be meant, and repeats 
   });
 });
 
-test("[RAW-002] [TST-011] many clients that come and go leave no timer and no connection", async () => {
+test("[RAW-002] [TST-011] repeated connect() and close() leak no timers", async () => {
   const cluster = await Playground.start({ stores: 3, ports: {} });
   const environment = countingEnvironment();
   try {
@@ -192,7 +191,7 @@ test("[RAW-002] [TST-011] many clients that come and go leave no timer and no co
   }
 });
 
-test("addressMap and resolveAddress lead to addresses that can be reached", async () => {
+test("addressMap and resolveAddress translate advertised addresses", async () => {
   const cluster = await Playground.start({ stores: 1, ports: { advertiseHost: "inside.invalid" } });
   try {
     const [pd = ""] = cluster.pdAddresses;

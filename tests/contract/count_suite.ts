@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// count() agrees with a scan of the keys, and the stores do the counting.
+// count() matches a key scan and is pushed down to the stores.
 
 import assert from "node:assert/strict";
 import {
@@ -50,7 +50,7 @@ async function watched({ connect }: Scene): Promise<{ client: Scene["client"]; m
   return { client, methods };
 }
 
-/** Returns two clients that have cached only the left one of two regions that are merged by now. */
+/** Returns two clients that have cached only the left of two regions that have since merged. */
 async function clientsBeforeMerge(
   { connect, control, prefix }: Scene,
   read: (client: Client, key: string) => Promise<unknown>,
@@ -62,11 +62,10 @@ async function clientsBeforeMerge(
   return clients;
 }
 
-/** Registers the tests on raw data. */
 export function rawCountSuite(backend: Backend): void {
   contract(
     backend,
-    "count() of raw data adds up the regions",
+    "raw count() sums the counts of all regions",
     { needs: ["checksum", "split"] },
     async (scene) => {
       const { client, methods } = await watched(scene);
@@ -74,7 +73,7 @@ export function rawCountSuite(backend: Backend): void {
       await raw.batchPut(LETTERS.map((key) => [key, "old"]));
       await raw.put("a", "");
       await raw.delete("b");
-      // After the client has cached the region.
+      // Split after the client has cached the region.
       await scene.control.split(`${scene.prefix}d`);
       methods.length = 0;
       assert.equal(await raw.count({}), 7);
@@ -90,7 +89,7 @@ export function rawCountSuite(backend: Backend): void {
 
   contract(
     backend,
-    "count() and checksum() take each raw key once after a merge",
+    "count() and checksum() cover each raw key once after a merge",
     { needs: ["checksum", "split", "merge"] },
     async (scene) => {
       const { prefix } = scene;
@@ -129,7 +128,6 @@ export function rawCountSuite(backend: Backend): void {
   });
 }
 
-/** Registers the tests on transactional data. */
 export function txnCountSuite(backend: Backend): void {
   const needs = ["txn-checksum"] as const;
   const write = ({ client, prefix }: Scene, body: (txn: Transaction) => unknown): Promise<unknown> =>
@@ -169,7 +167,7 @@ export function txnCountSuite(backend: Backend): void {
     await assert.rejects((await client.snapshot({ ts: "latest" })).count({}), { kind: "misuse" });
   });
 
-  contract(backend, "count() and ranges.checksum() take each key once after a merge", {
+  contract(backend, "count() and ranges.checksum() cover each key once after a merge", {
     needs: [...needs, "split", "merge"],
   }, async (scene) => {
     const { prefix } = scene;
@@ -278,7 +276,7 @@ export function txnCountSuite(backend: Backend): void {
         "a flush",
       );
       await assertCounts(txn, 11);
-      // This read meets the locks of a live transaction.
+      // This read encounters the locks of a live transaction.
       assert.equal(await (await scene.client.snapshot()).count({ prefix: scene.prefix }), 8);
       await txn.commit();
       assert.equal(await (await scene.client.snapshot()).count({ prefix: scene.prefix }), 11);
@@ -314,7 +312,7 @@ export function txnCountSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "count() of a collection and of its indexes", { needs }, async (scene) => {
+  contract(backend, "count() works on a collection and its indexes", { needs }, async (scene) => {
     const options = { key: codec.utf8, value: codec.json<{ city: string }>() };
     const users = defineCollection({ ...options, prefix: "user/", indexes: { byCity: ({ city }) => city } });
     const named = defineCollection({ ...options, prefix: "named/", indexes: { count: ({ city }) => city } });
@@ -341,7 +339,8 @@ export function txnCountSuite(backend: Backend): void {
       const times = [Infinity, physicalMsOf(txn.readTs) + 3_600_000, 1, physicalMsOf(txn.readTs)];
       for (let n = 0; n < 400; n++) codes.in(txn).put(BigInt(n), "", { expiresAtMs: times[n % 4] });
     });
-    // These leave due index keys behind: of a live entry, of a deleted one, and a second one of an expired one.
+    // These leave stale expiry index keys: for a live entry, a deleted entry, and a duplicate for an expired
+    // one.
     await write(scene, (txn) => {
       codes.in(txn).put(2n, "revived");
       codes.in(txn).delete(6n);

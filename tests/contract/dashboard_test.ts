@@ -16,7 +16,7 @@ interface Series {
   readonly labels: ReadonlyMap<string, string>;
 }
 
-/** What Prometheus adds when it reads a page. */
+/** Labels that Prometheus adds when it scrapes. */
 const ADDED = new Set(["job", "instance"]);
 
 function seriesOf(page: string): Series[] {
@@ -30,7 +30,7 @@ function seriesOf(page: string): Series[] {
   });
 }
 
-/** The series that a query chooses must have what it matches, and what it groups by. */
+/** Asserts that a query selects at least one series, and that it has the labels in `by (…)`. */
 function assertAnswered(series: readonly Series[], { title, expr }: { title: string; expr: string }): void {
   const groups = [...expr.matchAll(/by \(([^)]*)\)/g)].flatMap(([, names = ""]) => names.split(/, */));
   const selectors = [...expr.matchAll(/(\w+)\{([^}]*)\}/g)];
@@ -41,7 +41,7 @@ function assertAnswered(series: readonly Series[], { title, expr }: { title: str
     );
     const found = series.filter((one) =>
       one.name === name && wanted.every(([, label = "", operator, value]) => {
-        assert.notEqual(operator, "=~", `${title}: this test reads no expressions`);
+        assert.notEqual(operator, "=~", `${title}: regex matchers are not supported`);
         return (one.labels.get(label) === value) === (operator === "=");
       })
     );
@@ -52,7 +52,7 @@ function assertAnswered(series: readonly Series[], { title, expr }: { title: str
   }
 }
 
-test("every query of the dashboard finds what a client exports", async () => {
+test("every dashboard query matches a series that the client exports", async () => {
   const metrics = createMetrics();
   await using world = await startObserved(metrics.observe);
   await useAll(world.client, 1);

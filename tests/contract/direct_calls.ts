@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Requests made by hand from the generated messages, past the client's own layers, so that a
-// cluster can be asked what the client would never ask.
+// Sends hand-built protobuf requests that bypass the client, including ones that it would never send.
 
 import assert from "node:assert/strict";
 import type {
@@ -25,28 +24,29 @@ import type { OpenCluster } from "./backend.ts";
 
 const LIMIT_MS = 10_000;
 
-/** A region with its leader and where its peers can be reached. */
+/** A region, its leader and the addresses of its stores. */
 export interface Place {
   readonly region: Region;
   readonly leader: { readonly id: bigint; readonly storeId: bigint };
   readonly addressOf: (storeId: bigint) => string;
 }
 
-/** Direct calls to the servers of a cluster. */
 export interface DirectCalls {
   readonly clusterId: bigint;
-  /** Where PD is asked. */
   readonly pdAddress: string;
-  /** The region of a key as PD has it, with the bytes of the key that PD expects. */
+  /** Looks up a region in PD. `regionKey` must be encoded as PD expects. */
   placeOf(regionKey: Uint8Array): Promise<Place>;
   unary<I extends DescMessage, O extends DescMessage>(
     address: string,
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
   ): Promise<MessageShape<O>>;
-  /** The same request as the only command of a batch. */
+  /** Sends the request as the only command of a BatchCommands message. */
   batched(address: string, name: string, request: object): Promise<unknown>;
-  /** The first message of a stream after one request; rejects with an `RpcError` when there is none. */
+  /**
+   * Sends one request on a stream and returns the first response. Rejects with an `RpcError` if there is
+   * none.
+   */
   first<I extends DescMessage, O extends DescMessage>(
     address: string,
     method: DescMethodBiDiStreaming<I, O>,
@@ -55,7 +55,7 @@ export interface DirectCalls {
   close(): Promise<void>;
 }
 
-/** Opens direct calls over the cluster's own network. */
+/** Connects over the playground's in-memory network, or over HTTP/2. */
 export async function directCalls(cluster: OpenCluster): Promise<DirectCalls> {
   const { target, options } = cluster;
   const isEmbedded = typeof target === "object" && "connectOptions" in target;
@@ -63,7 +63,7 @@ export async function directCalls(cluster: OpenCluster): Promise<DirectCalls> {
     ? target.connectOptions().transport
     : createHttp2Transport({ environment: systemEnvironment, observer: noObserver, tls: options.tls });
   const seeds = isEmbedded ? target.connectOptions().pd : typeof target === "string" ? [target] : target;
-  const seed = (seeds[0] ?? assert.fail("no address of PD")).replace(/^https?:\/\//, "");
+  const seed = (seeds[0] ?? assert.fail("no PD address")).replace(/^https?:\/\//, "");
   const deadline = (): Deadline => Deadline.after(systemEnvironment.clock, LIMIT_MS);
 
   const unary: DirectCalls["unary"] = async (address, method, request) => {
@@ -74,7 +74,7 @@ export async function directCalls(cluster: OpenCluster): Promise<DirectCalls> {
     return fromBinary(method.output, reply.message);
   };
   const { header } = await unary(seed, PD.method.getMembers, {});
-  const clusterId = header?.clusterId ?? assert.fail("PD told no cluster id");
+  const clusterId = header?.clusterId ?? assert.fail("PD returned no cluster ID");
 
   const first: DirectCalls["first"] = (address, method, request) => {
     const path = `/${method.parent.typeName}/${method.name}`;
@@ -95,7 +95,7 @@ export async function directCalls(cluster: OpenCluster): Promise<DirectCalls> {
     placeOf: async (regionKey) => {
       const found = await unary(seed, PD.method.getRegion, { header: { clusterId }, regionKey });
       const stores = await unary(seed, PD.method.getAllStores, { header: { clusterId } });
-      const region = found.region ?? assert.fail("PD knows no region of the key");
+      const region = found.region ?? assert.fail("PD has no region for the key");
       const { id, storeId } = found.leader ?? assert.fail("the region has no leader");
       const addresses = new Map(stores.stores.map((store) => [store.id, store.address]));
       return {
@@ -134,7 +134,7 @@ function firstMessage<T>(
     const stream = transport.stream({ address, kind }, path, {
       onMessage: (bytes) => {
         resolve(read(bytes));
-        stream.cancel(new Error("answered"));
+        stream.cancel(new Error("response received"));
       },
       onClose: (status) => reject(errorOfStatus(status, path, address)),
     }, { deadline });
@@ -142,7 +142,7 @@ function firstMessage<T>(
   });
 }
 
-/** The Context with which the leader of a place accepts a request. */
+/** Builds a valid request Context for the region's leader. */
 export function contextOf({ region, leader }: Place): Context {
   const { confVer, version } = region.regionEpoch ?? assert.fail("the region has no epoch");
   return create(ContextSchema, {
@@ -152,9 +152,8 @@ export function contextOf({ region, leader }: Place): Context {
   });
 }
 
-/** The unary method of a request by its name. */
 export function methodOf(name: string): DescMethodUnary<DescMessage, DescMessage> {
   const method = Tikv.methods.find((one) => one.name === name);
-  if (method === undefined || method.methodKind !== "unary") assert.fail(`${name} is no unary method`);
+  if (method === undefined || method.methodKind !== "unary") assert.fail(`${name} is not a unary method`);
   return method as DescMethodUnary<DescMessage, DescMessage>;
 }

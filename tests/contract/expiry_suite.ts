@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What entries that expire promise: nobody sees one that is over, and sweepers remove those and no others.
+// Expired entries are invisible, and sweepers delete only those.
 
 import assert from "node:assert/strict";
 import { type Client, codec, type Transaction } from "../../mod.ts";
@@ -9,14 +9,13 @@ import { type Backend, contract } from "./backend.ts";
 
 const sessions = defineExpiring({ prefix: "session/", key: codec.utf8, value: codec.utf8 });
 
-/** All that is stored below a prefix, index included, as text. */
+/** Counts all keys under a prefix, including the expiry index. */
 async function storedBelow(client: Client, prefix: string): Promise<number> {
   return (await (await client.snapshot()).scanKeys({ prefix }).toArray()).length;
 }
 
-/** Registers the tests of entries that expire. */
 export function expirySuite(backend: Backend): void {
-  contract(backend, "entries are there until they expire", {}, async ({ client, prefix }) => {
+  contract(backend, "entries are readable until they expire", {}, async ({ client, prefix }) => {
     const write = (body: (txn: Transaction) => unknown): Promise<void> =>
       client.transaction(async (txn) => void await body(txn.sub(prefix)));
     const now = async (): Promise<ReturnType<typeof sessions["in"]>> =>
@@ -29,7 +28,7 @@ export function expirySuite(backend: Backend): void {
       all.put("dan", "4", { expiresAtMs: 1 });
       all.put("eve", "5", { ttlMs: 300 });
     });
-    await until(async () => !await (await now()).has("eve"), "the entry is over");
+    await until(async () => !await (await now()).has("eve"), "the entry has expired");
     const view = await now();
     assert.deepEqual([await view.get("ada"), await view.get("bob"), await view.get("cy")], [
       "1",
@@ -58,14 +57,14 @@ export function expirySuite(backend: Backend): void {
       assert.equal(await sessions.in(txn).touch("bob", { expiresAtMs: 8_000_000_000_000 }), true);
     });
     assert.equal(await (await now()).expiresAtMs("bob"), 8_000_000_000_000);
-    // At the latest moment the clock of this machine decides.
+    // A "latest" snapshot uses the local clock to decide expiry.
     const latest = sessions.in((await client.snapshot({ ts: "latest" })).sub(prefix));
     assert.deepEqual([await latest.get("bob"), await latest.get("dan")], ["", undefined]);
   });
 
   contract(
     backend,
-    "sweepers remove what is over, and nothing else",
+    "concurrent sweepers delete only expired entries",
     { hasRivals: true },
     async ({ client, prefix }) => {
       const names = Array.from({ length: 600 }, (_, i) => `old${i}`);
@@ -79,7 +78,7 @@ export function expirySuite(backend: Backend): void {
       const three = await Promise.all([1, 2, 3].map(() => sessions.sweep(client, { within: prefix })));
       const rest = await sessions.sweep(client, { within: prefix });
       assert.equal([...three, rest].reduce((sum, { removed }) => sum + removed, 0), names.length);
-      // Two entries, and the one key of the index that is not due.
+      // Two entries, plus the one index key that is not due yet.
       assert.equal(await storedBelow(client, prefix), 3);
       const left = await sessions.in((await client.snapshot()).sub(prefix)).scan({}).toArray();
       assert.deepEqual(left.map(({ key }) => key), ["again", "lasting"]);
@@ -89,7 +88,7 @@ export function expirySuite(backend: Backend): void {
 
   contract(
     backend,
-    "an entry that is written while it is swept stays",
+    "an entry rewritten during a sweep is kept",
     { hasRivals: true },
     async ({ client, prefix }) => {
       await client.transaction((txn) =>
@@ -117,10 +116,10 @@ export function expirySuite(backend: Backend): void {
 
   contract(
     backend,
-    "a contested entry does not keep the others from being swept",
+    "a contended entry does not block sweeping the others",
     { hasRivals: true },
     async ({ client, prefix }) => {
-      // Permutations share a shard of the index.
+      // Permutations of a key hash to the same index shard.
       const write = (keys: string[]): Promise<void> =>
         client.transaction((txn) => {
           for (const key of keys) sessions.in(txn.sub(prefix)).put(key, "x", { expiresAtMs: 1_000 });

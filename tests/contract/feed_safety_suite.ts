@@ -10,11 +10,10 @@ import { namesOf, splitAt, text, write } from "./txn_scene.ts";
 
 const needs = ["change-feed"] as const;
 
-/** Registers the tests of transactional feeds. */
 export function feedSafetySuite(backend: Backend): void {
-  contract(backend, "feed: a range without an end has no key before its start", { needs }, async (scene) => {
+  contract(backend, "feed: an unbounded range emits no key before its start", { needs }, async (scene) => {
     const { client } = scene;
-    // In the last region, where TiKV ignores both bounds.
+    // The prefix is in the last region, where TiKV ignores both bounds.
     const prefix = `~${scene.prefix}`;
     const { ts } = await client.snapshot();
     const live = await started(client.changes({ start: `${prefix}z` }));
@@ -58,7 +57,7 @@ export function feedSafetySuite(backend: Backend): void {
           return await next(call);
         }],
       });
-      // In API V1 the store's feed takes a commit record that ends in this byte for raw data.
+      // In API V1, TiKV's CDC mistakes a commit record that ends in this byte for raw data.
       await writer.transaction((txn) => txn.put(`r${scene.prefix}`, Uint8Array.of(0)), { commit: "2pc" });
       await write({ client, prefix }, { a: "1" });
       const end = await client.pd.timestamp();
@@ -66,7 +65,7 @@ export function feedSafetySuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "feed: a slow flashback reaches readers of a part of its range", {
+  contract(backend, "feed: a slow flashback is delivered to subscribers of a subrange", {
     needs: ["change-feed", "split"],
   }, async (scene) => {
     const { client, prefix } = scene;
@@ -81,7 +80,7 @@ export function feedSafetySuite(backend: Backend): void {
     const slow = await scene.connect({
       interceptors: [async (call, next) => {
         if (call.method === "KvFlashbackToVersion") {
-          // Until every store has sent a resolved timestamp later than the flashback's commit.
+          // Delay until every store has sent a resolved timestamp later than the flashback's commitTs.
           const { commitTs } = call.request as { readonly commitTs: bigint };
           await changesUpTo(
             client.changes({ prefix: `${prefix}q` }, { since: to }),
@@ -98,7 +97,7 @@ export function feedSafetySuite(backend: Backend): void {
 
   contract(
     backend,
-    "feed: a backlog above maxResponseBytes and the buffer arrives whole",
+    "feed: a backlog above maxResponseBytes and the buffer is delivered in full",
     { needs },
     async (scene) => {
       const { prefix } = scene;
@@ -146,7 +145,8 @@ export function feedSafetySuite(backend: Backend): void {
       await write(scene, { a: "up", z: "up" });
       await control.stopStore(id);
       try {
-        // An async commit would be undetermined if it lost a prewrite and then met a lock of the last write.
+        // An async commit would be undetermined if it lost a prewrite and then hit a lock of the previous
+        // write.
         await client.transaction((txn) => {
           for (const key of ["a", "z"]) txn.put(prefix + key, `${id}`);
         }, { commit: "2pc" });
@@ -160,7 +160,6 @@ export function feedSafetySuite(backend: Backend): void {
   });
 }
 
-/** Registers the tests of raw feeds. */
 export function rawFeedSuite(backend: Backend): void {
   contract(backend, "feed: raw keys that deletePrefix() removed are not replayed", {
     needs: ["change-feed", "prefixes"],

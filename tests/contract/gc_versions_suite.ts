@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// GC guarantees that PD 9 provides itself, and that the client has to build on an older PD.
+// GC guarantees that PD 9 provides natively and that the client must emulate on older versions.
 
 import assert from "node:assert/strict";
 import type { Client, Timestamp } from "../../mod.ts";
@@ -10,7 +10,7 @@ import { text, write } from "./txn_scene.ts";
 const NOW = { waitMs: 0 };
 const HOUR_MS = 3_600_000;
 
-/** The error names the required version and the actual one. */
+/** Asserts that the error names the required and the actual PD version. */
 async function assertNeedsPd9(call: Promise<unknown>, { pd }: Client): Promise<void> {
   const { message } = await rejectsKind(call, "unsupported");
   assert.match(message, /PD 9\.0/);
@@ -18,13 +18,12 @@ async function assertNeedsPd9(call: Promise<unknown>, { pd }: Client): Promise<v
   assert.ok(message.includes(version), message);
 }
 
-/** Registers the tests. */
 export function gcVersionsSuite(backend: Backend): void {
   const needs = ["gc"] as const;
 
   contract(
     backend,
-    "[KV-006] [TXN-018] gc: the safe point is announced before the wait, also in etcd",
+    "[KV-006] [TXN-018] gc: the safe point is published to PD and etcd before the wait",
     { needs },
     async (scene) => {
       const { client, prefix } = scene;
@@ -66,7 +65,7 @@ export function gcVersionsSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "gc: the GC safe point cannot pass the granted one", { needs }, async ({ client }) => {
+  contract(backend, "gc: the GC safe point cannot pass the txn safe point", { needs }, async ({ client }) => {
     const { gcSafePoint } = await client.pd.safePoints.state();
     await assert.rejects(client.pd.safePoints.advanceGcSafePoint(await client.pd.timestamp()), RangeError);
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, gcSafePoint);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Foreign code inside a call - interceptors, tracers - cannot hang it, fail it or hide its outcome.
+// User code inside a call (interceptors, tracers) cannot hang it, fail it or hide its outcome.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -23,15 +23,15 @@ async function withClient(
 
 const never: ConnectOptions = { interceptors: [() => new Promise<never>(() => {})] };
 
-test("[RPC-021] an interceptor that never settles cannot keep a call beyond its time", async () => {
+test("[RPC-021] a call times out even if an interceptor never settles", async () => {
   await withClient(never, async (client) => {
-    // Long enough for the requests to get as far as the interceptor on a machine that is busy.
+    // Long enough for the requests to reach the interceptor on a loaded machine.
     await assert.rejects(client.raw.get("k", { timeoutMs: 300 }), hasKind("timeout"));
     await assert.rejects(client.raw.put("k", "v", { timeoutMs: 300 }), hasKind("undetermined"));
   });
 });
 
-test("[RPC-021] an abort and a close end a call inside an interceptor", async () => {
+test("[RPC-021] abort and close() cancel a call that is blocked in an interceptor", async () => {
   await withClient(never, async (client) => {
     const controller = new AbortController();
     const reason = new Error("enough");
@@ -47,13 +47,13 @@ test("[RPC-021] an abort and a close end a call inside an interceptor", async ()
   });
 });
 
-test("[RPC-021] an interceptor that returns nothing is told so", async () => {
+test("[RPC-021] an interceptor that returns undefined causes a misuse error", async () => {
   await withClient({ interceptors: [() => Promise.resolve(undefined)] }, async (client) => {
     await assert.rejects(client.raw.get("k"), hasKind("misuse"));
   });
 });
 
-test("a tracer that throws fails no call", async () => {
+test("a tracer that throws does not fail the call", async () => {
   const fail = (): never => {
     throw new Error("the tracer is broken");
   };
@@ -66,7 +66,7 @@ test("a tracer that throws fails no call", async () => {
   }
 });
 
-test("[RAW-011] deleteRange() refuses a bound that is named but undefined", async () => {
+test("[RAW-011] deleteRange() rejects explicitly undefined bounds", async () => {
   await withClient({}, async (client) => {
     await client.raw.put("k", "v");
     await assert.rejects(client.raw.deleteRange({ start: undefined, end: undefined }), TypeError);
@@ -76,7 +76,7 @@ test("[RAW-011] deleteRange() refuses a bound that is named but undefined", asyn
   });
 });
 
-test("[RAW-017] deleteRange() next to compare-and-swap is sent once", async () => {
+test("[RAW-017] an atomic deleteRange() is not retried after a lost response, but a plain one is", async () => {
   await withClient({}, async (client, cluster) => {
     cluster.faults.add({ method: "RawDeleteRange", times: 1 }, fault.cutStream({ isExecuted: true }));
     await assert.rejects(client.raw.atomic().deleteRange({ prefix: "k" }), hasKind("undetermined"));
@@ -85,7 +85,7 @@ test("[RAW-017] deleteRange() next to compare-and-swap is sent once", async () =
   });
 });
 
-test("a batch that cannot be read is said to be unreadable", async () => {
+test("a corrupt batch response fails with a protocol error", async () => {
   await withClient({}, async (client, cluster) => {
     await client.raw.put("k", "v");
     cluster.faults.add({ method: "RawGet", times: 1 }, fault.corrupt());
@@ -96,7 +96,7 @@ test("a batch that cannot be read is said to be unreadable", async () => {
   });
 });
 
-test("faults.add() refuses rules that cannot mean what they say", async () => {
+test("faults.add() rejects invalid rules", async () => {
   await withClient({}, (_, cluster) => {
     const add = (match: object, effect: unknown = fault.dropReply()): void => {
       cluster.faults.add(match, effect as ReturnType<typeof fault.dropReply>);

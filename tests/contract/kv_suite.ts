@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a KV database promises beyond the interface: who reads and writes at once, and answers that are lost.
+// The Deno KV API under concurrency and lost responses.
 
 import assert from "node:assert/strict";
 import type { Client } from "../../mod.ts";
@@ -7,7 +7,6 @@ import { type Kv, type KvKey, KvU64, openKv } from "../../src/kv/mod.ts";
 import { until } from "../helpers/until.ts";
 import { type Backend, contract } from "./backend.ts";
 
-/** Opens a database for one test. */
 function open(client: Client, prefix: string): Kv {
   return openKv(client, { prefix: `${prefix}kv/`, sweepEveryMs: 0 });
 }
@@ -18,9 +17,8 @@ async function keysOf(kv: Kv, prefix: KvKey): Promise<KvKey[]> {
   return keys;
 }
 
-/** Registers the tests of KV databases. */
 export function kvSuite(backend: Backend): void {
-  contract(backend, "keys of all kinds are listed in their order", {}, async ({ client, prefix }) => {
+  contract(backend, "KV lists keys of every type in order", {}, async ({ client, prefix }) => {
     using kv = open(client, prefix);
     const parts = [new Uint8Array([1]), "", "a", "b\0", -5n, 0n, 2n ** 70n, -1.5, 0, 3, false, true];
     const write = kv.atomic();
@@ -38,7 +36,7 @@ export function kvSuite(backend: Backend): void {
 
   contract(
     backend,
-    "sums of many writers add up, and stamps rise",
+    "concurrent KV sums add up, with increasing versionstamps",
     { hasRivals: true },
     async ({ client, prefix, connect }) => {
       const databases = [open(client, prefix), open(await connect(), prefix), open(client, prefix)];
@@ -61,7 +59,7 @@ export function kvSuite(backend: Backend): void {
 
   contract(
     backend,
-    "of those who check the same entry one writes",
+    "only one of several KV commits that check the same entry succeeds",
     { hasRivals: true },
     async ({ client, prefix }) => {
       using kv = open(client, prefix);
@@ -72,7 +70,7 @@ export function kvSuite(backend: Backend): void {
       assert.equal(all.filter(({ ok }) => ok).length, 1);
       const { value } = await kv.get(["seat"]);
       assert.deepEqual(await keysOf(kv, ["by"]), [["by", value]]);
-      // One that is only looked at is held as well.
+      // A key that is only checked is protected too.
       const seat = await kv.get(["seat"]);
       const late = kv.atomic().check(seat).set(["x"], 1).commit();
       const other = kv.set(["seat"], "taken");
@@ -145,14 +143,14 @@ export function kvSuite(backend: Backend): void {
     await kv.set(["a"], 1, { expireIn: 200 });
     await kv.set(["b"], 1, { expireIn: 3_600_000 });
     assert.equal((await kv.get(["b"])).value, 1);
-    await until(async () => (await kv.get(["a"])).value === null, "the entry is over");
+    await until(async () => (await kv.get(["a"])).value === null, "the entry has expired");
     assert.deepEqual(await keysOf(kv, []), [["b"]]);
     assert.ok((await kv.atomic().check({ key: ["a"], versionstamp: null }).set(["a"], 2).commit()).ok);
   });
 
   contract(
     backend,
-    "messages reach one listener, again if it fails",
+    "a KV queue message goes to one listener and is redelivered on failure",
     { hasRivals: true },
     async ({ client, prefix }) => {
       const seen: unknown[] = [];
@@ -168,9 +166,12 @@ export function kvSuite(backend: Backend): void {
       await kv.atomic().set(["order"], 1).enqueue({ order: 1 }).commit();
       await until(() => seen.length === 1, "the first message");
       await kv.enqueue("bad", { backoffSchedule: [1], keysIfUndelivered: [["undelivered"]] });
-      await until(async () => (await kv.get(["undelivered"])).value === "bad", "it could not be delivered");
+      await until(
+        async () => (await kv.get(["undelivered"])).value === "bad",
+        "the message is undeliverable",
+      );
       await kv.enqueue("twice", { delay: 10, backoffSchedule: [1, 1] });
-      await until(() => seen.filter((one) => one === "twice").length === 2, "it came again");
+      await until(() => seen.filter((one) => one === "twice").length === 2, "the message is redelivered");
       for (const each of databases) each.close();
       await Promise.all(listening);
       assert.deepEqual(seen, [{ order: 1 }, "bad", "bad", "twice", "twice"]);
@@ -180,7 +181,7 @@ export function kvSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a write whose answer was lost happens once",
+    "a KV write whose response is lost is applied once",
     { needs: ["faults"] },
     async ({ client, prefix, control }) => {
       using kv = open(client, prefix);
@@ -193,7 +194,7 @@ export function kvSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "what is too large or of the wrong type is refused", {}, async ({ client, prefix }) => {
+  contract(backend, "KV rejects oversized and invalid arguments", {}, async ({ client, prefix }) => {
     const kv = open(client, prefix);
     await assert.rejects(kv.set(["a".repeat(2_048)], 1), TypeError);
     await assert.rejects(kv.set(["a"], new Uint8Array(65_537)), TypeError);

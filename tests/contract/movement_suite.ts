@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What stays true while the cluster changes under the client.
+// RawKV during splits, merges, leader transfers and store restarts.
 
 import assert from "node:assert/strict";
 import type { Raw } from "../../mod.ts";
@@ -11,7 +11,7 @@ function namesOf(count: number): string[] {
   return Array.from({ length: count }, (_, i) => `k${String(i).padStart(4, "0")}`);
 }
 
-/** Writes, reads, scans and removes over all names, and checks each answer. */
+/** Puts, gets, scans and deletes all keys, and checks each result. */
 async function useAll(raw: Raw, names: readonly string[]): Promise<void> {
   await raw.batchPut(names.map((name): [string, string] => [name, name]));
   const found = await raw.batchGet(names);
@@ -30,11 +30,10 @@ async function useAll(raw: Raw, names: readonly string[]): Promise<void> {
   assert.equal((await raw.batchGet(names)).size, 0);
 }
 
-/** Registers the tests of changes to the cluster. */
 export function movementSuite(backend: Backend): void {
   contract(
     backend,
-    "[RAW-021] [REG-007] [REG-008] [REG-009] [REG-014] [REG-016] [REG-057] [REG-070] [BO-009] everything works on regions that were split, merged and moved since",
+    "[RAW-021] [REG-007] [REG-008] [REG-009] [REG-014] [REG-016] [REG-057] [REG-070] [BO-009] raw operations succeed after splits, merges and leader transfers",
     {
       needs: ["split", "merge", "leaders"],
     },
@@ -51,15 +50,15 @@ export function movementSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "[RAW-021] everything works while regions split and leaders move", {
+  contract(backend, "[RAW-021] raw operations succeed during splits and leader transfers", {
     needs: ["split", "leaders"],
   }, async ({ prefix, control, connect }) => {
     const names = namesOf(200);
     let attempts = 0;
     let changes = 0;
-    // In between requests, so that it happens on every cluster, however fast it is.
+    // Change the topology between requests, so that the race occurs however fast the cluster is.
     const client = await connect({
-      // All of it is asked for at once, and comes when the machine has time.
+      // All requests are issued concurrently and may queue on a loaded machine.
       timeoutMs: 120_000,
       interceptors: [async (call, next) => {
         if (++attempts % 120 === 0) {
@@ -75,7 +74,7 @@ export function movementSuite(backend: Backend): void {
     assert.ok(changes > 10, `the cluster changed ${changes} times only`);
   });
 
-  contract(backend, "[RAW-024] [REG-035] a store that stops and comes back is got over", {
+  contract(backend, "[RAW-024] [REG-035] raw operations survive a store restart", {
     needs: ["stores"],
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix);
@@ -89,7 +88,7 @@ export function movementSuite(backend: Backend): void {
     }
   });
 
-  contract(backend, "[RAW-024] [REG-031] [REG-032] a store that moves to another address is found there", {
+  contract(backend, "[RAW-024] [REG-031] [REG-032] the client follows a store to a new address", {
     needs: ["stores"],
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix);
@@ -101,7 +100,7 @@ export function movementSuite(backend: Backend): void {
     }
   });
 
-  contract(backend, "[RAW-024] the whole cluster at other addresses is found again", {
+  contract(backend, "[RAW-024] the client recovers after all stores change address", {
     needs: ["stores"],
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix);

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// What scans promise that go on where another one has ended: of raw data, of a snapshot, of a transaction.
+// Scan pagination on raw data, snapshots and transactions.
 
 import assert from "node:assert/strict";
 import { codec, type ScanOptions, type ScanPage } from "../../mod.ts";
 import { type Backend, contract, type Scene } from "./backend.ts";
 
-/** Keys of numbers 1 to 9 behind a prefix, in the way of reading that is tested. */
+/** A reader over the keys 1 to 9. */
 interface Numbers {
   scanKeys(
     range: { readonly start?: bigint; readonly end?: bigint },
@@ -20,7 +20,7 @@ interface Numbers {
 const NUMBERS = [1n, 2n, 3n, 4n, 5n, 6n, 7n, 8n, 9n];
 const CODECS = { key: codec.uint64, value: codec.utf8 };
 
-/** Runs a test on each way to read that the mode has. */
+/** Runs `body` on each kind of reader of the data mode. */
 async function eachReader(
   { client, prefix }: Scene,
   isRaw: boolean,
@@ -46,13 +46,12 @@ async function eachReader(
   await body((await client.snapshot()).sub(prefix, CODECS));
 }
 
-/** Registers the tests of cursors. */
 export function pagingSuite(backend: Backend): void {
   const isRaw = backend.mode === "raw";
 
   contract(
     backend,
-    "a scan begins behind a key, in its direction and within its range",
+    "a scan with `after` starts past that key, in its direction and within its range",
     {},
     async (scene) => {
       await eachReader(scene, isRaw, async (numbers) => {
@@ -71,7 +70,7 @@ export function pagingSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "pages follow each other by their cursors until there is none", {}, async (scene) => {
+  contract(backend, "following cursors returns every page exactly once", {}, async (scene) => {
     await eachReader(scene, isRaw, async (numbers) => {
       for (const reverse of [false, true]) {
         for (const limit of [2, 3, 9, 20]) {
@@ -87,7 +86,7 @@ export function pagingSuite(backend: Backend): void {
           assert.equal(pages.length, Math.ceil(9 / limit));
         }
       }
-      // The keys and the entries of a range have the same cursors, and the size of a page may change.
+      // scan() and scanKeys() share cursors, and the page size may change between pages.
       const first = await numbers.scan({ start: 2n }, { limit: 2 }).toPage();
       assert.deepEqual(first.items, [{ key: 2n, value: "v2" }, { key: 3n, value: "v3" }]);
       const rest = await numbers.scanKeys({ start: 2n }, { limit: 50, cursor: first.cursor }).toPage();
@@ -99,7 +98,7 @@ export function pagingSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a cursor is refused where it does not belong, and when it is damaged",
+    "a corrupt cursor, or one from another scan, is rejected",
     {},
     async (scene) => {
       await eachReader(scene, isRaw, async (numbers) => {

@@ -1,24 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
-// What PD has no gRPC method for, on any cluster.
+// PD's administrative APIs.
 
 import assert from "node:assert/strict";
 import { PdHttpError } from "../../src/pd/mod.ts";
 import { type Backend, contract } from "./backend.ts";
 
-/** Registers the tests of PD's HTTP interface. */
 export function pdSuite(backend: Backend): void {
-  contract(backend, "[PD-080] pd.http() asks PD, and tells its refusals apart", {}, async ({ client }) => {
-    const { pd } = client;
-    const { id } = await pd.http("GET", "/pd/api/v1/cluster") as { id: bigint };
-    assert.equal(id, client.clusterId);
-    for (const [path, kind, status] of [["v1/store/999999999", "server", 404], ["v9", "unsupported", 404]]) {
-      await assert.rejects(pd.http("GET", `/pd/api/${path}`), (error) => {
-        assert.ok(error instanceof PdHttpError, String(error));
-        assert.deepEqual([error.kind, error.status], [kind, status]);
-        return true;
-      });
-    }
-  });
+  contract(
+    backend,
+    "[PD-080] pd.http() returns PD's response and classifies its errors",
+    {},
+    async ({ client }) => {
+      const { pd } = client;
+      const { id } = await pd.http("GET", "/pd/api/v1/cluster") as { id: bigint };
+      assert.equal(id, client.clusterId);
+      for (
+        const [path, kind, status] of [["v1/store/999999999", "server", 404], ["v9", "unsupported", 404]]
+      ) {
+        await assert.rejects(pd.http("GET", `/pd/api/${path}`), (error) => {
+          assert.ok(error instanceof PdHttpError, String(error));
+          assert.deepEqual([error.kind, error.status], [kind, status]);
+          return true;
+        });
+      }
+    },
+  );
 
   contract(backend, "[PD-053] regions() lists the regions of several ranges once, in order", {
     needs: ["split"],
@@ -44,7 +50,7 @@ export function pdSuite(backend: Backend): void {
     for await (const region of pd.regions([])) assert.fail(`region ${region.id} of no range`);
   });
 
-  contract(backend, "[PD-081] labels of regions are for the keys of the client", {}, async (scene) => {
+  contract(backend, "[PD-081] region label rules round-trip their key ranges", {}, async (scene) => {
     const { labels } = (await scene.connect({ dataMode: backend.mode })).pd;
     const id = `contract/${scene.prefix}`;
     await labels.set({ id, labels: { use: "test" }, ranges: [{ start: "c", end: "d" }] });
@@ -55,7 +61,7 @@ export function pdSuite(backend: Backend): void {
     assert.deepEqual([await labels.delete(id), await labels.delete(id)], [true, false]);
   });
 
-  contract(backend, "[PD-081] hot regions name their leaders", {}, async ({ client: { pd } }) => {
+  contract(backend, "[PD-081] hotRegions() reports only known stores", {}, async ({ client: { pd } }) => {
     const stores = (await pd.stores()).map(({ id }) => id);
     for (const kind of ["read", "write"] as const) {
       for (const region of await pd.hotRegions(kind)) assert.ok(stores.includes(region.storeId), kind);
@@ -94,7 +100,7 @@ export function pdSuite(backend: Backend): void {
     await assert.rejects(resourceGroups.change(missing, { priority: 1 }), { kind: "misuse" });
     assert.equal((await resourceGroups.get("default"))?.burst, "unlimited");
   });
-  contract(backend, "[PD-077] PD's storage has revisions, and tells each change", {}, async (scene) => {
+  contract(backend, "[PD-077] meta storage supports revisions and watches", {}, async (scene) => {
     const { storage } = scene.client.pd;
     const text = (bytes?: Uint8Array): string | undefined => bytes && new TextDecoder().decode(bytes);
     const prefix = `/contract/${scene.prefix}/`;
@@ -119,7 +125,7 @@ export function pdSuite(backend: Backend): void {
     assert.deepEqual(seen, [[key, "2"], [`${prefix}b`, "3"], [`${prefix}b`, undefined], [key, undefined]]);
   });
 
-  contract(backend, "[PD-078] the global configuration is followed", {}, async ({ client, prefix }) => {
+  contract(backend, "[PD-078] a global config watch receives changes", {}, async ({ client, prefix }) => {
     const { config } = client.pd;
     const path = "/global/config";
     const names = ["a", "b"].map((name) => `contract-${prefix}-${name}`.replaceAll("/", "-"));
@@ -127,7 +133,7 @@ export function pdSuite(backend: Backend): void {
     await config.store(path, names.map((name) => ({ name, value: new Uint8Array([1]) })));
     const signal = AbortSignal.timeout(20_000);
     for await (const { changes } of config.watch(path, { afterRevision: revision, signal })) {
-      // Others may change theirs meanwhile.
+      // Other clients may change the configuration concurrently.
       if (!changes.some(({ name }) => name === names[0])) continue;
       assert.deepEqual(changes, names.map((name) => ({ name, value: new Uint8Array([1]) })));
       break;
@@ -137,10 +143,15 @@ export function pdSuite(backend: Backend): void {
     assert.deepEqual((await config.load(path, { names })).items, []);
   });
 
-  contract(backend, "[PD-054] a member of PD tells where a key is", {}, async ({ client: { pd } }) => {
-    const expected = await pd.region("k");
-    for (const { clientUrls } of await pd.members()) {
-      assert.equal((await pd.region("k", { members: clientUrls }))?.id, expected?.id);
-    }
-  });
+  contract(
+    backend,
+    "[PD-054] every PD member returns the same region for a key",
+    {},
+    async ({ client: { pd } }) => {
+      const expected = await pd.region("k");
+      for (const { clientUrls } of await pd.members()) {
+        assert.equal((await pd.region("k", { members: clientUrls }))?.id, expected?.id);
+      }
+    },
+  );
 }

@@ -1,13 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// What plans promise, on any cluster.
 
 import assert from "node:assert/strict";
 import { Rpc } from "../../mod.ts";
 import { type Backend, contract } from "./backend.ts";
 
-/** Registers the tests of plans. */
 export function planSuite(backend: Backend): void {
-  contract(backend, "[RAW-015] a plan over the regions of a range does what checksum() does", {
+  contract(backend, "[RAW-015] a RawChecksum plan over a range matches checksum()", {
     needs: ["split", "checksum"],
   }, async ({ client, prefix, control }) => {
     await client.raw.sub(prefix).batchPut([["a", "1"], ["b", "2"], ["c", "3"]]);
@@ -23,7 +21,7 @@ export function planSuite(backend: Backend): void {
     assert.deepEqual(replies.map((reply) => reply.totalKvs).sort(), [1n, 2n]);
   });
 
-  contract(backend, "a plan for keys sends each region its own", { needs: ["split"] }, async (scene) => {
+  contract(backend, "a plan groups keys by region", { needs: ["split"] }, async (scene) => {
     const { client, prefix, control } = scene;
     const raw = client.raw.sub(prefix);
     await raw.batchPut([["a", "1"], ["m", "2"], ["z", "3"]]);
@@ -36,7 +34,7 @@ export function planSuite(backend: Backend): void {
     assert.equal(found, 3);
   });
 
-  contract(backend, "a plan without retries says when a region has changed", {
+  contract(backend, "a plan fails on a region error unless it retries", {
     needs: ["faults"],
   }, async ({ client, prefix, control }) => {
     await client.raw.put(prefix, "v");
@@ -50,7 +48,7 @@ export function planSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a plan for stores asks each of them",
+    "a store plan sends one request to each store",
     { needs: ["faults"] },
     async ({ client, control }) => {
       const replies = await client.plan(Rpc.getStoreSafeTS, {}).toStores().run();

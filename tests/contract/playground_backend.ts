@@ -6,24 +6,23 @@ import { createAuthority } from "../helpers/certificates.ts";
 import type { Backend, Capability, ClusterControl, FaultName, OpenCluster } from "./backend.ts";
 import { SERVER_PROFILES } from "./server_profiles.ts";
 
-/** Options of {@linkcode playgroundBackend}. */
 export interface PlaygroundBackendOptions {
   readonly apiVersion: ApiVersion;
   /** The release to emulate. @default {"latest"} */
   readonly version?: PlaygroundVersion;
-  /** Whose keys are in it. @default {"raw"} */
+  /** The data mode. @default {"raw"} */
   readonly mode?: "raw" | "txn";
-  /** Over sockets instead of in memory. */
+  /** Uses TCP sockets instead of the in-memory network. */
   readonly hasPorts?: boolean;
-  /** The sockets speak TLS, and clients need a certificate. */
+  /** Uses mutual TLS. */
   readonly hasTls?: boolean;
-  /** PD leaves timestamps, request units and questions about regions to others. */
+  /** Runs the TSO, resource manager and router as PD microservices. */
   readonly hasServices?: boolean;
-  /** What clients reach the sockets with, and its name. @default the transport of the client */
+  /** An alternative transport and its name in test titles. @default the transport of the client */
   readonly over?: { readonly name: string; readonly transport: ConnectOptions["transport"] };
 }
 
-/** The embedded cluster, one for each test. */
+/** Starts a new playground for each test. */
 export function playgroundBackend(
   { apiVersion, mode = "raw", hasPorts = false, hasTls = false, hasServices = false, over, version: release }:
     PlaygroundBackendOptions,
@@ -68,7 +67,7 @@ export function playgroundBackend(
   };
 }
 
-/** Certificates of one authority for both sides. */
+/** Issues server and client certificates from one CA. */
 function mutualTls(): { readonly servers: PlaygroundTls; readonly clients: ConnectOptions["tls"] } {
   const authority = createAuthority();
   const ca = authority.cert;
@@ -81,13 +80,13 @@ function mutualTls(): { readonly servers: PlaygroundTls; readonly clients: Conne
 const NO_KEYSPACES = "there are keyspaces in API version 2 only";
 const NO_FAMILIES = "API version 2 has no column families";
 const NO_PREFIXES = "keys have prefixes in API version 2 only";
-const HAS_TTL = "the stores keep a TTL";
+const HAS_TTL = "the stores support TTL";
 
-const TELLS_COMMIT_TS = "reads tell when a value was committed";
+const TELLS_COMMIT_TS = "reads return the commit timestamp";
 
 const LACKS: Readonly<Record<"v1" | "v1ttl" | "v2", Partial<Record<Capability, string>>>> = {
   "v1": {
-    "ttl": "plain API version 1 keeps no TTL",
+    "ttl": "plain API V1 has no TTL support",
     "keyspaces": NO_KEYSPACES,
     "prefixes": NO_PREFIXES,
     "no-commit-ts": TELLS_COMMIT_TS,
@@ -97,7 +96,7 @@ const LACKS: Readonly<Record<"v1" | "v1ttl" | "v2", Partial<Record<Capability, s
     "no-ttl": HAS_TTL,
     "keyspaces": NO_KEYSPACES,
     "prefixes": NO_PREFIXES,
-    "transactions": "there are none beside a TTL in API version 1",
+    "transactions": "API V1 with TTL does not support transactions",
   },
   "v2": {
     "plain-v1": HAS_TTL,
@@ -139,9 +138,9 @@ const FAULTS: Readonly<Record<FaultName, ReturnType<typeof fault.dropReply>>> = 
   "corrupt": fault.corrupt(),
 };
 
-/** A suite that ends a store here ends those of a cluster that somebody needs. */
+/** A request that crashes an emulated store would crash a real one too. */
 function crashesOf({ crashes }: Playground): string[] {
-  return crashes.map(({ storeId, method, reason }) => `${method} ended store ${storeId}: ${reason}`);
+  return crashes.map(({ storeId, method, reason }) => `${method} crashed store ${storeId}: ${reason}`);
 }
 
 function openCallsOf(cluster: Playground): string[] {

@@ -8,7 +8,7 @@ import { freeAddress } from "../../tools/cluster/ports.ts";
 import type { Server } from "../../tools/cluster/server.ts";
 import type { ClusterControl } from "./backend.ts";
 
-/** The controls of the capability "stores". */
+/** Implements the "stores" capability. */
 export async function processControl(
   cluster: LocalCluster,
   options: ConnectOptions,

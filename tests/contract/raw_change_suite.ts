@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What calls promise that make a value of the one before, or write a source without end.
+// RawKV read-modify-write operations, default TTLs and bulk loads.
 
 import assert from "node:assert/strict";
 import { codec, type PutEntry } from "../../mod.ts";
@@ -9,11 +9,10 @@ import { type Backend, contract } from "./backend.ts";
 const NUMBERS = { key: codec.utf8, value: codec.uint64 };
 const TEXTS = { key: codec.utf8, value: codec.utf8 };
 
-/** Registers the tests of changes, counters, TTLs of views and loads. */
 export function rawChangeSuite(backend: Backend): void {
   contract(
     backend,
-    "update() writes what the function makes of the value, whoever else changes it",
+    "raw update() loses no write under contention",
     { needs: ["atomic"] },
     async ({ client, prefix, connect }) => {
       const others = await connect();
@@ -35,7 +34,7 @@ export function rawChangeSuite(backend: Backend): void {
       await assert.rejects(texts.update("all", () => Promise.reject(own)), (error) => error === own);
       const bytes = client.raw.sub(prefix).atomic();
       assert.deepEqual(await bytes.update("b", (value) => value ?? "1"), new TextEncoder().encode("1"));
-      // The very bytes that the function got, changed.
+      // The callback mutates its argument in place.
       const changed = await bytes.update("b", (value = new Uint8Array(1)) => value.fill(7));
       assert.deepEqual([changed, await bytes.get("b")], [Uint8Array.of(7), Uint8Array.of(7)]);
     },
@@ -43,7 +42,7 @@ export function rawChangeSuite(backend: Backend): void {
 
   contract(
     backend,
-    "raw changes since a moment have all that is written after it",
+    "a raw feed emits every write after `since`",
     { needs: ["change-feed", "prefixes"] },
     async ({ client, prefix }) => {
       const since = await client.pd.timestamp();
@@ -55,7 +54,7 @@ export function rawChangeSuite(backend: Backend): void {
       const read = client.changes({ prefix }, { dataMode: "raw", since }).sub(prefix, TEXTS);
       for await (const { kind, ts, changes } of read) {
         for (const { key, value } of changes) seen.set(key, value !== undefined);
-        // What has not come by then never does.
+        // No earlier change can arrive after this resolved timestamp.
         if (seen.get("b") === false || (kind === "resolved" && ts >= end)) break;
       }
       assert.deepEqual([...seen].sort(), [["a", true], ["b", false]]);
@@ -64,7 +63,7 @@ export function rawChangeSuite(backend: Backend): void {
 
   contract(
     backend,
-    "increment() loses no step of several clients",
+    "raw increment() loses no update across clients",
     { needs: ["atomic"] },
     async ({ client, prefix, connect }) => {
       const clients = [client, await connect()];
@@ -91,7 +90,7 @@ export function rawChangeSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a change whose answer was lost is undetermined, and is not made twice",
+    "an increment whose response is lost is undetermined and applied once",
     { needs: ["atomic", "faults"] },
     async ({ client, prefix, control }) => {
       const counters = client.raw.sub(prefix, NUMBERS).atomic();
@@ -105,7 +104,7 @@ export function rawChangeSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a view has a TTL for all that it writes, unless a call has its own",
+    "a view's TTL applies to every write unless the call overrides it",
     { needs: ["ttl"] },
     async ({ client, prefix }) => {
       const view = client.raw.with({ ttlSeconds: 600 }).sub(prefix, TEXTS);
@@ -129,7 +128,7 @@ export function rawChangeSuite(backend: Backend): void {
 
   contract(
     backend,
-    "touch() lets an entry live on, and brings none back",
+    "touch() resets the TTL and does not recreate a deleted key",
     { needs: ["ttl", "atomic"] },
     async ({ client, prefix }) => {
       const view = client.raw.sub(prefix, TEXTS).atomic();
@@ -148,7 +147,7 @@ export function rawChangeSuite(backend: Backend): void {
 
   contract(
     backend,
-    "touch() is sent again when its answer is lost: it changes no value",
+    "touch() is idempotent and is retried after a lost response",
     { needs: ["ttl", "atomic", "faults"] },
     async ({ client, prefix, control }) => {
       const view = client.raw.sub(prefix, TEXTS).atomic();
@@ -163,7 +162,7 @@ export function rawChangeSuite(backend: Backend): void {
 
   contract(
     backend,
-    "load() writes all of a source, the last of equal keys, and reads no further than it writes",
+    "load() writes every entry, keeps the last duplicate and applies backpressure",
     {},
     async ({ client, prefix }) => {
       const view = client.raw.sub(prefix, TEXTS);
@@ -198,7 +197,7 @@ export function rawChangeSuite(backend: Backend): void {
 
   contract(
     backend,
-    "load() ends its source, also one that does not answer, when it fails or is aborted",
+    "load() closes a stalled source on failure or abort",
     {},
     async ({ client, prefix }) => {
       const view = client.raw.sub(prefix, TEXTS);

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the raw client promises, on any cluster.
 
 import assert from "node:assert/strict";
 import { codec, type Raw, TikvError } from "../../mod.ts";
@@ -19,11 +18,10 @@ function texts(keys: Iterable<Uint8Array>): string[] {
   return Array.from(keys, (key) => TEXT.decode(key));
 }
 
-/** Registers the tests of single keys and batches. */
 export function rawSuite(backend: Backend): void {
   contract(
     backend,
-    "[RAW-004] [RAW-006] get() gives back what put() wrote",
+    "[RAW-004] [RAW-006] get() returns the value that put() wrote",
     {},
     async ({ client, prefix }) => {
       const raw = client.raw.sub(prefix);
@@ -35,29 +33,39 @@ export function rawSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "[RAW-004] [RAW-006] an empty value is a value", {}, async ({ client, prefix }) => {
-    const raw = client.raw.sub(prefix);
-    await raw.put("k", "");
-    assert.deepEqual(await raw.get("k"), new Uint8Array(0));
-    assert.equal(await raw.has("k"), true);
-    assert.equal(await raw.has("absent"), false);
-    const found = await raw.batchGet(["k", "absent"]);
-    assert.deepEqual(found.get("k"), new Uint8Array(0));
-    assert.equal(found.has("absent"), false);
-  });
-
-  contract(backend, "[RAW-004] the empty key is a key", { needs: ["own-cluster"] }, async ({ client }) => {
-    await client.raw.put("", "nothing");
-    assert.deepEqual(await client.raw.get(""), bytes("nothing"));
-    assert.deepEqual(texts(await client.raw.scanKeys({}).toArray()), [""]);
-    assert.deepEqual(texts(await client.raw.scanKeys({}, { reverse: true }).toArray()), [""]);
-    await client.raw.delete("");
-    assert.equal(await client.raw.get(""), undefined);
-  });
+  contract(
+    backend,
+    "[RAW-004] [RAW-006] an empty value is distinct from a missing key",
+    {},
+    async ({ client, prefix }) => {
+      const raw = client.raw.sub(prefix);
+      await raw.put("k", "");
+      assert.deepEqual(await raw.get("k"), new Uint8Array(0));
+      assert.equal(await raw.has("k"), true);
+      assert.equal(await raw.has("absent"), false);
+      const found = await raw.batchGet(["k", "absent"]);
+      assert.deepEqual(found.get("k"), new Uint8Array(0));
+      assert.equal(found.has("absent"), false);
+    },
+  );
 
   contract(
     backend,
-    "[RAW-006] large values, one after the other and at once",
+    "[RAW-004] the empty key can be written, read and scanned",
+    { needs: ["own-cluster"] },
+    async ({ client }) => {
+      await client.raw.put("", "nothing");
+      assert.deepEqual(await client.raw.get(""), bytes("nothing"));
+      assert.deepEqual(texts(await client.raw.scanKeys({}).toArray()), [""]);
+      assert.deepEqual(texts(await client.raw.scanKeys({}, { reverse: true }).toArray()), [""]);
+      await client.raw.delete("");
+      assert.equal(await client.raw.get(""), undefined);
+    },
+  );
+
+  contract(
+    backend,
+    "[RAW-006] large values round-trip sequentially and concurrently",
     {},
     async ({ client, prefix }) => {
       const raw = client.raw.sub(prefix);
@@ -71,7 +79,7 @@ export function rawSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-008] [RAW-020] an entry near the limit is written in company as it is alone",
+    "[RAW-008] [RAW-020] an entry near the size limit can be written alone or in a batch",
     {},
     async ({ client, prefix }) => {
       const raw = client.raw.sub(prefix);
@@ -90,7 +98,7 @@ export function rawSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-005] [RAW-020] a batch whose values are too many for one answer is read in several",
+    "[RAW-005] [RAW-020] batchGet() splits a batch whose response is too large",
     {
       client: { maxResponseBytes: 1_000_000 },
     },
@@ -114,7 +122,7 @@ export function rawSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-009] delete() removes a key, and one that is not there",
+    "[RAW-009] delete() removes a key and is idempotent",
     {},
     async ({ client, prefix }) => {
       const raw = client.raw.sub(prefix);
@@ -142,13 +150,13 @@ export function rawSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "[RAW-008] of equal keys in a batch the last value wins, trap 42", {}, async (scene) => {
+  contract(backend, "[RAW-008] the last duplicate key in batchPut() wins", {}, async (scene) => {
     const raw = scene.client.raw.sub(scene.prefix);
     await raw.batchPut([["k", "1"], ["k", "2"], ["k", "3"]]);
     assert.deepEqual(await raw.get("k"), bytes("3"));
   });
 
-  contract(backend, "[RAW-020] [RAW-021] batches over regions, with values above a request's size", {
+  contract(backend, "[RAW-020] [RAW-021] batches are split by region and request size", {
     needs: ["split"],
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix);
@@ -168,7 +176,7 @@ export function rawSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-007] [RAW-019] a TTL counts down, and none is for ever",
+    "[RAW-007] [RAW-019] ttl() returns the remaining TTL, or Infinity",
     { needs: ["ttl"] },
     async (scene) => {
       const raw = scene.client.raw.sub(scene.prefix);
@@ -182,13 +190,13 @@ export function rawSuite(backend: Backend): void {
         assert.ok(left > limit - 30 && left <= limit, `${key}: ${left}`);
       }
       await raw.put("hour", "v");
-      assert.equal(await raw.ttl("hour"), Infinity, "a new value ends the TTL of the one before");
+      assert.equal(await raw.ttl("hour"), Infinity, "a put without a TTL clears the old one");
     },
   );
 
   contract(
     backend,
-    "[RAW-019] an entry is gone when its TTL has passed",
+    "[RAW-019] an entry expires after its TTL",
     { needs: ["ttl"] },
     async (scene) => {
       const raw = scene.client.raw.sub(scene.prefix);
@@ -202,7 +210,7 @@ export function rawSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "[RAW-019] a TTL where the stores keep none is refused, and says what to do", {
+  contract(backend, "[RAW-019] a TTL on stores without TTL support is rejected with a hint", {
     needs: ["no-ttl"],
   }, async ({ client, prefix }) => {
     const raw = client.raw.sub(prefix);
@@ -220,7 +228,7 @@ export function rawSuite(backend: Backend): void {
     assert.deepEqual(await raw.get("k"), bytes("v"));
   });
 
-  contract(backend, "[RAW-007] stores without TTL are never asked for one: TiKV would panic", {
+  contract(backend, "[RAW-007] ttl() is not sent to plain V1 stores, which would panic", {
     needs: ["plain-v1"],
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix);
@@ -231,7 +239,7 @@ export function rawSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-016] compareAndSwap() swaps only what was expected",
+    "[RAW-016] compareAndSwap() swaps only if the value matches",
     { needs: ["atomic"] },
     async (scene) => {
       const raw = scene.client.raw.sub(scene.prefix).atomic();
@@ -262,7 +270,7 @@ export function rawSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-016] [RAW-017] concurrent counters lose no step",
+    "[RAW-016] [RAW-017] concurrent CAS loops lose no update",
     { needs: ["atomic"] },
     async (scene) => {
       const counters = scene.client.raw.sub(scene.prefix, { key: codec.utf8, value: codec.uint64 }).atomic();
@@ -280,13 +288,13 @@ export function rawSuite(backend: Backend): void {
       };
       await Promise.all([countTo(20), countTo(20), countTo(20)]);
       assert.equal(await counters.get("n"), 60n);
-      assert.ok(refused > 0, "the writers never met");
+      assert.ok(refused > 0, "the writers never conflicted");
     },
   );
 
   contract(
     backend,
-    "[RAW-016] a swap can have a TTL",
+    "[RAW-016] compareAndSwap() can set a TTL",
     { needs: ["atomic", "ttl"] },
     async ({ client, prefix }) => {
       const raw = client.raw.sub(prefix).atomic();
@@ -296,20 +304,25 @@ export function rawSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "[RAW-018] column families are apart", { needs: ["column-families"] }, async (scene) => {
-    const raw = scene.client.raw.sub(scene.prefix);
-    const write = raw.columnFamily("write");
-    await raw.put("k", "default");
-    await write.put("k", "write");
-    assert.deepEqual(await raw.get("k"), bytes("default"));
-    assert.deepEqual(await raw.columnFamily("default").get("k"), bytes("default"));
-    assert.deepEqual(await write.get("k"), bytes("write"));
-    await write.delete("k");
-    assert.deepEqual(texts(await write.scanKeys({}).toArray()), []);
-    assert.deepEqual(texts(await raw.scanKeys({}).toArray()), ["k"]);
-  });
+  contract(
+    backend,
+    "[RAW-018] column families are isolated",
+    { needs: ["column-families"] },
+    async (scene) => {
+      const raw = scene.client.raw.sub(scene.prefix);
+      const write = raw.columnFamily("write");
+      await raw.put("k", "default");
+      await write.put("k", "write");
+      assert.deepEqual(await raw.get("k"), bytes("default"));
+      assert.deepEqual(await raw.columnFamily("default").get("k"), bytes("default"));
+      assert.deepEqual(await write.get("k"), bytes("write"));
+      await write.delete("k");
+      assert.deepEqual(texts(await write.scanKeys({}).toArray()), []);
+      assert.deepEqual(texts(await raw.scanKeys({}).toArray()), ["k"]);
+    },
+  );
 
-  contract(backend, "[RAW-018] a column family that is not there is refused", {
+  contract(backend, "[RAW-018] an unknown column family is rejected", {
     needs: ["column-families", "strict-api"],
   }, async ({ client, prefix }) => {
     const raw = client.raw.sub(prefix).columnFamily("x");
@@ -319,7 +332,7 @@ export function rawSuite(backend: Backend): void {
     await assert.rejects(raw.scan({}).toArray(), hasKind("unsupported"));
   });
 
-  contract(backend, "[RAW-015] checksum() is what TiKV defines, over regions", {
+  contract(backend, "[RAW-015] checksum() is the XOR of CRC64s across regions", {
     needs: ["checksum", "split", "column-families"],
   }, async ({ client, prefix, control }) => {
     const entries: [string, string][] = [["a", "1"], ["b", ""], ["c", "333"], ["d", "4"]];
@@ -350,7 +363,7 @@ export function rawSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-015] checksum() of a copy is the same",
+    "[RAW-015] checksum() depends only on the data",
     { needs: ["checksum"] },
     async ({ client, prefix }) => {
       const raw = client.raw.sub(prefix);
@@ -364,10 +377,10 @@ export function rawSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "[RAW-027] a coprocessor that is not there is said to be missing", {
+  contract(backend, "[RAW-027] an unknown coprocessor plugin is unsupported", {
     needs: ["coprocessor"],
   }, async (scene) => {
-    // Also beside others, and in a stream that is in use.
+    // Concurrent requests on the same stream must be unaffected.
     const raw = scene.client.raw.sub(scene.prefix);
     await raw.put("k", "v");
     const beside = [raw.put("a", "1"), raw.get("k")];
@@ -382,7 +395,7 @@ export function rawSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-022] [RAW-023] [RPC-010] [TST-004] keyspaces are apart",
+    "[RAW-022] [RAW-023] [RPC-010] [TST-004] keyspaces isolate raw data",
     { needs: ["keyspaces"] },
     async (scene) => {
       await scene.control.createKeyspace("other");
@@ -400,11 +413,11 @@ export function rawSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-022] a client of another API version is told so",
+    "[RAW-022] a client with the wrong API version gets an error",
     { needs: ["column-families", "strict-api"] },
     async (scene) => {
       const mistaken = await scene.connect({ apiVersion: 2 }).catch((error) => error as unknown);
-      // Without keyspaces PD may refuse at once; otherwise the stores do at the first call.
+      // Without keyspaces, PD may reject the connection; otherwise a store rejects the first call.
       const failed = TikvError.is(mistaken)
         ? Promise.reject(mistaken)
         : (mistaken as { raw: Raw }).raw.get("k");

@@ -26,7 +26,6 @@ const KEYS = Array.from({ length: 30 }, (_, i) => `u${i}`);
 /** Records that are only ever incremented. */
 const COUNTERS = ["c0", "c1", "c2"];
 
-/** Registers the seeded test of a rolling deployment. */
 export function releaseSuite(backend: Backend): void {
   contract(
     backend,
@@ -146,7 +145,9 @@ async function deploy(scene: Scene, seed: number, seen: Set<string>): Promise<vo
   });
 }
 
-/** In each index every record has the entry of its stored or of its normalized value, and there are no others. */
+/**
+ * Asserts that each index has exactly one entry per record, for either its stored or its normalized value.
+ */
 async function assertConsistent(view: Reader): Promise<void> {
   const left = new Set(await storedEntries(view));
   for (

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What scans and requests for ranges promise, on any cluster.
 
 import assert from "node:assert/strict";
 import type { Client } from "../../mod.ts";
@@ -19,7 +18,6 @@ async function fill(client: Client, prefix: string, names: readonly string[]): P
   await client.raw.sub(prefix).batchPut(names.map((name): [string, string] => [name, `value of ${name}`]));
 }
 
-/** Registers the tests of scans and ranges. */
 export function scanSuite(backend: Backend): void {
   contract(backend, "[RAW-012] a scan reads [start, end) in order", {}, async ({ client, prefix }) => {
     const raw = client.raw.sub(prefix);
@@ -39,7 +37,7 @@ export function scanSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-013] reverse changes the order and nothing else, trap 43",
+    "[RAW-013] a reverse scan returns the same keys in reverse order",
     {},
     async ({ client, prefix }) => {
       const raw = client.raw.sub(prefix);
@@ -54,7 +52,7 @@ export function scanSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-013] a reverse scan begins at the very last key",
+    "[RAW-013] an unbounded reverse scan starts at the last key",
     { needs: ["own-cluster"] },
     async (scene) => {
       const { raw } = scene.client;
@@ -65,7 +63,7 @@ export function scanSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "[RAW-012] [RAW-013] scans go over regions, empty ones too, also when cut meanwhile", {
+  contract(backend, "[RAW-012] [RAW-013] scans cross empty regions and survive concurrent splits", {
     needs: ["split"],
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix);
@@ -89,7 +87,7 @@ export function scanSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-012] a scan has no limit but the one that is given",
+    "[RAW-012] a scan has no implicit limit",
     {},
     async ({ client, prefix }) => {
       const raw = client.raw.sub(prefix);
@@ -103,7 +101,7 @@ export function scanSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "[RAW-012] large values come in pages that fit", {
+  contract(backend, "[RAW-012] scan pages shrink to fit maxResponseBytes", {
     client: { maxResponseBytes: 2_000_000 },
   }, async (scene) => {
     const raw = scene.client.raw.sub(scene.prefix);
@@ -117,7 +115,7 @@ export function scanSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-012] leaving a scan early leaves nothing behind",
+    "[RAW-012] breaking out of a scan leaks nothing",
     {},
     async ({ client, prefix }) => {
       const raw = client.raw.sub(prefix);
@@ -132,14 +130,14 @@ export function scanSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "[RAW-014] scanKeys() gives keys only", {}, async ({ client, prefix }) => {
+  contract(backend, "[RAW-014] scanKeys() returns only keys", {}, async ({ client, prefix }) => {
     await fill(client, prefix, ["a", "b"]);
     assert.deepEqual(texts(await client.raw.sub(prefix).scanKeys({}).toArray()), ["a", "b"]);
   });
 
   contract(
     backend,
-    "[RAW-026] batchScan() gives the first entries of each range",
+    "[RAW-026] batchScan() returns the first entries of each range",
     { needs: ["split"] },
     async (scene) => {
       const raw = scene.client.raw.sub(scene.prefix);
@@ -160,7 +158,7 @@ export function scanSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-011] deleteRange() removes [start, end) over regions",
+    "[RAW-011] deleteRange() removes [start, end) across regions",
     { needs: ["split"] },
     async (scene) => {
       const { client, prefix, control } = scene;
@@ -180,7 +178,7 @@ export function scanSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-011] deleteRange({}) of a view leaves its neighbours alone",
+    "[RAW-011] deleteRange({}) on a view deletes only its prefix",
     {},
     async ({ client, prefix }) => {
       const raw = client.raw.sub(prefix);

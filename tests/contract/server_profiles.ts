@@ -1,36 +1,34 @@
 // SPDX-License-Identifier: Apache-2.0
-// What well-known servers lack, for TIKV_SERVER_PROFILE. The latest TiKV and PD need no profile.
 
 import type { Capability } from "./backend.ts";
 
-/** What each kind of server lacks, with the reason. */
+/** Missing capabilities by TIKV_SERVER_PROFILE. The latest TiKV and PD need no profile. */
 export const SERVER_PROFILES: Readonly<Record<string, Readonly<Partial<Record<Capability, string>>>>> = {
   "v8.5": { "new-pd": "PD 8.5 has no GC states", "api-v3": "TiKV 8.5 rejects it as an invalid enum value" },
-  // A real placement driver, and a store for tests over an engine without Raft.
+  // A real PD with TiDB's test store, which has no Raft.
   unistore: {
-    "no-ttl": "its raw engine keeps a TTL in every API version",
-    "strict-api": "it asks neither for the API version nor for the prefix of keys nor for the column family",
-    "size-limits": "it takes keys and values of any size",
-    "cluster-checks": "its stores do not ask which cluster is meant; its PD does",
-    "stored-keys": "it tells of keys as they were sent",
+    "no-ttl": "its raw engine supports TTL in every API version",
+    "strict-api": "it does not check the API version, key prefix or column family",
+    "size-limits": "it accepts keys and values of any size",
+    "cluster-checks": "only its PD checks the cluster ID",
+    "stored-keys": "it reports keys as they were sent",
     "conflict-keys": "it leaves the key of such a conflict empty",
-    "split-checks": "it drops split keys that are outside the region, and says so in a text only",
-    "range-checks": "it does not ask whether a range that is deleted is in the region",
-    "pair-errors": "it refuses a whole batch for one key that is not in the region",
+    "split-checks": "it drops split keys outside the region and reports that only in a message",
+    "range-checks": "it does not check that a deleted range is in the region",
+    "pair-errors": "it rejects a whole batch if one key is outside the region",
     "new-pd": "its PD is of version 8.1",
     "batch-scan": "its PD is of version 8.1",
-    "reverse-snapshots": "its scans from the end show what is newest, whatever timestamp is asked for",
-    "memory-locks":
-      "while it commits in one phase, or prewrites an async commit, readers and conflicts pass unseen",
-    "secondary-checks": "who finds a key of an async commit missing leaves no trace of it",
-    "lock-records": "it finds no conflict with a key that was only locked",
-    "flushed-keys": "an insert looks at what is committed only, and not at earlier flushes",
-    "shared-locks": "it takes a shared lock for an exclusive one",
-    "missing-keys": "it has no empty values, and tells of a key that is not there as if it had one",
+    "reverse-snapshots": "its reverse scans ignore the timestamp and return the latest data",
+    "memory-locks": "it has no in-memory locks for 1PC and async commit",
+    "secondary-checks": "its CheckSecondaryLocks writes no rollback record",
+    "lock-records": "its Lock records cause no write conflicts",
+    "flushed-keys": "an insert checks only committed data, not earlier flushes",
+    "shared-locks": "it treats a shared lock as exclusive",
+    "missing-keys": "it reports a missing key as an empty value",
     "txn-size": "its locks do not record the size of their transaction",
     "txn-checksum": "its coprocessor returns a constant checksum",
-    "change-feed": "it does not tell of changes",
-    "commit-ts": "it does not tell when a value was committed",
-    "peer-checks": "its replicas are one engine: it serves any of them, and refuses every other epoch",
+    "change-feed": "it has no CDC",
+    "commit-ts": "its reads do not return the commit timestamp",
+    "peer-checks": "its replicas share one engine: it accepts any peer and rejects any epoch mismatch",
   },
 };

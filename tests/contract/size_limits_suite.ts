@@ -20,8 +20,8 @@ function longestTxnKeyBytes({ cluster }: Scene): number {
 }
 
 /**
- * Asserts that the shortest value that the client rejects is too large for a store, and that one shorter by the
- * variable part of a Raft entry is not. `write` rejects with the client's own error if its check fails.
+ * Binary-searches the client's value size limit. Asserts that a store rejects the first size above it, and
+ * accepts a value that is shorter by the variable part of a Raft entry.
  */
 async function assertEntryLimit(
   scene: Scene,
@@ -42,7 +42,6 @@ async function assertEntryLimit(
   await write(scene.client, bytes.subarray(0, accepted - 40));
 }
 
-/** Registers the tests on raw data. */
 export function rawSizeLimitsSuite(backend: Backend): void {
   contract(backend, "deleteRange() with a bound that is too large deletes nothing", {
     needs: [...needs, "split"],
@@ -69,7 +68,6 @@ export function rawSizeLimitsSuite(backend: Backend): void {
   });
 }
 
-/** Registers the tests on transactional data. */
 export function txnSizeLimitsSuite(backend: Backend): void {
   contract(backend, "a transaction rejects an entry when a store would", { needs }, async (scene) => {
     const key = scene.prefix.padEnd(4_000, "k");

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a store refuses because of the request itself: sizes, versions, prefixes, clusters. Most of it
-// has no code in the protocol but a text, in one of three places of the answer.
+// Stores reject requests with a bad size, API version, key prefix or cluster ID. Most of these errors have no
+// code, only a message in one of three response fields.
 
 import assert from "node:assert/strict";
 import type { Error as RegionError } from "../../gen/errorpb_pb.ts";
@@ -11,19 +11,19 @@ import { type Backend, type Capability, contract } from "./backend.ts";
 import { OUTSIDE, type RequestOfKey, REQUESTS } from "./strictness_requests.ts";
 import { LEFT_KEY, RIGHT_KEY, type Stage, stageOf, textOf } from "./strictness_stage.ts";
 
-/** The default of `raft-entry-max-size`, and of `storage.max-key-size`. */
+/** TiKV's defaults for `raft-entry-max-size` and `storage.max-key-size`. */
 const MAX_ENTRY_BYTES = 8 * 1024 * 1024;
 const MAX_KEY_BYTES = 8 * 1024;
 
-/** What stands in an answer that refuses without a region error. */
+/** An invalid request that fails with an error message instead of a region error. */
 interface TextRefusal {
   readonly what: string;
   readonly needs: readonly Capability[];
   readonly holdsFor: (request: RequestOfKey) => boolean;
-  /** Changes to the context. */
+  /** Context overrides. */
   readonly context?: (stage: Stage) => object;
   readonly key: (stage: Stage) => Uint8Array;
-  /** How TiKV names it, in its short and its long form. */
+  /** Matches the short and the long form of TiKV's message. */
   readonly text: RegExp;
 }
 
@@ -39,14 +39,14 @@ const TXN_PREFIX = 0x78;
 
 const ROWS: readonly TextRefusal[] = [
   {
-    what: "with a key above the limit",
+    what: "with an oversized key",
     needs: ["size-limits"],
     holdsFor: ({ limitsKeys }) => limitsKeys === true,
     key: ({ key }) => key(`${LEFT_KEY}${"k".repeat(MAX_KEY_BYTES)}`),
     text: /max key size exceeded|KeyTooLarge/,
   },
   {
-    what: "of a later API version",
+    what: "with a newer API version",
     needs: ["strict-api", "no-prefixes"],
     holdsFor: ({ isOfVersion }) => isOfVersion === true,
     context: () => ({ apiVersion: V2 }),
@@ -54,7 +54,7 @@ const ROWS: readonly TextRefusal[] = [
     text: /Api version in request does not match|ApiVersionNotMatched/,
   },
   {
-    what: "of an earlier API version",
+    what: "with an older API version",
     needs: ["strict-api", "prefixes"],
     holdsFor: ({ isOfVersion }) => isOfVersion === true,
     context: () => ({ apiVersion: V1TTL }),
@@ -62,7 +62,7 @@ const ROWS: readonly TextRefusal[] = [
     text: /Api version in request does not match|ApiVersionNotMatched/,
   },
   {
-    what: "of an API version that is not there yet",
+    what: "with an unsupported API version",
     needs: ["strict-api", "api-v3"],
     holdsFor: ({ isOfVersion }) => isOfVersion === true,
     context: () => ({ apiVersion: V3 }),
@@ -70,8 +70,8 @@ const ROWS: readonly TextRefusal[] = [
     text: /Api version in request does not match|ApiVersionNotMatched/,
   },
   {
-    // TiDB may, with prefixes of its own, so that it is the key which is refused.
-    what: "of version 1 to stores of version 2",
+    // V2 stores accept V1 requests for TiDB's key prefixes, so the error is about the key.
+    what: "with API V1 to a V2 store",
     needs: ["strict-api", "prefixes"],
     holdsFor: ({ isOfVersion, mode }) => isOfVersion === true && mode === "txn",
     context: () => ({ apiVersion: V1 }),
@@ -79,7 +79,7 @@ const ROWS: readonly TextRefusal[] = [
     text: KEY_MODE,
   },
   {
-    what: "with a key without the prefix of its mode",
+    what: "with a key that has no mode prefix",
     needs: ["strict-api", "prefixes"],
     holdsFor: ({ isOfVersion }) => isOfVersion === true,
     key: () => utf8Encode("no prefix"),
@@ -106,17 +106,16 @@ const ROWS: readonly TextRefusal[] = [
   },
 ];
 
-/** Registers the tables for a backend. */
 export function strictnessLimitsSuite(backend: Backend): void {
   for (const mode of ["raw", "txn"] as const) {
     const requests = REQUESTS.filter((request) => request.mode === mode);
     const ofMode: Capability[] = mode === "raw" ? ["split"] : ["split", "transactions"];
-    const kind = mode === "raw" ? "a raw request" : "a transaction's request";
+    const kind = mode === "raw" ? "a raw request" : "a transactional request";
 
     for (const { what, needs, holdsFor, context, key, text } of ROWS) {
       const held = requests.filter(holdsFor);
       if (held.length === 0) continue;
-      contract(backend, `${kind} ${what} is refused`, { needs: [...ofMode, ...needs] }, async (scene) => {
+      contract(backend, `${kind} ${what} is rejected`, { needs: [...ofMode, ...needs] }, async (scene) => {
         await using stage = await stageOf(scene, mode);
         for (const request of held) {
           const body = request.body(key(stage), utf8Encode("v"));
@@ -129,7 +128,7 @@ export function strictnessLimitsSuite(backend: Backend): void {
 
     contract(
       backend,
-      `${kind} above the limit of an entry is refused with the region`,
+      `${kind} above the entry size limit fails with RaftEntryTooLarge`,
       { needs: [...ofMode, "size-limits"] },
       async (scene) => {
         await using stage = await stageOf(scene, mode);
@@ -149,7 +148,7 @@ export function strictnessLimitsSuite(backend: Backend): void {
 
     contract(
       backend,
-      `${kind} for another cluster ends the call, and the stream of its batch`,
+      `${kind} with another cluster ID fails the call or the batch stream`,
       { needs: [...ofMode, "cluster-checks"] },
       async (scene) => {
         await using stage = await stageOf(scene, mode);
@@ -170,7 +169,7 @@ export function strictnessLimitsSuite(backend: Backend): void {
           );
           const { batchCase } = request;
           if (batchCase === undefined) continue;
-          // TiKV means to say the same there, and then says nothing.
+          // On BatchCommands, TiKV's INVALID_ARGUMENT status can be lost and the stream is just cancelled.
           const isEnded = isRefusedWith(GRPC.INVALID_ARGUMENT, GRPC.CANCELLED);
           await assert.rejects(calls.batched(address, batchCase, sent), isEnded, batchCase);
         }
@@ -181,7 +180,7 @@ export function strictnessLimitsSuite(backend: Backend): void {
   for (const mode of ["raw", "txn"] as const) {
     contract(
       backend,
-      `a store takes a ${mode} request of a keyspace that is not there: only PD knows which there are`,
+      `a store accepts a ${mode} request for a nonexistent keyspace`,
       { needs: ["prefixes", "split", "transactions"] },
       async (scene) => {
         await using stage = await stageOf(scene, mode);
@@ -207,7 +206,7 @@ export function strictnessLimitsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a batch of a transaction's reads tells of a key outside the region beside the others",
+    "BatchGet reports a key outside the region as a per-key error",
     { needs: ["split", "transactions", "pair-errors"] },
     async (scene) => {
       await using stage = await stageOf(scene, "txn");
@@ -228,13 +227,13 @@ export function strictnessLimitsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a region is not split at keys where it cannot be",
+    "SplitRegion rejects an empty key list and the region's start key",
     { needs: ["split"] },
     async (scene) => {
       await using stage = await stageOf(scene, "raw");
       const { context, key } = stage;
       const split = REQUESTS.find(({ name }) => name === "SplitRegion") ?? assert.fail("no such request");
-      // At none, and where the region begins.
+      // No split key, and the region's start key.
       for (const splitKeys of [[], [key("")]]) {
         const { regionError } = await stage.alone(split, { context, splitKeys, isRawKv: true }) as {
           regionError?: RegionError;

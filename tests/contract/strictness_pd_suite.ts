@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What PD refuses, as a table. Here the real servers have the real PD, so each row is a judgement.
+// Invalid PD requests. The Go test servers include a real PD, so these rows verify the emulator against it.
 
 import assert from "node:assert/strict";
 import type { DescMethodUnary } from "@bufbuild/protobuf";
@@ -13,7 +13,7 @@ import { type DirectCalls, directCalls } from "./direct_calls.ts";
 
 type Method = DescMethodUnary;
 
-/** How PD refuses: the call fails, or the header of its answer says why, or it answers with less. */
+/** The expected result: a gRPC status, an error in the response header, or an empty response. */
 type Refusal =
   | { readonly grpc: number; readonly text: RegExp }
   | { readonly type: number; readonly text: RegExp }
@@ -38,55 +38,55 @@ const NEW: readonly Capability[] = ["new-pd"];
 
 const ROWS: readonly Row[] = [
   {
-    what: "a store that is not there",
+    what: "GetStore for an unknown store",
     method: pd.getStore,
     request: { storeId: UNKNOWN_ID },
     is: { type: ErrorType.UNKNOWN, text: /invalid store ID 987654321, not found/ },
   },
   {
-    what: "a region that is not there, by an answer without one",
+    what: "GetRegionByID for an unknown region, with an empty response",
     method: pd.getRegionByID,
     request: { regionId: UNKNOWN_ID },
     is: { reply: { region: undefined, leader: undefined } },
   },
   {
-    what: "the region before the first, by an answer without one",
+    what: "GetPrevRegion for the first region, with an empty response",
     method: pd.getPrevRegion,
     request: { regionKey: EMPTY },
     is: { reply: { region: undefined, leader: undefined } },
   },
   {
-    what: "to split at no key",
+    what: "SplitRegions without keys",
     method: pd.splitRegions,
     request: { splitKeys: [] },
     is: { reply: { finishedPercentage: 0n, regionsId: [] } },
   },
   {
-    what: "to split at no key and scatter",
+    what: "SplitAndScatterRegions without keys",
     method: pd.splitAndScatterRegions,
     request: { splitKeys: [] },
     is: { grpc: GRPC.UNKNOWN, text: /empty region/ },
   },
   {
-    what: "to scatter one region that is not there",
+    what: "ScatterRegion for one unknown region",
     method: pd.scatterRegion,
     request: { regionsId: [UNKNOWN_ID] },
     is: { grpc: GRPC.UNKNOWN, text: /region (%v )?not found/ },
   },
   {
-    what: "to scatter regions of which none is there",
+    what: "ScatterRegion for only unknown regions",
     method: pd.scatterRegion,
     request: { regionsId: [UNKNOWN_ID, UNKNOWN_ID + 1n] },
     is: { grpc: GRPC.UNKNOWN, text: /empty region/ },
   },
   {
-    what: "to scatter a region that is not there in the old form",
+    what: "ScatterRegion for an unknown region in the legacy field",
     method: pd.scatterRegion,
     request: { regionId: UNKNOWN_ID },
     is: { type: ErrorType.REGION_NOT_FOUND, text: /not found/ },
   },
   {
-    what: "the operator of a region that is not there",
+    what: "GetOperator for an unknown region",
     method: pd.getOperator,
     request: { regionId: UNKNOWN_ID },
     is: { type: ErrorType.REGION_NOT_FOUND, text: /Not Found/ },
@@ -98,93 +98,93 @@ const ROWS: readonly Row[] = [
     is: { type: ErrorType.INVALID_VALUE, text: /should not be larger than global ts/ },
   },
   {
-    what: "an external timestamp that is no step forward",
+    what: "an external timestamp that does not advance",
     method: pd.setExternalTimestamp,
     request: { timestamp: 0n },
     is: { type: ErrorType.INVALID_VALUE, text: /should be larger than current external timestamp/ },
   },
   {
-    what: "to bootstrap a second time",
+    what: "a second Bootstrap",
     method: pd.bootstrap,
     request: { store: { id: 1n, address: "nowhere:1" }, region: { id: 2n } },
     is: { type: ErrorType.ALREADY_BOOTSTRAPPED, text: /already bootstrapped/ },
   },
   {
-    what: "a safe point of a service without a name",
+    what: "a service safe point without a service ID",
     method: pd.updateServiceGCSafePoint,
     request: { serviceId: EMPTY, TTL: 100n, safePoint: 1000n },
-    // The text of newer versions ends with the name that is not there.
+    // In newer versions the message ends with the empty name.
     is: { grpc: GRPC.UNKNOWN, text: /empty|invalid argument for barrierID: $/ },
   },
   {
-    what: "to let the safe point of the collector expire",
+    what: "a finite TTL for the gc_worker safe point",
     method: pd.updateServiceGCSafePoint,
     request: { serviceId: WORKER, TTL: 10n, safePoint: 1000n },
     is: { grpc: GRPC.UNKNOWN, text: /must be infinity/ },
   },
   {
-    what: "to remove the safe point of the collector",
+    what: "removing the gc_worker safe point",
     method: pd.updateServiceGCSafePoint,
     request: { serviceId: WORKER, TTL: -1n, safePoint: 1000n },
     is: { grpc: GRPC.UNKNOWN, text: /gc_worker/ },
   },
   {
-    what: "a keyspace that is not there",
+    what: "LoadKeyspace for an unknown name",
     method: Keyspace.method.loadKeyspace,
     request: { name: "nowhere" },
     is: { type: ErrorType.ENTRY_NOT_FOUND, text: /keyspace does not exist/ },
   },
   {
-    what: "a keyspace that is not there, by its id",
+    what: "LoadKeyspaceByID for an unknown ID",
     method: Keyspace.method.loadKeyspaceByID,
     needs: NEW,
     request: { keyspace: { case: "id", value: 424_242 } },
     is: { type: ErrorType.ENTRY_NOT_FOUND, text: /keyspace does not exist/ },
   },
   {
-    what: "another state of a keyspace that is not there",
+    what: "a state change of an unknown keyspace",
     method: Keyspace.method.updateKeyspaceState,
     request: { keyspace: { case: "id", value: 424_242 }, state: 1 },
     is: { type: ErrorType.ENTRY_NOT_FOUND, text: /keyspace does not exist/ },
   },
   {
-    what: "another state of the default keyspace",
+    what: "a state change of the default keyspace",
     method: Keyspace.method.updateKeyspaceState,
     request: { keyspace: { case: "id", value: 0 }, state: 1 },
     is: { type: ErrorType.UNKNOWN, text: /keyspace/ },
   },
   {
-    what: "to read without a key",
+    what: "a meta storage Get without a key",
     method: meta.get,
     request: { key: EMPTY },
     is: { type: 1, text: /key is not provided/ },
   },
   {
-    what: "to write without a key",
+    what: "a meta storage Put without a key",
     method: meta.put,
     request: { key: EMPTY, value: EMPTY },
     is: { type: 1, text: /key is not provided/ },
   },
   {
-    what: "to delete without a key",
+    what: "a meta storage Delete without a key",
     method: meta.delete,
     request: { key: EMPTY },
     is: { type: 1, text: /key is not provided/ },
   },
   {
-    what: "to write with a lease that was not granted",
+    what: "a meta storage Put with an unknown lease",
     method: meta.put,
     request: { key: utf8Encode("/strictness"), value: EMPTY, lease: 77n },
     is: { type: 1, text: /requested lease not found/ },
   },
   {
-    what: "to read of the future",
+    what: "a meta storage Get at a future revision",
     method: meta.get,
     request: { key: utf8Encode("/strictness"), revision: 1n << 50n },
     is: { type: 1, text: /required revision is a future revision/ },
   },
   {
-    what: "configuration that is not there, entry by entry",
+    what: "unknown global config items individually",
     method: pd.loadGlobalConfig,
     request: { names: ["nowhere"], configPath: "/global/config/strictness" },
     is: {
@@ -207,7 +207,7 @@ const ROWS: readonly Row[] = [
   },
 ];
 
-/** The calls that name the cluster which they mean, and are refused by every other. */
+/** RPCs that validate the cluster ID. */
 const OF_A_CLUSTER: readonly {
   readonly methods: readonly Method[];
   readonly needs?: readonly Capability[];
@@ -256,7 +256,7 @@ const OF_A_CLUSTER: readonly {
   },
 ];
 
-/** The calls that any PD answers, whichever cluster is meant. */
+/** RPCs that ignore the cluster ID. */
 const OF_ANY_CLUSTER: readonly Method[] = [
   pd.getMembers,
   pd.getClusterInfo,
@@ -286,15 +286,14 @@ function hasCode(code: number, text: RegExp, what: string): (error: unknown) => 
   };
 }
 
-/** Both wrong ids: that of another cluster, and none. */
+/** Another cluster's ID, and an unset one. */
 function wrongIds({ clusterId }: DirectCalls): readonly bigint[] {
   return [clusterId + 1n, 0n];
 }
 
-/** Registers the tables for a backend. */
 export function strictnessPdSuite(backend: Backend): void {
   for (const { what, method, needs = [], request, is } of ROWS) {
-    contract(backend, `PD refuses ${what}`, { needs }, async (scene) => {
+    contract(backend, `PD rejects ${what}`, { needs }, async (scene) => {
       await withCalls(scene, async (calls) => {
         const sent = { header: { clusterId: calls.clusterId }, ...request } as never;
         const asked = calls.unary(calls.pdAddress, method, sent);
@@ -313,8 +312,8 @@ export function strictnessPdSuite(backend: Backend): void {
 
   for (const { methods, needs = [] } of OF_A_CLUSTER) {
     const name = needs.length === 0
-      ? "PD refuses every call for another cluster"
-      : "PD refuses also the later calls for another cluster";
+      ? "PD rejects RPCs with a wrong cluster ID"
+      : `PD rejects ${needs} RPCs with a wrong cluster ID`;
     contract(backend, name, { needs }, async (scene) => {
       await withCalls(scene, async (calls) => {
         for (const method of methods) {
@@ -332,7 +331,7 @@ export function strictnessPdSuite(backend: Backend): void {
     });
   }
 
-  contract(backend, "PD answers what it must tell to find the cluster to everybody", {}, async (scene) => {
+  contract(backend, "PD serves discovery and global config RPCs with any cluster ID", {}, async (scene) => {
     await withCalls(scene, async (calls) => {
       for (const method of OF_ANY_CLUSTER) {
         for (const clusterId of wrongIds(calls)) {
@@ -344,7 +343,7 @@ export function strictnessPdSuite(backend: Backend): void {
 
   contract(
     backend,
-    "PD ends a stream of timestamps for another cluster, and one that asks for none",
+    "PD fails a TSO stream with a wrong cluster ID or a zero count",
     {},
     async (scene) => {
       await withCalls(scene, async (calls) => {
@@ -365,7 +364,7 @@ export function strictnessPdSuite(backend: Backend): void {
 
   contract(
     backend,
-    "PD tells of one id without a count, and of more with it",
+    "AllocID echoes the requested count",
     { needs: NEW },
     async (scene) => {
       await withCalls(scene, async (calls) => {

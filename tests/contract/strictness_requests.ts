@@ -1,41 +1,39 @@
 // SPDX-License-Identifier: Apache-2.0
-// Each request of a store that names a region and keys, as data, for the tables of what is refused.
+// A table of the store RPCs that take a region and a key, for the request validation suites.
 
 import { Op } from "../../gen/kvrpcpb_pb.ts";
 import { concatBytes } from "../../src/bytes/concat.ts";
 
-/** Whose keys a request has. */
 export type RequestMode = "raw" | "txn";
 
-/** How a store tells of a key that it must not read: with the region error, or too late for it. */
+/** Matches the message for a key outside the region, in a region error or a later read error. */
 export const OUTSIDE = /not in region|is out of \[region/;
 
-/** A request about one key. */
 export interface RequestOfKey {
   readonly name: string;
   readonly mode: RequestMode;
-  /** Its name in a batch; absent when it goes alone only. */
+  /** The BatchCommands case, or undefined for a unary-only RPC. */
   readonly batchCase?: string;
-  /** Its keys must be in the region, or all of it is refused. */
+  /** The whole request fails if a key is outside the region. */
   readonly isBoundToRegion?: boolean;
-  /** It reads first, and that the key is not in the region may be told by a text only. */
+  /** The request reads first, so a key outside the region may be reported only as a message. */
   readonly readsFirst?: boolean;
-  /** It goes to whoever leads the region on the store: TiKV asks neither for the store nor the peer. */
+  /** TiKV does not check the context's store or peer ID. */
   readonly ignoresPeer?: boolean;
-  /** It is done whatever cluster it is meant for. */
+  /** TiKV does not check the cluster ID. */
   readonly isOfAnyCluster?: boolean;
-  /** In API version 2 a timestamp belongs to its key where it is kept. */
+  /** In API V2 the stored key has a timestamp suffix. */
   readonly isTimed?: boolean;
-  /** It writes a value of any size. */
+  /** The request carries a value. */
   readonly isSized?: boolean;
-  /** The API version and the mode of its keys are checked. */
+  /** TiKV checks the API version and key mode. */
   readonly isOfVersion?: boolean;
-  /** Keys above the limit are refused. */
+  /** TiKV enforces `max-key-size`. */
   readonly limitsKeys?: boolean;
   readonly body: (key: Uint8Array, value: Uint8Array) => object;
 }
 
-/** The key that follows at once. */
+/** The immediate successor of `key`. */
 function after(key: Uint8Array): Uint8Array {
   return concatBytes(key, new Uint8Array([0]));
 }
@@ -44,7 +42,7 @@ function rangeOf(key: Uint8Array): { readonly startKey: Uint8Array; readonly end
   return { startKey: key, endKey: after(key) };
 }
 
-/** A raw request; those in batches have the same name there. */
+/** The batch case of a raw request equals its RPC name. */
 function raw(
   name: string,
   traits: Omit<RequestOfKey, "name" | "mode" | "batchCase" | "body"> & { readonly isAlone?: boolean },
@@ -55,7 +53,7 @@ function raw(
   return { name, mode: "raw", isOfVersion: true, ...rest, ...batchCase, body };
 }
 
-/** A request of a transaction; in batches they are called without the prefix. */
+/** The batch case of a transactional request is its RPC name without "Kv". */
 function txn(
   name: string,
   traits: Omit<RequestOfKey, "name" | "mode" | "batchCase" | "body"> & { readonly isAlone?: boolean },
@@ -63,7 +61,7 @@ function txn(
 ): RequestOfKey {
   const { isAlone = false, ...rest } = traits;
   const batchCase = isAlone ? {} : { batchCase: name.slice(2) };
-  // Each looks at the locks before anything else.
+  // Every transactional request reads the lock CF first.
   return { name, mode: "txn", readsFirst: true, ...rest, ...batchCase, body };
 }
 
@@ -72,7 +70,6 @@ const POINT = { isBoundToRegion: true } as const;
 const WRITE = { ...POINT, limitsKeys: true } as const;
 const READ = { ...POINT, readsFirst: true } as const;
 
-/** Every request with a key. */
 export const REQUESTS: readonly RequestOfKey[] = [
   raw("RawGet", READ, (key) => ({ key })),
   raw("RawBatchGet", {}, (key) => ({ keys: [key] })),

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The place where requests are refused: the keys of the test in two regions of their own.
+// A fixture for hand-built requests: the test's keys, split into two dedicated regions.
 
 import assert from "node:assert/strict";
 import type { Error as RegionError } from "../../gen/errorpb_pb.ts";
@@ -13,26 +13,25 @@ import { keyspaceOf, type Scene } from "./backend.ts";
 import { contextOf, type DirectCalls, directCalls, methodOf, type Place } from "./direct_calls.ts";
 import type { RequestMode, RequestOfKey } from "./strictness_requests.ts";
 
-/** Everything that a row can use. */
 export interface Stage extends AsyncDisposable {
   readonly calls: DirectCalls;
   readonly mode: RequestMode;
-  /** The region with the lower keys of the test, and its neighbour. */
+  /** The left region. `right` is its neighbor. */
   readonly place: Place;
   readonly right: Place;
-  /** The bytes of a key of the test as they travel. */
+  /** Encodes a test key as sent on the wire. */
   readonly key: (text: string) => Uint8Array;
-  /** A key as the stores keep it, which is how they tell of it. */
+  /** Encodes a test key as stored, which is the form that errors report. */
   readonly stored: (text: string) => Uint8Array;
-  /** The context that the leader of a place accepts. */
+  /** Builds a valid context for a region's leader. */
   readonly contextAt: (place: Place) => Context;
-  /** The context that the leader of `place` accepts. */
+  /** A valid context for the left region's leader. */
   readonly context: Context;
-  /** A peer of `place` that does not lead. */
+  /** A follower of the left region. */
   readonly follower: { readonly id: bigint; readonly storeId: bigint } | undefined;
-  /** Sends a request alone, to the leader of `place`. */
+  /** Sends a unary request to the left region's leader. */
   alone(request: RequestOfKey, body: object): Promise<unknown>;
-  /** Sends a request alone, and in a batch where that is possible, and hands each reply over. */
+  /** Sends a request as a unary call and, if possible, in a batch, and checks each response. */
   send(
     request: RequestOfKey,
     body: object,
@@ -47,7 +46,7 @@ const SPLIT_KEY = "m";
 
 const PREFIXES = { raw: 0x72, txn: 0x78 } as const;
 
-/** Splits the keys of the test, of one mode, in two regions. */
+/** Splits the test's key range into two regions. */
 export async function stageOf({ client, cluster, prefix }: Scene, mode: RequestMode): Promise<Stage> {
   const calls = await directCalls(cluster);
   const isV2 = cluster.options.apiVersion === 2;
@@ -64,7 +63,7 @@ export async function stageOf({ client, cluster, prefix }: Scene, mode: RequestM
     splitKeys: [stored(""), stored(SPLIT_KEY)],
     retryLimit: 10n,
   });
-  // PD answers a split when it has seen it, but may then still tell of an older leader or epoch.
+  // After a split, PD may still return a stale leader or epoch, so poll until both regions serve reads.
   const contextAt = (place: Place): Context => {
     const context = contextOf(place);
     if (isV2) Object.assign(context, { apiVersion: 2, keyspace: { case: "keyspaceId", value: keyspaceId } });
@@ -102,7 +101,7 @@ export async function stageOf({ client, cluster, prefix }: Scene, mode: RequestM
     send: async ({ name, batchCase }, body, { address = place.addressOf(place.leader.storeId), check }) => {
       await checkAnswer(
         () => calls.unary(address, methodOf(name), body as never),
-        (reply) => check(reply, `${name} alone`),
+        (reply) => check(reply, `${name} as a unary call`),
       );
       if (batchCase === undefined) return;
       await checkAnswer(
@@ -114,10 +113,7 @@ export async function stageOf({ client, cluster, prefix }: Scene, mode: RequestM
   };
 }
 
-/**
- * Checks an answer. While a region elects its leader, stores say that and nothing else: when it is not what
- * is wanted, the region is asked again.
- */
+/** Sends a request and checks the response. Retries if the check fails on NotLeader during an election. */
 async function checkAnswer(ask: () => Promise<unknown>, check: (reply: unknown) => void): Promise<void> {
   await until(async () => {
     const reply = await ask();
@@ -133,12 +129,11 @@ async function checkAnswer(ask: () => Promise<unknown>, check: (reply: unknown) 
   }, "the region has a leader");
 }
 
-/** The peer that a context names. */
 export function peerOf(context: Context): NonNullable<Context["peer"]> {
   return context.peer ?? assert.fail("the context has no peer");
 }
 
-/** The text of a refusal, wherever the answer has its place for one. */
+/** Extracts the error message from whichever response field carries it. */
 export function textOf(reply: unknown): string {
   const { regionError, error, errors, pairs, kvs } = reply as RefusalPlaces;
   if (regionError !== undefined) return `a region error: ${regionError.message}`;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a store refuses because of the region, as a table: each row is sent with each request, alone
-// and in a batch, and must be refused with the same error and the same fields by every cluster.
+// Region errors. Each row is sent with every RPC, unary and batched, and every backend must return the same
+// error with the same fields.
 
 import assert from "node:assert/strict";
 import { create } from "@bufbuild/protobuf";
@@ -15,18 +15,18 @@ import { methodOf, type Place } from "./direct_calls.ts";
 import { OUTSIDE, type RequestOfKey, REQUESTS } from "./strictness_requests.ts";
 import { LEFT_KEY, peerOf, RIGHT_KEY, type Stage, stageOf, textOf } from "./strictness_stage.ts";
 
-/** One refusal: what is wrong with the request, and the region error that answers it. */
+/** An invalid request and the region error that it must cause. */
 interface Row {
   readonly what: string;
   readonly needs?: readonly Capability[];
-  /** Requests for which it holds; all of them when absent. */
+  /** Selects the RPCs that the row applies to. Default: all. */
   readonly holdsFor?: (request: RequestOfKey) => boolean;
   readonly context: (stage: Stage) => Context;
-  /** The store that is asked; the one that leads the left region unless the row says otherwise. */
+  /** The target store. Default: the left region's leader. */
   readonly storeId?: (stage: Stage) => bigint;
-  /** Key of the request, by default one in the left region. */
+  /** Default: a key in the left region. */
   readonly key?: string;
-  /** What the error has, all of it. */
+  /** The complete expected error. */
   readonly error: (stage: Stage) => Record<string, unknown>;
 }
 
@@ -55,7 +55,7 @@ function boundsOf({ region: { id, startKey, endKey } }: Place): Record<string, u
 
 const ROWS: readonly Row[] = [
   {
-    what: "for another store",
+    what: "with a wrong store ID",
     holdsFor: asksPeer,
     context: (stage) => withPeer(stage, { storeId: WRONG_ID }),
     error: ({ place }) => ({
@@ -63,35 +63,35 @@ const ROWS: readonly Row[] = [
     }),
   },
   {
-    what: "for a region that is not there",
+    what: "for an unknown region",
     context: ({ context }) => ({ ...context, regionId: WRONG_ID }),
     error: () => ({ regionNotFound: { regionId: WRONG_ID } }),
   },
   {
-    what: "for another peer",
+    what: "with a wrong peer ID",
     needs: ["peer-checks"],
     holdsFor: asksPeer,
     context: (stage) => withPeer(stage, { id: WRONG_ID }),
     error: ({ place }) => ({ mismatchPeerId: { requestPeerId: WRONG_ID, storePeerId: place.leader.id } }),
   },
   {
-    what: "to a peer that does not lead",
+    what: "to a follower",
     needs: ["followers"],
     context: (stage) => withPeer(stage, stage.follower ?? {}),
     storeId: ({ follower, place }) => follower?.storeId ?? place.leader.storeId,
     error: ({ place }) => ({ notLeader: { regionId: place.region.id, leader: peerIn(place) } }),
   },
   {
-    what: "from before a split",
+    what: "with a stale epoch",
     context: (stage) => withEpoch(stage, { at: stage.right, version: -1n }),
     storeId: ({ right }) => right.leader.storeId,
     key: RIGHT_KEY,
-    // Both halves, so that a client needs not ask PD.
+    // The error carries both halves, so the client need not query PD.
     error: ({ place, right }) => ({ epochNotMatch: { currentRegions: [right.region, place.region] } }),
     holdsFor: ({ name }) => name !== "SplitRegion",
   },
   {
-    what: "to split a region from before a split",
+    what: "to split a region with a stale epoch",
     context: (stage) => withEpoch(stage, { at: stage.right, version: -1n }),
     storeId: ({ right }) => right.leader.storeId,
     key: RIGHT_KEY,
@@ -99,7 +99,7 @@ const ROWS: readonly Row[] = [
     holdsFor: ({ name }) => name === "SplitRegion",
   },
   {
-    what: "from after a split that did not happen",
+    what: "with a future epoch",
     context: (stage) => withEpoch(stage, { version: 1n }),
     error: ({ place }) => ({ epochNotMatch: { currentRegions: [place.region] } }),
   },
@@ -108,7 +108,7 @@ const ROWS: readonly Row[] = [
     context: ({ context }) => context,
     key: RIGHT_KEY,
     holdsFor: (request) => isBound(request) && request.name !== "SplitRegion",
-    // How the key is told is the next row's business, unless there is only one form of it.
+    // A later row checks the key's encoding. Check the key here only if both encodings are equal.
     error: ({ place, key, stored }) => {
       const [sent, kept] = [key(RIGHT_KEY), stored(RIGHT_KEY)];
       return { keyNotInRegion: { ...boundsOf(place), ...(equalBytes(sent, kept) ? { key: sent } : {}) } };
@@ -131,7 +131,7 @@ const ROWS: readonly Row[] = [
     error: ({ place, stored }) => ({ keyNotInRegion: { ...boundsOf(place), key: stored(RIGHT_KEY) } }),
   },
   {
-    what: "with a key outside the region, which is told as it is kept,",
+    what: "with a key outside the region (reported as stored)",
     needs: ["stored-keys"],
     context: ({ context }) => context,
     key: RIGHT_KEY,
@@ -139,10 +139,10 @@ const ROWS: readonly Row[] = [
     error: ({ place, stored }) => ({ keyNotInRegion: { ...boundsOf(place), key: stored(RIGHT_KEY) } }),
   },
   {
-    what: "of an old term",
+    what: "with a stale term",
     needs: ["peer-checks"],
     holdsFor: asksPeer,
-    // A region has had more elections than one when it is made.
+    // A new region starts with a term above 1.
     context: ({ context }) => ({ ...context, term: 1n }),
     error: () => ({ staleCommand: {} }),
   },
@@ -152,7 +152,7 @@ function peerIn({ leader }: Place): Record<string, unknown> {
   return { id: leader.id, storeId: leader.storeId };
 }
 
-/** The error of a reply, without its text. */
+/** Returns the response's region error without its message. */
 function errorOf(
   reply: unknown,
   { wanted, hasTimedKey }: { readonly wanted: Record<string, unknown>; readonly hasTimedKey: boolean },
@@ -165,7 +165,7 @@ function errorOf(
     const { id, storeId } = notLeader.leader;
     return { ...error, notLeader: { ...notLeader, leader: { id, storeId } } };
   }
-  // One row is about where the key is, another about the form in which it is told.
+  // Compare the key only if the row specifies it.
   const isKeyWanted = "key" in (wanted["keyNotInRegion"] as object | undefined ?? {});
   if (keyNotInRegion !== undefined && !isKeyWanted) {
     const { key: _, ...bounds } = keyNotInRegion;
@@ -176,7 +176,7 @@ function errorOf(
   }
   const regions = (wanted["epochNotMatch"] as RefusalFields["epochNotMatch"])?.currentRegions;
   if (epochNotMatch === undefined || regions === undefined) return error;
-  // More neighbours than those that came of the last split may follow.
+  // The error may list more neighbors than the two halves of the last split.
   return {
     ...error,
     epochNotMatch: { currentRegions: epochNotMatch.currentRegions.slice(0, regions.length) },
@@ -212,37 +212,36 @@ async function assertRefused(stage: Stage, row: Row): Promise<void> {
   }
 }
 
-/** What was refused left no trace. */
+/** Asserts that the rejected requests wrote nothing. */
 async function assertUntouched({ mode, calls, place, key, context }: Stage): Promise<void> {
   const address = place.addressOf(place.leader.storeId);
   const name = mode === "raw" ? "RawGet" : "KvGet";
-  // The newest data. Any other timestamp that PD has not reached ends a real store.
+  // u64::MAX reads the latest version. Any other timestamp ahead of PD crashes a real store.
   const request = { key: key(LEFT_KEY), version: 2n ** 64n - 1n, context };
   const reply = await calls.unary(address, methodOf(name), request as never);
-  // Not every store says "not found" of a transaction's key.
+  // Not every store sets `not_found` in a KvGet response.
   const { value, error } = reply as unknown as { value: Uint8Array; error: unknown };
   assert.deepEqual([value.length, error === "" ? undefined : error], [0, undefined]);
 }
 
-/** Registers the table for a backend. */
 export function strictnessSuite(backend: Backend): void {
   for (const mode of ["raw", "txn"] as const) {
     const ofMode: Capability[] = mode === "raw" ? ["split"] : ["split", "transactions"];
-    const kind = mode === "raw" ? "a raw request" : "a transaction's request";
+    const kind = mode === "raw" ? "a raw request" : "a transactional request";
     for (const row of ROWS) {
       if (!REQUESTS.some((request) => request.mode === mode && row.holdsFor?.(request) !== false)) continue;
       const needs = [...ofMode, ...row.needs ?? []];
-      contract(backend, `${kind} ${row.what} is refused with its fields`, { needs }, async (scene) => {
+      contract(backend, `${kind} ${row.what} returns the expected region error`, { needs }, async (scene) => {
         await using stage = await stageOf(scene, mode);
         await assertRefused(stage, row);
         await assertUntouched(stage);
       });
     }
 
-    // Only admin commands care (`NORMAL_REQ_CHECK_CONF_VER` in raftstore's `util.rs` of TiKV).
+    // Only admin commands check conf_ver (`NORMAL_REQ_CHECK_CONF_VER` in TiKV's raftstore `util.rs`).
     contract(
       backend,
-      `${kind} from before a change of peers is served`,
+      `${kind} with a stale conf_ver succeeds`,
       { needs: [...ofMode, "peer-checks"] },
       async (scene) => {
         await using stage = await stageOf(scene, mode);
@@ -257,7 +256,7 @@ export function strictnessSuite(backend: Backend): void {
   }
   contract(
     backend,
-    "a store that does not lead any more tells of the new leader",
+    "a former leader returns NotLeader with the new leader",
     { needs: ["split", "leaders"] },
     async (scene) => {
       await using stage = await stageOf(scene, "raw");
@@ -276,7 +275,7 @@ export function strictnessSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a store that knows no leader says so",
+    "a leaderless region returns NotLeader without a leader",
     { needs: ["split", "leaderless"] },
     async (scene) => {
       await using stage = await stageOf(scene, "raw");

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Every suite; each backend runs them all, less what it lacks.
 
 import type { Backend } from "./backend.ts";
 import { rawCliSuite, txnCliSuite } from "./cli_suite.ts";
@@ -40,7 +39,7 @@ import { txnStatementsSuite } from "./txn_statements_suite.ts";
 import { txnSuite } from "./txn_suite.ts";
 import { txnTroubleSuite } from "./txn_trouble_suite.ts";
 
-/** Runs every suite of the mode of a backend, in their order. */
+/** Registers every suite for the backend's data mode, in order. */
 export function runSuites(backend: Backend): void {
   for (const suite of backend.mode === "raw" ? RAW_SUITES : TXN_SUITES) suite(backend);
 }

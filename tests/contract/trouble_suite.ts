@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What callers get when something is wrong: the error of the right kind, within the time that was
-// given, with nothing left behind and a client that can be used further.
+// RawKV under faults: calls fail with the right error kind before their deadline, leak nothing, and leave the
+// client usable.
 
 import assert from "node:assert/strict";
 import { type Raw, type RawView, TikvError } from "../../mod.ts";
@@ -15,9 +15,8 @@ async function stillWorks(raw: Raw): Promise<void> {
   assert.equal(TEXT.decode(await raw.get("still")), "works");
 }
 
-/** Registers the tests of failures. */
 export function troubleSuite(backend: Backend): void {
-  contract(backend, "[RAW-002] [RPC-036] close() ends what is under way and everything that comes later", {
+  contract(backend, "[RAW-002] [RPC-036] close() fails in-flight and later calls", {
     needs: ["faults"],
   }, async ({ client, prefix, control, connect }) => {
     const other = await connect();
@@ -41,7 +40,7 @@ export function troubleSuite(backend: Backend): void {
     await stillWorks(client.raw.sub(prefix));
   });
 
-  contract(backend, "[RAW-002] close() ends a call that waits for its next attempt", {
+  contract(backend, "[RAW-002] close() cancels a call during backoff", {
     needs: ["leaderless", "faults"],
   }, async ({ prefix, control, connect }) => {
     const other = await connect();
@@ -55,7 +54,7 @@ export function troubleSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-003] a cluster has one id, and a client can insist on it",
+    "[RAW-003] connect() enforces expectClusterId",
     {},
     async ({ client, connect }) => {
       const same = await connect({ expectClusterId: client.clusterId });
@@ -67,7 +66,7 @@ export function troubleSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[BO-004] [REG-055] an aborted signal ends a call with its own reason: before and during",
+    "[BO-004] [REG-055] a read aborted before or in flight rejects with the abort reason",
     {
       needs: ["faults"],
     },
@@ -105,11 +104,11 @@ export function troubleSuite(backend: Backend): void {
     stop.abort(reason);
     const error = await rejectsKind(pending, "undetermined");
     assert.equal(error.cause, reason);
-    assert.equal(TEXT.decode(await raw.get("k")), "v", "it did happen");
+    assert.equal(TEXT.decode(await raw.get("k")), "v", "the write was applied");
     await stillWorks(raw);
   });
 
-  contract(backend, "a deadline ends a read with a timeout, a write with undetermined", {
+  contract(backend, "on timeout, a read fails with timeout and a write with undetermined", {
     needs: ["faults"],
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix);
@@ -127,7 +126,7 @@ export function troubleSuite(backend: Backend): void {
   });
 
   for (const how of ["cut", "cut-executed"] as const satisfies readonly FaultName[]) {
-    contract(backend, `reads and puts are sent again when the connection breaks (${how})`, {
+    contract(backend, `reads and puts are retried when the connection breaks (${how})`, {
       needs: ["faults"],
     }, async ({ client, prefix, control }) => {
       const raw = client.raw.sub(prefix);
@@ -144,7 +143,7 @@ export function troubleSuite(backend: Backend): void {
     });
   }
 
-  contract(backend, "[RAW-016] a swap whose answer was lost is undetermined and is not sent again", {
+  contract(backend, "[RAW-016] a CAS whose response is lost is undetermined and not retried", {
     needs: ["faults", "atomic"],
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix).atomic();
@@ -156,10 +155,10 @@ export function troubleSuite(backend: Backend): void {
     assert.equal(TEXT.decode(await raw.get("k")), "1");
     control.fail("RawCompareAndSwap", "epoch-not-match", { times: 2 });
     const { swapped } = await raw.compareAndSwap("k", { expect: "1", value: "2" });
-    assert.equal(swapped, true, "an answer that says that nothing happened is no doubt");
+    assert.equal(swapped, true, "a region error is safe to retry");
   });
 
-  contract(backend, "[RAW-017] an atomic write whose answer was lost is not sent again, a plain one is", {
+  contract(backend, "[RAW-017] after a lost response, a plain write is retried but an atomic one is not", {
     needs: ["faults", "atomic"],
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix);
@@ -183,7 +182,7 @@ export function troubleSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[BO-001] [BO-003] [REG-056] [REG-072] a region that never gets a leader ends each call within its deadline",
+    "[BO-001] [BO-003] [REG-056] [REG-072] calls to a leaderless region fail at their deadline",
     {
       needs: ["leaders", "leaderless"],
     },
@@ -209,7 +208,7 @@ export function troubleSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "an answer above the limit is too large, and others go on", {
+  contract(backend, "an oversized response fails only its own call", {
     needs: ["faults"],
     client: { maxResponseBytes: 1_000_000 },
   }, async ({ client, prefix, control }) => {
@@ -220,7 +219,7 @@ export function troubleSuite(backend: Backend): void {
     await stillWorks(raw);
   });
 
-  contract(backend, "an answer that cannot be decoded is a protocol error, or is asked for again", {
+  contract(backend, "a corrupt response causes a protocol error or a retry", {
     needs: ["faults"],
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix);
@@ -232,7 +231,7 @@ export function troubleSuite(backend: Backend): void {
     await stillWorks(raw);
   });
 
-  contract(backend, "a batch that fails in one region fails as a whole, and waits for the rest", {
+  contract(backend, "batchGet() fails if one of its regions is unavailable", {
     needs: ["split", "leaders", "leaderless"],
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix);
@@ -247,7 +246,7 @@ export function troubleSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-001] [REG-018] [CFG-027] [REG-011] [REG-012] [REG-013] health() tells what answers, warmUp() loads regions",
+    "[RAW-001] [REG-018] [CFG-027] [REG-011] [REG-012] [REG-013] health() reports reachable servers and warmUp() loads regions",
     {},
     async ({ client, prefix }) => {
       await client.raw.put(prefix, "v");
@@ -264,7 +263,7 @@ export function troubleSuite(backend: Backend): void {
 
   contract(
     backend,
-    "isHealthy() is true while most stores answer, and false when the client is closed",
+    "isHealthy() requires a majority of stores and an open client",
     { needs: ["stores"] },
     async ({ client, control }) => {
       assert.equal(await client.isHealthy({ timeoutMs: 10_000 }), true);
@@ -288,7 +287,7 @@ export function troubleSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[RAW-024] health() is truthful about a store that is down",
+    "[RAW-024] health() reports a stopped store",
     { needs: ["stores"] },
     async (scene) => {
       const { client, control } = scene;
@@ -302,35 +301,40 @@ export function troubleSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "[RAW-025] [OBS-008] retries, connections and requests can be observed, without keys", {
-    needs: ["split"],
-  }, async ({ prefix, control, connect }) => {
-    const events: string[] = [];
-    const spans: string[] = [];
-    const seen: string[] = [];
-    const observed = await connect({
-      observe: (event) =>
-        events.push(JSON.stringify(event, (_, value) => typeof value === "bigint" ? `${value}` : value)),
-      tracer: {
-        startSpan: (name) => {
-          // Behind the operation stands the keyspace, if there is one.
-          spans.push(name.split(" ")[0] ?? "");
-          return { setAttribute: () => undefined, end: () => spans.push("end") };
+  contract(
+    backend,
+    "[RAW-025] [OBS-008] spans, interceptors and events cover requests, and events omit keys",
+    {
+      needs: ["split"],
+    },
+    async ({ prefix, control, connect }) => {
+      const events: string[] = [];
+      const spans: string[] = [];
+      const seen: string[] = [];
+      const observed = await connect({
+        observe: (event) =>
+          events.push(JSON.stringify(event, (_, value) => typeof value === "bigint" ? `${value}` : value)),
+        tracer: {
+          startSpan: (name) => {
+            // Strip the keyspace suffix from the span name.
+            spans.push(name.split(" ")[0] ?? "");
+            return { setAttribute: () => undefined, end: () => spans.push("end") };
+          },
         },
-      },
-      interceptors: [async (call, next) => {
-        seen.push(`${call.operation} ${call.method} ${call.attempt}`);
-        return await next(call);
-      }],
-    });
-    const raw = observed.raw.sub(prefix);
-    await raw.put("very-secret-key", "v");
-    await control.split(`${prefix}s`);
-    await raw.get("very-secret-key");
-    assert.deepEqual(spans, ["raw.put", "end", "raw.get", "end"]);
-    assert.ok(seen.includes("raw.put RawPut 1"), seen.join());
-    assert.ok(seen.some((line) => line.startsWith("raw.get RawGet")), seen.join());
-    assert.ok(events.some((line) => line.includes('"region-load"')), events.join("\n"));
-    assert.ok(!events.join().includes("secret"));
-  });
+        interceptors: [async (call, next) => {
+          seen.push(`${call.operation} ${call.method} ${call.attempt}`);
+          return await next(call);
+        }],
+      });
+      const raw = observed.raw.sub(prefix);
+      await raw.put("very-secret-key", "v");
+      await control.split(`${prefix}s`);
+      await raw.get("very-secret-key");
+      assert.deepEqual(spans, ["raw.put", "end", "raw.get", "end"]);
+      assert.ok(seen.includes("raw.put RawPut 1"), seen.join());
+      assert.ok(seen.some((line) => line.startsWith("raw.get RawGet")), seen.join());
+      assert.ok(events.some((line) => line.includes('"region-load"')), events.join("\n"));
+      assert.ok(!events.join().includes("secret"));
+    },
+  );
 }

@@ -19,7 +19,6 @@ interface Stage {
   holds(rows: Readonly<Record<string, number>>): Promise<void>;
 }
 
-/** Registers the tests of isolation anomalies. */
 export function txnAnomaliesSuite(backend: Backend): void {
   for (const [name, play] of Object.entries(CASES)) {
     contract(backend, `isolation: ${name}`, {}, async (scene) => {
@@ -95,7 +94,7 @@ const CASES: Readonly<Record<string, (stage: Stage) => Promise<void>>> = {
     assert.equal(await t1.get("2"), 20);
     assert.equal(await t2.get("1"), 10);
     assert.ok(await commits(t1));
-    // Neither has seen the other, which is write skew.
+    // Neither transaction saw the other's write: this is write skew.
     assert.equal(await commits(t2), !isSerializable);
     await holds({ 1: 11, 2: isSerializable ? 20 : 22 });
   },

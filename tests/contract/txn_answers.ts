@@ -1,30 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
-// Histories of requests in which every answer is known, as data.
+// Sequences of transactional RPCs with their expected responses.
 
 import { Assertion, AssertionLevel, Op } from "../../gen/kvrpcpb_pb.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
 import type { Capability } from "./backend.ts";
 
-/** A request, and the answer as the suite tells it. */
+/** A request and its expected response, as summarized by the suite. */
 export type Step = readonly [method: string, body: (play: Play) => object, answer: string];
 
-/** A history of one region. */
+/** A sequence of requests to one region. */
 export interface History {
   readonly what: string;
   readonly needs?: readonly Capability[];
   readonly steps: readonly Step[];
 }
 
-/** The keys and times of one run of a history. */
+/** The keys and timestamps of one run. */
 export interface Play {
   readonly key: (name: string) => Uint8Array;
-  /** A timestamp so many milliseconds after the start of the run, of less than 10 s; `Infinity` is the newest. */
+  /** The timestamp `ms` (under 10 s) after the start of the run. `Infinity` reads the latest version. */
   readonly at: (ms: number) => bigint;
 }
 
 const TTL = 3_000n;
 
-/** A prewrite of puts; options are fields of the request and of its mutations. */
+/** Builds a Prewrite of puts. Options override fields of the request and its mutations. */
 function prewrite(
   keys: readonly string[],
   startMs: number,
@@ -46,7 +46,7 @@ function prewrite(
   });
 }
 
-/** A pessimistic lock that is not waited for. */
+/** Builds a no-wait PessimisticLock request. */
 function lock(
   keys: readonly string[],
   startMs: number,
@@ -63,7 +63,7 @@ function lock(
   });
 }
 
-/** Fields that are functions of the run. */
+/** Evaluates the fields that are functions. */
 function resolved(fields: Readonly<Record<string, unknown>>, play: Play): object {
   return Object.fromEntries(
     Object.entries(fields).map(([name, value]) => [name, typeof value === "function" ? value(play) : value]),
@@ -138,10 +138,9 @@ function status(
   });
 }
 
-/** Every history. */
 export const HISTORIES: readonly History[] = [
   {
-    what: "a value appears with its commit, and its lock is in the way until then",
+    what: "a prewrite lock blocks reads and writes until the commit",
     steps: [
       ["KvGet", get("a", 10), "nothing"],
       ["KvPrewrite", prewrite(["a"], 10), "done"],
@@ -162,14 +161,14 @@ export const HISTORIES: readonly History[] = [
       ["KvGet", get("a", 29), "nothing"],
       ["KvGet", get("a", 30), "a!"],
       ["KvPrewrite", prewrite(["a"], 20), "conflict a 20 with 10..30 (1)"],
-      ["KvBatchRollback", ofKeys(["a"], 10), "over"],
-      ["KvCommit", commit(["a"], 40, 50), "over"],
+      ["KvBatchRollback", ofKeys(["a"], 10), "finished"],
+      ["KvCommit", commit(["a"], 40, 50), "finished"],
       ["KvCheckTxnStatus", status("a", 10), "committed 30"],
       ["KvCheckSecondaryLocks", ofKeys(["a"], 10), "[] committed 30"],
     ],
   },
   {
-    what: "a commit must not be before what readers were told",
+    what: "Commit rejects a commitTs below minCommitTs, which readers can push",
     steps: [
       ["KvPrewrite", prewrite(["a"], 10, { minCommitTs: ({ at }: Play) => at(30) }), "done"],
       ["KvCommit", commit(["a"], 10, 20), "too early 20, min 30"],
@@ -187,28 +186,28 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "what is rolled back stays so, also before it has begun",
+    what: "a rollback record rejects later prewrites and commits",
     steps: [
       ["KvBatchRollback", ofKeys(["a", "b"], 10), "done"],
-      ["KvPrewrite", prewrite(["a"], 10), "over"],
+      ["KvPrewrite", prewrite(["a"], 10), "finished"],
       ["KvPrewrite", prewrite(["a"], 20), "done"],
       ["KvBatchRollback", ofKeys(["a"], 20), "done"],
       ["KvBatchRollback", ofKeys(["a"], 20), "done"],
       ["KvGet", get("a", 40), "nothing"],
-      ["KvCommit", commit(["a"], 20, 30), "over"],
+      ["KvCommit", commit(["a"], 20, 30), "finished"],
       ["KvCheckTxnStatus", status("a", 20), "rolled back (0)"],
       [
         "KvTxnHeartBeat",
         ({ key, at }) => ({ primaryLock: key("a"), startVersion: at(20), adviseLockTtl: 5_000n }),
-        "over",
+        "finished",
       ],
       ["KvCleanup", ({ key, at }) => ({ key: key("a"), startVersion: at(50), currentTs: at(60) }), "done"],
       ["KvCheckTxnStatus", status("a", 50), "rolled back (0)"],
-      ["KvPrewrite", prewrite(["a"], 50), "over"],
+      ["KvPrewrite", prewrite(["a"], 50), "finished"],
     ],
   },
   {
-    what: "the state of a transaction is told by its primary",
+    what: "CheckTxnStatus and TxnHeartBeat act on the primary lock",
     steps: [
       ["KvCheckTxnStatus", status("a", 10), "not found"],
       ["KvCheckTxnStatus", status("a", 10, { rollbackIfNotExist: true }), "rolled back (2)"],
@@ -238,7 +237,7 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "inserts and assertions look at what is there",
+    what: "Prewrite checks inserts and assertions against existing data",
     steps: [
       ["KvPrewrite", prewrite(["a"], 10), "done"],
       ["KvCommit", commit(["a"], 10, 20), "done"],
@@ -255,7 +254,7 @@ export const HISTORIES: readonly History[] = [
           mutation: { assertion: Assertion.NotExist },
           assertionLevel: AssertionLevel.Strict,
         }),
-        "asserted a (2), there 10..20",
+        "asserted a (2), existing 10..20",
       ],
       [
         "KvPrewrite",
@@ -263,7 +262,7 @@ export const HISTORIES: readonly History[] = [
           mutation: { assertion: Assertion.Exist },
           assertionLevel: AssertionLevel.Strict,
         }),
-        "asserted e (1), there 0..0",
+        "asserted e (1), existing 0..0",
       ],
       [
         "KvPrewrite",
@@ -276,7 +275,7 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "locks are resolved by their keys, by their region, and for many transactions at once",
+    what: "ResolveLock works by key, by region and for several transactions",
     steps: [
       ["KvPrewrite", prewrite(["a", "b"], 10), "done"],
       ["KvPrewrite", prewrite(["c", "d"], 20), "done"],
@@ -298,7 +297,7 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "deletes and locks without a value",
+    what: "a Del lock blocks reads, but a Lock lock does not",
     steps: [
       ["KvPrewrite", prewrite(["a", "b"], 10), "done"],
       ["KvCommit", commit(["a", "b"], 10, 20), "done"],
@@ -323,7 +322,7 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "a lock that was committed without a value is a conflict for who began before",
+    what: "a committed Lock record conflicts with older transactions",
     needs: ["lock-records"],
     steps: [
       ["KvPrewrite", prewrite(["b"], 30, { mutation: { op: Op.Lock } }), "done"],
@@ -335,7 +334,7 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "pessimistic locks: values, conflicts, who has them, and how they become others",
+    what: "pessimistic locks return values, conflict, roll back and become prewrite locks",
     steps: [
       ["KvPrewrite", prewrite(["a"], 10), "done"],
       ["KvCommit", commit(["a"], 10, 20), "done"],
@@ -370,7 +369,7 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "pessimistic locks of keys that must or must not be there, and their end",
+    what: "pessimistic locks check existence and are rolled back on expiry",
     steps: [
       ["KvPrewrite", prewrite(["a"], 10), "done"],
       ["KvCommit", commit(["a"], 10, 20), "done"],
@@ -381,7 +380,7 @@ export const HISTORIES: readonly History[] = [
       [
         "KvPessimisticLock",
         lock(["a", "d"], 70, { primaryLock: ({ key }: Play) => key("d"), checkExistence: true }),
-        "[there, nothing]",
+        "[exists, nothing]",
       ],
       [
         "KvCheckTxnStatus",
@@ -394,11 +393,11 @@ export const HISTORIES: readonly History[] = [
         "rolled back (5)",
       ],
       ["KvCheckTxnStatus", status("d", 70, { nowMs: 9_000, rollbackIfNotExist: true }), "rolled back (2)"],
-      ["KvPessimisticLock", lock(["d"], 70, { forUpdateTs: ({ at }: Play) => at(700) }), "over"],
+      ["KvPessimisticLock", lock(["d"], 70, { forUpdateTs: ({ at }: Play) => at(700) }), "finished"],
     ],
   },
   {
-    what: "an async commit is kept alive, and rolled back once a secondary was missing",
+    what: "an expired async commit primary is rolled back only with forceSyncCommit",
     steps: [
       ["KvPrewrite", prewrite(["a"], 10, asyncCommit(["b", "c"])), "async"],
       [
@@ -416,7 +415,7 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "a secondary that was found missing cannot be prewritten any more",
+    what: "a secondary that CheckSecondaryLocks found missing cannot be prewritten",
     needs: ["secondary-checks"],
     steps: [
       ["KvPrewrite", prewrite(["a"], 10, asyncCommit(["b"])), "async"],
@@ -424,12 +423,12 @@ export const HISTORIES: readonly History[] = [
       [
         "KvPrewrite",
         prewrite(["b"], 10, { ...asyncCommit(), primaryLock: ({ key }: Play) => key("a") }),
-        "over",
+        "finished",
       ],
     ],
   },
   {
-    what: "what is flushed is seen by its own transaction, deletes included, and by nobody else",
+    what: "flushed puts and deletes are visible only to their transaction",
     steps: [
       ["KvFlush", flush(["a", "b"], 10, 1n), "done"],
       ["KvFlush", flush(["a"], 10, 2n, { op: Op.Del, value: undefined }), "done"],
@@ -448,7 +447,7 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "what is known of a key, for debugging",
+    what: "MvccGetByKey and MvccGetByStartTs return locks and write records",
     steps: [
       ["MvccGetByKey", ({ key }) => ({ key: key("a") }), "no lock, no writes"],
       ["KvPrewrite", prewrite(["a"], 10), "done"],
@@ -459,7 +458,7 @@ export const HISTORIES: readonly History[] = [
     ],
   },
   {
-    what: "commits in one phase and async commits fall back when the time for them is over",
+    what: "1PC and async commit fall back to 2PC beyond maxCommitTs",
     steps: [
       [
         "KvPrewrite",

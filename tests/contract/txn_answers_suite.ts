@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What stores answer to the requests of transactions, one by one: histories in which every answer is
-// known. It holds the embedded stores to what stores that others wrote do.
+// Replays fixed request sequences and compares each response, to verify the emulator against real stores.
 
 import assert from "node:assert/strict";
 import { type KeyError, type LockInfo, type MvccInfo, Op } from "../../gen/kvrpcpb_pb.ts";
@@ -10,7 +9,7 @@ import { methodOf } from "./direct_calls.ts";
 import { type Stage, stageOf } from "./strictness_stage.ts";
 import { HISTORIES, type History, type Play } from "./txn_answers.ts";
 
-/** Tells answers in short, without what not every store has: sizes, texts, what a primary is. */
+/** Summarizes responses, omitting details that differ between stores: sizes, messages and primary keys. */
 class Teller {
   readonly #prefix: string;
   readonly #base: bigint;
@@ -67,7 +66,7 @@ class Teller {
     if (lockTtl !== undefined) return `alive ${lockTtl}`;
     if (notFounds !== undefined && notFounds.length > 0) {
       return `[${
-        notFounds.map((isMissing, i) => isMissing ? "nothing" : text(values?.[i]) || "there").join(", ")
+        notFounds.map((isMissing, i) => isMissing ? "nothing" : text(values?.[i]) || "exists").join(", ")
       }]`;
     }
     if (value !== undefined && values === undefined) {
@@ -80,7 +79,7 @@ class Teller {
   #error(error: KeyError): string {
     const { locked, conflict, alreadyExist, commitTsExpired, assertionFailed, primaryMismatch } = error;
     if (locked !== undefined) return `locked ${this.#lock(locked)}`;
-    // A store may tell the two ends of one transaction as a conflict of it with itself.
+    // A store may report a prewrite after a rollback as a SelfRolledBack write conflict.
     if (conflict !== undefined && conflict.reason !== SELF_ROLLED_BACK) {
       const other = `${this.#ms(conflict.conflictTs)}..${this.#ms(conflict.conflictCommitTs)}`;
       return `conflict ${this.#key(conflict.key)} ${
@@ -95,17 +94,17 @@ class Teller {
     if (assertionFailed !== undefined) {
       const { key, assertion, existingStartTs, existingCommitTs } = assertionFailed;
       const there = `${this.#ms(existingStartTs)}..${this.#ms(existingCommitTs)}`;
-      return `asserted ${this.#key(key)} (${assertion}), there ${there}`;
+      return `asserted ${this.#key(key)} (${assertion}), existing ${there}`;
     }
     if (primaryMismatch?.lockInfo !== undefined) {
       return `not the primary: locked ${this.#lock(primaryMismatch.lockInfo)}`;
     }
     const isOfHeartbeat = error.txnNotFound !== undefined;
     if (isOfHeartbeat && this.#isAskingStatus) return "not found";
-    return "over";
+    return "finished";
   }
 
-  /** An unknown transaction is one that is over, except to who asks for its state. */
+  /** TxnNotFound counts as "finished", except in response to CheckTxnStatus. */
   #isAskingStatus = false;
 
   of(method: string): this {
@@ -118,7 +117,7 @@ class Teller {
   ): string {
     const kind = LOCK_TYPES[lockType] ?? String(lockType);
     const forUpdate = lockForUpdateTs === 0n ? "" : ` for=${this.#ms(lockForUpdateTs)}`;
-    // A store chooses the least of an async commit, and need not keep that of a pessimistic lock.
+    // The store picks minCommitTs for async commit, and need not keep it for a pessimistic lock.
     const isLeast = minCommitTs <= lockVersion + 1n;
     const least = useAsyncCommit || isLeast || kind === "pessimistic" ? "" : ` min=${this.#ms(minCommitTs)}`;
     const rest = secondaries.length === 0 ? "" : ` of ${secondaries.map((one) => this.#key(one)).join()}`;
@@ -171,10 +170,10 @@ interface Answer {
   readonly minCommitTs?: bigint;
 }
 
-/** The largest of all numbers: the newest data. */
+/** u64::MAX reads the latest version. */
 const LATEST = 2n ** 64n - 1n;
 
-/** All histories are shorter than this. */
+/** An upper bound on the timestamp span of a history. */
 const LONGEST_MS = 10_000n;
 
 const SELF_ROLLED_BACK = 3;
@@ -205,19 +204,18 @@ async function playHistory(stage: Stage, { steps }: History, { prefix, base }: {
     const reply = await calls.unary(address, methodOf(method), request as never);
     told.push(`${index} ${method}: ${teller.of(method).tell(reply)}`);
     wanted.push(`${index} ${method}: ${answer}`);
-    // What comes next may hang on it.
+    // Later steps depend on this one.
     if (told.at(-1) !== wanted.at(-1)) break;
   }
   assert.deepEqual(told, wanted);
 }
 
-/** Registers a test for each history. */
 export function txnAnswersSuite(backend: Backend): void {
   for (const history of HISTORIES) {
     const needs: Capability[] = ["split", ...history.needs ?? []];
-    contract(backend, `answers: ${history.what}`, { needs }, async (scene) => {
+    contract(backend, `mvcc: ${history.what}`, { needs }, async (scene) => {
       await using stage = await stageOf(scene, "txn");
-      // What a store is told must be over for PD: it ends on timestamps of the future.
+      // Use past timestamps: a store crashes on one that is ahead of PD.
       const base = await scene.client.pd.timestamp() - (LONGEST_MS << 18n);
       await playHistory(stage, history, { prefix: scene.prefix, base });
     });

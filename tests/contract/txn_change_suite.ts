@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What transactions promise of values that are made of the one before, and of workers that share a queue.
+// Transactional read-modify-write operations and work queues.
 
 import assert from "node:assert/strict";
 import { codec, type Transaction } from "../../mod.ts";
@@ -10,11 +10,10 @@ const COUNTS = { key: codec.utf8, value: codec.uint64 };
 const LISTS = { key: codec.utf8, value: codec.json<string[]>() };
 const JOBS = { key: codec.uint64, value: codec.utf8 };
 
-/** Registers the tests of changes, counters and queues. */
 export function txnChangeSuite(backend: Backend): void {
   contract(
     backend,
-    "update() and increment() lose nothing, in both modes",
+    "update() and increment() lose no update in either mode",
     { needs: ["missing-keys"] },
     async ({ client, prefix, connect }) => {
       const clients = [client, await connect()];
@@ -33,7 +32,7 @@ export function txnChangeSuite(backend: Backend): void {
 
   contract(
     backend,
-    "changes of one key within a transaction follow each other, and undefined leaves it as it is",
+    "concurrent updates of a key in one transaction are serialized, and undefined is a no-op",
     { needs: ["missing-keys"] },
     async ({ client, prefix }) => {
       for (const mode of ["optimistic", "pessimistic"] as const) {
@@ -69,7 +68,7 @@ export function txnChangeSuite(backend: Backend): void {
 
   contract(
     backend,
-    "with skipLocked each worker gets what nobody else has, without waiting",
+    "skipLocked skips keys that other transactions hold, without waiting",
     {},
     async ({ client, prefix }) => {
       await client.transaction((txn) => {
@@ -96,7 +95,7 @@ export function txnChangeSuite(backend: Backend): void {
       assert.equal(await jobs.hasForUpdate(2n, { skipLocked: true }), false);
       const found = await jobs.batchGetForUpdate([1n, 4n, 3n], { skipLocked: true });
       assert.deepEqual([...found], [[4n, "job 4"]]);
-      // What is done by the time of the lock is not there any more, although the transaction began before.
+      // A job deleted before the lock is skipped, even though this transaction started earlier.
       a.sub(prefix, JOBS).delete(1n);
       await a.commit();
       await b.rollback();
@@ -107,7 +106,7 @@ export function txnChangeSuite(backend: Backend): void {
 
   contract(
     backend,
-    "scanForUpdate() locks the entries that it finds, with their newest values",
+    "scanForUpdate() locks the entries and returns their latest values",
     {},
     async ({ client, prefix }) => {
       const write = (id: bigint, text: string): Promise<void> =>

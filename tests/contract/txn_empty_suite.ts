@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Empty values: transactions of this client write none, but others may have.
+// This client's transactions reject empty values, but must read those that other clients wrote.
 
 import assert from "node:assert/strict";
 import { codec, type Reader, Rpc, type Timestamp } from "../../mod.ts";
@@ -8,7 +8,7 @@ import { rejectsKind } from "../helpers/error_kind.ts";
 import { type Backend, contract, type Scene } from "./backend.ts";
 import { now, text } from "./txn_scene.ts";
 
-/** Commits empty values as a client does that writes them. */
+/** Commits empty values with bare Prewrite and Commit requests. */
 export async function writeEmpty({ client, prefix }: Scene, names: readonly string[]): Promise<Timestamp> {
   const keys = names.map((name) => `${prefix}${name}`);
   const startVersion = await client.pd.timestamp();
@@ -27,7 +27,7 @@ export async function writeEmpty({ client, prefix }: Scene, names: readonly stri
   return commitVersion;
 }
 
-/** What each way to read finds of the keys "empty", "full" and "gone". */
+/** Reads the keys "empty", "full" and "gone" with every read method. */
 async function findingsOf(reader: Reader): Promise<Record<string, unknown>> {
   const names = ["empty", "full", "gone"];
   const found = await reader.batchGet(names);
@@ -52,11 +52,10 @@ const FINDINGS = {
   typed: ["", ALL, ALL.map(([key, value]) => ({ key, value }))],
 };
 
-/** Registers the tests of empty values. */
 export function txnEmptySuite(backend: Backend): void {
   contract(
     backend,
-    "[TXN-141] [TXN-142] [TXN-144] an empty value of another client is a value, however it is read",
+    "[TXN-141] [TXN-142] [TXN-144] every read method returns an empty value that another client wrote",
     { needs: ["missing-keys"] },
     async (scene) => {
       const { client, prefix } = scene;
@@ -64,7 +63,7 @@ export function txnEmptySuite(backend: Backend): void {
       await writeEmpty(scene, ["empty"]);
       const snapshot = await now(scene);
       assert.deepEqual(await findingsOf(snapshot), FINDINGS);
-      assert.deepEqual(await findingsOf(snapshot), FINDINGS, "it is remembered as another one");
+      assert.deepEqual(await findingsOf(snapshot), FINDINGS, "the cached result differs");
       const stale = (await client.snapshot({ ts: snapshot.ts, replicaRead: "mixed", cacheBytes: 0 })).sub(
         prefix,
       );
@@ -76,7 +75,7 @@ export function txnEmptySuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-145] an empty value of another client has the timestamp of its commit",
+    "[TXN-145] getVersioned() returns the commitTs of an empty value",
     { needs: ["commit-ts"] },
     async (scene) => {
       const commitTs = await writeEmpty(scene, ["empty"]);

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// What those hear who follow changes, on any cluster.
+// Transactional change feeds and watches.
 
 import assert from "node:assert/strict";
 import { type ChangeEvent, codec, type Timestamp } from "../../mod.ts";
 import { type Backend, contract, type Scene } from "./backend.ts";
 import { allOf, splitAt, text, write } from "./txn_scene.ts";
 
-/** What one reader has heard, until it has the keys that it waits for. */
+/** Applies a feed's changes to a map until `isEnough` returns true. */
 async function follow(
   { client, prefix }: Pick<Scene, "client" | "prefix">,
   since: Timestamp | string | undefined,
@@ -16,7 +16,7 @@ async function follow(
   let transactions = 0;
   let last = 0n;
   for await (const event of client.changes({ prefix }, { since }).sub(prefix, { key: codec.utf8 })) {
-    assert.ok(event.ts >= last, "a change is late");
+    assert.ok(event.ts >= last, "events are out of order");
     last = event.ts;
     if (event.kind === "transaction") transactions++;
     for (const { key, value } of event.changes) {
@@ -25,15 +25,14 @@ async function follow(
     }
     if (isEnough(data, event)) return { data, cursor: event.cursor, transactions };
   }
-  throw new Error("the changes have ended");
+  throw new Error("the feed ended");
 }
 
-/** Registers the tests of changes. */
 export function txnFeedSuite(backend: Backend): void {
   const needs = ["change-feed"] as const;
   contract(
     backend,
-    "changes since a moment come in their order, with what was there before",
+    "a feed emits changes after `since` in order, with old values",
     { needs },
     async (scene) => {
       const { client, prefix } = scene;
@@ -55,7 +54,7 @@ export function txnFeedSuite(backend: Backend): void {
   );
 
   for (const commit of ["1pc", "async", "2pc"] as const) {
-    contract(backend, `a reader hears live what is committed by ${commit}, and goes on with its cursor`, {
+    contract(backend, `a feed emits a live ${commit} commit and resumes from its cursor`, {
       needs: ["change-feed", "split"],
     }, async (scene) => {
       const { client, prefix } = scene;
@@ -67,7 +66,7 @@ export function txnFeedSuite(backend: Backend): void {
         }, { commit });
       let wrote: Promise<void> | undefined;
       const first = await follow(scene, ts, (data, { kind }) => {
-        // The first moment shows that all regions tell of changes by now.
+        // The first resolved event shows that all regions are subscribed.
         if (kind === "resolved") wrote ??= put({ a: "1", z: "1" });
         return data.size === 2;
       });
@@ -79,7 +78,7 @@ export function txnFeedSuite(backend: Backend): void {
     });
   }
 
-  contract(backend, "splits and other leaders lose no change, and tell none twice", {
+  contract(backend, "splits and leader transfers neither lose nor repeat changes", {
     needs: ["change-feed", "split", "leaders"],
   }, async (scene) => {
     const { client, control, prefix } = scene;
@@ -101,7 +100,7 @@ export function txnFeedSuite(backend: Backend): void {
     assert.deepEqual(Object.fromEntries(data), await allOf(scene));
   });
 
-  contract(backend, "a watch has the latest state of its keys", { needs }, async (scene) => {
+  contract(backend, "a watch emits the latest state of its keys", { needs }, async (scene) => {
     const { client, prefix } = scene;
     await write(scene, { a: "1", b: "1" });
     const seen: (string | undefined)[] = [];

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// GC barriers, and GC next to running transactions and other keyspaces.
+// GC barriers, and the effect of GC on running transactions and other keyspaces.
 
 import assert from "node:assert/strict";
 import { type Client, Rpc, type Transaction } from "../../mod.ts";
@@ -25,7 +25,6 @@ async function connectWithOwnGc({ control, connect }: Scene): Promise<Client> {
   return await connect({ keyspace: "own_gc" });
 }
 
-/** Registers the GC tests. */
 export function txnGcSuite(backend: Backend): void {
   const needs = ["gc"] as const;
   const withFlush = { needs: ["gc", "flushed-keys"] } as const;
@@ -49,7 +48,7 @@ export function txnGcSuite(backend: Backend): void {
     async (scene) => {
       const { client, prefix } = scene;
       const txn = await flushed(scene);
-      // As a reader does when the locks have expired. GC may then remove the rollback records.
+      // Roll back as a reader would after the locks expire. GC may then remove the rollback records.
       await client.plan(Rpc.kvBatchRollback, { startVersion: txn.startTs })
         .toKeys([`${prefix}count`, `${prefix}row/1`], (keys) => ({ keys: [...keys] })).retryRegionErrors()
         .run();
@@ -133,7 +132,7 @@ export function txnGcSuite(backend: Backend): void {
       await write(own, { x: "new" });
       const txn = await flushed(own);
       const wanted = await client.pd.timestamp();
-      // As any other GC worker would, such as TiDB's.
+      // Advance the safe point as another GC worker, such as TiDB's, would.
       assert.equal((await client.pd.safePoints.advanceTxnSafePoint(wanted)).now, history.ts);
       assert.equal((await client.gc(wanted, NOW)).safePoint, history.ts);
       assert.equal(text(await (await own.client.snapshot({ ts: history.ts })).get(`${prefix}x`)), "old");

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What pessimistic transactions promise: who has a lock, who waits for it, and how long.
+// Pessimistic transactions: locking, lock waits, deadlocks and heartbeats.
 
 import assert from "node:assert/strict";
 import { DeadlockError, KeyExistsError, LockWaitTimeoutError, type Transaction } from "../../mod.ts";
@@ -21,7 +21,7 @@ import {
 } from "./txn_scene.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 
-/** Begins a pessimistic transaction on the keys of the test. */
+/** Begins a pessimistic transaction, with a view of the test's prefix. */
 async function lockingTxn({ client, prefix }: Pick<Scene, "client" | "prefix">): Promise<{
   readonly txn: Transaction;
   readonly view: Transaction;
@@ -38,11 +38,10 @@ async function isPending(scene: Scene, call: Promise<unknown>): Promise<boolean>
   return !isSettled;
 }
 
-/** Registers the tests of locks. */
 export function txnLocksSuite(backend: Backend): void {
   contract(
     backend,
-    "[TXN-114] locked keys tell their values, also when these are too many for one answer",
+    "[TXN-114] batchGetForUpdate() returns values that exceed one response",
     { client: { maxResponseBytes: 1_000_000 } },
     async (scene) => {
       const names = namesOf(30);
@@ -60,7 +59,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-111] [TXN-114] getForUpdate() reads the newest value, and nobody writes it until the end",
+    "[TXN-111] [TXN-114] getForUpdate() reads the latest value and blocks writers until the commit",
     {},
     async (scene) => {
       await write(scene, { a: "1" });
@@ -71,7 +70,7 @@ export function txnLocksSuite(backend: Backend): void {
       assert.equal(text(await view.getForUpdate("b")), "2");
       assert.equal(await view.getForUpdate("absent"), undefined);
       assert.deepEqual(await lockedKeys(scene), ["a", "absent", "b"]);
-      // Reads do not wait for it.
+      // Reads do not block on a pessimistic lock.
       assert.deepEqual(await allOf(scene), { a: "2", b: "2" });
       const writing = write(scene, { a: "3" });
       assert.equal(await isPending(scene, writing), true);
@@ -85,7 +84,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-113] [T-32] a lock is waited for as long as was said, or not at all",
+    "[TXN-113] [T-32] waitMs bounds the lock wait, and 0 means no wait",
     {},
     async (scene) => {
       await write(scene, { a: "1" });
@@ -112,7 +111,7 @@ export function txnLocksSuite(backend: Backend): void {
         assert.equal(text(error.key), `${scene.prefix}a`);
         assert.equal(error.lockTs, holder.txn.startTs);
       }
-      // It goes on as if nothing had been asked.
+      // The transaction remains usable after a lock wait timeout.
       await waiter.view.lock(["b"]);
       assert.deepEqual(await lockedKeys(scene), ["a", "b"]);
       await Promise.all([holder.txn.rollback(), waiter.txn.rollback()]);
@@ -122,7 +121,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-117] [TXN-119] whoever waits gets the lock when it is free, with the newest value",
+    "[TXN-117] [TXN-119] a waiter acquires a released lock and reads the latest value",
     {},
     async (scene) => {
       await write(scene, { a: "1", b: "1" });
@@ -146,7 +145,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-118] [TXN-119] rollback, an error in the body and the end of a scope release locks",
+    "[TXN-118] [TXN-119] rollback, a throwing callback and disposal release pessimistic locks",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "m");
@@ -176,7 +175,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-120] [T-36] of two that wait for each other one is told, with who waits for whom",
+    "[TXN-120] [T-36] a deadlock fails one transaction and reports the wait chain",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "m");
@@ -207,7 +206,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-120] transaction() gets over deadlocks",
+    "[TXN-120] transaction() retries after a deadlock",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "m");
@@ -223,7 +222,7 @@ export function txnLocksSuite(backend: Backend): void {
               throw error;
             });
             view.put(key, String(Number(text(found)) + 1));
-            // The other one gets its first key meanwhile.
+            // Wait until the other transaction holds its first key.
             taken.add(key);
             await until(() => taken.size === 2, "both keys are locked");
           }
@@ -235,14 +234,14 @@ export function txnLocksSuite(backend: Backend): void {
         add(["z", "a"]),
       ]);
       assert.deepEqual(await allOf(scene), { a: "4", z: "4" });
-      assert.ok(deadlocks > 0, "the writers never met");
+      assert.ok(deadlocks > 0, "no deadlock occurred");
       await untilUnlocked(scene);
     },
   );
 
   contract(
     backend,
-    "[TXN-115] onlyIfExists leaves a key without a value unlocked",
+    "[TXN-115] onlyIfExists does not lock a missing key",
     {},
     async (scene) => {
       await write(scene, { there: "1" });
@@ -263,7 +262,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-114] hasForUpdate() and batchGetForUpdate() tell of what was locked, over own writes",
+    "[TXN-114] hasForUpdate() and batchGetForUpdate() lock keys and see buffered writes",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "m");
@@ -284,7 +283,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-112] [TXN-116] an insert is refused by the lock, and the transaction goes on",
+    "[TXN-112] [TXN-116] locking an insert of an existing key fails without aborting the transaction",
     {},
     async (scene) => {
       await write(scene, { there: "1" });
@@ -311,7 +310,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-070] [TXN-110] a pessimistic transaction commits in each way, and its bare locks with it",
+    "[TXN-070] [TXN-110] every commit protocol releases pessimistic locks on unwritten keys",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "m");
@@ -343,7 +342,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-110] what was written without a lock is locked at the commit as of the start",
+    "[TXN-110] an unlocked write is checked for conflicts since startTs at commit",
     {},
     async (scene) => {
       await write(scene, { a: "1", b: "1" });
@@ -359,7 +358,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "write skew happens between plain reads, and not where keys are locked",
+    "write skew is possible with plain reads but not with locking reads",
     {},
     async (scene) => {
       const leave = async (mode: "optimistic" | "pessimistic", locks: boolean): Promise<number> => {
@@ -374,7 +373,7 @@ export function txnLocksSuite(backend: Backend): void {
           const count = [...found.values()].filter((value) => text(value) === "on").length;
           if (count === 2) view.put(index === 0 ? "ann" : "bob", "off");
           readers++;
-          // Where both lock, the second one reads when the first is over.
+          // With pessimistic locks, the second transaction reads only after the first has finished.
           if (!locks || mode === "optimistic") await until(() => readers === 2, "both have read");
           await txn.commit();
         }));
@@ -393,7 +392,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-124] shared locks let each other in, and no writer",
+    "[TXN-124] shared locks are compatible with each other and block writers",
     { needs: ["shared-locks"] },
     async (scene) => {
       await write(scene, { a: "1" });
@@ -420,12 +419,12 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-123] locks are kept alive as long as their transaction is, beyond their own time",
+    "[TXN-123] heartbeats keep locks alive beyond their initial TTL",
     {},
     async (scene) => {
       let beats = 0;
       const client = await scene.connect({
-        // An hour a minute: heartbeats come sooner than the locks end, which end very soon.
+        // Speed up the client's timers, so that heartbeats arrive before the 600 ms TTL expires.
         environment: fasterEnvironment(scene.cluster.options.environment, 40),
         interceptors: [(call, next) => {
           if (call.method === "KvTxnHeartBeat") beats++;
@@ -450,7 +449,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-167] locks of somebody who vanished are out of the way when their time is up",
+    "[TXN-167] a crashed client's pessimistic locks are resolved after their TTL",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "m");
@@ -474,7 +473,7 @@ export function txnLocksSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-052] what a failed statement wrote is gone, and its locks are kept to the end",
+    "[TXN-052] a failed statement discards its writes but keeps its locks",
     {},
     async (scene) => {
       const { txn, view } = await lockingTxn(scene);

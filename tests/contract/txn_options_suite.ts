@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What options change of a transaction, on any cluster.
 
 import assert from "node:assert/strict";
 import { physicalMsOf, type Timestamp, timestampOf, type Transaction } from "../../mod.ts";
@@ -7,16 +6,15 @@ import { type Backend, contract } from "./backend.ts";
 import { allOf, lockedKeys, now, settle, splitAt, text, untilUnlocked, vanish, write } from "./txn_scene.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 
-/** Adds one to a number, with or without a lock. */
+/** Increments a decimal value with `getForUpdate()`. */
 async function addOne(view: Transaction, key: string): Promise<void> {
   view.put(key, String(Number(text(await view.getForUpdate(key))) + 1));
 }
 
-/** Registers the tests of options. */
 export function txnOptionsSuite(backend: Backend): void {
   contract(
     backend,
-    "[TXN-038] [TXN-153] [TXN-155] what requests say of themselves changes nothing of what they do",
+    "[TXN-038] [TXN-153] [TXN-155] priority, tags and other context options do not change results",
     {},
     async (scene) => {
       const common = {
@@ -42,7 +40,7 @@ export function txnOptionsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-078] a commit can be made to come after a timestamp, if that is not far ahead",
+    "[TXN-078] commitWait commits after untilTs, or times out if that is too far ahead",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "m");
@@ -67,7 +65,7 @@ export function txnOptionsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-092] a causal commit comes after what its transaction has read, and saves a timestamp",
+    "[TXN-092] causalConsistency orders a commit after the writes that it read",
     {},
     async (scene) => {
       let before: Timestamp | undefined;
@@ -87,7 +85,7 @@ export function txnOptionsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-084] [TXN-085] a caller can refuse a commit by its timestamp, and nothing of it is left",
+    "[TXN-084] [TXN-085] acceptsCommitTs and checkSchema can abort a commit, which is rolled back",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "m");
@@ -125,7 +123,7 @@ export function txnOptionsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-087] a lock in the way of a commit is a conflict at once, if that is wanted",
+    "[TXN-087] onLock: conflict fails a prewrite without resolving the lock",
     {},
     async (scene) => {
       await write(scene, { a: "1" });
@@ -152,7 +150,7 @@ export function txnOptionsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-037] writes can be left out at the commit; their locks go with it",
+    "[TXN-037] filter drops writes at commit and releases their locks",
     {},
     async (scene) => {
       for (const mode of ["optimistic", "pessimistic"] as const) {
@@ -169,7 +167,7 @@ export function txnOptionsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-051] [T-67] limits of a transaction refuse what is too much, and leave the rest as it was",
+    "[TXN-051] [T-67] a write that exceeds a transaction limit throws and leaves the buffer intact",
     {},
     async (scene) => {
       const txn = await scene.client.begin({ maxKeys: 2, maxEntryBytes: 1_000, maxTotalBytes: 1_500 });
@@ -192,18 +190,18 @@ export function txnOptionsSuite(backend: Backend): void {
         expected: ["optimistic", "optimistic", "optimistic", "pessimistic"],
       },
       {
-        title: "when asked to",
+        title: "after pessimisticAfter conflicts",
         options: { pessimisticAfter: 2 },
         expected: ["optimistic", "optimistic", "pessimistic"],
       },
       {
-        title: "never, when it shall be optimistic",
+        title: "unless the mode is explicitly optimistic",
         options: { mode: "optimistic" },
         expected: Array.from({ length: 6 }, () => "optimistic"),
       },
     ] as const
   ) {
-    contract(backend, `transaction() goes over to locks ${title}`, {}, async (scene) => {
+    contract(backend, `transaction() switches to pessimistic mode ${title}`, {}, async (scene) => {
       await write(scene, { n: "0" });
       const modes: string[] = [];
       await scene.client.transaction(async (txn) => {
@@ -223,7 +221,7 @@ export function txnOptionsSuite(backend: Backend): void {
     contract(
       backend,
       `[TXN-121] writers of one hot key lose no update, ${
-        fairLocking ? "in the order they came" : "in any order"
+        fairLocking ? "with fair locking" : "without fair locking"
       }`,
       {},
       async (scene) => {
@@ -247,7 +245,7 @@ export function txnOptionsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a forgotten await fails the commit, and a body that does not end is ended with its time",
+    "transaction() fails on a missing await and times out a callback that hangs",
     {},
     async (scene) => {
       await write(scene, { a: "1" });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions that write to stores while they still run, on any cluster.
+// Pipelined transactions, which flush writes to the stores before the commit.
 
 import assert from "node:assert/strict";
 import type { Transaction } from "../../mod.ts";
@@ -19,21 +19,20 @@ import {
 import { until } from "../helpers/until.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 
-/** Whatever is written goes to the stores when the next await comes. */
+/** Flushes every write at the next await. */
 const EACH = { pipelined: { flushBytes: 1 } } as const;
 
-/** Writes, and waits until the stores have it. */
+/** Runs `work` and waits until its writes are flushed. */
 async function flushed(txn: Transaction, work: () => void): Promise<void> {
   work();
   await txn.ready();
-  await until(() => txn.memoryBytes === 0, "what was written is in the stores");
+  await until(() => txn.memoryBytes === 0, "the writes are flushed");
 }
 
-/** Registers the tests of pipelined transactions. */
 export function txnPipelinedSuite(backend: Backend): void {
   contract(
     backend,
-    "[TXN-131] [TXN-134] [TXN-143] a pipelined transaction reads what it has flushed, and others nothing of it",
+    "[TXN-131] [TXN-134] [TXN-143] flushed writes are readable by their transaction and commit atomically",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "h", "p");
@@ -65,7 +64,7 @@ export function txnPipelinedSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-132] a pipelined transaction finds conflicts, and inserts over what it has deleted",
+    "[TXN-132] a pipelined transaction detects conflicts and can insert a key that it deleted",
     {},
     async (scene) => {
       await write(scene, { a: "old", b: "old" });
@@ -92,7 +91,7 @@ export function txnPipelinedSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-132] an insert finds the key that its own pipelined transaction has flushed",
+    "[TXN-132] an insert fails on a key that its own transaction has flushed",
     { needs: ["flushed-keys"] },
     async (scene) => {
       const txn = await scene.client.begin(EACH);
@@ -106,7 +105,7 @@ export function txnPipelinedSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-135] [T-62] a pipelined transaction that is rolled back leaves nothing, however few keys it has",
+    "[TXN-135] [T-62] rolling back a small pipelined transaction removes all its locks",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "m");
@@ -123,7 +122,7 @@ export function txnPipelinedSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-131] ten thousand keys in one pipelined transaction are there at once",
+    "[TXN-131] a pipelined transaction commits 10,000 keys",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "k03000", "k07000");
@@ -141,7 +140,7 @@ export function txnPipelinedSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-132] [TXN-134] of a pipelined transaction whose client vanishes at a flush there is all or nothing",
+    "[TXN-132] [TXN-134] a pipelined transaction is atomic if its client crashes at any flush",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "m");

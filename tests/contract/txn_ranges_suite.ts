@@ -38,7 +38,7 @@ async function barriersOf({ pd }: Client): Promise<string[]> {
   );
 }
 
-/** Runs work with a client that kills the leader of the key "m1" before its first request of a method. */
+/** Runs `work` with a client that kills the leader store of "m1" before its first `method` request. */
 async function killingAt(
   scene: Scene,
   method: string,
@@ -66,7 +66,6 @@ async function killingAt(
   }
 }
 
-/** Registers the tests of operations on ranges. */
 export function txnRangesSuite(backend: Backend): void {
   flashbackTests(backend);
   splitTests(backend);
@@ -176,7 +175,7 @@ function splitTests(backend: Backend): void {
 
   contract(
     backend,
-    "ranges: pd.split() takes unsorted, repeated and existing keys",
+    "ranges: splitRegions() accepts unsorted, repeated and existing keys",
     { needs },
     async (scene) => {
       const keys = ["6", "3", "9", "3", "1"].map((key) => scene.prefix + key);
@@ -186,35 +185,40 @@ function splitTests(backend: Backend): void {
     },
   );
 
-  contract(backend, "ranges: PD gets no keys while the data mode is unknown", { needs }, async (scene) => {
-    await write(scene, { ada: "1" });
-    const { target, options } = scene.cluster;
-    const { pd: addresses, ...reach } = typeof target === "object" && "connectOptions" in target
-      ? target.connectOptions()
-      : { pd: target, transport: options.transport };
-    await using client = await connect(addresses, { ...options, ...reach, dataMode: undefined });
-    const { pd } = client;
-    const key = `${scene.prefix}m`;
-    const range = { prefix: key };
-    await rejectsKind(pd.splitRegions([key]), "misuse");
-    await rejectsKind(pd.labels.set({ id: "guess", labels: { a: "b" }, ranges: [range] }), "misuse");
-    await rejectsKind(
-      pd.placement.set({ group: "g", id: "guess", range, role: "learner", count: 1 }),
-      "misuse",
-    );
-    await using alone = await Pd.connect(addresses, { transport: reach.transport, tls: options.tls });
-    await rejectsKind(alone.splitRegions([key]), "misuse");
-    assert.deepEqual(await allOf({ ...scene, client }), { ada: "1" });
-    // This handle was taken before the mode was known.
-    await rejectsKind(pd.splitRegions([key]), "misuse");
-    await client.pd.splitRegions([key]);
-    await assertBoundary(scene.client, key);
-  });
-
-  // "gc" stands for a cluster whose configuration may be changed.
   contract(
     backend,
-    "ranges: regions that lack a replica are split",
+    "ranges: PD calls with keys fail while the data mode is unknown",
+    { needs },
+    async (scene) => {
+      await write(scene, { ada: "1" });
+      const { target, options } = scene.cluster;
+      const { pd: addresses, ...reach } = typeof target === "object" && "connectOptions" in target
+        ? target.connectOptions()
+        : { pd: target, transport: options.transport };
+      await using client = await connect(addresses, { ...options, ...reach, dataMode: undefined });
+      const { pd } = client;
+      const key = `${scene.prefix}m`;
+      const range = { prefix: key };
+      await rejectsKind(pd.splitRegions([key]), "misuse");
+      await rejectsKind(pd.labels.set({ id: "guess", labels: { a: "b" }, ranges: [range] }), "misuse");
+      await rejectsKind(
+        pd.placement.set({ group: "g", id: "guess", range, role: "learner", count: 1 }),
+        "misuse",
+      );
+      await using alone = await Pd.connect(addresses, { transport: reach.transport, tls: options.tls });
+      await rejectsKind(alone.splitRegions([key]), "misuse");
+      assert.deepEqual(await allOf({ ...scene, client }), { ada: "1" });
+      // This `pd` handle predates the detection of the data mode.
+      await rejectsKind(pd.splitRegions([key]), "misuse");
+      await client.pd.splitRegions([key]);
+      await assertBoundary(scene.client, key);
+    },
+  );
+
+  // The "gc" capability implies that the cluster's configuration may be changed.
+  contract(
+    backend,
+    "ranges: under-replicated regions can be split",
     { needs: [...needs, "gc"] },
     async (scene) => {
       const { client, prefix } = scene;

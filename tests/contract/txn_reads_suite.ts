@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What reads are told besides values, which of them pass locks, and whose keys they see.
+// Snapshot reads: commit timestamps, isolation levels, statistics and keyspaces.
 
 import assert from "node:assert/strict";
 import { KeyMap, ReadDetails, SnapshotTooOldError, type Timestamp, WriteConflictError } from "../../mod.ts";
@@ -21,11 +21,10 @@ import {
 import { rejectsKind } from "../helpers/error_kind.ts";
 import { until } from "../helpers/until.ts";
 
-/** Registers the tests of how snapshots read. */
 export function txnReadsSuite(backend: Backend): void {
   contract(
     backend,
-    "[TXN-145] getVersioned() tells when a value was committed",
+    "[TXN-145] getVersioned() returns the commitTs",
     { needs: ["commit-ts", "split"] },
     async (scene) => {
       const commitTs = new Map<string, Timestamp | undefined>();
@@ -45,7 +44,7 @@ export function txnReadsSuite(backend: Backend): void {
         Array.from(many, ([key, found]) => [text(key), text(found.value), found.commitTs]),
         [["z", "z", commitTs.get("z")], ["a", "a", commitTs.get("a")]],
       );
-      // What a transaction has read already is asked for again when that is missing.
+      // A cached value without a commitTs is fetched again.
       assert.equal(text(await snapshot.get("a")), "a");
       assert.equal((await snapshot.getVersioned("a"))?.commitTs, commitTs.get("a"));
     },
@@ -53,7 +52,7 @@ export function txnReadsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-145] [T-58] where stores do not tell when a value was committed, asking for it says so",
+    "[TXN-145] [T-58] getVersioned() is unsupported if stores do not return the commitTs",
     { needs: ["no-commit-ts"] },
     async (scene) => {
       await write(scene, { a: "1" });
@@ -66,7 +65,7 @@ export function txnReadsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-148] read-committed reads past locks, and can say that there is something newer",
+    "[TXN-148] read-committed ignores locks, and check-ts fails on a newer version",
     {},
     async (scene) => {
       await write(scene, { a: "1", b: "1" });
@@ -111,7 +110,7 @@ export function txnReadsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-149] [TXN-160] a reader does not wait for a transaction in two phases that goes on: it is pushed behind",
+    "[TXN-149] [TXN-160] a reader pushes the minCommitTs of a live 2PC transaction instead of waiting",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "m");
@@ -134,7 +133,7 @@ export function txnReadsSuite(backend: Backend): void {
       assert.deepEqual(await lockedKeys(scene), ["a", "z"], "the readers have waited for the lock");
       const release = setInterval(() => held.splice(0).forEach((resolve) => resolve()), 5);
       const { commitTs } = await committing;
-      assert.ok(commitTs !== undefined && commitTs > snapshot.ts, "it was committed in a reader's past");
+      assert.ok(commitTs !== undefined && commitTs > snapshot.ts, "commitTs precedes a reader's timestamp");
       await untilUnlocked(scene);
       clearInterval(release);
       assert.deepEqual(entriesOf(await snapshot.scan({}).toArray()), { a: "1", z: "1" });
@@ -144,7 +143,7 @@ export function txnReadsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-154] reads tell what they cost to who asks",
+    "[TXN-154] ReadDetails counts requests by method",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "m");
@@ -163,7 +162,7 @@ export function txnReadsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-142] [TXN-154] a batch whose values are too many for one answer is read in several, and all count",
+    "[TXN-142] [TXN-154] batchGet() splits an oversized response and counts every request",
     {},
     async (scene) => {
       const names = namesOf(40);
@@ -194,7 +193,7 @@ export function txnReadsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-001] [KS-008] keyspaces are apart: keys, locks and conflicts",
+    "[TXN-001] [KS-008] keyspaces isolate keys, locks and conflicts",
     { needs: ["keyspaces"] },
     async (scene) => {
       await scene.control.createKeyspace("elsewhere");
@@ -216,7 +215,7 @@ export function txnReadsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "raw data and transactions have keys of their own where keys have prefixes",
+    "API V2 keeps raw and transactional keys separate",
     { needs: ["prefixes"] },
     async (scene) => {
       const client = await scene.connect({ dataMode: "mixed" });
@@ -232,7 +231,7 @@ export function txnReadsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "raw data and transactions are kept apart by the client where keys have no prefixes",
+    "in API V1 the client rejects calls of the other data mode",
     { needs: ["no-prefixes"] },
     async (scene) => {
       await write(scene, { a: "1" });
@@ -245,11 +244,11 @@ export function txnReadsSuite(backend: Backend): void {
   );
 }
 
-/** Registers the test of collected garbage: comes last, because nobody can read the past after it. */
+/** Must run after the suites that read old snapshots, because it advances the safe point. */
 export function txnGarbageSuite(backend: Backend): void {
   contract(
     backend,
-    "[TXN-012] [T-55] a snapshot before the safe point is too old, whatever its stores still have",
+    "[TXN-012] [T-55] reads before the safe point fail with snapshot-too-old",
     { needs: ["gc"] },
     async (scene) => {
       await write(scene, { a: "1" });
@@ -278,7 +277,7 @@ export function txnGarbageSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-183] [TXN-184] garbage is collected up to what is held, and all of it when that is released",
+    "[TXN-183] [TXN-184] gc() stops at a history hold and advances after its release",
     { needs: ["gc"] },
     async (scene) => {
       const { client } = scene;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Reads that other replicas than the leader answer, and reads of the past.
+// Replica reads and stale reads.
 
 import assert from "node:assert/strict";
 import {
@@ -17,10 +17,10 @@ import { entriesOf, settle, splitAt, text, vanish, write } from "./txn_scene.ts"
 const READS: ReadonlySet<string> = new Set(["KvGet", "KvBatchGet", "KvScan"]);
 const WAYS: readonly ReplicaRead[] = ["leader", "follower", "mixed", "learner", "prefer-leader", "closest"];
 
-/** A client that tells where its reads go. */
+/** Connects a client that records the target store of each read. */
 async function watched(scene: Scene, options: ConnectOptions = {}): Promise<{
   readonly client: Client;
-  /** The stores that reads went to since the last time. */
+  /** Returns the store IDs recorded since the last call. */
   readonly takeStores: () => (bigint | undefined)[];
 }> {
   const asked: (bigint | undefined)[] = [];
@@ -34,7 +34,7 @@ async function watched(scene: Scene, options: ConnectOptions = {}): Promise<{
   return { client, takeStores: () => asked.splice(0) };
 }
 
-/** Everything of the test at a moment, by get, batch get and scan, which have to agree. */
+/** Reads the test's keys by get, batchGet and scan, and asserts that they agree. */
 async function seenBy(
   client: Client,
   prefix: string,
@@ -54,19 +54,18 @@ async function leaderOf({ client, prefix }: Pick<Scene, "client" | "prefix">): P
   return undefined;
 }
 
-/** Resolves when a moment is as long ago as this, by the time of the cluster. */
+/** Waits until PD's time is more than `ms` past `ts`. */
 async function untilPast(client: Client, ts: Timestamp, ms: number): Promise<void> {
   await until(
     async () => physicalMsOf(await client.pd.timestamp()) - physicalMsOf(ts) > ms,
-    "the moment has passed",
+    "PD's time has advanced",
   );
 }
 
-/** Registers the tests of who answers reads. */
 export function txnReplicasSuite(backend: Backend): void {
   contract(
     backend,
-    "[TXN-150] [REG-071] [REG-077] every way of reading shows what was committed before, over all regions",
+    "[TXN-150] [REG-071] [REG-077] every replicaRead mode sees committed writes in all regions",
     { needs: ["split"], client: { labels: { zone: "elsewhere" } } },
     async (scene) => {
       await write(scene, { a: "0", m: "0", z: "0" });
@@ -82,7 +81,7 @@ export function txnReplicasSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-150] [TXN-152] a follower, or a certain store, answers when it is asked for",
+    "[TXN-150] [TXN-152] reads go to a follower, or to a store in matchStores",
     { needs: ["followers"] },
     async (scene) => {
       await write(scene, { a: "1" });
@@ -108,7 +107,7 @@ export function txnReplicasSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-150] a transaction reads from followers what it has not written, and commits to leaders",
+    "[TXN-150] a transaction with follower reads sees its own writes and commits",
     { needs: ["followers"] },
     async (scene) => {
       await write(scene, { a: "1", b: "1" });
@@ -128,7 +127,7 @@ export function txnReplicasSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-149] [TXN-150] a replica that meets a lock is read again once its transaction is settled",
+    "[TXN-149] [TXN-150] a follower read retries after resolving a lock",
     { needs: ["followers"] },
     async (scene) => {
       await write(scene, { a: "1", b: "1" });
@@ -147,7 +146,7 @@ export function txnReplicasSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-151] a stale read shows what was there then, whoever answers",
+    "[TXN-151] a stale read returns the data at its timestamp from any replica",
     {},
     async (scene) => {
       await write(scene, { a: "old", b: "old" });
@@ -168,7 +167,7 @@ export function txnReplicasSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-151] [TXN-009] [ORA-007] staleMs is a moment of that long ago, and looks the same for ever",
+    "[TXN-151] [TXN-009] [ORA-007] staleMs picks a past timestamp whose reads are repeatable",
     {},
     async (scene) => {
       await write(scene, { a: "1" });
@@ -176,7 +175,7 @@ export function txnReplicasSuite(backend: Backend): void {
       await untilPast(scene.client, before, 300);
       const past = await seenBy(scene.client, scene.prefix, { staleMs: 200 });
       const after = await scene.client.pd.timestamp();
-      // PD moves its time on in steps of 50 ms.
+      // PD advances its physical time in steps of 50 ms.
       assert.ok(physicalMsOf(after) - physicalMsOf(past.ts) >= 100);
       await write(scene, { a: "2" });
       const again = await seenBy(scene.client, scene.prefix, { ts: past.ts });
@@ -187,7 +186,7 @@ export function txnReplicasSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-011] [TXN-151] maxStaleMs is no longer ago than that, and never ahead",
+    "[TXN-011] [TXN-151] maxStaleMs picks a timestamp within the bound and never in the future",
     {},
     async (scene) => {
       await write(scene, { a: "1" });
@@ -195,7 +194,7 @@ export function txnReplicasSuite(backend: Backend): void {
         const first = await scene.client.pd.timestamp();
         const past = await seenBy(scene.client, scene.prefix, { maxStaleMs });
         const last = await scene.client.pd.timestamp();
-        // The oldest is by the clock of this client, which may be read a little later than that of PD.
+        // The lower bound comes from the client's clock, which may be read slightly later than PD's.
         assert.ok(physicalMsOf(past.ts) >= physicalMsOf(first) - maxStaleMs - 1_000, `${past.ts}`);
         assert.ok(past.ts <= last);
         const again = await seenBy(scene.client, scene.prefix, { ts: past.ts });
@@ -206,7 +205,7 @@ export function txnReplicasSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[T-56] [TXN-151] a stale read over a lock shows what its transaction came to",
+    "[T-56] [TXN-151] a stale read does not see an abandoned prewrite",
     {},
     async (scene) => {
       await write(scene, { a: "1" });
@@ -222,7 +221,7 @@ export function txnReplicasSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-150] [TXN-151] reads of replicas go on while leaders move and regions split",
+    "[TXN-150] [TXN-151] replica reads survive leader transfers and splits",
     { needs: ["followers", "split", "leaders"] },
     async (scene) => {
       await write(scene, { a: "1", z: "1" });

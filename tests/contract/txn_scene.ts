@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the suites of transactions share: clients that vanish, and a look at the locks in the stores.
+// Helpers for the transaction suites: reads and writes under the test's prefix, lock scans and client
+// crashes.
 
 import {
   type Client,
@@ -21,12 +22,11 @@ import type { ClusterControl, Scene } from "./backend.ts";
 const TEXT = new TextDecoder();
 const MAX_TS = 0xffff_ffff_ffff_ffffn;
 
-/** Bytes as text; undefined stays what it is. */
 export function text(bytes: Uint8Array | undefined): string | undefined {
   return bytes === undefined ? undefined : TEXT.decode(bytes);
 }
 
-/** The entries of anything that has some, as an object of texts. */
+/** Decodes the result of a scan or batchGet into an object. */
 export function entriesOf(
   found: Iterable<readonly [Uint8Array, Uint8Array]> | readonly { key: Uint8Array; value: Uint8Array }[],
 ): Record<string, string> {
@@ -38,25 +38,25 @@ export function entriesOf(
   return Object.fromEntries(all);
 }
 
-/** `count` names in order, of the same length. */
+/** Returns `count` sorted keys of equal length. */
 export function namesOf(count: number, start = "k"): string[] {
   const { length } = String(count);
   return Array.from({ length: count }, (_, i) => `${start}${String(i).padStart(length, "0")}`);
 }
 
-/** Everything that begins with the prefix of the test, at a new timestamp. */
+/** Scans the test's prefix at a new timestamp. */
 export async function allOf(
   { client, prefix }: Pick<Scene, "client" | "prefix">,
 ): Promise<Record<string, string>> {
   return entriesOf(await (await client.snapshot()).sub(prefix).scan({}).toArray());
 }
 
-/** A new snapshot of the keys of the test. */
+/** Returns a new snapshot of the test's prefix. */
 export async function now({ client, prefix }: Pick<Scene, "client" | "prefix">): Promise<Snapshot> {
   return (await client.snapshot()).sub(prefix);
 }
 
-/** Writes entries in a transaction of their own. */
+/** Commits the entries in a separate transaction. */
 export async function write(
   { client, prefix }: Pick<Scene, "client" | "prefix">,
   entries: Readonly<Record<string, string>>,
@@ -67,7 +67,7 @@ export async function write(
   });
 }
 
-/** The keys of the test that are locked, without its prefix, in order. */
+/** Returns the locked keys under the test's prefix, sorted and with the prefix stripped. */
 export async function lockedKeys({ client, prefix }: Pick<Scene, "client" | "prefix">): Promise<string[]> {
   const replies = await client.plan(Rpc.kvScanLock, { maxVersion: MAX_TS, limit: 10_000 })
     .toRegionsOf({ prefix }, ({ start, end }) => ({ startKey: start, endKey: end }))
@@ -77,14 +77,14 @@ export async function lockedKeys({ client, prefix }: Pick<Scene, "client" | "pre
     .map((key) => TEXT.decode(key).slice(prefix.length));
 }
 
-/** Waits until the stores keep no lock of the test any more. */
+/** Waits until no key under the test's prefix is locked. */
 export async function untilUnlocked(scene: Pick<Scene, "client" | "prefix">): Promise<void> {
   await until(async () => (await lockedKeys(scene)).length === 0, "no lock is left");
 }
 
 /**
- * Reads until no lock of the test is left: who reads over one that is known to be over need not resolve
- * it.
+ * Reads until all locks are resolved. One read may not suffice: a reader can bypass a finished transaction's
+ * lock.
  */
 export async function settle(scene: Pick<Scene, "client" | "prefix">): Promise<void> {
   await until(
@@ -96,7 +96,7 @@ export async function settle(scene: Pick<Scene, "client" | "prefix">): Promise<v
   );
 }
 
-/** Cuts the keys of the test into regions that begin at these. */
+/** Splits regions at these keys under the test's prefix. */
 export async function splitAt(
   { control, prefix }: { readonly control: ClusterControl; readonly prefix: string },
   ...keys: readonly string[]
@@ -104,31 +104,28 @@ export async function splitAt(
   for (const key of keys) await control.split?.(`${prefix}${key}`);
 }
 
-/** Options of {@linkcode vanish}. */
 export interface VanishOptions {
-  /** How many requests of a method still get out; those after them, and every later request, do not. */
+  /** The number of requests to allow per method. The client crashes at the first one beyond that. */
   readonly before: Readonly<Record<string, number>>;
-  /** How long its locks live that nobody keeps alive. @default {1} */
+  /** The TTL of the client's locks. @default {1} */
   readonly ttlMs?: number;
   readonly client?: ConnectOptions;
 }
 
-/** Somebody whose program ends in the middle of something. */
 export interface Vanishing {
   readonly client: Client;
-  /** Resolves when the program has ended: nothing gets out any more, and what did is done. */
+  /** Resolves when the client has crashed and its in-flight requests have completed. */
   readonly gone: Promise<void>;
 }
 
 /**
- * A client that vanishes at a request: neither that nor anything later reaches a store, and what waits
- * for an answer waits in vain. Its locks do not live long, so that nobody has to wait for them.
+ * Connects a client that simulates a crash at a given request: that request and all later ones hang without
+ * being sent. Its locks have a short TTL, so tests need not wait for them.
  */
 export async function vanishing(scene: Scene, options: VanishOptions): Promise<Vanishing> {
   const left = new Map(Object.entries(options.before));
   let isGone = false;
   let tell = (): void => {};
-  // What got out before is done.
   const underWay = new Set<Promise<unknown>>();
   const gone = new Promise<void>((resolve) => tell = resolve).then(async () => {
     await Promise.all(underWay);
@@ -145,11 +142,11 @@ export async function vanishing(scene: Scene, options: VanishOptions): Promise<V
   };
   const client = await scene.connect({
     ...options.client,
-    // What it still wants to wait for then, as it is closed, it has not to be waited for.
+    // Speed up timers after the crash, so that close() does not wait out its drain timeout.
     environment: fasterEnvironment(scene.cluster.options.environment, 50, () => isGone),
     interceptors: [async (call, next) => {
-      // A request that a store refuses with a region error returns its place, so the others wait for its response.
-      // An admitted request is registered synchronously, or a concurrent one could end the client before it.
+      // A region error refunds a request's allowance, so the others wait for in-flight responses. An admitted
+      // request is registered synchronously, or a concurrent one could trigger the crash first.
       while (!isGone && left.has(call.method) && !take(call)) {
         if (underWay.size > 0) await Promise.all(underWay);
         else isGone = true;
@@ -165,22 +162,22 @@ export async function vanishing(scene: Scene, options: VanishOptions): Promise<V
   return { client, gone };
 }
 
-/** Runs somebody's transaction until they vanish. */
+/** Runs `work` on a new client until that client crashes. */
 export async function vanish(
   scene: Scene,
   options: VanishOptions,
   work: (client: Client) => Promise<unknown>,
 ): Promise<void> {
   const { client, gone } = await vanishing(scene, options);
-  // It may have had its answer before the last of its requests.
+  // `work` may resolve before its background requests trigger the crash.
   work(client).catch(() => {});
   let isGone = false;
   gone.then(() => isGone = true);
-  await until(() => isGone, "the client vanishes");
+  await until(() => isGone, "the client crashes");
   await client.close();
 }
 
-/** An environment whose waits take a part of their time while the condition holds. */
+/** Returns an environment whose timers run `factor` times faster while `isFaster()` is true. */
 export function fasterEnvironment(
   base: Environment = systemEnvironment,
   factor: number,
@@ -197,7 +194,7 @@ export function fasterEnvironment(
   };
 }
 
-/** Makes the locks of a client end that soon unless they are kept alive. */
+/** An interceptor that overrides the lock TTL of every request. */
 export function livingFor(ttlMs: number): Interceptor {
   return (call, next) => next(withTtl(call, ttlMs));
 }
@@ -208,7 +205,7 @@ function withTtl(call: InterceptedCall, ttlMs: number): InterceptedCall {
   return { ...call, request: { ...request, lockTtl: BigInt(ttlMs) } };
 }
 
-/** Lets what only snapshots before the timestamp see be collected, as whoever collects garbage does. */
+/** Advances the txn and GC safe points directly in PD, as an external GC worker would. */
 export async function advanceSafePoint(
   { cluster }: Pick<Scene, "cluster">,
   ts: bigint,
@@ -234,5 +231,5 @@ export async function advanceSafePoint(
   }
 }
 
-/** What keyspaces share is moved by this name, and not by theirs. */
+/** PD's null keyspace ID, which selects the GC state shared by all keyspaces. */
 const NO_KEYSPACE = 0xffff_ffff;

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Which reads a serializable transaction depends on, and how it commits under contention.
+// Read validation of serializable transactions, and their commits under contention.
 
 import assert from "node:assert/strict";
 import { codec, KeyExistsError, type Transaction, WriteConflictError } from "../../mod.ts";
@@ -129,7 +129,6 @@ const DEPENDENCIES: Readonly<Record<string, Dependency>> = {
   },
 };
 
-/** Registers the tests of serializable transactions. */
 export function txnSerializableSuite(backend: Backend): void {
   for (const [name, { read, conflicts, passes, needs = [] }] of Object.entries(DEPENDENCIES)) {
     contract(
@@ -219,7 +218,7 @@ export function txnSerializableSuite(backend: Backend): void {
     writer.put("z", "b is absent");
     assert.equal(await conflictOf(scene, writer), "b");
 
-    // Without writes: "b" and "d" were never absent and present at the same time.
+    // A read-only transaction: no snapshot had "b" absent and "d" present.
     const reader = await begin();
     assert.equal(await reader.has("d"), true);
     await scene.client.transaction((other) => ["b", "d"].forEach((key) => other.delete(scene.prefix + key)));

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The client options that tune commits and lock resolution, on any cluster.
+// Client options that tune commits and lock resolution.
 
 import assert from "node:assert/strict";
 import {
@@ -14,11 +14,10 @@ import { until } from "../helpers/until.ts";
 import { type Backend, contract, type Scene } from "./backend.ts";
 import { allOf, lockedKeys, namesOf, now, settle, untilUnlocked, vanish, write } from "./txn_scene.ts";
 
-/** Registers the tests of these options. */
 export function txnSettingsSuite(backend: Backend): void {
   contract(
     backend,
-    "[CFG-037] commitBatchBytes sets the size of prewrites, and so the reach of 1PC",
+    "[CFG-037] commitBatchBytes sets the prewrite batch size and thus whether 1PC applies",
     {},
     async (scene) => {
       const entries = Object.fromEntries(namesOf(40).map((key) => [key, key.repeat(300)]));
@@ -34,7 +33,7 @@ export function txnSettingsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[CFG-007] asyncCommitMaxKeys and asyncCommitMaxKeyBytes decide on async commit",
+    "[CFG-007] asyncCommitMaxKeys and asyncCommitMaxKeyBytes limit the use of async commit",
     {},
     async (scene) => {
       const keyBytes = scene.prefix.length + 4;
@@ -56,11 +55,12 @@ export function txnSettingsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[CFG-007] [TXN-093] [TXN-095] a commit that misses asyncCommitWindowMs falls back to two phases",
+    "[CFG-007] [TXN-093] [TXN-095] a commit that misses asyncCommitWindowMs falls back to 2PC",
     {},
     async (scene) => {
       for (const [asyncCommitWindowMs, path] of [[60_000, "1pc"], [1, "2pc"]] as const) {
-        // Before the prewrite arrives, somebody reads the key at least 50 ms later.
+        // Before the prewrite arrives, another client reads the key at least 50 ms later, which advances
+        // max_ts.
         const readLater: Interceptor = async (call, next) => {
           if (call.method !== "KvPrewrite") return await next(call);
           const nowMs = async (): Promise<number> => physicalMsOf(await scene.client.pd.timestamp());
@@ -140,7 +140,7 @@ export function txnSettingsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[CFG-016] from resolveLockLiteThreshold on, one lock resolves all of its region",
+    "[CFG-016] at resolveLockLiteThreshold, ResolveLock covers the whole region",
     { needs: ["txn-size"] },
     async (whole) => {
       for (const [resolveLockLiteThreshold, left] of [[5, ["c", "d"]], [4, []]] as const) {

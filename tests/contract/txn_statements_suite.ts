@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What statements on current data promise, and keys that are handed on in line.
+// Statements that read current data, fair locking and lazy inserts.
 
 import assert from "node:assert/strict";
 import { codec, KeyExistsError } from "../../mod.ts";
@@ -11,11 +11,10 @@ import { rejectsKind } from "../helpers/error_kind.ts";
 const CURRENT = { current: true };
 const COUNTS = { key: codec.utf8, value: codec.uint64 };
 
-/** Registers the tests of statements. */
 export function txnStatementsSuite(backend: Backend): void {
   contract(
     backend,
-    "[TXN-121] [TXN-122] a statement goes on with what others wrote meanwhile, and loses nothing of it",
+    "[TXN-121] [TXN-122] a current statement reruns after a concurrent write and loses no update",
     {},
     async (scene) => {
       for (const fairLocking of [true, false]) {
@@ -83,7 +82,7 @@ export function txnStatementsSuite(backend: Backend): void {
       await assert.rejects(failing, (error) => error instanceof KeyExistsError);
       await until(
         async () => (await lockedKeys(scene)).join() === "kept",
-        "its locks are given back",
+        "the statement's locks are released",
         10_000,
       );
       await txn.statement(() => view.put("a", "3"), CURRENT);
@@ -96,7 +95,7 @@ export function txnStatementsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-121] a key that many want goes from one to the next, and every addition counts",
+    "[TXN-121] contended increments queue on the lock and need no transaction retry",
     {},
     async (scene) => {
       const { client, prefix } = scene;
@@ -114,7 +113,7 @@ export function txnStatementsSuite(backend: Backend): void {
               const add = (count = 0n): void => counts.put("n", count + 1n);
               if (isStatement) await txn.statement(async () => add(await counts.get("n")), CURRENT);
               else add(await counts.getForUpdate("n"));
-              // In one phase not every store keeps who comes next from what is being committed.
+              // Use 2PC: not every store isolates a 1PC commit from the next lock holder.
             }, { mode: "pessimistic", fairLocking, commit: "2pc" })
           )
         ),
@@ -128,7 +127,7 @@ export function txnStatementsSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-125] what is inserted lazily is checked when it is committed",
+    "[TXN-125] a lazy insert is checked at commit",
     {},
     async (scene) => {
       await write(scene, { old: "1" });

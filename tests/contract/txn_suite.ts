@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// What transactions and snapshots promise, on any cluster.
 
 import assert from "node:assert/strict";
 import {
@@ -25,17 +24,16 @@ import {
   write,
 } from "./txn_scene.ts";
 
-/** Registers the tests of reading, writing and committing. */
 export function txnSuite(backend: Backend): void {
   for (const commit of ["auto", "2pc"] as const) {
     contract(
       backend,
-      `[TXN-070] [TXN-071] an entry near the limit is committed in company as it is alone (${commit})`,
+      `[TXN-070] [TXN-071] an entry near the size limit commits alone or with other keys (${commit})`,
       {},
       async (scene) => {
         const large = new Uint8Array(8 * 1024 * 1024 - 2 * 1024);
         await scene.client.transaction((txn) => txn.sub(scene.prefix).put("alone", large), { commit });
-        // Of so many small keys a primary could name all the others.
+        // Few enough keys for async commit, whose primary lock lists all secondaries.
         const names = namesOf(100, "a name of 20 bytes ");
         await scene.client.transaction((txn) => {
           const view = txn.sub(scene.prefix);
@@ -52,7 +50,7 @@ export function txnSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-004] [TXN-033] [TXN-070] what a transaction wrote is there for everybody when it is committed",
+    "[TXN-004] [TXN-033] [TXN-070] writes become visible to other clients at commit",
     {},
     async (scene) => {
       await using txn = await scene.client.begin();
@@ -80,7 +78,7 @@ export function txnSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-141] a key that is not there has no value, not an empty one",
+    "[TXN-141] get() of a missing key returns undefined, not an empty value",
     { needs: ["missing-keys"] },
     async (scene) => {
       await write(scene, { gone: "1" });
@@ -134,7 +132,7 @@ export function txnSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-142] [TXN-146] [TXN-147] snapshots read keys and ranges over many regions",
+    "[TXN-142] [TXN-146] [TXN-147] snapshots read keys and ranges across many regions",
     { needs: ["split"] },
     async (scene) => {
       const names = namesOf(200);
@@ -174,7 +172,7 @@ export function txnSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-140] a snapshot stays as it was, whatever is committed later",
+    "[TXN-140] a snapshot is unaffected by later commits",
     {},
     async (scene) => {
       await write(scene, { a: "1", b: "1" });
@@ -201,7 +199,7 @@ export function txnSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-140] [TXN-146] a snapshot stays as it was from its end to its start",
+    "[TXN-140] [TXN-146] a reverse snapshot scan is unaffected by later commits",
     { needs: ["reverse-snapshots"] },
     async (scene) => {
       await write(scene, { a: "1", b: "1", c: "1" });
@@ -219,7 +217,7 @@ export function txnSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-076] [TXN-190] who commits second after both wrote a key has a conflict, and leaves nothing behind",
+    "[TXN-076] [TXN-190] the second writer of a key gets a write conflict and is rolled back",
     { needs: ["split"] },
     async (scene) => {
       await write(scene, { a: "0", m: "0" });
@@ -250,13 +248,13 @@ export function txnSuite(backend: Backend): void {
   for (const [commit, needs] of [["2pc", []], ["auto", ["memory-locks"]]] as const) {
     contract(
       backend,
-      `[TXN-070] transaction() runs again after a conflict: no update is lost (${commit})`,
+      `[TXN-070] transaction() retries after a conflict and loses no update (${commit})`,
       { needs },
       async (scene) => {
         await write(scene, { n: "0" });
         let runs = 0;
         const others = [scene.client, await scene.connect(), await scene.connect()];
-        // All have read the same before the first of them writes, so that they meet in any case.
+        // All clients read before any writes, which guarantees a conflict.
         const toMeet = new Set(others);
         const { promise: haveMet, resolve: meet } = Promise.withResolvers<void>();
         const add = (client: typeof scene.client): Promise<string> =>
@@ -275,15 +273,15 @@ export function txnSuite(backend: Backend): void {
           for (let round = 0; round < 8; round++) results.push(await add(client));
         }));
         assert.equal(text(await (await now(scene)).get("n")), "24");
-        assert.equal(new Set(results).size, 24, "each saw another value");
-        assert.ok(runs > 24, "the writers never met");
+        assert.equal(new Set(results).size, 24, "two transactions read the same value");
+        assert.ok(runs > 24, "the writers never conflicted");
       },
     );
   }
 
   contract(
     backend,
-    "[TXN-033] [TXN-076] [TXN-166] [OBS-074] insert() fails where there is a value, and with it the whole transaction",
+    "[TXN-033] [TXN-076] [TXN-166] [OBS-074] insert() of an existing key fails the whole transaction",
     {},
     async (scene) => {
       await write(scene, { there: "1" });
@@ -314,7 +312,7 @@ export function txnSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-082] an insert that is deleted again still asks for the key not to be there",
+    "[TXN-082] an insert followed by a delete still requires the key to be absent",
     {},
     async (scene) => {
       await write(scene, { there: "1" });
@@ -334,7 +332,7 @@ export function txnSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-086] an assertion that does not hold fails the commit, with what is there",
+    "[TXN-086] a failed assertion fails the commit and reports the existing version",
     {},
     async (scene) => {
       await write(scene, { there: "1" });
@@ -367,7 +365,7 @@ export function txnSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-039] [TXN-090] [TXN-091] [TXN-094] each way to commit is gone where it can be, and reported",
+    "[TXN-039] [TXN-090] [TXN-091] [TXN-094] each commit protocol is used when eligible and reported to onCommit",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "m");
@@ -416,7 +414,7 @@ export function txnSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-036] a transaction without writes commits at no cost, and a rolled back one leaves nothing",
+    "[TXN-036] a read-only commit is a no-op, and a rollback leaves no writes or locks",
     {},
     async (scene) => {
       await write(scene, { a: "1" });
@@ -444,7 +442,7 @@ export function txnSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-071] [TXN-080] a transaction over many regions is committed as a whole",
+    "[TXN-071] [TXN-080] a transaction across many regions commits atomically",
     { needs: ["split"] },
     async (scene) => {
       const names = namesOf(1_500);
@@ -469,7 +467,7 @@ export function txnSuite(backend: Backend): void {
 
   contract(
     backend,
-    "typed views of transactions and snapshots write and read the same",
+    "typed views of transactions and snapshots round-trip keys and values",
     {},
     async (scene) => {
       const codecs = { key: codec.tuple<[string, bigint]>(), value: codec.json<{ n: number }>() };

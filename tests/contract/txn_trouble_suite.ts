@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions of clients that vanish, on clusters that change or lose answers: all of them or nothing.
+// Transactions stay atomic under client crashes, topology changes and lost responses.
 
 import assert from "node:assert/strict";
 import { type Client, type InterceptedCall, UndeterminedError } from "../../mod.ts";
@@ -24,7 +24,7 @@ import { rejectsKind } from "../helpers/error_kind.ts";
 const OLD = { a: "old", n: "old", z: "old" };
 const NEW = { a: "new", n: "new", z: "new" };
 
-/** Writes all keys anew, which are in three regions, the primary in the first. */
+/** Overwrites all keys. They span three regions, with the primary in the first. */
 function rewrite({ prefix }: Scene, commit: "2pc" | "async" | "1pc"): (client: Client) => Promise<unknown> {
   return (client) =>
     client.transaction((txn) => {
@@ -33,7 +33,7 @@ function rewrite({ prefix }: Scene, commit: "2pc" | "async" | "1pc"): (client: C
     }, { commit, maxAttempts: 1 });
 }
 
-/** The ways in which a reader may come upon what was left behind. */
+/** The read methods that can encounter an abandoned lock. */
 const READERS: Readonly<Record<string, (scene: Scene) => Promise<Record<string, string>>>> = {
   "get()": async (scene) => {
     const snapshot = await now(scene);
@@ -45,12 +45,11 @@ const READERS: Readonly<Record<string, (scene: Scene) => Promise<Record<string, 
   "scan()": allOf,
 };
 
-/** Registers the tests of what goes wrong. */
 export function txnTroubleSuite(backend: Backend): void {
   for (const [how, read] of Object.entries(READERS)) {
     contract(
       backend,
-      `[TXN-163] [TXN-165] ${how} finds all of the transaction of a client that vanished, or nothing of it`,
+      `[TXN-163] [TXN-165] ${how} sees all or none of a crashed client's transaction`,
       { needs: ["split"] },
       async (scene) => {
         await splitAt(scene, "m", "y");
@@ -58,7 +57,7 @@ export function txnTroubleSuite(backend: Backend): void {
           { commit: "2pc", before: { KvPrewrite: 1 }, fate: OLD },
           { commit: "2pc", before: { KvPrewrite: 2 }, fate: OLD },
           { commit: "2pc", before: { KvCommit: 0 }, fate: OLD },
-          // Somebody has seen it as committed.
+          // The primary is committed, so the transaction is.
           { commit: "2pc", before: { KvCommit: 1 }, fate: NEW },
           { commit: "2pc", before: { KvCommit: 2 }, fate: NEW },
           { commit: "async", before: { KvPrewrite: 1 }, fate: OLD },
@@ -81,7 +80,7 @@ export function txnTroubleSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-163] a writer takes what a vanished client has left out of its way",
+    "[TXN-163] a writer resolves a crashed client's locks",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "m", "y");
@@ -100,7 +99,7 @@ export function txnTroubleSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-075] [T-22] [ORA-006] [TXN-007] the locks of somebody who vanished are respected for their time",
+    "[TXN-075] [T-22] [ORA-006] [TXN-007] a crashed client's locks are not resolved before their TTL expires",
     {},
     async (scene) => {
       await write(scene, OLD);
@@ -118,7 +117,7 @@ export function txnTroubleSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-081] what fails in a prewrite is cleaned up, in every region",
+    "[TXN-081] a failed prewrite is rolled back in every region",
     { needs: ["split"] },
     async (scene) => {
       const names = namesOf(60);
@@ -136,7 +135,7 @@ export function txnTroubleSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-015] regions that split and move between the steps of a transaction change nothing of it",
+    "[TXN-015] a transaction survives splits and leader transfers between its steps",
     { needs: ["split", "leaders"] },
     async (scene) => {
       const names = namesOf(40);
@@ -149,7 +148,7 @@ export function txnTroubleSuite(backend: Backend): void {
           round++;
           let changes = 0;
           const change = async (): Promise<void> => {
-            // Elsewhere each time: splits of one place happen once.
+            // Use a new split key each time.
             await control.split(at(round * 6 - 2 + changes));
             await control.moveLeader(at(changes * 20));
           };
@@ -185,7 +184,7 @@ export function txnTroubleSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[T-06] a commit in one phase whose region is split meanwhile is done otherwise, as a whole",
+    "[T-06] 1PC falls back to 2PC if its region splits",
     { needs: ["split"] },
     async (scene) => {
       let splits = 0;
@@ -200,7 +199,7 @@ export function txnTroubleSuite(backend: Backend): void {
       for (const key of ["a", "z"]) txn.sub(scene.prefix).put(key, "1");
       const { path, commitTs } = await txn.commit();
       assert.equal(path, "2pc");
-      assert.ok(splits > 1, "the prewrite was not refused");
+      assert.ok(splits > 1, "the prewrite was not retried");
       const at = (await scene.client.snapshot({ ts: commitTs })).sub(scene.prefix);
       assert.deepEqual(entriesOf(await at.scan({}).toArray()), { a: "1", z: "1" });
       await untilUnlocked(scene);
@@ -209,7 +208,7 @@ export function txnTroubleSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-015] a merge between read and commit changes nothing",
+    "[TXN-015] a transaction survives a merge between read and commit",
     { needs: ["split", "merge"] },
     async (scene) => {
       for (const commit of ["1pc", "async", "2pc"] as const) {
@@ -228,7 +227,7 @@ export function txnTroubleSuite(backend: Backend): void {
 
   contract(
     backend,
-    "[TXN-002] [TXN-080] close() waits for the secondaries of what was committed",
+    "[TXN-002] [TXN-080] close() waits for the commit of secondaries",
     { needs: ["split"] },
     async (scene) => {
       await splitAt(scene, "m", "y");
@@ -238,7 +237,7 @@ export function txnTroubleSuite(backend: Backend): void {
         const isClosing = new Promise<void>((resolve) => close = resolve);
         const client = await scene.connect({
           interceptors: [async (call, next) => {
-            // That of the primary is what makes it one.
+            // Let the primary's Commit through: it is the commit point of 2PC.
             if (call.method === "KvCommit" && (commit === "async" || commits++ > 0)) {
               await isClosing;
             }
@@ -269,7 +268,7 @@ export function txnTroubleSuite(backend: Backend): void {
   for (const how of ["cut", "cut-executed", "epoch-not-match"] as const satisfies readonly FaultName[]) {
     contract(
       backend,
-      `[TXN-077] [T-02] [TXN-079] "${how}" in the middle of a commit is got over where the next answer decides`,
+      `[TXN-077] [T-02] [TXN-079] "${how}" during a prewrite or commit is retried successfully`,
       { needs: ["faults", "split"] },
       async (scene) => {
         await splitAt(scene, "m", "y");
@@ -296,7 +295,9 @@ export function txnTroubleSuite(backend: Backend): void {
   for (const { commit, method, skip } of UNDETERMINED) {
     contract(
       backend,
-      `[T-01] [T-03] [TXN-096] an abort while ${method} decides (${commit}) leaves it undetermined, and resolve() tells`,
+      `[T-01] [T-03] [TXN-096] an abort during ${method} #${
+        skip + 1
+      } (${commit}) is undetermined, and resolve() returns the outcome`,
       { needs: ["faults", "split"] },
       async (scene) => {
         if (commit !== "1pc") await splitAt(scene, "m", "y");
@@ -338,7 +339,7 @@ export function txnTroubleSuite(backend: Backend): void {
 
   contract(
     backend,
-    "a store that stops in the middle is got over: all is committed",
+    "a transaction commits if a store stops during 2PC",
     { needs: ["stores", "split"] },
     async (scene) => {
       const { control, prefix } = scene;
@@ -366,7 +367,7 @@ export function txnTroubleSuite(backend: Backend): void {
 
 const STEPS: ReadonlySet<string> = new Set(["KvBatchGet", "KvPessimisticLock", "KvPrewrite", "KvCommit"]);
 
-/** The requests that decide, with how many of them come before. */
+/** The request that is the commit point, and how many requests of that method precede it. */
 const UNDETERMINED = [
   { commit: "1pc", method: "KvPrewrite", skip: 0 },
   { commit: "async", method: "KvPrewrite", skip: 0 },
@@ -374,7 +375,10 @@ const UNDETERMINED = [
   { commit: "2pc", method: "KvCommit", skip: 0 },
 ] as const;
 
-/** Transfers between six accounts in three regions, half of them with locks, under the eyes of a reader. */
+/**
+ * Runs optimistic and pessimistic transfers between six accounts in three regions while a reader checks the
+ * total.
+ */
 async function transferMoney(scene: Scene, commit: "2pc" | "auto"): Promise<void> {
   const accounts = namesOf(6, "account");
   const total = accounts.length * 100;
@@ -387,7 +391,7 @@ async function transferMoney(scene: Scene, commit: "2pc" | "auto"): Promise<void
   const transfer = async (worker: number): Promise<void> => {
     const client = await scene.connect();
     const mode = worker % 2 === 0 ? "optimistic" : "pessimistic";
-    // On until somebody was in somebody's way.
+    // Continue until at least one conflict has occurred.
     for (let round = 0; round < 6 || (runs === transfers && round < 200); round++) {
       const [from = "", to = ""] = [accounts[(worker + round) % 6], accounts[(worker * 2 + round + 1) % 6]];
       if (from === to) continue;
@@ -411,13 +415,13 @@ async function transferMoney(scene: Scene, commit: "2pc" | "auto"): Promise<void
         ? [...(await snapshot.batchGet(accounts)).values()]
         : (await snapshot.scan({}).toArray()).map(({ value }) => value);
       assert.equal(found.reduce((sum, value) => sum + Number(text(value)), 0), total);
-      // In memory nothing else would get a turn.
+      // Yield to the event loop: in-memory reads would starve the timers.
       await new Promise((resolve) => setTimeout(resolve, 1));
     }
   };
   const all = Promise.all([0, 1, 2, 3].map(transfer)).finally(() => isOver = true);
   await Promise.all([watch(), all]);
-  assert.ok(reads > 0, "nobody has read meanwhile");
-  assert.ok(runs > transfers, "the writers never met");
+  assert.ok(reads > 0, "no concurrent read ran");
+  assert.ok(runs > transfers, "the writers never conflicted");
   await settle(scene);
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The types of collections are what they are meant to be. The body never runs.
+// Compile-time checks of collection types. The functions never run.
 
 import { test } from "node:test";
 import {
@@ -46,9 +46,9 @@ async function onTransaction(txn: Transaction): Promise<void> {
   await users.in(txn.sub("tenant/", { key: codec.uint64, value: codec.utf8 })).delete("a");
   // @ts-expect-error: a city is a string
   view.byCity.find(3);
-  // @ts-expect-error: several may have the same city
+  // @ts-expect-error: get() needs a unique index
   await view.byCity.get("x");
-  // @ts-expect-error: the age is the second part
+  // @ts-expect-error: the age is the second tuple item
   view.byCityAndAge.scan({ prefix: [3] });
   // @ts-expect-error: no such index
   await view.byName;
@@ -58,7 +58,7 @@ async function onReaders(snapshot: Snapshot, reader: Reader, raw: Raw): Promise<
   await users.in(reader).byCity.find("x").toArray();
   const view = users.in(snapshot);
   assertType<Same<Awaited<ReturnType<typeof view.get>>, User | undefined>>();
-  // @ts-expect-error: a snapshot is only read
+  // @ts-expect-error: a snapshot is read-only
   await view.put("a", { city: "x", age: 1 });
   // @ts-expect-error: indexes need a transaction
   users.in(raw);
@@ -69,7 +69,7 @@ async function onReaders(snapshot: Snapshot, reader: Reader, raw: Raw): Promise<
   await atomic.update(1n, (user) => user);
 }
 
-/** A repository of anything, as applications write it. */
+/** A generic repository, as an application would write it. */
 class Repository<T> {
   readonly #all: Collection<typeof codec.utf8, ReturnType<typeof codec.json<T>>, NoIndexes, NoIndexes>;
 
@@ -84,7 +84,7 @@ class Repository<T> {
   }
 }
 
-test("the types of collections are what they are meant to be", () => {
+test("collection types are inferred from the definition", () => {
   assertType<Same<EntryOf<typeof users>, User>>();
   void [onTransaction, onReaders, Repository];
 });

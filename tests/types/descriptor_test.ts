@@ -40,7 +40,7 @@ function mustNotCompile(): Cleanup[] {
   ];
 }
 
-test("of a descriptor, only the quirks can be omitted", () => {
+test("quirks is the only optional property of a descriptor", () => {
   // Another optional property, at any level, would be missing from this record.
   const omissible: Record<
     Omissible<Whole> | Omissible<Whole["call"]> | Omissible<Whole["keys"]> | Omissible<Whole["cost"]>,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Code that is generic in what it stores has to compile. The bodies never run, but for the last.
+// Code that is generic over its key and value types must compile. The functions never run.
 
 import { test } from "node:test";
 import type {
@@ -61,7 +61,7 @@ async function look<T>(snapshot: Snapshot, id: string): Promise<T[]> {
   return [one, another, ...all].filter((value) => value !== undefined);
 }
 
-/** What every application writes first. */
+/** A typical generic repository. */
 class Repository<T extends { readonly id: string }> {
   readonly #client: Client;
   readonly #codecs = { key: codec.utf8, value: codec.json<T>() };
@@ -97,7 +97,7 @@ class Repository<T extends { readonly id: string }> {
   }
 }
 
-/** Keys and values of any codecs, also those that are a parameter themselves. */
+/** Generic over both the key and the value codec. */
 class Table<I, T> {
   readonly #key: KeyCodec<I>;
   readonly #value: Codec<T>;
@@ -120,7 +120,7 @@ class Table<I, T> {
   }
 }
 
-/** A view that is made once and kept, and keys with a part that is a parameter. */
+/** Stores its views in fields, and has a generic tuple item in its keys. */
 class Log<I extends TupleItem, T> {
   readonly #view: Raw<PrefixKeyCodec<[string, I], TuplePrefix<[string, I]>>, Codec<T>>;
   readonly #others: Raw<KeyCodec<string>, Codec<T>>;

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// A KV database can be given wherever one of the runtime is wanted, and the other way round. The bodies never run.
 
 import { test } from "node:test";
 import type { Kv } from "../../src/kv/mod.ts";
@@ -12,4 +11,4 @@ function take(kv: Deno.Kv): Kv {
   return kv;
 }
 
-test("types of KV databases compile", () => void [give, take]);
+test("Kv and Deno.Kv are assignable to each other", () => void [give, take]);

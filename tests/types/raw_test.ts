@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What has to compile, and what must not. The bodies never run.
+// Compile-time checks of the RawKV API. The functions never run.
 
 import { test } from "node:test";
 import type { ByteValues, Client, Entry, Raw, ReadonlyKeyMap, SwapResult } from "../../mod.ts";
@@ -24,9 +24,9 @@ function ofBytes(raw: Raw): void {
   same<Promise<Uint8Array[]>>()(raw.scanKeys({ start: "a", end: new Uint8Array(1) }).toArray(), true);
   same<Promise<SwapResult<ByteValues>>>()(raw.atomic().putIfAbsent("k", "v"), true);
   void raw.batchPut(new Map([["a", "1"]]));
-  // @ts-expect-error a number is no key
+  // @ts-expect-error a number is not a key
   void raw.get(5);
-  // @ts-expect-error a number is no value
+  // @ts-expect-error a number is not a value
   void raw.put("k", 5);
   // @ts-expect-error compare-and-swap is on atomic() only
   void raw.compareAndSwap;
@@ -34,7 +34,7 @@ function ofBytes(raw: Raw): void {
   void raw.get("k", { timeout: 5 });
   // @ts-expect-error a range has a prefix or bounds, not both
   void raw.scan({ prefix: "a", start: "b" });
-  // @ts-expect-error every scan of several ranges has a limit
+  // @ts-expect-error batchScan() requires eachLimit
   void raw.batchScan([{}], {});
 }
 
@@ -54,12 +54,12 @@ function ofViews(raw: Raw): void {
   void counts.compareAndSwap("max", { expect: null, value: 1n });
   // @ts-expect-error a value is a bigint here
   void counts.compareAndSwap("max", { expect: 1, value: 2n });
-  // @ts-expect-error what is expected has to be said
+  // @ts-expect-error `expect` is required
   void counts.compareAndSwap("max", { value: 2n });
   const events = raw.sub("event/", { key: codec.tuple<[string, bigint]>(), value: codec.utf8 });
   void events.scan({ prefix: ["2026"] });
   void events.get(["2026", 1n]);
-  // @ts-expect-error a key has all items
+  // @ts-expect-error a key needs every tuple item
   void events.get(["2026"]);
   const numbers = raw.sub("f/", { key: codec.float64 });
   void numbers.scan({ start: 1, end: 2 });
@@ -77,6 +77,6 @@ function ofPlans(client: Client): void {
   client.plan(Rpc.rawChecksum, { algorithms: 0 });
 }
 
-test("the types of raw data, views and plans hold", () => {
+test("raw clients, views and plans have the expected types", () => {
   void [ofBytes, ofViews, ofPlans];
 });

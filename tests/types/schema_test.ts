@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The compiler ties each schema to its documented interface.
+// The compiler checks each options schema against its documented interface.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What has to compile of transactions, and what must not. The bodies never run.
+// Compile-time checks of the transaction API. The functions never run.
 
 import { test } from "node:test";
 import type {
@@ -38,13 +38,13 @@ function ofTheCall(client: Client): void {
   same<Promise<void>>()(client.transaction((txn) => txn.put("k", "v")), true);
   const details = new TransactionDetails();
   void client.transaction(() => {}, { maxAttempts: 3, pessimisticAfter: 1, mode: "pessimistic", details });
-  // @ts-expect-error every attempt has a timestamp of its own
+  // @ts-expect-error each attempt gets a new startTs
   void client.transaction(() => {}, { startTs: 1n as Timestamp });
   // @ts-expect-error there is no such mode
   void client.begin({ mode: "eager" });
-  // @ts-expect-error begin() does not run anything again
+  // @ts-expect-error begin() does not retry
   void client.begin({ maxAttempts: 3 });
-  // @ts-expect-error a number of milliseconds is no bigint
+  // @ts-expect-error timeoutMs is a number
   void client.transaction(() => {}, { timeoutMs: 5n });
 }
 
@@ -63,9 +63,9 @@ function ofViews(txn: Transaction): void {
   view.put("1", "Ada");
   // @ts-expect-error the key is a string
   view.put(new Uint8Array(1), { name: "Ada" });
-  // @ts-expect-error writes are not awaited
+  // @ts-expect-error put() is synchronous
   view.put("1", { name: "Ada" }).then;
-  // @ts-expect-error a statement reads, it does not write through what it gets
+  // @ts-expect-error a statement's `before` view is read-only
   void view.statement((before) => before.put("1", { name: "Ada" }));
 }
 
@@ -77,7 +77,7 @@ function ofReaders(txn: Transaction, snapshot: Snapshot): void {
   const typed = (kv: Reader<typeof users.key, typeof users.value>): Promise<User | undefined> => kv.get("1");
   void typed(txn.sub("", users));
   void typed(snapshot.sub("", users));
-  // @ts-expect-error a reader of bytes is none of users
+  // @ts-expect-error a byte reader is not a reader of users
   void typed(txn);
   const write = (target: Transaction): void => target.put("k", "v");
   write(txn);
@@ -87,6 +87,6 @@ function ofReaders(txn: Transaction, snapshot: Snapshot): void {
   generic(txn);
 }
 
-test("the types of transactions are what they are meant to be", () => {
+test("transactions, views and readers have the expected types", () => {
   void [ofTheCall, ofViews, ofReaders];
 });
