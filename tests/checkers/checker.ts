@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-// A checker in a process of its own, which reads one history a line and answers each with a line.
 
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 
-/** The program, which answers one history after the other. */
+/** A checker subprocess that reads one JSON history per line and writes one result per line. */
 export class Judge<History, Verdict> implements AsyncDisposable {
   readonly #child: ChildProcessWithoutNullStreams;
   readonly #lines: AsyncIterator<string>;
@@ -14,7 +13,7 @@ export class Judge<History, Verdict> implements AsyncDisposable {
   constructor(path: string) {
     this.#child = spawn(path, [], { stdio: ["pipe", "pipe", "pipe"] });
     this.#child.stderr.setEncoding("utf8").on("data", (text: string) => this.#stderr += text);
-    // What it did not read is told by the end of its answers.
+    // An early exit is reported by `request()`, when stdout ends.
     this.#child.stdin.on("error", () => {});
     this.#lines = createInterface({ input: this.#child.stdout, crlfDelay: Infinity })[Symbol.asyncIterator]();
     this.#ended = new Promise((resolve) =>
@@ -22,11 +21,11 @@ export class Judge<History, Verdict> implements AsyncDisposable {
     );
   }
 
-  /** Judges one history. One at a time. */
+  /** Checks one history. Calls must not overlap. */
   async ask(history: History): Promise<Verdict> {
     this.#child.stdin.write(`${JSON.stringify(history)}\n`);
     const { done, value } = await this.#lines.next();
-    if (done === true) throw new Error(`The judge has ended: ${this.#stderr}`);
+    if (done === true) throw new Error(`The checker has exited: ${this.#stderr}`);
     return JSON.parse(value) as Verdict;
   }
 

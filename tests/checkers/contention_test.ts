@@ -84,7 +84,7 @@ test("hot keys shared with client-go writers lose no update", options, async () 
     cluster && kill(cluster),
   ]);
 
-  // A lock call resolves the remaining locks, where a read may leave them.
+  // Locking resolves the remaining locks, which a read may bypass.
   await using txn = await first.begin({ mode: "pessimistic" });
   const values = await txn.sub(prefix, CODECS).batchGetForUpdate(KEYS);
   const commits = new Map<bigint, (bigint | undefined)[]>();

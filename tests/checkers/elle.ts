@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Histories of transactions that read lists and append to them, and a port of Elle, which judges them.
+// Checks list-append histories with a Go port of Elle.
 
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
@@ -8,30 +8,26 @@ import type { TxnRecord } from "../simulation/history.ts";
 import type { Look } from "../simulation/appends.ts";
 import { Judge } from "./checker.ts";
 
-/** A read of a list, or with `append` a number that is added to it. */
+/** A read of a list, or an append if `append` is set. */
 export interface ListStep {
   readonly list: string;
   readonly append?: number | undefined;
   readonly seen?: readonly number[] | undefined;
 }
 
-/** One transaction. */
 export interface ListTransaction {
-  /** Whether it was committed; `info` where nobody knows. */
+  /** `info` means undetermined. */
   readonly fate: "ok" | "fail" | "info";
   readonly looks: readonly ListStep[];
 }
 
-/** What Elle says. */
 export interface ListVerdict {
   readonly transactions: number;
-  /** The names of the anomalies that the model forbids. */
+  /** Names of the detected anomalies that the consistency model forbids. */
   readonly anomalies: readonly string[];
 }
 
-/** Judges lists. */
 export class Elle extends Judge<unknown, ListVerdict> {
-  /** Judges one history. One at a time. */
   judge(
     name: string,
     transactions: readonly ListTransaction[],
@@ -41,14 +37,14 @@ export class Elle extends Judge<unknown, ListVerdict> {
   }
 }
 
-/** Builds it where Go and a C compiler are: it can draw what it finds, with a library in C. */
+/** Builds the checker. Needs Go and a C compiler, because Elle renders anomalies with a C library. */
 export async function elleProgram(): Promise<NativeProgram> {
   const { stdout } = await promisify(execFile)("go", ["env", "CGO_ENABLED"]).catch(() => ({ stdout: "" }));
   if (stdout.trim() === "0") return { state: "absent", reason: "there is no C compiler for Go" };
   return await goProgram("tests/checkers/elle");
 }
 
-/** What workers have seen, as Elle wants it. */
+/** Groups list accesses by transaction, in Elle's format. */
 export function listTransactions(looks: readonly Look[]): ListTransaction[] {
   const steps = new Map<TxnRecord, ListStep[]>();
   for (const { txn, list, seen, appends } of looks) {

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Raw data is linearizable, whatever trouble the cluster is in: porcupine says so, which knows neither this
-// client nor its cluster.
+// Checks raw operations under faults for linearizability with Porcupine, an independent checker.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,9 +11,9 @@ import { rawHistory } from "./raw_workload.ts";
 const program = await goProgram("tests/checkers/go");
 const options = program.state === "absent" ? { skip: program.reason } : {};
 const path = program.state === "absent" ? "" : program.path;
-if (program.state === "absent") console.error(`SKIPPED, NOT PASSED: judged by porcupine: ${program.reason}`);
+if (program.state === "absent") console.error(`SKIPPED, NOT PASSED: Porcupine checks: ${program.reason}`);
 
-test("raw reads, writes and swaps are linearizable, by porcupine", options, async () => {
+test("Porcupine finds raw get, put and compare-and-swap linearizable under faults", options, async () => {
   await using judge = new Porcupine(path);
   let judged = 0;
   let unknown = 0;
@@ -31,42 +30,42 @@ test("raw reads, writes and swaps are linearizable, by porcupine", options, asyn
     undecided += verdict.undecided.length;
   });
   console.log(
-    `porcupine: ${judged} operations, ${unknown} of them of unknown fate, ${undecided} keys undecided`,
+    `porcupine: ${judged} operations, ${unknown} undetermined, ${undecided} keys undecided`,
   );
   if (isGate) assert.ok(judged > 1_500 && unknown > 0 && undecided === 0);
 });
 
-/** What cannot be, and what can, so that a judge that says yes to everything is noticed. */
+/** Legal and illegal histories, to detect a checker that accepts everything. */
 const HISTORIES: Readonly<Record<string, readonly [isLegal: boolean, ...operations: RawOperation[]]>> = {
-  "a read of a value that was replaced before it began": [
+  "a stale read": [
     false,
     { key: "k", kind: "put", value: "1", call: 1, return: 2 },
     { key: "k", kind: "put", value: "2", call: 3, return: 4 },
     { key: "k", kind: "get", found: "1", call: 5, return: 6 },
   ],
-  "the same read while it is being replaced": [
+  "a read of the old value that is concurrent with the overwrite": [
     true,
     { key: "k", kind: "put", value: "1", call: 1, return: 2 },
     { key: "k", kind: "put", value: "2", call: 3, return: 6 },
     { key: "k", kind: "get", found: "1", call: 4, return: 5 },
   ],
-  "two swaps of one value": [
+  "two successful swaps from the same value": [
     false,
     { key: "k", kind: "swap", value: "1", isSwapped: true, call: 1, return: 3 },
     { key: "k", kind: "swap", value: "2", isSwapped: true, call: 2, return: 4 },
   ],
-  "a swap that was told as not done, and is": [
+  "a failed swap that found its expected value": [
     false,
     { key: "k", kind: "put", value: "1", call: 1, return: 2 },
     { key: "k", kind: "swap", expect: "1", value: "2", found: "1", isSwapped: false, call: 3, return: 4 },
   ],
-  "a write of unknown fate that shows late": [
+  "an undetermined write that takes effect late": [
     true,
     { key: "k", kind: "put", value: "1", call: 1 },
     { key: "k", kind: "get", call: 2, return: 3 },
     { key: "k", kind: "get", found: "1", call: 4, return: 5 },
   ],
-  "a swap of unknown fate that took what a late write has left": [
+  "an undetermined swap that follows a late undetermined write": [
     true,
     { key: "k", kind: "put", value: "1", call: 1 },
     { key: "k", kind: "put", value: "2", call: 2, return: 3 },
@@ -74,11 +73,17 @@ const HISTORIES: Readonly<Record<string, readonly [isLegal: boolean, ...operatio
     { key: "k", kind: "get", found: "2", call: 5, return: 6 },
     { key: "k", kind: "get", found: "3", call: 7, return: 8 },
   ],
-  "a value that nobody wrote": [false, { key: "k", kind: "get", found: "1", call: 1, return: 2 }],
+  "a read of a value that was never written": [false, {
+    key: "k",
+    kind: "get",
+    found: "1",
+    call: 1,
+    return: 2,
+  }],
 };
 
 for (const [name, [isLegal, ...operations]] of Object.entries(HISTORIES)) {
-  test(`porcupine ${isLegal ? "accepts" : "refuses"} ${name}`, options, async () => {
+  test(`Porcupine ${isLegal ? "accepts" : "rejects"} ${name}`, options, async () => {
     await using judge = new Porcupine(path);
     const { illegal } = await judge.judge(name, operations);
     assert.deepEqual(illegal, isLegal ? [] : ["k"]);

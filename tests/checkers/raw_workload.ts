@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Reads, writes and swaps of raw data by several clients of a cluster in trouble, noted down.
+// Records raw gets, puts and compare-and-swaps of several clients under faults.
 
 import { utf8Decode } from "../../src/bytes/utf8.ts";
 import { TikvError, UndeterminedError } from "../../src/errors.ts";
@@ -10,7 +10,7 @@ import type { RawOperation } from "./porcupine.ts";
 const KEYS = ["b", "g", "k", "r"];
 const WORKERS = 6;
 
-/** What one seed has led to: the operations that have happened, or may have. */
+/** Simulates a seed and returns the operations that took effect or may have. */
 export async function rawHistory(
   seed: number,
   { steps }: { readonly steps: number },
@@ -20,7 +20,7 @@ export async function rawHistory(
   await simulate(seed, { mode: "raw", interceptors: [countWrites(sent)] }, async (sim) => {
     let values = 0;
     await Promise.all(Array.from({ length: WORKERS }, async (_, worker) => {
-      // What it has seen last of each key: a swap of that has a chance.
+      // The last value that this worker saw per key, so that its swaps can succeed.
       const seen = new Map<string, string | undefined>();
       for (let step = 0; step < steps; step++) {
         const step = { sim, client: sim.clientOf(worker), sent, seen };
@@ -36,7 +36,7 @@ export async function rawHistory(
   return operations;
 }
 
-/** Counts the attempts of each write. Each value is written by one call only, so it tells whose attempt this is. */
+/** Counts RawPut attempts by value. Values are unique, so each identifies its call. */
 export function countWrites(sent: Map<string, number>): Interceptor {
   return async (call, next) => {
     if (call.method === "RawPut") {
@@ -47,7 +47,6 @@ export function countWrites(sent: Map<string, number>): Interceptor {
   };
 }
 
-/** What an operation needs. */
 export interface Step {
   readonly sim: Simulation;
   readonly client: SimClient;
@@ -55,7 +54,7 @@ export interface Step {
   readonly seen: Map<string, string | undefined>;
 }
 
-/** Does something with a key, and tells what may have happened. */
+/** Runs a random operation on the key and returns its history entries. */
 export async function act(step: Step, key: string, value: string): Promise<RawOperation[]> {
   switch (step.sim.random.int(5)) {
     case 0:
@@ -68,7 +67,7 @@ export async function act(step: Step, key: string, value: string): Promise<RawOp
   }
 }
 
-/** Reads a key; nothing is told where that has failed. */
+/** A failed read adds nothing to the history. */
 export async function read({ sim, client, seen }: Step, key: string): Promise<RawOperation[]> {
   const call = sim.tick();
   try {
@@ -82,8 +81,8 @@ export async function read({ sim, client, seen }: Step, key: string): Promise<Ra
 }
 
 /**
- * A write whose answer was lost is sent again, and the first one may be carried out at any time after that: the
- * documentation of `put()` says so. Each further request is one more write that may happen.
+ * As documented, `put()` retries after a lost response, and the earlier attempt may still be applied at any
+ * later time. Each retry therefore adds an undetermined write.
  */
 async function write({ sim, client, sent, seen }: Step, key: string, value: string): Promise<RawOperation[]> {
   const call = sim.tick();
@@ -113,7 +112,7 @@ async function swap({ sim, client, seen }: Step, key: string, value: string): Pr
   }
 }
 
-/** What an error says of a write. Every kind but one says that it has not happened, and is held to that. */
+/** Classifies a write error. Every kind except "undetermined" guarantees that the write was not applied. */
 function fateOf({ hasBrokenAnswers }: Simulation, error: unknown): "unknown" | "failed" {
   if (error instanceof Vanished || error instanceof UndeterminedError) return "unknown";
   if (TikvError.is(error) && EXPECTED_KINDS.has(error.kind)) return "failed";

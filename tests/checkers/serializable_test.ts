@@ -23,7 +23,7 @@ const path = program.state === "absent" ? "" : program.path;
 const { TIKV_CLUSTER_DIR: folder, TIKV_TRANSACTIONS: transactions = "5000" } = env;
 const ROUND = 250;
 
-/** Adds up what both checkers find. */
+/** Accumulates the results of both checkers. */
 class Verdicts {
   attempts = 0;
   committed = 0;

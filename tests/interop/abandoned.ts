@@ -1,27 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a client leaves that dies at a step of a transaction: which requests never arrive, which locks
-// are there then, and whether the transaction counts as committed.
+// The points at which a client can crash during a transaction, with the resulting locks and outcome.
 
 import { fault, type FaultRule } from "../../src/playground/mod.ts";
 import type { SeenLock } from "./locks.ts";
 import type { Pair } from "./pair.ts";
 import type { BeginWith, TxnClientDriver } from "./txn_client.ts";
 
-/** A step at which a client dies. The keys are in regions of their own, `a` is the primary. */
+/** A crash point. `a`, `m` and `t` are in separate regions, and `a` is the primary. */
 export interface Abandoned {
   readonly name: string;
   readonly begin: BeginWith;
-  /** The keys that are written; with locks before in a pessimistic transaction. */
+  /** The keys to write. A pessimistic transaction locks them first. */
   readonly names: readonly string[];
-  /** How the client wanted to end it. */
+  /** The call that the client makes last. */
   readonly end: "commit" | "rollback" | "none";
-  /** Requests that never arrive: the method, and the keys. */
+  /** Requests that are dropped. */
   readonly lost?: readonly (readonly [method: string, names: readonly string[]])[];
-  /** Requests that are executed, and whose answers are lost. */
+  /** Requests that are executed, but whose responses are dropped. */
   readonly unanswered?: readonly (readonly [method: string, names: readonly string[]])[];
-  /** The locks that are there then. */
+  /** The locks that remain after the crash. */
   readonly left: Readonly<Record<string, SeenLock["kind"]>>;
-  /** What whoever reads afterwards must find: all of it, or nothing. */
+  /** The value that later readers must see in every key. */
   readonly outcome: "old" | "new";
 }
 
@@ -35,37 +34,37 @@ function after(
   return { name, names: ALL, end: "commit", ...fields };
 }
 
-/** The same steps of an optimistic and of a pessimistic transaction. */
+/** Crash points common to optimistic and pessimistic transactions. */
 function ofBothModes(mode: "optimistic" | "pessimistic"): readonly Abandoned[] {
   const isPessimistic = mode === "pessimistic";
   const unwritten = (...names: readonly string[]): Abandoned["left"] =>
     isPessimistic ? Object.fromEntries(names.map((name) => [name, "pessimistic"])) : {};
   return [
-    after(`${mode}, two phases: only the primary is prewritten`, {
+    after(`${mode}, 2PC: only the primary is prewritten`, {
       begin: { mode, commit: "2pc" },
       lost: [["KvPrewrite", ["m", "t"]]],
       left: { a: "put", ...unwritten("m", "t") },
       outcome: "old",
     }),
-    after(`${mode}, two phases: all but the primary is prewritten`, {
+    after(`${mode}, 2PC: only the secondaries are prewritten`, {
       begin: { mode, commit: "2pc" },
       lost: [["KvPrewrite", ["a"]]],
       left: { ...unwritten("a"), m: "put", t: "put" },
       outcome: "old",
     }),
-    after(`${mode}, two phases: all is prewritten`, {
+    after(`${mode}, 2PC: all keys are prewritten`, {
       begin: { mode, commit: "2pc" },
       lost: [["KvCommit", ["a"]]],
       left: PUTS,
       outcome: "old",
     }),
-    after(`${mode}, two phases: the primary is committed`, {
+    after(`${mode}, 2PC: the primary is committed`, {
       begin: { mode, commit: "2pc" },
       lost: [["KvCommit", ["m", "t"]]],
       left: { m: "put", t: "put" },
       outcome: "new",
     }),
-    after(`${mode}, two phases: the primary is committed, the answer to that is lost`, {
+    after(`${mode}, 2PC: the primary is committed, its response is lost`, {
       begin: { mode, commit: "2pc" },
       unanswered: [["KvCommit", ["a"]]],
       left: { m: "put", t: "put" },
@@ -83,19 +82,19 @@ function ofBothModes(mode: "optimistic" | "pessimistic"): readonly Abandoned[] {
       left: { ...unwritten("a"), m: "put", t: "put" },
       outcome: "old",
     }),
-    after(`${mode}, async commit: all is prewritten, an answer is lost`, {
+    after(`${mode}, async commit: all keys are prewritten, a response is lost`, {
       begin: { mode, commit: "async" },
       unanswered: [["KvPrewrite", ["t"]]],
       left: PUTS,
       outcome: "new",
     }),
-    after(`${mode}, async commit: all is prewritten, nothing committed`, {
+    after(`${mode}, async commit: all keys are prewritten, none is committed`, {
       begin: { mode, commit: "async" },
       lost: [["KvCommit", ALL]],
       left: PUTS,
       outcome: "new",
     }),
-    after(`${mode}, async commit: all but the primary is committed`, {
+    after(`${mode}, async commit: only the secondaries are committed`, {
       begin: { mode, commit: "async" },
       lost: [["KvCommit", ["a"]]],
       left: { a: "put" },
@@ -107,14 +106,14 @@ function ofBothModes(mode: "optimistic" | "pessimistic"): readonly Abandoned[] {
       left: { m: "put", t: "put" },
       outcome: "new",
     }),
-    after(`${mode}, one phase: the request is lost`, {
+    after(`${mode}, 1PC: the request is lost`, {
       begin: { mode, commit: "1pc" },
       names: ["a"],
       lost: [["KvPrewrite", ["a"]]],
       left: unwritten("a"),
       outcome: "old",
     }),
-    after(`${mode}, one phase: the answer is lost`, {
+    after(`${mode}, 1PC: the response is lost`, {
       begin: { mode, commit: "1pc" },
       names: ["a"],
       unanswered: [["KvPrewrite", ["a"]]],
@@ -124,36 +123,35 @@ function ofBothModes(mode: "optimistic" | "pessimistic"): readonly Abandoned[] {
   ];
 }
 
-/** More keys than are resolved one by one, in two regions. */
+/** Enough keys for region-wide lock resolution, in two regions. */
 const MANY = Array.from({ length: 60 }, (_, i) => `${i < 30 ? "a" : "m"}${String(i).padStart(2, "0")}`);
 const MANY_PUTS: Abandoned["left"] = Object.fromEntries(MANY.map((name) => [name, "put"]));
 
-/** Every step at which a client dies here. */
 export const ABANDONED: readonly Abandoned[] = [
   ...ofBothModes("optimistic"),
   ...ofBothModes("pessimistic"),
-  after("60 keys, two phases: all is prewritten", {
+  after("60 keys, 2PC: all keys are prewritten", {
     begin: { commit: "2pc" },
     names: MANY,
     lost: [["KvCommit", ["a00"]]],
     left: MANY_PUTS,
     outcome: "old",
   }),
-  after("60 keys, two phases: the region of the primary is committed", {
+  after("60 keys, 2PC: the region of the primary is committed", {
     begin: { commit: "2pc" },
     names: MANY,
     lost: [["KvCommit", ["m30"]]],
     left: Object.fromEntries(MANY.filter((name) => name >= "m").map((name) => [name, "put"])),
     outcome: "new",
   }),
-  after("60 keys, async commit: all is prewritten, nothing committed", {
+  after("60 keys, async commit: all keys are prewritten, none is committed", {
     begin: { commit: "async" },
     names: MANY,
     lost: [["KvCommit", ["a00", "m30"]]],
     left: MANY_PUTS,
     outcome: "new",
   }),
-  after("pessimistic: all is locked", {
+  after("pessimistic: all keys are locked", {
     begin: { mode: "pessimistic" },
     end: "none",
     left: { a: "pessimistic", m: "pessimistic", t: "pessimistic" },
@@ -166,7 +164,7 @@ export const ABANDONED: readonly Abandoned[] = [
     left: { a: "pessimistic" },
     outcome: "old",
   }),
-  after("pessimistic: the primary is unlocked again", {
+  after("pessimistic: only the primary's lock is rolled back", {
     begin: { mode: "pessimistic" },
     end: "rollback",
     lost: [["KVPessimisticRollback", ["m", "t"]]],
@@ -175,7 +173,7 @@ export const ABANDONED: readonly Abandoned[] = [
   }),
 ];
 
-/** Begins the transaction, in a way that it comes to its step. The rules are all hit when it is there. */
+/** Runs the transaction up to its crash point, which is reached once every returned rule has a hit. */
 export function abandon(
   client: TxnClientDriver,
   { begin, names, end, lost = [], unanswered = [] }: Abandoned,
@@ -185,7 +183,7 @@ export function abandon(
     .flatMap(([which, effect]) =>
       which.flatMap(([method, hit]) =>
         hit.map((name) => {
-          // Secondaries name their primary too; only the region tells whose request it is.
+          // Prewrites of secondaries also carry the primary key, so match on the region too.
           return pair.cluster.faults.add(
             { method, key: key(name), regionId: pair.regionOf(key(name)) },
             effect,
@@ -199,7 +197,7 @@ export function abandon(
     for (const name of names) await txn.put(key(name), "new");
     if (end !== "none") await txn[end]();
   };
-  // It hangs, or fails, or is told a success in the background of which something is lost.
+  // It may hang, fail, or succeed and lose a background request.
   run().catch(() => {});
   return { rules };
 }

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the Go program may ask to be done to a playground.
 
 import { parseHex } from "../../src/bytes/hex.ts";
 import type { Playground } from "../../src/playground/mod.ts";
 import type { Actions, Line } from "./go_session.ts";
 
-/** The actions on a playground; keys are those of a user of the keyspace. */
+/** Applies the Go program's control requests to a playground. Keys have no keyspace prefix. */
 export function clusterActions(cluster: Playground, keyspace?: string): Actions {
   const options = keyspace === undefined ? {} : { keyspace };
   return {

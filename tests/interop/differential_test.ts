@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The same seeded history through client-go and through this client, each on a fresh cluster:
-// every answer and the content in the end must be equal. With TIKV_PD_ADDRS it also runs on the
-// cluster named there, one client after the other.
+// Runs the same seeded raw workload through client-go and this client, each on a new cluster, and compares
+// every result and the final data. With TIKV_PD_ADDRS, both also run on that cluster in turn.
 
 import assert from "node:assert/strict";
 import process from "node:process";
@@ -28,11 +27,11 @@ const servers = process.env["TIKV_PD_ADDRS"];
 const program = await goProgram("tests/interop/go");
 if (program.state === "absent") {
   console.error(`SKIPPED, NOT PASSED: differential runs with client-go: ${program.reason}`);
-  test("both clients answer alike", { skip: program.reason }, () => {});
+  test("both clients return the same raw results", { skip: program.reason }, () => {});
 } else {
   for (const api of ["v1", "v1ttl", "v2"] as const) {
     for (const seed of seeds) {
-      const name = `both clients answer alike, seed ${seed} (${api})`;
+      const name = `both clients return the same raw results, seed ${seed} (${api})`;
       test(name, { timeout: LIMIT_MS }, async () => {
         const [theirs, ours] = await Promise.all([
           throughClientGo(program.path, api, seed),
@@ -44,15 +43,18 @@ if (program.state === "absent") {
   }
   if (servers !== undefined) {
     for (const seed of seeds) {
-      test(`both clients answer alike on real servers, seed ${seed}`, { timeout: LIMIT_MS }, async () => {
-        const [theirs, ours] = await onServers(program.path, servers, seed);
-        assertAlike(theirs, ours, seed);
-      });
+      test(
+        `both clients return the same raw results on a real cluster, seed ${seed}`,
+        { timeout: LIMIT_MS },
+        async () => {
+          const [theirs, ours] = await onServers(program.path, servers, seed);
+          assertAlike(theirs, ours, seed);
+        },
+      );
     }
   }
 }
 
-/** Compares line by line, so that a failure shows the call and both answers. */
 function assertAlike(theirs: readonly Answered[], ours: readonly Answered[], seed: number): void {
   const replay = `replay with: TIKV_SEED=${seed} deno test -A tests/interop/differential_test.ts`;
   for (const [i, line] of ours.entries()) {
@@ -104,7 +106,7 @@ async function throughThisClient(api: Api, seed: number): Promise<Answered[]> {
   return await runWorkload(client, { seed, calls: CALLS, changes });
 }
 
-/** One client after the other, on an empty range of keys each. */
+/** Runs the clients in turn, clearing the key range before each. */
 async function onServers(path: string, pd: string, seed: number): Promise<[Answered[], Answered[]]> {
   await using client = await connect(pd.split(","), { apiVersion: "v1ttl" });
   await client.raw.deleteRange({ start: "k", end: "l" });
@@ -113,10 +115,7 @@ async function onServers(path: string, pd: string, seed: number): Promise<[Answe
   return [theirs, await runWorkload(client, { seed, calls: CALLS, changes: splitsBy(client) })];
 }
 
-/**
- * PD splits where it is told, but waits for seconds where a region begins already. It has no call
- * that moves a leader.
- */
+/** Skips existing boundaries, where SplitRegions blocks for seconds. PD has no RPC to transfer a leader. */
 function splitsBy(client: Client): ClusterChanges {
   return {
     split: async (key) => {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// client-go in a process of its own, as the tests of transactions drive it: `serve` of the Go program.
+// Drives client-go in a subprocess, through the Go program's `serve` command.
 
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { createInterface } from "node:readline";
@@ -17,16 +17,15 @@ import {
   type TxnDriver,
 } from "./txn_client.ts";
 
-/** Where the program connects. */
 export interface GoClientOptions {
   readonly pd: readonly string[];
   readonly api: "v1" | "v2";
   readonly keyspace?: string | undefined;
-  /** A folder with `ca.pem`, `cert.pem` and `key.pem`. */
+  /** A directory with `ca.pem`, `cert.pem` and `key.pem`. */
   readonly tls?: string | undefined;
 }
 
-/** How client-go is told about the steps of fair locking. */
+/** Selects client-go's Start, Retry, Cancel or DoneAggressiveLocking. */
 export type FairStep = "start" | "retry" | "cancel" | "done";
 
 interface Pending {
@@ -34,7 +33,6 @@ interface Pending {
   readonly reject: (error: unknown) => void;
 }
 
-/** A process with a client of client-go. */
 export class GoClient implements TxnClientDriver {
   readonly name = "client-go";
   readonly #child: ChildProcessWithoutNullStreams;
@@ -47,7 +45,7 @@ export class GoClient implements TxnClientDriver {
   private constructor(child: ChildProcessWithoutNullStreams, ready: () => void) {
     this.#child = child;
     child.stderr.setEncoding("utf8").on("data", (text: string) => this.#stderr += text);
-    // A process that was killed reads no more.
+    // Writes fail once the process is killed.
     child.stdin.on("error", () => {});
     createInterface({ input: child.stdout, crlfDelay: Infinity }).on("line", (text) => {
       const line = JSON.parse(text) as Readonly<Record<string, unknown>>;
@@ -65,7 +63,7 @@ export class GoClient implements TxnClientDriver {
     });
   }
 
-  /** Starts the program and resolves when its client is connected. */
+  /** Resolves once client-go is connected. */
   static async start(path: string, options: GoClientOptions): Promise<GoClient> {
     const args = ["serve", "--pd", options.pd.join(","), "--api", options.api];
     if (options.keyspace !== undefined) args.push("--keyspace", options.keyspace);
@@ -76,13 +74,12 @@ export class GoClient implements TxnClientDriver {
     const failed = client.#ended.then(() => {
       throw new Error(`client-go cannot connect: ${client.#stderr}`);
     });
-    // It ends some time, and nobody waits for that then.
+    // Avoids an unhandled rejection when the process exits after a successful start.
     failed.catch(() => {});
     await Promise.race([ready, failed]);
     return client;
   }
 
-  /** Makes one call of the program. */
   call(op: string, fields: Readonly<Record<string, unknown>> = {}): Promise<unknown> {
     const id = ++this.#calls;
     return new Promise((resolve, reject) => {
@@ -117,19 +114,19 @@ export class GoClient implements TxnClientDriver {
     });
   }
 
-  /** Resolves every lock up to the timestamp. */
+  /** Runs GC, which resolves every lock up to `ts`. */
   async collectGarbage(ts: bigint): Promise<bigint> {
     return BigInt(String(await this.call("gc", { ts: ts.toString() })));
   }
 
-  /** Ends the process as a crash does. */
+  /** Simulates a crash. */
   async kill(): Promise<void> {
     this.#child.kill("SIGKILL");
     await this.#ended;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    // Nothing of it is to be waited for: the transactions of a test are over, or meant to be left.
+    // No graceful shutdown: open transactions were abandoned on purpose.
     await this.kill();
   }
 
@@ -143,7 +140,6 @@ export class GoClient implements TxnClientDriver {
   }
 }
 
-/** A transaction of client-go. */
 export class GoTxn implements TxnDriver {
   readonly startTs: bigint;
   readonly get: TxnDriver["get"];
@@ -185,7 +181,10 @@ export class GoTxn implements TxnDriver {
     return (await this.lockFairly(keys, options)).found;
   }
 
-  /** As `lock()`, and which keys were locked at what timestamp although they had been written meanwhile. */
+  /**
+   * Like `lock()`, but also returns `LockedWithConflictTS` of each key that was locked despite a write
+   * conflict.
+   */
   async lockFairly(
     keys: readonly string[],
     options: LockWith = {},
@@ -200,12 +199,11 @@ export class GoTxn implements TxnDriver {
     return { found: foundOf(locked.values), conflicts: Object.fromEntries(conflicts) };
   }
 
-  /** A step of fair locking. */
   async fair(step: FairStep): Promise<void> {
     await this.#do("fair", { step });
   }
 
-  /** Writes what is in the buffer of a pipelined transaction to the stores. */
+  /** Flushes the buffer of a pipelined transaction. */
   async flush(): Promise<void> {
     await this.#do("flush");
   }
@@ -240,7 +238,7 @@ function readerOf(
   };
 }
 
-/** The wire has no infinity: -1 waits for ever. */
+/** JSON cannot encode Infinity, so -1 means no timeout. */
 function waitOf({ waitMs = Infinity }: LockWith): { readonly waitMs: number } {
   return { waitMs: waitMs === Infinity ? -1 : waitMs };
 }

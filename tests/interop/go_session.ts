@@ -1,33 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
-// One run of the Go program: its lines in, and the changes to the cluster that it asks for carried
-// out on the playground.
+// Runs the Go program, collects its output and serves its requests to change the cluster.
 
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 
-/** A line of the program: one JSON object. */
+/** One line of output. */
 export type Line = Readonly<Record<string, unknown>>;
 
-/** What the program may ask to be done to the cluster, by name; the argument is the whole line. */
+/** Handlers of control requests, by the name in the `do` field. */
 export type Actions = Readonly<Record<string, (request: Line) => Promise<void> | void>>;
 
-/** What a run of the program left. */
 export interface SessionResult {
-  /** Every line that was not a request. */
+  /** The output without control requests. */
   readonly lines: readonly Line[];
   readonly exitCode: number | null;
-  /** What it wrote to the standard error, for messages. */
   readonly stderr: string;
 }
 
-/** How a run is bounded. */
 export interface SessionOptions {
   readonly actions: Actions;
-  /** The program is ended after this time. */
+  /** The program is killed after this timeout. */
   readonly limitMs: number;
 }
 
-/** Runs the program to its end. */
 export async function runGoSession(
   path: string,
   args: readonly string[],

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// client-go as the judge of the playground on ports: one test per case of the Go program and kind
-// of cluster. Skipped, loudly, only where Go is not installed.
+// Validates the playground with client-go: one test per Go case and cluster configuration. Skipped if Go is
+// not installed.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,19 +12,18 @@ import { writeIdentities } from "./tls_files.ts";
 
 type Api = "v1" | "v1ttl" | "v2";
 
-/** A kind of cluster, and what is judged on it. */
+/** A cluster configuration and the cases to run on it. */
 interface Judged {
   readonly api: Api;
   readonly only?: RegExp;
   readonly withTls?: boolean;
-  /** PD leaves timestamps and more to others. */
+  /** Runs PD in microservice mode. */
   readonly withServices?: boolean;
 }
 
-/** A keyspace besides the one that a client takes without being told. */
+/** A keyspace other than DEFAULT. */
 const KEYSPACE = "orders";
 
-/** Far above what the cases of one kind of cluster take. */
 const LIMIT_MS = 180_000;
 
 const JUDGED: Readonly<Record<string, Judged>> = {
@@ -38,11 +37,11 @@ const JUDGED: Readonly<Record<string, Judged>> = {
 const program = await goProgram("tests/interop/go");
 if (program.state === "absent") {
   console.error(`SKIPPED, NOT PASSED: interop with client-go: ${program.reason}`);
-  test("client-go judges the playground", { skip: program.reason }, () => {});
+  test("client-go's cases pass on the playground", { skip: program.reason }, () => {});
 } else {
   const { path } = program;
   const cases = await listCases(path);
-  // The first test runs all cases, on all clusters at a time; every test then looks at its own.
+  // The first test runs all cases on all clusters concurrently; each test then checks its result.
   let running: ReadonlyMap<string, Promise<SessionResult>> | undefined;
   const resultOf = async (kind: string): Promise<SessionResult> => {
     running ??= new Map(Object.entries(JUDGED).map(([name, judged]) => [name, judge(path, judged)]));
@@ -64,7 +63,7 @@ if (program.state === "absent") {
   }
 }
 
-// An ID in brackets would count as a test of this project's client; the judge is another one.
+// Bracketed IDs would count toward this client's parity coverage, but these cases test client-go.
 function withoutBrackets(name: string): string {
   return name.replaceAll(/[[\]]/g, "");
 }
@@ -79,7 +78,7 @@ async function judge(path: string, { api, only, withTls, withServices }: Judged)
   const keyspace = api === "v2" ? KEYSPACE : undefined;
   await using tls = withTls === true ? await writeIdentities() : undefined;
   const ports = tls === undefined ? {} : { tls: tls.server };
-  // client-go asks for a time to live where there is none, which ends a store.
+  // One case sends a TTL request to a store without TTL support, which would crash it.
   const crashAction = "refuse";
   const services = withServices === true ? {} : undefined;
   const options: PlaygroundOptions = {
@@ -101,11 +100,11 @@ async function judge(path: string, { api, only, withTls, withServices }: Judged)
     limitMs: LIMIT_MS,
   });
   const isServed = cluster.services.servers().some(({ name }) => cluster.calls.get("Tso", name) > 0);
-  assert.equal(isServed, withServices === true, "whether client-go found the servers of timestamps");
+  assert.equal(isServed, withServices === true, "whether client-go found the TSO servers");
   return result;
 }
 
-/** Each failure says the call, what client-go answered and what TiKV promises. */
+/** Each failure names the call, client-go's result and the result expected from TiKV. */
 function check({ lines, exitCode, stderr }: SessionResult, name: string): void {
   const result = lines.find((line) => line["case"] === name);
   if (result === undefined) {

@@ -4,7 +4,6 @@ import { Op } from "../../gen/kvrpcpb_pb.ts";
 import { Rpc } from "../../src/plan/mod.ts";
 import type { OurClient } from "./our_client.ts";
 
-/** A lock that a store has. */
 export interface SeenLock {
   readonly key: string;
   readonly primary: string;
@@ -13,9 +12,9 @@ export interface SeenLock {
   readonly isAsyncCommit: boolean;
 }
 
-/** Every lock in the cluster, in the order of their keys. */
+/** Returns every lock in the cluster, sorted by key. */
 export async function locksOf({ client }: OurClient): Promise<readonly SeenLock[]> {
-  // Stores take note of the timestamp: one of the future would spoil the commits that follow.
+  // ScanLock advances the store's max_ts, so a future timestamp would break later commits.
   const maxVersion = await client.pd.timestamp();
   const replies = await client.plan(Rpc.kvScanLock, { maxVersion })
     .toRegionsOf({}, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors().run();

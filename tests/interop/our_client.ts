@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// This project's client, as the tests of transactions drive it.
+// Adapts this client to the driver interface of `txn_client.ts`.
 
 import { connect, TikvError } from "../../mod.ts";
 import type { AnyTikvError, Client, ConnectOptions, Snapshot, Timestamp, Transaction } from "../../mod.ts";
@@ -16,12 +16,10 @@ import {
   type TxnDriver,
 } from "./txn_client.ts";
 
-/** Connects this project's client. */
 export async function connectOurs(pd: readonly string[], options: ConnectOptions): Promise<OurClient> {
   return new OurClient(await connect(pd, options));
 }
 
-/** This project's client. */
 export class OurClient implements TxnClientDriver {
   readonly name = "this client";
   readonly client: Client;
@@ -57,7 +55,6 @@ export class OurClient implements TxnClientDriver {
   }
 }
 
-/** A transaction of this project's client. */
 export class OurTxn implements TxnDriver {
   readonly inner: Transaction;
   readonly get: TxnDriver["get"];
@@ -130,7 +127,7 @@ function readerOf(open: () => Promise<Snapshot | Transaction>): SnapshotDriver {
   };
 }
 
-/** Makes what the client fails with a {@linkcode Refused}. */
+/** Converts a `TikvError` to a {@linkcode DriverError}. */
 async function told<T>(work: Promise<T> | (() => T)): Promise<T> {
   try {
     return await (typeof work === "function" ? work() : work);

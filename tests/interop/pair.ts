@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A playground on ports with both clients of it: client-go in its process, this project's in this one.
+// A playground on TCP ports, with client-go in a subprocess and this client in-process.
 
 import type { Interceptor } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
@@ -7,31 +7,26 @@ import { GoClient } from "./go_client.ts";
 import { connectOurs, type OurClient } from "./our_client.ts";
 import { writeIdentities } from "./tls_files.ts";
 
-/** A kind of cluster. */
 export interface PairOptions {
   readonly api: "v1" | "v2";
   readonly withTls?: boolean;
-  /** Keys at which regions begin. */
   readonly splitKeys?: readonly string[];
 }
 
-/** A cluster and its clients. */
 export interface Pair extends AsyncDisposable {
   readonly cluster: Playground;
   readonly ours: OurClient;
   readonly go: GoClient;
-  /** Another client of this project. */
+  /** Connects another instance of this client. */
   connectOurs(interceptors?: readonly Interceptor[]): Promise<OurClient>;
-  /** Another process with client-go. */
+  /** Starts another client-go process. */
   startGo(): Promise<GoClient>;
   split(key: string): Promise<void>;
   moveLeader(key: string): Promise<void>;
-  /** The region of a key. */
   regionOf(key: string): bigint;
   losePessimisticLocks(key: string): void;
 }
 
-/** Starts a playground and connects both. */
 export async function startPair(program: string, options: PairOptions): Promise<Pair> {
   const { api, withTls = false, splitKeys = [] } = options;
   const keyspace = api === "v2" ? KEYSPACE : undefined;
@@ -89,5 +84,5 @@ export async function startPair(program: string, options: PairOptions): Promise<
   }
 }
 
-/** A keyspace besides the one that a client takes without being told. */
+/** A keyspace other than DEFAULT. */
 const KEYSPACE = "orders";

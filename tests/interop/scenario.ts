@@ -1,32 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
-// What two clients do on one cluster. Each scenario is played twice, so that each client is either.
+// Scenarios for two clients on one cluster. Each runs twice, with the roles swapped.
 
 import assert from "node:assert/strict";
 import { until } from "../helpers/until.ts";
 import type { Pair } from "./pair.ts";
 import { contentOf, type Entries, type ScanWith, type TxnClientDriver } from "./txn_client.ts";
 
-/** The first bytes of keys of three regions, in their order, behind the prefix of a scenario. */
+/** Split keys, relative to a scenario's prefix, that give it three regions. */
 export const REGION_STARTS = ["m", "t"];
 
-/** Who plays, and where. */
 export interface Stage {
   readonly one: TxnClientDriver;
   readonly other: TxnClientDriver;
   readonly pair: Pair;
-  /** A key of this scenario alone. */
+  /** Prepends the scenario's prefix. */
   key(name: string): string;
-  /** The range of all its keys. */
+  /** The scenario's key range. */
   readonly range: Required<Pick<ScanWith, "start" | "end">>;
 }
 
-/** Something that two clients do, and what must come of it. */
 export interface Scenario {
   readonly name: string;
   play(stage: Stage): Promise<void>;
 }
 
-/** Puts values and commits. */
+/** Commits the values and returns the commit timestamp. */
 export async function write(
   client: TxnClientDriver,
   values: Readonly<Record<string, string>>,
@@ -36,7 +34,7 @@ export async function write(
   return (await txn.commit()).commitTs;
 }
 
-/** Both clients see just these values, in names without the prefix. */
+/** Asserts that both clients read exactly these values. Keys are given without the prefix. */
 export async function assertContent(
   { one, other, range, key }: Stage,
   values: Readonly<Record<string, string>>,
@@ -48,7 +46,7 @@ export async function assertContent(
   }
 }
 
-/** Resolves when the stores have been asked for a method once more than before `start`. */
+/** Calls `start` and resolves once a store has received another request of this method. */
 export async function whenCalled({ pair }: Stage, method: string, start: () => unknown): Promise<void> {
   const before = pair.cluster.calls.get(method);
   start();

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Optimistic transactions: every way to commit, conflicts, inserts, assertions.
+// Optimistic transactions: commit protocols, conflicts, inserts and assertions.
 
 import assert from "node:assert/strict";
 import { fault } from "../../src/playground/mod.ts";
@@ -7,14 +7,15 @@ import { until } from "../helpers/until.ts";
 import { assertContent, type Scenario, type Stage, write } from "./scenario.ts";
 import { contentOf, refusalOf } from "./txn_client.ts";
 
-/** Commits in a way over some regions, and what path that has to be. */
+/** Commits with the given option and expects the protocol `path`. */
 function commitsAs(
   commit: "auto" | "1pc" | "async" | "2pc",
   names: readonly string[],
   path: string,
 ): Scenario {
   return {
-    name: `a commit "${commit}" over ${names.length} region(s) goes the path "${path}", and is seen at once`,
+    name:
+      `a commit with "${commit}" over ${names.length} region(s) uses "${path}" and is visible immediately`,
     play: async (stage) => {
       const { one, other, range, key } = stage;
       const before = await other.timestamp();
@@ -22,7 +23,7 @@ function commitsAs(
       for (const name of names) await txn.put(key(name), `value of ${name}`);
       assert.deepEqual(await contentOf(other, range), [], "before the commit");
       const done = await txn.commit();
-      // The other asks at once, while secondaries are still on their way.
+      // Reads while the commit of the secondaries may still be in flight.
       const seen = await contentOf(other, range);
       assert.deepEqual(seen, names.map((name) => [key(name), `value of ${name}`]));
       assert.equal(done.path, path);
@@ -34,14 +35,14 @@ function commitsAs(
   };
 }
 
-/** Plays a commit of `one` that is held back while `other` does something. */
+/** Runs `work` while the KvCommit of `one`'s primary is delayed. */
 async function whileCommitIsHeld(stage: Stage, work: () => Promise<void>): Promise<bigint> {
   const { one, pair, key } = stage;
   const txn = await one.begin();
   for (const name of ["a", "m"]) await txn.put(key(name), "new");
   using rule = pair.cluster.faults.add({ method: "KvCommit", key: key("a"), times: 1 }, fault.delay(2_000));
   const committing = txn.commit();
-  // Whatever happens meanwhile, this one is looked at in the end.
+  // Awaited below; avoids an unhandled rejection until then.
   committing.catch(() => {});
   await until(() => rule.hits === 1, "the commit of the primary");
   await work();
@@ -57,7 +58,7 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
   commitsAs("auto", ["a"], "1pc"),
   commitsAs("auto", ["a", "m"], "async"),
   {
-    name: "with causal consistency, who sees a transaction sees what it had seen",
+    name: "with causal consistency, a transaction is visible together with the writes that it read",
     play: async ({ one, other, key, range }) => {
       for (const commit of ["async", "1pc"] as const) {
         const first = await one.begin({ commit, causal: true });
@@ -72,7 +73,7 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "a commit that asks PD for no timestamp comes after every read before it",
+    name: "a commit with causal consistency is ordered after earlier reads of its keys",
     play: async (stage) => {
       const { one, other, key } = stage;
       for (const commit of ["async", "1pc"] as const) {
@@ -89,13 +90,13 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "a commit that would come later than it may goes on in two phases",
+    name: "a commit that would exceed max_commit_ts falls back to 2PC",
     play: async (stage) => {
       const { one, other, pair, key } = stage;
       for (const commit of ["async", "1pc"] as const) {
         const txn = await one.begin({ commit });
         for (const name of commit === "1pc" ? ["a"] : ["a", "m"]) await txn.put(key(name), commit);
-        // By its own clock, it has just begun.
+        // The client's clock does not jump, so the read pushes min_commit_ts past its max_commit_ts.
         pair.cluster.jumpTso(20_000);
         await other.snapshot(await other.timestamp()).batchGet([key("a"), key("m")]);
         assert.equal((await txn.commit()).path, "2pc");
@@ -104,7 +105,7 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "of two that write a key the later one fails, and leaves nothing",
+    name: "the later of two conflicting writers fails and writes nothing",
     play: async (stage) => {
       const { one, other, key } = stage;
       for (const commit of ["2pc", "async", "1pc"] as const) {
@@ -118,7 +119,7 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "a key that was only locked conflicts as one that was written: no write skew",
+    name: "a locked key conflicts like a written key, which prevents write skew",
     play: async (stage) => {
       const { one, other, key } = stage;
       await write(one, { [key("a")]: "1", [key("m")]: "1" });
@@ -133,7 +134,7 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "an insert of a key that exists fails, one over a delete does not",
+    name: "an insert fails if the key exists, unless the transaction deleted it",
     play: async (stage) => {
       const { one, other, key } = stage;
       await write(other, { [key("a")]: "old", [key("m")]: "old" });
@@ -153,7 +154,7 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "what was inserted and deleted again is only checked",
+    name: "an insert followed by a delete only checks that the key does not exist",
     play: async (stage) => {
       const { one, other, key } = stage;
       await write(other, { [key("a")]: "old" });
@@ -168,7 +169,7 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "assertions that hold change nothing, others fail the commit",
+    name: "a true assertion passes, and a false one fails the commit",
     play: async (stage) => {
       const { one, other, key } = stage;
       await write(other, { [key("a")]: "old" });
@@ -188,7 +189,7 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "a read does not wait for a commit that is later than it, which is moved behind the read",
+    name: "a read does not wait for a commit in flight, but pushes its commit timestamp",
     play: async (stage) => {
       const { one, other, key, range } = stage;
       await write(one, { [key("a")]: "old", [key("m")]: "old" });
@@ -208,7 +209,7 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "a write waits for a commit that is under way, and then sees the conflict",
+    name: "a write waits for a commit in flight, then fails with a write conflict",
     play: async (stage) => {
       const { one, other, key } = stage;
       await write(one, { [key("a")]: "old", [key("m")]: "old" });
@@ -224,7 +225,7 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "when nobody can tell whether the primary was committed, the commit says so",
+    name: "commit is undetermined if the store reports an undetermined result for the primary",
     play: async (stage) => {
       const { one, pair, key } = stage;
       for (const [commit, method] of [["2pc", "KvCommit"], ["1pc", "KvPrewrite"]] as const) {
@@ -236,7 +237,7 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "regions split and leaders move between the writes and the commit",
+    name: "async commit succeeds after splits and a leader transfer",
     play: async (stage) => {
       const { one, pair, key } = stage;
       const names = Array.from({ length: 20 }, (_, i) => `a${String(i).padStart(2, "0")}`);
@@ -250,7 +251,7 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "300 values of 300 bytes over three regions, some deleted again",
+    name: "writes 300 values of 300 bytes over three regions, then deletes most of them",
     play: async (stage) => {
       const { one, key } = stage;
       const names = Array.from({ length: 300 }, (_, i) => `${"amt"[i % 3]}${String(i).padStart(3, "0")}`);
@@ -267,7 +268,7 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "counters of both clients, optimistic and tried again, lose no step",
+    name: "concurrent optimistic increments with retries lose no update",
     play: async (stage) => {
       const { one, other, key } = stage;
       await write(one, { [key("a")]: "0" });

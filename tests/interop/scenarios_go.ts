@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What only client-go does, with this project's client as the one that it meets.
+// Scenarios that only client-go initiates, with this client as the other party.
 
 import assert from "node:assert/strict";
 import { until } from "../helpers/until.ts";
@@ -7,7 +7,7 @@ import { assertContent, type Scenario, type Stage, whenCalled, write } from "./s
 import { contentOf, refusalOf } from "./txn_client.ts";
 import type { GoTxn } from "./go_client.ts";
 
-/** client-go waits for a lock of this client's by fair locking, and gets it over a newer value. */
+/** client-go waits with fair locking for this client's lock, and acquires it despite the newer version. */
 async function lockOverNewer(stage: Stage): Promise<GoTxn> {
   const { pair: { go, ours }, key } = stage;
   await write(ours, { [key("a")]: "old" });
@@ -19,14 +19,14 @@ async function lockOverNewer(stage: Stage): Promise<GoTxn> {
   let locking: ReturnType<GoTxn["lockFairly"]> | undefined;
   await whenCalled(stage, "KvPessimisticLock", () => locking = txn.lockFairly([key("a")]));
   const { commitTs } = await holder.commit();
-  // It is woken with the lock, and told that somebody wrote after what it asked for.
+  // The waiter wakes up holding the lock, with the conflicting commit timestamp.
   assert.deepEqual(await locking, { found: { [key("a")]: "holder" }, conflicts: { [key("a")]: commitTs } });
   return txn;
 }
 
 export const FAIR_SCENARIOS: readonly Scenario[] = [
   {
-    name: "fair locking: a lock over a newer value is kept when the statement runs again",
+    name: "fair locking: a lock acquired with a conflict is kept when the statement is retried",
     play: async (stage) => {
       const { pair, key } = stage;
       const txn = await lockOverNewer(stage);
@@ -42,7 +42,7 @@ export const FAIR_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "fair locking: what is not needed again, or cancelled, is released",
+    name: "fair locking: locks are released if the retry does not need them or the statement is canceled",
     play: async (stage) => {
       const { pair: { ours }, key } = stage;
       const txn = await lockOverNewer(stage);
@@ -68,7 +68,7 @@ export const FAIR_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "fair locking: a key that a store has lost the lock of is not overwritten",
+    name: "fair locking: commit fails if the lock was lost and another transaction wrote the key",
     play: async (stage) => {
       const { pair, key } = stage;
       const txn = await lockOverNewer(stage);
@@ -84,10 +84,10 @@ export const FAIR_SCENARIOS: readonly Scenario[] = [
   },
 ];
 
-/** In V2 the pinned client-go sends the keys of these without the prefix of their keyspace. */
+/** API V1 only: the pinned client-go omits the keyspace prefix from pipelined requests. */
 export const PIPELINED_SCENARIOS: readonly Scenario[] = [
   {
-    name: "a pipelined transaction reads what it flushed, others do not before its commit",
+    name: "flushed writes are visible only to their pipelined transaction until it commits",
     play: async (stage) => {
       const { pair: { go, ours, cluster }, key, range } = stage;
       await write(ours, { [key("a")]: "old", [key("m")]: "old", [key("t")]: "old" });
@@ -110,7 +110,7 @@ export const PIPELINED_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "a pipelined transaction that is rolled back leaves nothing",
+    name: "rolling back a pipelined transaction discards its flushed writes",
     play: async (stage) => {
       const { pair: { go, ours }, key } = stage;
       await write(ours, { [key("a")]: "old" });
@@ -124,7 +124,7 @@ export const PIPELINED_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "a pipelined insert of a key that exists, and a flush over a newer value, fail",
+    name: "a flush fails on a duplicate insert and on a write conflict",
     play: async (stage) => {
       const { pair: { go, ours }, key } = stage;
       await write(ours, { [key("a")]: "old" });
@@ -142,16 +142,16 @@ export const PIPELINED_SCENARIOS: readonly Scenario[] = [
   },
 ];
 
-/** Moves the safe point of the whole cluster, and so comes after all others. */
+/** Must run last, because it advances the cluster's GC safe point. */
 export const LAST_SCENARIO: Scenario = {
-  name: "before the safe point of garbage collection nothing is read by either",
+  name: "both clients reject reads below the GC safe point",
   play: async (stage) => {
     const { pair, key } = stage;
     const old = await write(pair.ours, { [key("a")]: "old" });
     const ts = await write(pair.go, { [key("a")]: "new" });
     assert.equal(await pair.go.snapshot(old).get(key("a")), "old");
     assert.equal(await pair.go.collectGarbage(ts), ts);
-    // Each client asks only now and then.
+    // Clients cache the safe point, so refresh client-go's and connect a new client.
     await pair.go.call("safePoint");
     const fresh = await pair.connectOurs();
     for (const client of [pair.go, fresh]) {

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// Pessimistic transactions of two clients that meet.
+// Conflicting pessimistic transactions of two clients.
 
 import assert from "node:assert/strict";
 import type { DeadlockWait } from "../../mod.ts";
 import { assertContent, type Scenario, type Stage, whenCalled, write } from "./scenario.ts";
 import { refusalOf, type Refused, refused } from "./txn_client.ts";
 
-/** Starts a lock that has to wait, and resolves when a store has heard of it. */
+/** Starts a blocking lock call and resolves once a store has received it. */
 async function startWaiting<T>(
   stage: Stage,
   lock: () => Promise<T>,
@@ -19,7 +19,7 @@ async function startWaiting<T>(
   return { locked: locked as Promise<T> };
 }
 
-/** Who waits for whom, as an error about a deadlock tells it. */
+/** Returns the wait-for edges of a deadlock error. */
 function waitChainOf({ details }: Refused): readonly (readonly bigint[])[] {
   const chain = details["waitChain"] as readonly (readonly string[] | DeadlockWait)[];
   return chain.map((wait) => "startTs" in wait ? [wait.startTs, wait.waitsForTs] : wait.map(BigInt));
@@ -27,7 +27,7 @@ function waitChainOf({ details }: Refused): readonly (readonly bigint[])[] {
 
 export const LOCK_SCENARIOS: readonly Scenario[] = [
   ...(["2pc", "async", "1pc"] as const).map((commit): Scenario => ({
-    name: `a pessimistic transaction that commits "${commit}" is read by the other`,
+    name: `the other client reads a pessimistic transaction committed with "${commit}"`,
     play: async (stage) => {
       const { one, other, key, range } = stage;
       await write(other, { [key("a")]: "old" });
@@ -35,14 +35,14 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
       const names = commit === "1pc" ? ["a", "b"] : ["a", "m", "t"];
       assert.deepEqual(await txn.lock(names.map(key)), { [key("a")]: "old" });
       for (const name of names) await txn.put(key(name), "new");
-      // Locks that were only taken to write are no matter to who reads.
+      // Pessimistic locks do not block readers.
       assert.deepEqual(await other.snapshot(await other.timestamp()).scan(range), [[key("a"), "old"]]);
       assert.equal((await txn.commit()).path, commit);
       await assertContent(stage, Object.fromEntries(names.map((name) => [name, "new"])));
     },
   })),
   {
-    name: "who does not want to wait for a lock, or only for a while, is told so",
+    name: "locking a held key without waiting or with a short wait fails with lock-wait-timeout",
     play: async (stage) => {
       const { one, other, key } = stage;
       const holder = await one.begin({ mode: "pessimistic" });
@@ -50,7 +50,7 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
       const late = await other.begin({ mode: "pessimistic" });
       assert.equal(await refusalOf(late.lock([key("a")], { waitMs: 0 })), "lock-wait-timeout");
       assert.equal(await refusalOf(late.lock([key("m")], { waitMs: 100 })), "lock-wait-timeout");
-      // It goes on with what is free.
+      // The transaction remains usable.
       await late.lock([key("t")], { waitMs: 0 });
       await late.put(key("t"), "other");
       await late.commit();
@@ -60,7 +60,7 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "who waits gets the lock when the other commits, and the value that it left",
+    name: "a waiter gets the lock and the new value when the holder commits",
     play: async (stage) => {
       const { one, other, pair, key } = stage;
       await write(one, { [key("a")]: "old" });
@@ -71,7 +71,7 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
       const { locked } = await startWaiting(stage, () => late.lock([key("a")]));
       await holder.commit();
       assert.deepEqual(await locked, { [key("a")]: "holder" });
-      // A plain read of a locked key is as of its lock here, and as of the start in client-go.
+      // This client reads a locked key at forUpdateTs, and client-go at startTs.
       assert.equal(await late.get(key("a")), other === pair.ours ? "holder" : "old");
       await late.put(key("a"), "late");
       await late.commit();
@@ -79,7 +79,7 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "who waits gets the lock when the other rolls back",
+    name: "a waiter gets the lock when the holder rolls back",
     play: async (stage) => {
       const { one, other, key } = stage;
       await write(one, { [key("a")]: "old" });
@@ -96,7 +96,7 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "of two that wait for each other one is told of the deadlock, and who waits for whom",
+    name: "a deadlock fails one of the two transactions and reports the wait chain",
     play: async (stage) => {
       const { one, other, key } = stage;
       const [first, second] = [
@@ -109,7 +109,7 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
       const error = await refused(second.lock([key("a")]));
       assert.equal(error.kind, "deadlock");
       assert.equal(String(error.details["lockTs"]), String(first.startTs));
-      // The whole circle; the last one is the wait that was refused.
+      // The last edge of the cycle is the rejected wait.
       const circle = [[first.startTs, second.startTs], [second.startTs, first.startTs]];
       assert.deepEqual(waitChainOf(error), circle);
       await second.rollback();
@@ -120,7 +120,7 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "a lock tells what is there, also where it is the transaction's own, and can spare what is not",
+    name: "locking returns the latest or buffered values, and onlyIfExists skips missing keys",
     play: async (stage) => {
       const { one, other, key } = stage;
       await write(other, { [key("a")]: "1", [key("m")]: "2" });
@@ -134,7 +134,7 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
         [key("m")]: "3",
       });
       assert.deepEqual(await txn.lock([key("s")], { onlyIfExists: true }), {});
-      // What was not there is not locked.
+      // `onlyIfExists` did not lock the missing key.
       const free = await other.begin({ mode: "pessimistic" });
       await free.lock([key("s")], { waitMs: 0 });
       assert.equal(await refusalOf(free.lock([key("a")], { waitMs: 0 })), "lock-wait-timeout");
@@ -144,7 +144,7 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "an insert under a lock fails where the key exists, and the transaction goes on",
+    name: "a locking insert of an existing key fails without aborting the transaction",
     play: async (stage) => {
       const { one, other, key } = stage;
       await write(other, { [key("a")]: "old", [key("m")]: "old" });
@@ -161,7 +161,7 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "an optimistic commit waits for a pessimistic lock, and fails only if that one writes",
+    name: "an optimistic commit waits for a pessimistic lock, and fails only if the holder commits",
     play: async (stage) => {
       const { one, other, key } = stage;
       for (const end of ["commit", "rollback"] as const) {
@@ -182,7 +182,7 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "locks that a store has lost are noticed where somebody wrote meanwhile, and only there",
+    name: "lost pessimistic locks abort the commit only if another transaction wrote a key",
     play: async (stage) => {
       const { one, other, pair, key } = stage;
       for (const isWritten of [false, true]) {
@@ -197,7 +197,7 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "counters of both clients under locks lose no step",
+    name: "concurrent increments under locks lose no update",
     play: async (stage) => {
       const { one, other, key } = stage;
       await write(one, { [key("a")]: "0" });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What only this project's client does, with client-go as the one that it meets.
+// Scenarios that only this client initiates, with client-go as the other party.
 
 import assert from "node:assert/strict";
 import { UndeterminedError } from "../../mod.ts";
@@ -12,7 +12,7 @@ const TEXT = new TextDecoder();
 
 export const OUR_SCENARIOS: readonly Scenario[] = [
   {
-    name: "a statement on current data runs again when the other was faster, within its transaction",
+    name: "a current-read statement is retried within its transaction after a write conflict",
     play: async (stage) => {
       const { pair: { ours, go }, key } = stage;
       await write(go, { [key("a")]: "1", [key("m")]: "1" });
@@ -21,7 +21,7 @@ export const OUR_SCENARIOS: readonly Scenario[] = [
       let runs = 0;
       await txn.statement(async () => {
         const value = Number(TEXT.decode(await txn.get(key("a"))));
-        // It comes between the read and the lock at the end, but only once.
+        // On the first run, write between the statement's read and its final lock.
         if (++runs === 1) await write(go, { [key("a")]: "10" });
         txn.put(key("a"), String(value + 1));
       }, { current: true });
@@ -32,7 +32,7 @@ export const OUR_SCENARIOS: readonly Scenario[] = [
     },
   },
   ...([true, false] as const).map((isExecuted): Scenario => ({
-    name: `a commit that ${isExecuted ? "was" : "was not"} executed, nobody knows: both find out the same`,
+    name: `both clients agree on an undetermined commit that ${isExecuted ? "was" : "was not"} executed`,
     play: async (stage) => {
       const { pair: { ours, go, cluster }, key } = stage;
       await write(go, { [key("a")]: "old", [key("m")]: "old" });
@@ -56,10 +56,10 @@ export const OUR_SCENARIOS: readonly Scenario[] = [
     },
   })),
   {
-    name: "a pipelined transaction is unseen until its commit, then the other reads all of it, by its locks",
+    name: "client-go sees a pipelined transaction only after its commit, by resolving its locks",
     play: async (stage) => {
       const { pair: { go, cluster, connectOurs }, key, range } = stage;
-      // The primary alone decides: who reads has to find that out as long as nobody tells the regions.
+      // Hold back this client's ResolveLock, so that client-go must check the primary's status.
       const { promise: told, resolve: tell } = Promise.withResolvers<void>();
       const ours = await connectOurs([async (request, next) => {
         if (request.method === "KvResolveLock") await told;
@@ -73,19 +73,19 @@ export const OUR_SCENARIOS: readonly Scenario[] = [
       for (const name of ["a", "b"]) txn.put(key(name), "second");
       txn.delete(key("t"));
       await txn.ready();
-      await until(() => cluster.calls.get("KvFlush") >= flushes + 4, "every region has its part");
+      await until(() => cluster.calls.get("KvFlush") >= flushes + 4, "every region is flushed");
       const old = ["a", "m", "t"].map((name) => [key(name), "old"]);
       assert.deepEqual(await contentOf(go, range), old, "before the commit");
       await txn.commit();
       const resolved = cluster.calls.get("KvResolveLock");
       const seen = await contentOf(go, range).finally(tell);
       assert.deepEqual(seen, [[key("a"), "second"], [key("b"), "second"], [key("m"), "first"]]);
-      assert.ok(cluster.calls.get("KvResolveLock") > resolved, "client-go has met the locks");
+      assert.ok(cluster.calls.get("KvResolveLock") > resolved, "client-go resolved the locks");
       await assertContent(stage, { a: "second", b: "second", m: "first" });
     },
   },
   {
-    name: "a pipelined transaction that is rolled back leaves nothing to the other",
+    name: "a rolled-back pipelined transaction is invisible to client-go and does not block it",
     play: async (stage) => {
       const { pair: { ours, go }, key } = stage;
       await write(go, { [key("a")]: "old" });

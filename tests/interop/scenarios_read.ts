@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// Snapshots and scans, over what the other client wrote.
+// Snapshot reads and scans of data that the other client wrote.
 
 import assert from "node:assert/strict";
 import { type Scenario, write } from "./scenario.ts";
 import { type Entries, type ScanWith, type SnapshotDriver } from "./txn_client.ts";
 
-/** Lengths around the groups of eight bytes that keys are encoded in, and bytes that look like their ends. */
+/** Lengths around the 8-byte groups of the memcomparable encoding, and bytes that resemble its padding. */
 const ODD_NAMES = ["a", "a\0", "a\0\0", "aaaaaaa", "aaaaaaaa", "aaaaaaaa\0", "aaaaaaaaa", "m", "m\x7f", "t"];
 
 const RANGES: readonly ScanWith[] = [
@@ -19,7 +19,6 @@ const RANGES: readonly ScanWith[] = [
   { start: "m", end: "m\0" },
 ];
 
-/** What a scan of the names has to find. */
 function expectedOf(entries: Entries, { start, end, limit = Infinity, reverse = false }: ScanWith): Entries {
   const found = entries.filter(([key]) => {
     return (start === undefined || key >= start) && (end === undefined || key < end);
@@ -48,7 +47,7 @@ async function assertScans(
 
 export const READ_SCENARIOS: readonly Scenario[] = [
   {
-    name: "keys of all lengths are found by get, batchGet and scans both ways, now and as of before",
+    name: "get, batchGet and scans in both directions find keys of any length, in old and new snapshots",
     play: async (stage) => {
       const { one, other, key } = stage;
       const old = await write(one, Object.fromEntries(ODD_NAMES.map((name) => [key(name), `old ${name}`])));
@@ -75,7 +74,7 @@ export const READ_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "a transaction reads its own writes over what the other committed, both ways",
+    name: "a transaction reads its own writes merged with its snapshot, in both directions",
     play: async (stage) => {
       const { one, other, key } = stage;
       await write(other, Object.fromEntries(ODD_NAMES.map((name) => [key(name), "old"])));
@@ -103,7 +102,7 @@ export const READ_SCENARIOS: readonly Scenario[] = [
     },
   },
   {
-    name: "scans over more than one page, each way, as of before a removal",
+    name: "multi-page scans in both directions return deleted keys in an earlier snapshot",
     play: async (stage) => {
       const { one, other, key, range } = stage;
       const names = Array.from({ length: 700 }, (_, i) => `${"amt"[i % 3]}${String(i).padStart(3, "0")}`)

@@ -1,20 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-// Certificates for both sides of mutual TLS: client-go reads its own from a folder.
 
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createAuthority, type Identity } from "../helpers/certificates.ts";
 
-/** What both sides need; disposing of it removes the folder. */
+/** Certificates for mutual TLS. Disposal removes `folder`. */
 export interface Identities extends AsyncDisposable {
   readonly server: Identity & { readonly ca: string };
   readonly client: Identity & { readonly ca: string };
-  /** Has the client's as `ca.pem`, `cert.pem` and `key.pem`. */
+  /** Holds the client's `ca.pem`, `cert.pem` and `key.pem` for client-go. */
   readonly folder: string;
 }
 
-/** Makes an authority and a certificate of it for each side. */
 export async function writeIdentities(): Promise<Identities> {
   const authority = createAuthority("Interop CA");
   const ca = authority.cert;

@@ -1,20 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a test of transactions asks of a client, whoever wrote it. Keys and values are texts.
+// The transaction API common to both clients. Keys and values are strings.
 
-/** How a transaction begins. */
 export interface BeginWith {
   readonly mode?: "optimistic" | "pessimistic";
   /** @default {"2pc"} */
   readonly commit?: "auto" | "1pc" | "async" | "2pc";
   readonly causal?: boolean;
   readonly startTs?: bigint;
-  /** Fails with a conflict on a lock that is in the way of the commit, instead of waiting for it. */
+  /** Prewrite fails with a write conflict on a lock instead of waiting. */
   readonly failsOnLock?: boolean;
-  /** Makes stores check every assertion. */
+  /** Selects the strict assertion level. */
   readonly strict?: boolean;
 }
 
-/** A range, and how it is read. An absent bound is no bound. */
+/** An undefined bound is unbounded. */
 export interface ScanWith {
   readonly start?: string;
   readonly end?: string;
@@ -32,34 +31,33 @@ export type Entries = readonly (readonly [key: string, value: string])[];
 export type Found = Readonly<Record<string, string>>;
 
 export interface Committed {
-  /** 0 when there was nothing to commit. */
+  /** 0 if there was nothing to commit. */
   readonly commitTs: bigint;
   readonly path: "1pc" | "async" | "2pc" | "none";
 }
 
-/** Reads of one moment. */
 export interface SnapshotDriver {
   get(key: string): Promise<string | undefined>;
   batchGet(keys: readonly string[]): Promise<Found>;
   scan(range?: ScanWith): Promise<Entries>;
 }
 
-/** A transaction. All of it is awaited, as some of it runs in another process. */
+/** Every method is asynchronous, because client-go runs in another process. */
 export interface TxnDriver extends SnapshotDriver {
   readonly startTs: bigint;
   put(key: string, value: string): Promise<void>;
   insert(key: string, value: string): Promise<void>;
-  /** Inserts and locks; nothing is written when one of them fails. */
+  /** Inserts and locks the key. Writes nothing if either step fails. */
   insertLocked(key: string, value: string, options?: LockWith): Promise<void>;
   delete(key: string): Promise<void>;
   assert(key: string, exists: boolean): Promise<void>;
-  /** Locks and returns what is there. */
+  /** Locks the keys and returns their values. */
   lock(keys: readonly string[], options?: LockWith): Promise<Found>;
   commit(): Promise<Committed>;
   rollback(): Promise<void>;
 }
 
-/** A client, which fails with {@linkcode Refused}. */
+/** Its calls reject with {@linkcode DriverError}. */
 export interface TxnClientDriver extends AsyncDisposable {
   readonly name: string;
   timestamp(): Promise<bigint>;
@@ -67,10 +65,9 @@ export interface TxnClientDriver extends AsyncDisposable {
   snapshot(ts: bigint): SnapshotDriver;
 }
 
-/** A call failed; the kind is in the words of this project whoever failed. */
+/** An error of either client. `kind` uses this client's error kinds. */
 export class Refused extends Error {
   readonly kind: string;
-  /** What the error carries. */
   readonly details: Readonly<Record<string, unknown>>;
 
   constructor(kind: string, message: string, details: Readonly<Record<string, unknown>> = {}) {
@@ -80,7 +77,7 @@ export class Refused extends Error {
   }
 }
 
-/** The kind of the error that a call fails with; `"none"` when it succeeds. */
+/** Returns the error kind of a call, or `"none"` if it succeeds. */
 export async function refusalOf(work: Promise<unknown>): Promise<string> {
   try {
     await work;
@@ -91,7 +88,6 @@ export async function refusalOf(work: Promise<unknown>): Promise<string> {
   }
 }
 
-/** The error that a call fails with. */
 export async function refused(work: Promise<unknown>): Promise<Refused> {
   try {
     await work;
@@ -99,10 +95,10 @@ export async function refused(work: Promise<unknown>): Promise<Refused> {
     if (error instanceof Refused) return error;
     throw error;
   }
-  throw new Error("Expected a refusal, the call succeeded");
+  throw new Error("Expected an error, but the call succeeded");
 }
 
-/** Everything of a range that is committed. */
+/** Scans the range at a new timestamp. */
 export async function contentOf(client: TxnClientDriver, range: ScanWith = {}): Promise<Entries> {
   return await client.snapshot(await client.timestamp()).scan(range);
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// A client dies at a step of a transaction, and the other one meets what it left: it finds all of
-// the transaction or nothing, soon, and can write the keys. Each client in either place.
+// One client crashes during a transaction. The other must promptly see all of the transaction or none of it,
+// and be able to write its keys. Both clients take both roles.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,17 +13,17 @@ import { type Pair, startPair } from "./pair.ts";
 import { write } from "./scenario.ts";
 import { contentOf, type Found, refusalOf, type TxnClientDriver } from "./txn_client.ts";
 
-/** Far below what a lock of a transaction that is alive is waited for. */
+/** Far shorter than a wait for a live transaction's lock. */
 const ACTION_LIMIT_MS = 10_000;
 const LIMIT_MS = 120_000;
-/** Above the time that any lock lives when nobody keeps it alive. */
+/** Longer than any lock's TTL without heartbeats. */
 const EXPIRY_MS = 30_000;
 
-/** One transaction that is left, and its keys. */
+/** An abandoned transaction and the action that will encounter its locks. */
 interface Left {
   readonly step: Abandoned;
   readonly action: ActionName;
-  /** Its keys have this behind them. */
+  /** Makes its keys unique. */
   readonly suffix: string;
 }
 
@@ -31,7 +31,7 @@ interface Met extends Left {
   readonly survivor: TxnClientDriver;
 }
 
-/** How the other client meets it. Each returns what it saw, if that shows the outcome. */
+/** The survivor's operations on the locked keys. Reads return the values that they saw. */
 const ACTIONS = {
   "get": async ({ survivor, step, suffix }) => {
     const snapshot = survivor.snapshot(await survivor.timestamp());
@@ -39,7 +39,7 @@ const ACTIONS = {
     for (const name of step.names) found[name] = await snapshot.get(name + suffix) ?? "";
     return found;
   },
-  "get, the last key first": async ({ survivor, step, suffix }) => {
+  "get in reverse order": async ({ survivor, step, suffix }) => {
     const snapshot = survivor.snapshot(await survivor.timestamp());
     const found: Record<string, string> = {};
     for (const name of step.names.toReversed()) found[name] = await snapshot.get(name + suffix) ?? "";
@@ -50,7 +50,7 @@ const ACTIONS = {
     return named(await snapshot.batchGet(step.names.map((name) => name + suffix)), suffix);
   },
   "scan": async (met) => await scanEach(met, false),
-  "scan down": async (met) => await scanEach(met, true),
+  "reverse scan": async (met) => await scanEach(met, true),
   "lock": async ({ survivor, step, suffix }) => {
     const txn = await survivor.begin({ mode: "pessimistic" });
     const found = await txn.lock(step.names.map((name) => name + suffix));
@@ -58,7 +58,7 @@ const ACTIONS = {
     return named(found, suffix);
   },
   "insert": async ({ survivor, step, suffix }) => {
-    // All of the keys exist, whatever became of the transaction.
+    // All keys exist, whether or not the transaction committed.
     const txn = await survivor.begin();
     for (const name of step.names) await txn.insert(name + suffix, "third");
     assert.equal(await refusalOf(txn.commit()), "key-exists");
@@ -76,29 +76,29 @@ const ACTIONS = {
 type ActionName = keyof typeof ACTIONS | "wait";
 
 const KINDS = {
-  "this client dies (v1)": { api: "v1", isOurs: true },
-  "this client dies (v2)": { api: "v2", isOurs: true },
+  "this client crashes (v1)": { api: "v1", isOurs: true },
+  "this client crashes (v2)": { api: "v2", isOurs: true },
   "client-go is killed (v1)": { api: "v1", isOurs: false },
   "client-go is killed (v2)": { api: "v2", isOurs: false },
 } as const;
 
-/** The name under which it is told how the clean-up of everything went. */
-const LAST = "garbage collection resolves whatever is left";
+/** The title of the final GC check. */
+const LAST = "GC resolves all remaining locks";
 
 const program = await goProgram("tests/interop/go");
 if (program.state === "absent") {
-  console.error(`SKIPPED, NOT PASSED: transactions that client-go leaves: ${program.reason}`);
-  test("transactions that a client leaves", { skip: program.reason }, () => {});
+  console.error(`SKIPPED, NOT PASSED: crash recovery with client-go: ${program.reason}`);
+  test("each client recovers the other's abandoned transactions", { skip: program.reason }, () => {});
 } else {
   const { path } = program;
   for (const [kind, how] of Object.entries(KINDS)) {
-    // One kind after the other: each already asks a lot at a time of one machine.
+    // Configurations run sequentially, because each is already highly concurrent.
     let playing: Promise<ReadonlyMap<string, unknown>> | undefined;
     for (const name of [...ABANDONED.map((step) => step.name), LAST]) {
       test(`${kind}: ${name}`, { timeout: LIMIT_MS }, async () => {
         playing ??= playAll(path, how);
         const failures = await playing;
-        assert.equal(failures.has(name), true, "the step was not played");
+        assert.equal(failures.has(name), true, "the crash point was not run");
         const failure = failures.get(name);
         if (failure !== undefined) throw failure;
       });
@@ -106,7 +106,10 @@ if (program.state === "absent") {
   }
 }
 
-/** Leaves every step once for each action at a time, and plays the actions. Tells what failed, by step. */
+/**
+ * Abandons one transaction per crash point and action, then runs the actions. Returns failures by crash
+ * point.
+ */
 async function playAll(
   path: string,
   { api, isOurs }: { readonly api: "v1" | "v2"; readonly isOurs: boolean },
@@ -128,22 +131,22 @@ async function playAll(
     if (failure === undefined) return;
     failures.set(met.step.name, new Error(`${met.action} by ${survivor.name}`, { cause: failure }));
   };
-  // Some wait by themselves until the locks are too old, all at a time; then the clock jumps there.
+  // These readers wait concurrently for the TTLs to expire. The TSO jump then expires all other locks.
   const patient = left.filter(({ step, action }) => action === "wait" && step.begin.mode === "optimistic");
   await Promise.all(patient.map((one) => meet({ ...one, action: "get", survivor })));
   pair.cluster.jumpTso(EXPIRY_MS);
   for (const action of Object.keys(ACTIONS)) {
-    // Stores let each request that locks wait for a second, so these go on at a time.
+    // Concurrent, because each lock request waits a second in the store.
     await Promise.all(left.filter((one) => one.action === action).map((one) => meet({ ...one, survivor })));
   }
   failures.set(LAST, await cleanUp(pair, left).then(() => undefined, (error: unknown) => error));
   return failures;
 }
 
-/** Makes a client leave all of them, and die. */
+/** Runs all transactions up to their crash points, then crashes the client. */
 async function leaveAll(pair: Pair, left: readonly Left[], isOurs: boolean): Promise<void> {
   let isDead = false;
-  // A client that is dead sends nothing: no clean-up, no heartbeat, no second try.
+  // A crashed client sends no cleanup, heartbeat or retry.
   const vanish: Interceptor = (call, next) => isDead ? goneWith(call.signal) : next(call);
   const victim = isOurs ? await pair.connectOurs([vanish]) : await pair.startGo();
   const rules = left.map(({ step, suffix }) => {
@@ -166,13 +169,13 @@ async function leaveAll(pair: Pair, left: readonly Left[], isOurs: boolean): Pro
     assert.equal(own.every(({ hits }) => hits > 0), true, `a request was never sent: ${left[i]?.step.name}`);
   }
   isDead = true;
-  // A process is gone when it is; this client takes its time to close, though it can do nothing any more.
+  // Await only the subprocess. This client closes slowly, but can no longer send anything.
   const ending = victim[Symbol.asyncDispose]();
   if (!isOurs) await ending;
   pair.cluster.faults.clear();
 }
 
-/** Plays one action; both clients must see the outcome afterwards. */
+/** Runs one action, then asserts that both clients see the expected outcome. */
 async function act(pair: Pair, met: Met): Promise<void> {
   const { step: { names, outcome }, action, suffix } = met;
   const play = ACTIONS[action as keyof typeof ACTIONS];
@@ -187,7 +190,7 @@ async function act(pair: Pair, met: Met): Promise<void> {
   }
 }
 
-/** client-go resolves all locks up to now; what comes of it is what was promised. */
+/** Runs client-go's GC, which must resolve every remaining lock to the expected outcome. */
 async function cleanUp({ go, ours }: Pair, left: readonly Left[]): Promise<void> {
   await go.collectGarbage(await go.timestamp());
   assert.deepEqual(await locksOf(ours), []);
@@ -223,7 +226,7 @@ async function within<T>(work: Promise<T>, limitMs: number): Promise<T> {
   }
 }
 
-/** Never answers; ends with the call. */
+/** Stays pending until the signal aborts. */
 function goneWith(signal: AbortSignal | undefined): Promise<never> {
   return new Promise((_, reject) => {
     if (signal?.aborted === true) reject(signal.reason);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The same seeded history of transactions through client-go and through this client, each on a
-// cluster of its own: every answer, every kind of error and every moment must be equal.
+// Runs the same seeded transactions through client-go and this client, on separate clusters, and compares
+// every result, error kind and snapshot.
 
 import assert from "node:assert/strict";
 import process from "node:process";
@@ -24,13 +24,13 @@ const KINDS: Readonly<Record<string, PairOptions>> = {
 const program = await goProgram("tests/interop/go");
 if (program.state === "absent") {
   console.error(`SKIPPED, NOT PASSED: transactions through both clients: ${program.reason}`);
-  test("both clients answer alike", { skip: program.reason }, () => {});
+  test("both clients return the same transaction results", { skip: program.reason }, () => {});
 } else {
   const { path } = program;
   for (const [kind, options] of Object.entries(KINDS)) {
     for (const seed of seeds) {
       test(
-        `transactions end alike in both clients, seed ${seed} (${kind})`,
+        `both clients return the same transaction results, seed ${seed} (${kind})`,
         { timeout: LIMIT_MS },
         async () => {
           const [theirs, ours] = await Promise.all([
@@ -58,7 +58,7 @@ async function historyOf(
   });
 }
 
-/** Compares line by line, so that a failure shows the call and both answers. */
+/** Compares call by call, so that a failure shows the first difference. */
 function assertAlike(theirs: readonly Answered[], ours: readonly Answered[], seed: number): void {
   const replay = `replay with: TIKV_SEED=${seed} deno test -A tests/interop/txn_differential_test.ts`;
   for (const [i, line] of ours.entries()) {

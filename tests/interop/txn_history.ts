@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The history of a seed, of transactions that meet, through one client. Nothing in it waits for
-// somebody else, so that its answers do not depend on time.
+// Runs seeded, interleaved transactions through one client. No call waits for a lock, so results do not
+// depend on timing.
 
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 import { until } from "../helpers/until.ts";
@@ -18,11 +18,10 @@ import {
 } from "./txn_client.ts";
 import type { Answered } from "./workload.ts";
 
-/** Whose history it is, and what else it needs. */
 export interface HistoryOptions {
   readonly seed: number;
   readonly calls: number;
-  /** Looks on, to tell when a transaction is over also behind its caller. */
+  /** Scans locks to detect when a transaction's background work has finished. */
   readonly observer: OurClient;
   split(key: string): Promise<void>;
   moveLeader(key: string): Promise<void>;
@@ -32,7 +31,7 @@ const KEYS = 18;
 const SLOTS = 3;
 const EVERYTHING: ScanWith = { start: "k", end: "l" };
 
-/** Runs the history of a seed; the last lines are what each of its moments looks like in the end. */
+/** The last results are the final contents of each recorded snapshot. */
 export async function runTxnHistory(client: TxnClientDriver, options: HistoryOptions): Promise<Answered[]> {
   const history = new TxnHistory(client, options);
   for (let i = 0; i < options.calls; i++) await history.step();
@@ -40,21 +39,20 @@ export async function runTxnHistory(client: TxnClientDriver, options: HistoryOpt
   return history.answers;
 }
 
-/** A transaction that is open, and what is known of it. */
 interface Open {
   readonly txn: TxnDriver;
   readonly isPessimistic: boolean;
-  /** The keys that a pessimistic one may write. */
+  /** The keys that a pessimistic transaction may write. */
   readonly locked: Set<string>;
   readonly written: Set<string>;
-  /** What was said about these: also by an insert. */
+  /** Keys with an assertion, including that implied by an insert. */
   readonly asserted: Set<string>;
   hasInsert: boolean;
 }
 
 /**
- * Keys that it has locked and not written. Reads of them show what is there since the lock here, and what was
- * there when the transaction began in client-go.
+ * Returns the keys that are locked but not written. This client reads them at forUpdateTs, and client-go at
+ * startTs.
  */
 function onlyLocked({ isPessimistic, locked, written }: Open): ReadonlySet<string> {
   return new Set(isPessimistic ? [...locked].filter((key) => !written.has(key)) : []);
@@ -94,14 +92,14 @@ class TxnHistory {
     else await this.#write(slot, open);
   }
 
-  /** Commits what is open and looks at every moment once more. */
+  /** Ends the open transactions and reads every snapshot again. */
   async finish(): Promise<void> {
     for (const [slot, open] of this.#slots.entries()) {
       if (open !== undefined) await this.#end(slot, open);
     }
     this.#moments.push(await this.#client.timestamp());
     for (const [i, ts] of this.#moments.entries()) {
-      await this.#tell(`content at moment ${i}`, async () => {
+      await this.#tell(`content of snapshot ${i}`, async () => {
         return pairs(await this.#client.snapshot(ts).scan(EVERYTHING));
       });
     }
@@ -145,22 +143,22 @@ class TxnHistory {
     });
   }
 
-  /** A moment of the past is looked at, or a new one is kept. */
+  /** Reads an earlier snapshot, or records a new one. */
   async #look(): Promise<void> {
     const draw = this.#random.int(this.#moments.length + 1);
     const ts = this.#moments[draw];
     if (ts === undefined) {
       const now = await this.#client.timestamp();
       this.#moments.push(now);
-      // Once it is read, a commit with causal consistency cannot come before it any more.
+      // The read advances max_ts, so a causally consistent commit cannot be ordered before the snapshot.
       await this.#tell(
-        `moment ${draw}: taken`,
+        `snapshot ${draw}: taken`,
         async () => pairs(await this.#client.snapshot(now).scan(EVERYTHING)),
       );
-    } else await this.#read(`moment ${draw}`, this.#client.snapshot(ts));
+    } else await this.#read(`snapshot ${draw}`, this.#client.snapshot(ts));
   }
 
-  /** What is found of the keys in `locked` is left out: see {@linkcode onlyLocked}. */
+  /** Omits the values of `locked` keys; see {@linkcode onlyLocked}. */
   async #read(who: string, reader: SnapshotDriver, locked: ReadonlySet<string> = new Set()): Promise<void> {
     const draw = this.#random.int(3);
     const rest = (entries: Entries): string => pairs(entries.filter(([key]) => !locked.has(key)));
@@ -178,7 +176,7 @@ class TxnHistory {
     } else {
       const [start, end] = [this.#key(), this.#key()].sort() as [string, string];
       const limit = 1 + this.#random.int(8);
-      // One key more or less would move the end of a scan with a limit.
+      // The clients may disagree on whether a locked key exists, which would shift the end of a limited scan.
       const range = { start, end, limit: locked.size > 0 ? KEYS : limit, reverse: this.#random.int(2) === 0 };
       await this.#tell(`${who}: scan ${JSON.stringify(range)}`, async () => rest(await reader.scan(range)));
     }
@@ -237,12 +235,12 @@ class TxnHistory {
     }
   }
 
-  /** Says of a key that is written whether it exists in the cluster; half of that is wrong. */
+  /** Asserts at random that a written key exists or not, so half of the assertions are false. */
   async #assert(slot: number, { txn, written, asserted }: Open): Promise<void> {
     const all = [...written];
     const key = all[this.#random.int(all.length + 1)];
     const exists = this.#random.int(2) === 0;
-    // Two that contradict each other cancel each other out in client-go, and are refused here.
+    // Contradictory assertions cancel out in client-go, but this client rejects them.
     if (key === undefined || asserted.has(key)) return;
     asserted.add(key);
     await this.#tell(`t${slot}: assert ${key} ${exists}`, () => done(txn.assert(key, exists)));
@@ -250,8 +248,8 @@ class TxnHistory {
 
   async #end(slot: number, { txn, isPessimistic, written, hasInsert }: Open): Promise<void> {
     this.#slots[slot] = undefined;
-    // One that has only locked is committed by client-go, which leaves records of that. This client
-    // takes the locks away: there is nothing to commit.
+    // Roll back lock-only transactions: client-go would commit Lock records, while this client releases the
+    // locks.
     const isCommitted = this.#random.int(5) > 0 && (!isPessimistic || written.size > 0);
     await this.#tell(`t${slot}: ${isCommitted ? "commit" : "rollback"}`, async () => {
       if (!isCommitted) return await done(txn.rollback());
@@ -262,10 +260,10 @@ class TxnHistory {
     if (
       last !== undefined && hasInsert && !isPessimistic && /^(key-exists|write-conflict)/.test(last.answer)
     ) {
-      // Regions are asked at a time: which of the two comes first is chance.
+      // Regions are prewritten concurrently, so either error may arrive first.
       this.answers[this.answers.length - 1] = { ...last, answer: "key-exists or write-conflict" };
     }
-    // Secondaries and clean-up go on behind the caller: who comes next must not depend on when.
+    // Secondary commits and rollbacks run in the background; the next call must not race with them.
     await until(async () => {
       return (await locksOf(this.#options.observer)).every(({ startTs }) => startTs !== txn.startTs);
     }, `the locks of ${this.answers.at(-1)?.call} are gone`);
@@ -275,14 +273,14 @@ class TxnHistory {
     return `k${String(this.#random.int(KEYS)).padStart(2, "0")}`;
   }
 
-  /** Often one that the transaction has written already. */
+  /** Biased toward keys that the transaction has written. */
   #ownKey({ written }: Open): string {
     const own = [...written];
     const draw = this.#random.int(3);
     return draw === 0 && own.length > 0 ? own[this.#random.int(own.length)] as string : this.#key();
   }
 
-  /** Each once: client-go reads a key that a transaction has deleted as it was before, when asked twice. */
+  /** No duplicates: client-go's BatchGet returns the old value of a deleted key that is listed twice. */
   #keys(): string[] {
     return [...new Set(Array.from({ length: 1 + this.#random.int(5) }, () => this.#key()))];
   }
@@ -294,10 +292,10 @@ class TxnHistory {
 
 const COMMITS = ["auto", "2pc", "async", "1pc"] as const;
 
-/** What no history may come to. */
+/** Error kinds that fail the test. */
 const UNEXPECTED: ReadonlySet<string> = new Set(["other", "server", "protocol", "timeout", "undetermined"]);
 
-/** Both spell it in their own way. */
+/** Normalizes the spelling, which differs between the clients. */
 function reasonOf({ details }: Refused): string {
   return String(details["reason"]).replaceAll("-", "").toLowerCase();
 }

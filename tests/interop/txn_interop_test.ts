@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions of client-go and of this client that meet on one playground: every scenario with
-// either client in either place. Skipped, loudly, only where Go is not installed.
+// Runs every scenario with client-go and this client on one playground, in both roles. Skipped if Go is not
+// installed.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -16,7 +16,7 @@ import { READ_SCENARIOS } from "./scenarios_read.ts";
 interface Played {
   readonly name: string;
   readonly scenario: Scenario;
-  /** Whether client-go is the one that begins. */
+  /** Whether client-go is `one`. */
   readonly isGoFirst: boolean;
 }
 
@@ -59,17 +59,17 @@ const LIMIT_MS = 120_000;
 const program = await goProgram("tests/interop/go");
 if (program.state === "absent") {
   console.error(`SKIPPED, NOT PASSED: transactions beside client-go: ${program.reason}`);
-  test("transactions beside client-go", { skip: program.reason }, () => {});
+  test("transactions interoperate with client-go", { skip: program.reason }, () => {});
 } else {
   const { path } = program;
-  // The first test plays everything, on all clusters at a time; every test then looks at its own.
+  // The first test runs all scenarios on all clusters concurrently; each test then checks its result.
   let playing: Map<string, Promise<ReadonlyMap<string, unknown>>> | undefined;
   for (const [kind, { played }] of Object.entries(KINDS)) {
     for (const { name } of played) {
       test(`${name} (${kind})`, { timeout: LIMIT_MS }, async () => {
         playing ??= new Map(Object.entries(KINDS).map(([each, options]) => [each, playAll(path, options)]));
         const failures = await playing.get(kind);
-        assert.equal(failures?.has(name), true, "the scenario was not played");
+        assert.equal(failures?.has(name), true, "the scenario was not run");
         const failure = failures?.get(name);
         if (failure !== undefined) throw failure;
       });
@@ -77,7 +77,7 @@ if (program.state === "absent") {
   }
 }
 
-/** What each scenario failed with; undefined for one that did not. */
+/** Returns each scenario's error, or undefined if it passed. */
 async function playAll(
   path: string,
   options: PairOptions & { readonly played: readonly Played[] },

@@ -1,25 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
-// The history of a seed through this project's client. `go/workload.go` draws the same numbers in
-// the same order and makes the same calls through client-go; the answers must be equal.
+// Runs a seeded raw workload through this client. `go/workload.go` makes the same random draws and calls
+// through client-go, and the results must be equal.
 
 import { hex } from "../../src/bytes/hex.ts";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 import { TikvError } from "../../mod.ts";
 import type { Client } from "../../mod.ts";
 
-/** One call and what came back. */
 export interface Answered {
   readonly call: string;
   readonly answer: string;
 }
 
-/** What a history may do to the cluster beside its calls. */
 export interface ClusterChanges {
   split(key: Uint8Array): Promise<void> | void;
   moveLeader(key: Uint8Array): Promise<void> | void;
 }
 
-/** Which history is run, on what. */
 export interface WorkloadOptions {
   readonly seed: number;
   readonly calls: number;
@@ -28,7 +25,7 @@ export interface WorkloadOptions {
 
 const KEYS = 40;
 
-/** Runs the history of a seed; the last line is the content that it left. */
+/** The last result is the final content of the key range. */
 export async function runWorkload(client: Client, options: WorkloadOptions): Promise<Answered[]> {
   const history = new History(client, options);
   for (let i = 0; i < options.calls; i++) await history.step();
@@ -50,7 +47,10 @@ class History {
     this.#changes = changes;
   }
 
-  /** Notes the answer of a call; an error of the cluster counts as "refused", whatever its words. */
+  /**
+   * Records a call's result. Store errors are recorded as "rejected", because messages differ between the
+   * clients.
+   */
   async tell(call: string, work: () => Promise<string>): Promise<void> {
     const answer = await work().catch((error: unknown) => {
       if (TikvError.is(error) && REFUSALS.has(error.kind)) return "refused";
@@ -79,7 +79,7 @@ class History {
         return texts(keys.map((key) => found.get(key)));
       });
     } else if (draw < 65) {
-      // All keys are drawn before the first value.
+      // Draws all keys before the first value, as the Go workload does.
       const entries = this.#keys().map((key) => ({ key, value: this.#value() }));
       await this.tell(`batchPut ${pairs(entries)}`, () => done(raw.batchPut(entries)));
     } else if (draw < 71) {
@@ -123,7 +123,7 @@ class History {
     }
   }
 
-  /** Expects nothing, a guess, or what is there. */
+  /** Expects a missing key, a random value or the current value. */
   async #swap(): Promise<void> {
     const { raw } = this.#client;
     const key = this.#key(), guess = this.#value(), value = this.#value();
@@ -147,7 +147,6 @@ class History {
     return Array.from({ length: 1 + this.#random.int(8) }, () => this.#key());
   }
 
-  /** Two keys, the lower first. */
   #bounds(): { readonly start: Uint8Array; readonly end: Uint8Array } {
     const one = this.#key(), other = this.#key();
     return text(one) > text(other) ? { start: other, end: one } : { start: one, end: other };
@@ -174,5 +173,5 @@ function pairs(entries: readonly { readonly key: Uint8Array; readonly value: Uin
 const encoder = new TextEncoder();
 const EMPTY = new Uint8Array(0);
 
-/** What a store's refusal is; anything else is a failure of the run. */
+/** Kinds of store errors. Any other error fails the test. */
 const REFUSALS: ReadonlySet<string> = new Set(["unsupported", "server"]);

@@ -32,7 +32,7 @@ async function blocksOf(language: string): Promise<string[]> {
   );
 }
 
-test("an encrypted copy in S3 of a running backup restores after the directory is lost", {
+test("an encrypted S3 copy of a running backup can be restored after the directory is lost", {
   timeout: 1_800_000,
 }, async () => {
   await using w = await world();
