@@ -61,6 +61,7 @@ export const CONTENTS: readonly Chapter[] = [
       "retries-and-timeouts",
       "errors",
       "troubleshooting",
+      "upgrading",
       "observability",
       "tracing",
       "backup",
