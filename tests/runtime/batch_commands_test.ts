@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The client of stores over real connections.
+// StoreClient over real connections.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -20,7 +20,7 @@ interface Setup {
   get(key: Uint8Array, timeoutMs?: number): Promise<Uint8Array>;
 }
 
-/** Runs a test against a store, and shows afterwards that nothing is left open. */
+/** Runs a test against a store, then asserts that no timer or socket leaked. */
 async function withStore(
   service: Service,
   work: (setup: Setup) => Promise<void>,
@@ -60,7 +60,7 @@ async function withStore(
   assert.equal(transport.stats().sockets, 0);
 }
 
-/** Answers a get with what `valueOf` makes of its key; undefined leaves it unanswered. */
+/** Responds to each RawGet with `valueOf(key)`, or never if that is undefined. */
 function gets(valueOf: (key: Uint8Array) => Uint8Array | undefined): Service {
   return (call) => ({
     onMessage(bytes): void {
@@ -84,25 +84,25 @@ function gets(valueOf: (key: Uint8Array) => Uint8Array | undefined): Service {
 const keyOf = (index: number): Uint8Array =>
   new Uint8Array([index >> 16, index >> 8, index].map((part) => part & 0xff));
 
-test("[RPC-014] ten thousand commands at a time each get their own answer", async () => {
+test("[RPC-014] 10,000 concurrent commands each receive the matching response", async () => {
   await withStore(gets((key) => key), async ({ client, get }) => {
     const keys = Array.from({ length: 10_000 }, (_, index) => keyOf(index));
     assert.deepEqual(await Promise.all(keys.map((key) => get(key))), keys);
     const [stats] = client.stats();
     assert.deepEqual([stats?.inFlight, stats?.batchedCommands, stats?.unknownIds], [0, 10_000, 0]);
-    // Each message was full but those at the borders of connections.
+    // Only the last batch before a switch of connections may be partial.
     assert.ok((stats?.batches ?? Infinity) < 2 * (10_000 / 128), `${stats?.batches} messages`);
   });
 });
 
-test("values of many sizes, in one message with others, arrive whole and stay as they are", async () => {
+test("batched values of many sizes arrive intact and are not overwritten by later responses", async () => {
   const sizes = [0, 1, 63, 64, 65, 1000, 16_384, 70_000, 1_000_000, 5_000_000];
   const valueOf = (key: Uint8Array): Uint8Array =>
     new Uint8Array(sizes[key[2] ?? 0] ?? 0).fill((key[1] ?? 0) + 1);
   await withStore(gets(valueOf), async ({ get }) => {
     const keys = [0, 1, 2].flatMap((round) => sizes.map((_, index) => keyOf(round * 256 + index)));
     const values = await Promise.all(keys.map((key) => get(key)));
-    // More traffic, so that a buffer that is used twice would show.
+    // More traffic, to expose buffer reuse.
     await Promise.all(Array.from({ length: 500 }, (_, index) => get(keyOf(0x30000 + (index % 8)))));
     for (const [index, value] of values.entries()) {
       const expected = valueOf(keys[index] ?? new Uint8Array());
@@ -115,7 +115,7 @@ test("values of many sizes, in one message with others, arrive whole and stay as
   });
 });
 
-test("an answer over the limit fails its own command only, and is not kept", async () => {
+test("an oversized response fails only its command and keeps the stream open", async () => {
   const large = new Uint8Array(3_000_000).fill(1);
   const valueOf = (key: Uint8Array): Uint8Array => key[2] === 3 ? large : key;
   await withStore(gets(valueOf), async ({ client, get }) => {
@@ -130,11 +130,11 @@ test("an answer over the limit fails its own command only, and is not kept", asy
   }, { maxResponseBytes: 1_000_000 });
 });
 
-test("[RPC-014] a connection that is lost fails all commands on it at once, and the next call has a new one", async () => {
+test("[RPC-014] a lost connection fails all its commands immediately, and the next call reconnects", async () => {
   let isMute = true;
   await withStore(gets((key) => isMute ? undefined : key), async ({ listener, get }) => {
     const calls = Array.from({ length: 300 }, (_, index) => get(keyOf(index)).catch((error) => error));
-    // Answered by nobody; one with a short time shows that all have arrived.
+    // The store does not respond. Once this call times out, the earlier ones have arrived.
     await assert.rejects(get(keyOf(1), 200), { kind: "timeout" });
     listener.disconnectAll();
     for (const error of await Promise.all(calls)) {
@@ -147,10 +147,10 @@ test("[RPC-014] a connection that is lost fails all commands on it at once, and 
   });
 });
 
-test("a store without BatchCommands is called one by one", async () => {
+test("falls back to unary calls if the store lacks BatchCommands", async () => {
   const service: Service = (call) => {
     if (call.path !== "/tikvpb.Tikv/RawGet") return undefined;
-    // The reply's value, field 3, is the request's key, field 2.
+    // Echoes the request's key (field 2) as the response's value (field 3).
     return { onMessage: (bytes) => (call.send(bytes.map((byte, at) => at === 0 ? 0x1a : byte)), call.end()) };
   };
   await withStore(service, async ({ client, get }) => {

@@ -77,7 +77,7 @@ test("[CFG-003] an unknown compression is rejected", async () => {
   await assert.rejects(connect(cluster, { compression: "deflate" as never }), /"compression"/);
 });
 
-test("[RPC-006] small and incompressible messages stay plain, and mix with others at any chunk size", () => {
+test("[RPC-006] small and incompressible messages stay uncompressed, and mixed frames decode at any chunk size", () => {
   const messages = [text(5_000), text(1_000), new Uint8Array(randomBytes(2_000)), text(1_024)];
   const frames = messages.map((message) => encodeFrame(message, gzip));
   assert.deepEqual(frames.map(([flags]) => flags), [1, 0, 0, 1]);
@@ -96,7 +96,7 @@ test("[RPC-006] decompression stops at the limit, and corrupt data is a protocol
     new FrameDecoder(100_000, () => assert.fail("delivered"), undefined, gzip).push(frame);
   const whole = gzipSync(text(100_001));
   throwsKind(() => push(compressedFrame(whole)), "too-large");
-  // The checksum at its end is never reached.
+  // Decompression stops before the corrupt trailing checksum.
   const damaged = gzipSync(new Uint8Array(10_000_000));
   throwsKind(() => push(compressedFrame(damaged.fill(0, damaged.length - 8))), "too-large");
   throwsKind(() => push(Uint8Array.of(1, 0, 2, 0, 0)), "too-large");

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What `connect()` says about addresses where PD is not, on real sockets: each runtime reports them its own way.
+// Errors of `connect()` for addresses without a PD, on real sockets, whose errors differ by runtime.
 
 import assert from "node:assert/strict";
 import http2 from "node:http2";
@@ -11,7 +11,7 @@ import { Playground } from "../../src/playground/mod.ts";
 import { deadPort } from "../helpers/dead_port.ts";
 import { until } from "../helpers/until.ts";
 
-/** A port where somebody takes connections and says nothing. */
+/** Accepts connections and never responds. */
 async function silentPort(): Promise<{ readonly port: number; close(): Promise<void> }> {
   const sockets = new Set<Socket>();
   const server = createServer((socket) => {
@@ -41,7 +41,7 @@ function closed(server: Server): Promise<void> {
   return new Promise((resolve) => server.close(() => resolve()));
 }
 
-/** No test waits that long: it would end by its own limit first. */
+/** Longer than the test timeout, so a test fails if `connect()` waits. */
 const PATIENT = { connectTimeoutMs: 3_600_000 };
 
 async function failureOf(pd: string | string[], options: ConnectOptions): Promise<TikvError> {
@@ -50,7 +50,7 @@ async function failureOf(pd: string | string[], options: ConnectOptions): Promis
   return error;
 }
 
-test("connect() says at once that nothing listens at any address", async () => {
+test("connect() fails immediately if every address refuses the connection", async () => {
   const [first, second] = [await deadPort(), await deadPort()];
   const error = await failureOf([`127.0.0.1:${first}`, `localhost:${second}`], PATIENT);
   assert.equal(error.kind, "connection");
@@ -63,7 +63,7 @@ test("connect() says at once that nothing listens at any address", async () => {
   );
 });
 
-test("connect() says at once that a host name does not exist", async () => {
+test("connect() fails immediately if the host name does not resolve", async () => {
   const error = await failureOf("no-such-host.invalid:2379", PATIENT);
   assert.equal(error.kind, "connection");
   assert.match(error.message, /no-such-host\.invalid:2379\): the host name does not resolve \(ENOTFOUND\)$/);
@@ -71,13 +71,13 @@ test("connect() says at once that a host name does not exist", async () => {
 
 if ("Deno" in globalThis) {
   test(
-    "connect() says at once that the program may not use the network",
+    "connect() fails immediately without Deno's network permission",
     async () => {
       const program = `import { connect } from "${import.meta.resolve("../../mod.ts")}";
       const connecting = connect("127.0.0.1:${await deadPort()}", ${JSON.stringify(PATIENT)});
       const error = await connecting.catch((error) => error);
       console.log(error.kind, error.context.attempts, error.message);`;
-      // Not by node:child_process, which gives Deno all permissions.
+      // node:child_process would grant the child all permissions.
       const child = new Deno.Command(Deno.execPath(), {
         args: ["run", "--no-prompt", "--quiet", "-"],
         stdin: "piped",
@@ -90,7 +90,7 @@ if ("Deno" in globalThis) {
   );
 }
 
-test("connect() and Pd.connect() wait for a database that starts after them when they are told to", async () => {
+test("with waitForPd, connect() and Pd.connect() wait for a cluster that starts later", async () => {
   const pdPort = await deadPort();
   const retries: string[] = [];
   const options: ConnectOptions = {
@@ -110,10 +110,10 @@ test("connect() and Pd.connect() wait for a database that starts after them when
   assert.deepEqual([...new Set(retries)], ["connect"]);
 });
 
-test("connect() gives a port that says nothing its whole time, and tells what was missing", async () => {
+test("connect() times out on an unresponsive port and reports the missing SETTINGS frame", async () => {
   const silent = await silentPort();
   try {
-    // Long enough that there is always time for another attempt when the first one is given up.
+    // Long enough for a second attempt after the first times out.
     const error = await failureOf(`127.0.0.1:${silent.port}`, { connectTimeoutMs: 1_000 });
     assert.equal(error.kind, "timeout");
     assert.equal(
@@ -126,7 +126,7 @@ test("connect() gives a port that says nothing its whole time, and tells what wa
   }
 });
 
-test("connect() takes the address that answers beside one that refuses and one that says nothing", async () => {
+test("connect() succeeds if one address works while others are closed or unresponsive", async () => {
   const silent = await silentPort();
   try {
     await using cluster = await Playground.start({ ports: {} });
@@ -143,7 +143,7 @@ test("connect() takes the address that answers beside one that refuses and one t
   }
 });
 
-test("connect() fails at once in a runtime whose HTTP/2 client is a stub", async () => {
+test("connect() fails immediately if the runtime's HTTP/2 client is a stub", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const original = http2.connect;
   http2.connect = () => {

@@ -8,7 +8,7 @@ import { Playground } from "../../src/playground/mod.ts";
 
 type ConnectionEvent = Extract<ClientEvent, { type: "connection" }>;
 
-test("[OBS-020] [OBS-024] [OBS-031] the loss of a connection is measured, and the time without one", async () => {
+test("[OBS-020] [OBS-024] [OBS-031] metrics record a lost connection and the time until reconnection", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {}, dataMode: "raw" });
   const metrics = createMetrics({ prefix: "" });
   const ends: (boolean | undefined)[] = [];
@@ -33,7 +33,7 @@ test("[OBS-020] [OBS-024] [OBS-031] the loss of a connection is measured, and th
   assert.deepEqual(ends, [true, false, false]);
 });
 
-test("[OBS-024] [RPC-007] [RPC-008] a connection that nobody needs any more is no failure", async () => {
+test("[OBS-024] [RPC-007] [RPC-008] closing an idle connection is not reported as an error", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {}, dataMode: "raw" });
   const { promise: end, resolve } = Promise.withResolvers<ConnectionEvent>();
   const [store] = cluster.stores();

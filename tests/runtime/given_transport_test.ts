@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The option `transport`: what a client is given to reach servers with, and whose that is.
+// The `transport` option, and who owns the transport.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ import { createConnectNodeTransport } from "../../src/rpc/connect_node/mod.ts";
 import { createHttp2Transport, type Http2TransportOptions } from "../../src/rpc/http2/transport.ts";
 import type { Transport } from "../../src/rpc/transport.ts";
 
-/** Makes transports and counts those that are open. */
+/** Creates transports and counts the open ones. */
 class Maker {
   readonly given: Http2TransportOptions[] = [];
   open = 0;
@@ -29,7 +29,7 @@ class Maker {
   };
 }
 
-test("[RPC-001] [RPC-004] [PD-005] [CFG-002] a function as transport is told the client's options, and what it makes is closed with the client", async () => {
+test("[RPC-001] [RPC-004] [PD-005] [CFG-002] a transport factory receives the client's options, and its transport closes with the client", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const maker = new Maker();
   const options = { transport: maker.make, keepAliveMs: 7_000, keepAliveTimeoutMs: 900 };
@@ -46,7 +46,7 @@ test("[RPC-001] [RPC-004] [PD-005] [CFG-002] a function as transport is told the
   ]]);
 });
 
-test("[KV-001] what a function made as transport is closed when connect() fails", async () => {
+test("[KV-001] a factory's transport is closed if connect() fails", async () => {
   const cluster = await Playground.start({ ports: {} });
   await cluster.close();
   const maker = new Maker();
@@ -55,7 +55,7 @@ test("[KV-001] what a function made as transport is closed when connect() fails"
   assert.deepEqual([maker.given.length, maker.open], [1, 0]);
 });
 
-test("a transport that is there already outlives its clients", async () => {
+test("a transport instance stays open after its clients close", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const maker = new Maker();
   const transport = await maker.make({});
@@ -68,7 +68,7 @@ test("a transport that is there already outlives its clients", async () => {
   await transport.close();
 });
 
-test("connect() refuses what a function as transport makes when it is none", async () => {
+test("connect() rejects a factory result that is not a transport", async () => {
   for (const made of [undefined, null, {}, Promise.resolve(5)]) {
     const transport = (() => made) as unknown as ConnectOptions["transport"];
     await assert.rejects(connect("127.0.0.1:1", { transport }), {
@@ -82,7 +82,7 @@ const isDeno = "Deno" in globalThis;
 
 if (isDeno) {
   test(
-    "createConnectNodeTransport() is refused in Deno, before anything is dialled",
+    "createConnectNodeTransport() fails in Deno before dialing",
     async () => {
       await assert.rejects(connect("127.0.0.1:1", { transport: createConnectNodeTransport }), {
         kind: "unsupported",

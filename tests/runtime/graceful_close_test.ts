@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A service that is stopped under load: whoever got an answer can rely on it.
+// Graceful shutdown: reported outcomes stay accurate, and streams end cleanly.
 
 import assert from "node:assert/strict";
 import { createServer } from "node:http";
@@ -12,7 +12,7 @@ import { until } from "../helpers/until.ts";
 
 const WORKERS = 16;
 
-test("an HTTP service that closes its client under load tells everybody what became of the write", async () => {
+test("closing a client under load completes in-flight writes and rejects new ones without applying them", async () => {
   await using cluster = await Playground.start({ stores: 3, apiVersion: "v2" });
   await using others = await connect(cluster);
   const client = await connect(cluster);
@@ -49,17 +49,17 @@ test("an HTTP service that closes its client under load tells everybody what bec
       await fetch(`http://127.0.0.1:${address.port}/${key}`).then((response) => response.text());
     }
   });
-  await until(() => answers.size > 5 * WORKERS && underWay > 0, "the service is at work");
-  // What a service does on SIGTERM, in the worst order: the requests go on meanwhile.
+  await until(() => answers.size > 5 * WORKERS && underWay > 0, "the service is under load");
+  // The worst order for a SIGTERM handler: close the client while requests still arrive.
   await client.close();
-  await until(() => [...answers.values()].includes(503), "somebody came too late");
+  await until(() => [...answers.values()].includes(503), "a request is rejected");
   isStopped = true;
   await Promise.all(workers);
   server.closeAllConnections();
   await new Promise((resolve) => server.close(resolve));
 
   assert.deepEqual(wrongs, []);
-  assert.ok(answeredWhileClosing > 0, "calls were under way");
+  assert.ok(answeredWhileClosing > 0, "calls were in flight");
   const snapshot = await others.snapshot();
   const [raw, txn] = [
     await others.raw.scanKeys({ prefix: "raw" }).toArray(),
@@ -70,7 +70,7 @@ test("an HTTP service that closes its client under load tells everybody what bec
   assert.deepEqual(stored, promised);
 });
 
-/** The types of the frames on one connection of a client. */
+/** Returns the HTTP/2 frame types that a client sent on one connection. */
 function frameTypes(chunks: readonly Uint8Array[]): number[] {
   const bytes = chunks.flatMap((chunk) => [...chunk]);
   const types: number[] = [];
@@ -84,7 +84,7 @@ function frameTypes(chunks: readonly Uint8Array[]): number[] {
 
 const PREFACE_BYTES = 24;
 
-test("a client that closes ends its long streams, and resets none: servers would log a failure", async () => {
+test("close() ends long-lived streams without RST_STREAM, which servers log as an error", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   const [pd = ""] = cluster.pdAddresses;
   const [store] = cluster.stores();
@@ -109,7 +109,7 @@ test("a client that closes ends its long streams, and resets none: servers would
   }
 });
 
-test("a client whose servers say nothing any more closes all the same", async () => {
+test("close() completes if the server is unresponsive", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   const [pd = ""] = cluster.pdAddresses;
   const proxy = await startTcpProxy(pd);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Plain HTTP requests of the transport, as PD gets them on its port.
+// The transport's HTTP/1.1 requests, as used for PD's HTTP API.
 
 import assert from "node:assert/strict";
 import net from "node:net";
@@ -16,7 +16,7 @@ import { failureOf, within, withTransport } from "../helpers/wire.ts";
 
 const GET = { method: "GET", target: "/pd/api/v1/members?key=secret" };
 
-/** A peer that answers each connection with this text, or not at all. */
+/** Runs a server that writes `response` to each connection, or nothing if it is undefined. */
 async function withPeer(
   answer: string | undefined,
   work: (address: string) => Promise<void>,
@@ -51,7 +51,7 @@ async function failureAt(
   return failure ?? assert.fail();
 }
 
-test("[PD-080] http() works on ports, with a long body there and back", async () => {
+test("[PD-080] http() sends and receives large bodies over TCP", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const pd = await Pd.connect(cluster.members()[0]?.url ?? "");
   const labels = Object.fromEntries(Array.from({ length: 20_000 }, (_, i) => [`label-${i}`, "ä".repeat(20)]));
@@ -62,7 +62,7 @@ test("[PD-080] http() works on ports, with a long body there and back", async ()
   await assert.rejects(pd.http("GET", "/pd/api/v1/stores"), { kind: "closed" });
 });
 
-test("[KV-002] [PD-080] http() uses the certificates of the client", async () => {
+test("[KV-002] [PD-080] http() uses the client's certificates", async () => {
   const authority = createAuthority();
   const server = authority.issue({ ips: ["127.0.0.1"] });
   const tls = { ca: authority.cert, ...authority.issue({ commonName: "client" }) };
@@ -79,7 +79,7 @@ test("[KV-002] [PD-080] http() uses the certificates of the client", async () =>
   }
 });
 
-test("[PD-080] a request without an answer says whether it may have been carried out", async () => {
+test("[PD-080] a request without a complete response reports whether it may have been executed", async () => {
   let free = "";
   await withPeer(undefined, async (address) => {
     free = address;
@@ -106,7 +106,7 @@ test("[PD-080] a request may be executed if TLS fails after the handshake", asyn
   });
 });
 
-test("[PD-080] a request ends in time while its address is looked up, and with the transport", async () => {
+test("[PD-080] a request that is resolving its address fails on timeout and when the transport closes", async () => {
   await withTransport({ resolve: () => new Promise(() => {}) }, async (transport) => {
     const endpoint = { address: "pd:2379", kind: "pd" } as const;
     const late = await failureOf(transport.http?.(endpoint, GET, within(10)) ?? assert.fail());
@@ -117,7 +117,7 @@ test("[PD-080] a request ends in time while its address is looked up, and with t
   });
 });
 
-test("[PD-080] a request says who sends it, and to whom", async () => {
+test("[PD-080] a request carries its metadata and the Host header", async () => {
   let head = "";
   const seen = (text: string) => head += text;
   await withPeer("HTTP/1.1 204 No Content\r\n\r\n", (address) =>
@@ -131,7 +131,7 @@ test("[PD-080] a request says who sends it, and to whom", async () => {
     }), seen);
 });
 
-test("[PD-080] an answer above the limit is refused", async () => {
+test("[PD-080] an oversized response fails with too-large", async () => {
   await withPeer(`HTTP/1.1 200 OK\r\ncontent-length: 999\r\n\r\n${"x".repeat(999)}`, async (address) => {
     assert.equal((await failureAt(address, { maxMessageBytes: 99 })).kind, "too-large");
   });

@@ -24,7 +24,7 @@ function patternOf(length: number, seed: number): Uint8Array {
   return bytes;
 }
 
-test("unary() carries metadata there and trailers back, -bin untouched", async () => {
+test("unary() sends metadata and returns trailers, leaving -bin values unchanged", async () => {
   const calls: ServerCall[] = [];
   const service = (call: ServerCall) => {
     calls.push(call);
@@ -84,7 +84,7 @@ test("unary() reports the status and the UTF-8 message of the peer", async () =>
     }));
 });
 
-test("unary() takes messages of 4 and 16 MiB in both directions", async () => {
+test("unary() sends and receives messages of 4 and 16 MiB", async () => {
   await withListener(echoService(), {}, (listener) =>
     withTransport({}, async (transport) => {
       for (const size of [4 * MIB, 16 * MIB, 0, 65_531]) {
@@ -95,7 +95,7 @@ test("unary() takes messages of 4 and 16 MiB in both directions", async () => {
     }));
 });
 
-test("[CFG-005] a peer may send 4 MiB before it has to wait for the client, on a stream and in all", async () => {
+test("[CFG-005] the stream and connection receive windows default to 4 MiB", async () => {
   const peer = await startPeer();
   try {
     await withTransport({}, async (transport) => {
@@ -104,7 +104,7 @@ test("[CFG-005] a peer may send 4 MiB before it has to wait for the client, on a
       const connection = peer.connections[0] ?? assert.fail();
       connection.reply((await connection.next(FRAME.HEADERS)).streamId);
       await call;
-      // SETTINGS_INITIAL_WINDOW_SIZE is number 4; a connection begins with 65,535 bytes (RFC 9113 6.9.2).
+      // SETTINGS_INITIAL_WINDOW_SIZE has ID 4. The connection window starts at 65,535 bytes (RFC 9113 6.9.2).
       const { payload: settings } = await connection.next(FRAME.SETTINGS);
       assert.ok(Buffer.from(settings).includes(Buffer.from([0, 4, ...uint32(4 * MIB)])));
       await until(() => connection.frames.some(({ type }) => type === FRAME.WINDOW_UPDATE), "more room");
@@ -116,7 +116,7 @@ test("[CFG-005] a peer may send 4 MiB before it has to wait for the client, on a
   }
 });
 
-test("64 concurrent calls of 2 MiB pass on one connection (maxSessionMemory)", async () => {
+test("64 concurrent calls of 2 MiB succeed on one connection (maxSessionMemory)", async () => {
   await withListener(echoService(), {}, (listener) =>
     withTransport({}, async (transport) => {
       const replies = await Promise.all(Array.from({ length: 64 }, (_, index) =>
@@ -128,7 +128,7 @@ test("64 concurrent calls of 2 MiB pass on one connection (maxSessionMemory)", a
     }));
 });
 
-test("2000 calls are in flight at the same time on one connection", async () => {
+test("one connection carries 2000 concurrent calls", async () => {
   const waiting: ServerCall[] = [];
   const service = (call: ServerCall) => ({
     onMessage(message: Uint8Array): void {
@@ -156,7 +156,7 @@ test("2000 calls are in flight at the same time on one connection", async () => 
   );
 });
 
-test("a bidirectional stream plays ping-pong 1000 times and takes a burst of 10 000", async () => {
+test("a bidirectional stream delivers 1000 round trips and a burst of 10,000 messages in order", async () => {
   await withListener(echoService(), {}, (listener) =>
     withTransport({}, async (transport) => {
       const got: number[] = [];
@@ -183,7 +183,7 @@ test("a bidirectional stream plays ping-pong 1000 times and takes a burst of 10 
     }));
 });
 
-test("a peer that does not read makes send() return false, and onDrain says when it reads again", async () => {
+test("send() returns false under backpressure, and onDrain fires when the window opens", async () => {
   const peer = await startPeer();
   try {
     await withTransport({ sendBufferBytes: MIB }, async (transport) => {
@@ -210,7 +210,7 @@ test("a peer that does not read makes send() return false, and onDrain says when
   }
 });
 
-test("send() before there is a connection is limited too, and nothing is lost", async () => {
+test("send() applies backpressure before the connection is ready, and loses no message", async () => {
   await withListener(
     echoService(),
     {},
@@ -248,11 +248,11 @@ test("an abort rejects with the signal's reason and reaches the server", async (
       await until(() => calls.length === 1, "the call arrived");
       controller.abort(reason);
       await assert.rejects(pending, (error) => error === reason);
-      await until(() => calls[0]?.signal.aborted === true, "the server heard of it");
+      await until(() => calls[0]?.signal.aborted === true, "the server's call is aborted");
     }));
 });
 
-test("one signal ends 200 calls at once", async () => {
+test("one signal aborts 200 concurrent calls", async () => {
   const calls: ServerCall[] = [];
   await withListener(echoService(calls), {}, (listener) =>
     withTransport({}, async (transport) => {
@@ -270,12 +270,12 @@ test("one signal ends 200 calls at once", async () => {
       assert.ok(
         results.every((result) => result.status === "rejected" && result.reason === controller.signal.reason),
       );
-      await until(() => calls.every((call) => call.signal.aborted), "the server heard of all");
+      await until(() => calls.every((call) => call.signal.aborted), "all server calls are aborted");
       await until(() => transport.stats().streams === 0, "the streams closed");
     }));
 });
 
-test("a deadline ends the call with kind timeout, and the server is told the time", async () => {
+test("an expired deadline fails the call with timeout, and the server receives grpc-timeout", async () => {
   const calls: ServerCall[] = [];
   await withListener(echoService(calls), {}, (listener) =>
     withTransport({}, async (transport) => {
@@ -291,11 +291,11 @@ test("a deadline ends the call with kind timeout, and the server is told the tim
       });
       const timeoutMs = calls[0]?.timeoutMs ?? 0;
       assert.ok(timeoutMs > 0 && timeoutMs <= 201, String(timeoutMs));
-      await until(() => calls[0]?.signal.aborted === true, "the server heard of it");
+      await until(() => calls[0]?.signal.aborted === true, "the server's call is aborted");
     }));
 });
 
-test("a call whose time is up before it begins is never sent, and is reported later", async () => {
+test("a call with an expired deadline is not sent, and fails asynchronously", async () => {
   const calls: ServerCall[] = [];
   await withListener(echoService(calls), {}, (listener) =>
     withTransport({}, async (transport) => {
@@ -317,7 +317,7 @@ test("a call whose time is up before it begins is never sent, and is reported la
     }));
 });
 
-test("cancel() closes once, later, with the cause, and nothing comes after it", async () => {
+test("cancel() closes the stream with the first cause and delivers no further message", async () => {
   await withListener(echoService(), {}, (listener) =>
     withTransport({}, async (transport) => {
       const call = collect(transport, store(listener.address), "/test/Echo");
@@ -335,7 +335,7 @@ test("cancel() closes once, later, with the cause, and nothing comes after it", 
     }));
 });
 
-test("an answer over the limit ends the call before it is buffered; the next call works", async () => {
+test("an oversized response fails with too-large, and the connection stays usable", async () => {
   await withListener(
     echoService(),
     {},
@@ -363,7 +363,7 @@ test("an answer over the limit ends the call before it is buffered; the next cal
   );
 });
 
-test("a handler that throws ends its own call only", async () => {
+test("a handler that throws fails only its call", async () => {
   await withListener(echoService(), {}, (listener) =>
     withTransport({}, async (transport) => {
       const fault = new Error("broken handler");

@@ -31,7 +31,7 @@ function deadlineOf(ms: number = 20_000): Deadline {
   return Deadline.after(systemClock, ms);
 }
 
-test("no stream is opened before the peer's SETTINGS, and its limit on streams holds from the first", async () => {
+test("no stream opens before the peer's SETTINGS, and MAX_CONCURRENT_STREAMS applies from the start", async () => {
   const peer = await startPeer(() => {});
   try {
     await withTransport({}, async (transport) => {
@@ -54,9 +54,9 @@ test("no stream is opened before the peer's SETTINGS, and its limit on streams h
   }
 });
 
-// The server of Node goes on to count the stream with which connect-node begins a connection.
+// Node's server keeps counting the stream that connect-node opens first on a connection.
 for (const isWarm of isOverConnectNode ? [] : [true, false]) {
-  test(`1000 calls at once on a peer that takes 100 streams pass, ${isWarm ? "warm" : "cold"}`, async () => {
+  test(`1000 concurrent calls succeed with a limit of 100 streams, on a ${isWarm ? "warm" : "cold"} connection`, async () => {
     await withListener(
       echoService(),
       { maxConcurrentStreams: 100 },
@@ -79,7 +79,7 @@ for (const isWarm of isOverConnectNode ? [] : [true, false]) {
   });
 }
 
-test("a limit on streams that is raised later lets the waiting calls go on", async () => {
+test("queued calls start when the peer raises MAX_CONCURRENT_STREAMS", async () => {
   const peer = await startPeer((connection) => connection.settings([MAX_CONCURRENT_STREAMS, 0]));
   try {
     await withTransport({}, async (transport) => {
@@ -96,7 +96,7 @@ test("a limit on streams that is raised later lets the waiting calls go on", asy
   }
 });
 
-test("calls beyond the bound of the queue are refused as overloaded, unsent", async () => {
+test("calls beyond maxWaitingCalls fail as overloaded without being sent", async () => {
   const peer = await startPeer(() => {});
   try {
     await withTransport({ maxWaitingCalls: 2 }, async (transport) => {
@@ -114,7 +114,7 @@ test("calls beyond the bound of the queue are refused as overloaded, unsent", as
   }
 });
 
-test("after GOAWAY the calls in flight finish and new ones take a new connection", async () => {
+test("after GOAWAY, in-flight calls finish and new calls use a new connection", async () => {
   const peer = await startPeer();
   try {
     await withTransport({}, async (transport) => {
@@ -140,7 +140,7 @@ test("after GOAWAY the calls in flight finish and new ones take a new connection
   }
 });
 
-test("calls above the last stream of a GOAWAY are known to be not executed", async () => {
+test("calls above a GOAWAY's last stream ID fail as not executed", async () => {
   const peer = await startPeer();
   try {
     await withTransport({}, async (transport) => {
@@ -159,7 +159,7 @@ test("calls above the last stream of a GOAWAY are known to be not executed", asy
   }
 });
 
-test("a GOAWAY with an error loses the calls, those below its last stream as perhaps executed", async () => {
+test("a GOAWAY with an error fails all calls, and those up to its last stream ID may have been executed", async () => {
   const peer = await startPeer();
   try {
     await withTransport({}, async (transport) => {
@@ -181,7 +181,7 @@ test("a GOAWAY with an error loses the calls, those below its last stream as per
   }
 });
 
-test("a refused stream is not executed, a stream that is reset otherwise may be", async () => {
+test("REFUSED_STREAM means not executed, and any other reset means possibly executed", async () => {
   const peer = await startPeer();
   try {
     await withTransport({}, async (transport) => {
@@ -200,7 +200,7 @@ test("a refused stream is not executed, a stream that is reset otherwise may be"
 });
 
 for (const denial of ["REFUSED_STREAM", "GOAWAY"] as const) {
-  test(`a stream with a response may be executed, even if ${denial} denies it afterwards`, async () => {
+  test(`a call that received headers may have been executed, even if ${denial} follows`, async () => {
     const peer = await startPeer();
     try {
       await withTransport({}, async (transport) => {
@@ -225,7 +225,7 @@ for (const denial of ["REFUSED_STREAM", "GOAWAY"] as const) {
 }
 
 for (const how of ["fin", "rst"] as const) {
-  test(`a connection that ends by ${how} in mid-call loses its calls in one form, and the next call dials`, async () => {
+  test(`a connection closed by ${how} fails unary and streaming calls alike, and the next call reconnects`, async () => {
     const calls: ServerCall[] = [];
     await withListener(echoService(calls), {}, async (listener) => {
       const proxy = await startTcpProxy(listener.address);
@@ -250,7 +250,7 @@ for (const how of ["fin", "rst"] as const) {
   });
 }
 
-test("a peer that accepts and closes at once fails the calls, and the process lives", async () => {
+test("a peer that closes right after accepting fails the calls without crashing the process", async () => {
   const peer = await startPeer((connection) => connection.socket.destroy());
   try {
     await withTransport({}, async (transport) => {
@@ -265,7 +265,7 @@ test("a peer that accepts and closes at once fails the calls, and the process li
   }
 });
 
-test("[RPC-004] [CFG-002] a half-open connection is found by a ping while calls are open", async () => {
+test("[RPC-004] [CFG-002] a keepalive ping detects a half-open connection while calls are in flight", async () => {
   const calls: ServerCall[] = [];
   await withListener(echoService(calls), {}, async (listener) => {
     const proxy = await startTcpProxy(listener.address);
@@ -282,7 +282,7 @@ test("[RPC-004] [CFG-002] a half-open connection is found by a ping while calls 
   });
 });
 
-test("a peer that is slow but answers pings keeps its calls", async () => {
+test("calls to a slow peer stay open while it acknowledges pings", async () => {
   const peer = await startPeer();
   try {
     await withTransport({ pingIntervalMs: 20, pingTimeoutMs: 5000 }, async (transport) => {
@@ -299,7 +299,7 @@ test("a peer that is slow but answers pings keeps its calls", async () => {
   }
 });
 
-test("[RPC-004] [CFG-002] PD is not pinged as often as stores are, because it closes connections for that", async () => {
+test("[RPC-004] [CFG-002] PD is pinged less often than stores, because it closes connections that ping too often", async () => {
   const [pd, tikv] = [await startPeer(), await startPeer()];
   try {
     await withTransport({ pingIntervalMs: 20 }, async (transport) => {
@@ -319,7 +319,7 @@ test("[RPC-004] [CFG-002] PD is not pinged as often as stores are, because it cl
   }
 });
 
-test("an idle connection is verified before it is used again, and the call moves to a new one", async () => {
+test("an idle connection is pinged before reuse, and the call reconnects if it is dead", async () => {
   await withListener(echoService(), {}, async (listener) => {
     const proxy = await startTcpProxy(listener.address);
     await withTransport({ pingIntervalMs: 30, pingTimeoutMs: 200 }, async (transport) => {
@@ -356,7 +356,7 @@ test("no pings are sent on an idle connection", async () => {
   }
 });
 
-test("[RPC-008] [RPC-007] [OBS-020] [OBS-024] [OBS-031] a connection without calls closes after the idle time, and the next call dials", async () => {
+test("[RPC-008] [RPC-007] [OBS-020] [OBS-024] [OBS-031] an idle connection closes after idleCloseMs, and the next call reconnects", async () => {
   const events: ClientEvent[] = [];
   await withListener(
     echoService(),
@@ -384,11 +384,11 @@ test("[RPC-008] [RPC-007] [OBS-020] [OBS-024] [OBS-031] a connection without cal
         ]);
       }),
   );
-  // Neither the idle time nor the end of the client is a loss.
+  // Neither an idle close nor `close()` is an error.
   assert.deepEqual(events.filter((event) => event.type === "connection" && event.isError), []);
 });
 
-test("[RPC-002] [CFG-001] [PD-005] each lane of an address has a connection of its own, made at its first call", async () => {
+test("[RPC-002] [CFG-001] [PD-005] each lane of an address opens a separate connection on its first call", async () => {
   await withListener(echoService(), {}, async (listener) => {
     const proxy = await startTcpProxy(listener.address);
     await withTransport({}, async (transport) => {
@@ -405,7 +405,7 @@ test("[RPC-002] [CFG-001] [PD-005] each lane of an address has a connection of i
   });
 });
 
-test("[RPC-003] closing a version closes what is not newer, and never its successor", async () => {
+test("[RPC-003] closeAddress() with a version closes connections up to that version, but no newer one", async () => {
   const calls: ServerCall[] = [];
   await withListener(echoService(calls), {}, (listener) =>
     withTransport({}, async (transport) => {
@@ -426,7 +426,7 @@ test("[RPC-003] closing a version closes what is not newer, and never its succes
     }));
 });
 
-test("any number of callers share one dial and hear of its failure at once", async () => {
+test("concurrent calls share one dial and all fail with it", async () => {
   const peer = await startPeer(() => {});
   try {
     await withTransport({}, async (transport) => {
@@ -439,7 +439,7 @@ test("any number of callers share one dial and hear of its failure at once", asy
       peer.connections[0]?.socket.destroy();
       const errors = await Promise.all(calls);
       for (const error of errors) assertLost(error, false);
-      // `node:http2` hides the peer's first bytes, so one more connection asks what it speaks.
+      // `node:http2` hides the peer's first bytes, so a second connection probes its protocol.
       assert.equal(peer.connections.length, isOverStreams ? 1 : 2);
     });
   } finally {
@@ -447,11 +447,11 @@ test("any number of callers share one dial and hear of its failure at once", asy
   }
 });
 
-test("[RPC-004] [PD-005] failed dials are spaced out: the first retry is at once, then calls fail with the last error", async () => {
+test("[RPC-004] [PD-005] a failed dial is retried once immediately, then calls fail fast during the backoff", async () => {
   const events: ClientEvent[] = [];
   const listener = await listenHttp2(echoService());
   await listener.close();
-  // Time stands still between the dials, however slow the machine is; timers are those of the runtime.
+  // Freeze `now()` so that a slow machine cannot outlast the backoff. Timers stay real.
   let now = 0;
   const clock: Clock = {
     now: () => now,
@@ -475,7 +475,7 @@ test("[RPC-004] [PD-005] failed dials are spaced out: the first retry is at once
   });
 });
 
-test("[RPC-004] a peer that accepts and says nothing fails the dial after the connect timeout", async () => {
+test("[RPC-004] a dial fails after connectTimeoutMs if the peer sends no SETTINGS", async () => {
   const peer = await startPeer(() => {});
   try {
     await withTransport({ connectTimeoutMs: 100 }, async (transport) => {
@@ -488,7 +488,7 @@ test("[RPC-004] a peer that accepts and says nothing fails the dial after the co
   }
 });
 
-test("waiting for a connection ends with the caller's deadline or abort, and the dial goes on", async () => {
+test("a deadline or abort ends the wait for a connection without canceling the dial", async () => {
   const peer = await startPeer(() => {});
   try {
     await withTransport({}, async (transport) => {
@@ -510,7 +510,7 @@ test("waiting for a connection ends with the caller's deadline or abort, and the
   }
 });
 
-test("connect() resolves when calls can be served, and rejects when they cannot", async () => {
+test("connect() resolves once the connection is ready, and rejects if the dial fails", async () => {
   const listener = await listenHttp2(echoService());
   await withTransport({}, async (transport) => {
     await transport.connect(store(listener.address), deadlineOf());
@@ -521,7 +521,7 @@ test("connect() resolves when calls can be served, and rejects when they cannot"
   });
 });
 
-test("the address is resolved again for each dial, and may be given up", async () => {
+test("resolve() runs for each dial, and its error fails the call", async () => {
   await withListener(echoService(), {}, (listener) => {
     const port = Number(listener.address.split(":")[1]);
     const asked: string[] = [];
@@ -543,7 +543,7 @@ test("the address is resolved again for each dial, and may be given up", async (
   });
 });
 
-test("[RPC-036] close() ends calls and waiting calls as closed, and what comes later too", async () => {
+test("[RPC-036] close() fails in-flight, queued and later calls as closed", async () => {
   const calls: ServerCall[] = [];
   await withListener(echoService(calls), {}, (listener) =>
     withTransport({}, async (transport) => {

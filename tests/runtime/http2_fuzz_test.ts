@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// A peer whose answers are nearly right, frame by frame: each call ends, in a reply or in an error of the library,
-// and nothing of it is left.
+// Fuzzes the HTTP/2 client with mutated response frames. Each call must end in a response or a TikvError,
+// without leaks.
 
 import assert from "node:assert/strict";
 import { versions } from "node:process";
@@ -15,7 +15,7 @@ import { forEachSeed } from "../simulation/seeds.ts";
 
 const ANSWERS = 60;
 
-/** What a peer sends for a call. */
+/** Captures the bytes that `respond` writes. */
 function bytesOf(answer: (peer: PeerConnection) => void): Uint8Array {
   const chunks: Uint8Array[] = [];
   const socket = { on: () => socket, write: (chunk: Uint8Array) => chunks.push(chunk) };
@@ -38,10 +38,10 @@ function samplesOf(streamId: number): Uint8Array[] {
   ];
 }
 
-/** It makes a stream of headers that belong to none, shows it to nobody, and ends the program with its error. */
-const skip = versions["bun"] === undefined ? false : "Bun does not hear its own error";
+/** On HEADERS for an unknown stream, Bun creates an unreachable stream whose error crashes the process. */
+const skip = versions["bun"] === undefined ? false : "Bun crashes on an unhandled internal stream error";
 
-test("an HTTP/2 peer may answer anything", { timeout: 120_000, skip }, async () => {
+test("mutated HTTP/2 responses never hang or crash a call", { timeout: 120_000, skip }, async () => {
   const seen = { replies: 0, errors: 0 };
   const isGate = await forEachSeed(1, async (seed) => {
     const random = new SeededRandom(seed);
@@ -51,7 +51,7 @@ test("an HTTP/2 peer may answer anything", { timeout: 120_000, skip }, async () 
       void (async () => {
         const { streamId } = await connection.next(FRAME.HEADERS);
         answered.add(connection);
-        // The end of the connection ends what the answer has left open.
+        // Closing the connection ends any call that the mutated response leaves open.
         connection.socket.end(mutated(random, samplesOf(streamId)));
       })().catch(() => {});
     });
@@ -62,8 +62,8 @@ test("an HTTP/2 peer may answer anything", { timeout: 120_000, skip }, async () 
             await transport.unary(store(peer.address), "/test/A", Uint8Array.of(1), within());
             seen.replies++;
           } catch (error) {
-            assert.ok(TikvError.is(error), `answer ${i} of seed ${seed}: ${String(error)}`);
-            assert.notEqual(error.kind, "timeout", `answer ${i} of seed ${seed} has left the call open`);
+            assert.ok(TikvError.is(error), `response ${i} of seed ${seed}: ${String(error)}`);
+            assert.notEqual(error.kind, "timeout", `response ${i} of seed ${seed} has left the call open`);
             seen.errors++;
           }
         });

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Peers that are no gRPC servers, or bad ones: each ends in its typed error, in time, and the
-// transport stays usable.
+// Non-gRPC and misbehaving peers: each call fails promptly with a typed error, and the transport stays
+// usable.
 
 import assert from "node:assert/strict";
 import http from "node:http";
@@ -37,7 +37,7 @@ async function withServer(server: net.Server, body: (address: string) => Promise
   }
 }
 
-/** Calls a peer that answers as told, and returns the error of the call. */
+/** Returns the error of a call whose response is written by `respond`. */
 async function errorOfAnswer(answer: (peer: PeerConnection, streamId: number) => void): Promise<RpcError> {
   const peer = await startPeer();
   let error: RpcError | undefined;
@@ -58,7 +58,7 @@ async function errorOfAnswer(answer: (peer: PeerConnection, streamId: number) =>
 
 const GRPC_HEADERS = { ":status": "200", "content-type": "application/grpc" };
 
-test("an HTTP/1 server is named as such", async () => {
+test("the error identifies an HTTP/1 server", async () => {
   await withServer(
     http.createServer((_request, response) => response.end("hello")),
     (address) =>
@@ -71,7 +71,7 @@ test("an HTTP/1 server is named as such", async () => {
   );
 });
 
-test("a server of another protocol is quoted", async () => {
+test("the error quotes the greeting of a server with another protocol", async () => {
   const server = net.createServer((socket) => socket.once("data", () => socket.write("220 mail ready\r\n")));
   await withServer(server, (address) =>
     withTransport({}, async (transport) => {
@@ -81,7 +81,7 @@ test("a server of another protocol is quoted", async () => {
     }));
 });
 
-test("a server that sends binary garbage is shown in hex", async () => {
+test("the error shows binary garbage in hex", async () => {
   const server = net.createServer((socket) =>
     socket.once("data", () => socket.write(Uint8Array.of(0xff, 0xfe, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9)))
   );
@@ -93,7 +93,7 @@ test("a server that sends binary garbage is shown in hex", async () => {
     }));
 });
 
-test("an answer without a gRPC status is a protocol error", async () => {
+test("a response without grpc-status is a protocol error", async () => {
   const error = await errorOfAnswer((peer, streamId) => {
     peer.headers(streamId, GRPC_HEADERS);
     peer.send(FRAME.DATA, 1, streamId, Uint8Array.of(0, 0, 0, 0, 1, 7));
@@ -115,7 +115,7 @@ test("headers alone without a gRPC status are a protocol error", async () => {
   assert.equal(error.kind, "protocol");
 });
 
-test("an answer with only headers that have a gRPC status is that status", async () => {
+test("a trailers-only response fails the call with its status", async () => {
   const error = await errorOfAnswer((peer, streamId) =>
     peer.headers(streamId, { ...GRPC_HEADERS, "grpc-status": "8", "grpc-message": "too%20much" }, true)
   );
@@ -128,8 +128,8 @@ test("an answer with only headers that have a gRPC status is that status", async
   assert.match(error.message, /too much/);
 });
 
-test("the words of a status arrive whole, with spaces around them", async () => {
-  // As Go writes an error whose last argument is empty; a space is not percent-encoded.
+test("grpc-message keeps its leading and trailing spaces", async () => {
+  // Go produces this for an error whose last argument is empty. Spaces are not percent-encoded.
   const words = " invalid argument for barrierID: ";
   const trailers = { "grpc-status": "2", "grpc-message": words };
   const only = await errorOfAnswer((peer, streamId) =>
@@ -150,7 +150,7 @@ for (
     GRPC.UNKNOWN,
   ]] as const
 ) {
-  test(`an answer with HTTP status ${status} and a web page is a protocol error with code ${code}`, async () => {
+  test(`an HTML response with HTTP status ${status} is a protocol error with code ${code}`, async () => {
     const error = await errorOfAnswer((peer, streamId) => {
       peer.headers(streamId, { ":status": status, "content-type": "text/html" });
       peer.send(FRAME.DATA, 1, streamId, new TextEncoder().encode("<html>"));
@@ -161,7 +161,7 @@ for (
   });
 }
 
-test("a compressed message is refused", async () => {
+test("an unexpected compressed message is a protocol error", async () => {
   const error = await errorOfAnswer((peer, streamId) => {
     peer.headers(streamId, GRPC_HEADERS);
     peer.send(FRAME.DATA, 0, streamId, Uint8Array.of(1, 0, 0, 0, 1, 7));
@@ -170,7 +170,7 @@ test("a compressed message is refused", async () => {
   assert.match(error.message, /compressed/);
 });
 
-test("a message that ends in the middle is a protocol error, even with status OK", async () => {
+test("a truncated message is a protocol error, even with status OK", async () => {
   const error = await errorOfAnswer((peer, streamId) => {
     peer.headers(streamId, GRPC_HEADERS);
     peer.send(FRAME.DATA, 0, streamId, Uint8Array.of(0, 0, 0, 0, 9, 7));
@@ -180,7 +180,7 @@ test("a message that ends in the middle is a protocol error, even with status OK
 });
 
 for (const [count, frames] of [[0, []], [2, [0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 5]]] as const) {
-  test(`a unary answer with ${count} messages is a protocol error`, async () => {
+  test(`a unary response with ${count} messages is a protocol error`, async () => {
     const error = await errorOfAnswer((peer, streamId) => {
       peer.headers(streamId, GRPC_HEADERS);
       peer.send(FRAME.DATA, 0, streamId, Uint8Array.from(frames));
@@ -191,7 +191,7 @@ for (const [count, frames] of [[0, []], [2, [0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 5]]] 
   });
 }
 
-test("an error status of the peer wins over what it sent before", async () => {
+test("an error status takes precedence over an earlier message", async () => {
   const error = await errorOfAnswer((peer, streamId) => {
     peer.headers(streamId, GRPC_HEADERS);
     peer.send(FRAME.DATA, 0, streamId, Uint8Array.of(0, 0, 0, 0, 1, 5));
@@ -201,7 +201,7 @@ test("an error status of the peer wins over what it sent before", async () => {
   assert.deepEqual({ kind, code, origin }, { kind: "connection", code: GRPC.UNAVAILABLE, origin: "peer" });
 });
 
-test("an answer to a call that the client half-sent closes the stream on both sides", async () => {
+test("a status that arrives before the client half-closes closes the stream", async () => {
   const peer = await startPeer();
   try {
     await withTransport({}, async (transport) => {
@@ -224,16 +224,16 @@ test("an answer to a call that the client half-sent closes the stream on both si
   }
 });
 
-test("frames that break HTTP/2 in mid-call lose the connection in the one form", async () => {
+test("an HTTP/2 violation during a call is reported as a lost connection", async () => {
   const error = await errorOfAnswer((peer, streamId) => {
-    // A WINDOW_UPDATE of 0 on the connection (RFC 9113 6.9), then one on a stream that never was.
+    // A zero WINDOW_UPDATE on the connection (RFC 9113 6.9), then DATA on an idle stream.
     peer.send(FRAME.WINDOW_UPDATE, 0, 0, Uint8Array.from(uint32(0)));
     peer.send(FRAME.DATA, 0, streamId + 100, ONE);
   });
   assertLost(error, true);
 });
 
-test("the transport is usable after all of that", async () => {
+test("the transport stays usable after a protocol error", async () => {
   const peer = await startPeer((connection) => connection.socket.write("HTTP/1.0 500 no\r\n\r\n"));
   await withListener(echoService(), {}, (listener) =>
     withTransport({}, async (transport) => {
@@ -246,7 +246,7 @@ test("the transport is usable after all of that", async () => {
     }));
 });
 
-test("a stream is outdated when the peer makes its window larger after it was opened, trap of Bun", async () => {
+test("onOutdated fires when the peer raises the initial window of an open stream (Bun workaround)", async () => {
   const peer = await startPeer();
   try {
     await withTransport({}, async (transport) => {
@@ -263,10 +263,10 @@ test("a stream is outdated when the peer makes its window larger after it was op
       assert.equal(outdated, 0);
       const INITIAL_WINDOW_SIZE = 4;
       connection.settings([INITIAL_WINDOW_SIZE, 200_000]);
-      await until(() => outdated === 1, "the stream is told");
+      await until(() => outdated === 1, "onOutdated fires");
       connection.settings([INITIAL_WINDOW_SIZE, 100_000]);
       connection.settings([INITIAL_WINDOW_SIZE, 300_000]);
-      await until(() => outdated === 2, "the stream is told again");
+      await until(() => outdated === 2, "onOutdated fires again");
       stream.cancel(new Error("enough"));
       await until(() => closed.length === 1, "the stream closed");
     });
@@ -275,10 +275,10 @@ test("a stream is outdated when the peer makes its window larger after it was op
   }
 });
 
-test("in Bun, streams may stall unless the peer's first window is large", async () => {
+test("mayStall() is true in Bun unless the peer's initial window is large", async () => {
   const INITIAL_WINDOW_SIZE = 4;
   const isBun = "Bun" in globalThis;
-  // The first windows of gRPC-Go and of TiKV.
+  // The initial windows of gRPC-Go and TiKV.
   for (const [windowBytes, mayStall] of [[65_535, isBun], [4_194_303, false]] as const) {
     const peer = await startPeer((connection) => connection.settings([INITIAL_WINDOW_SIZE, windowBytes]));
     try {
@@ -291,7 +291,7 @@ test("in Bun, streams may stall unless the peer's first window is large", async 
           onOutdated: () => isOutdated = true,
           onClose: () => {},
         }, within());
-        // The next connection would start small again.
+        // A later increase does not count, because the next connection would start small again.
         peer.connections[0]?.settings([INITIAL_WINDOW_SIZE, 16 * 1024 * 1024]);
         await until(() => isOutdated, "the window has grown");
         assert.equal(transport.mayStall?.(peer.address), mayStall);

@@ -20,7 +20,7 @@ import {
 
 const ONE = Uint8Array.of(1);
 
-test("a port in use is refused with the port in the message", async () => {
+test("listening on a port in use fails with an error that names the port", async () => {
   await withListener(echoService(), {}, async (listener) => {
     const port = Number(listener.address.split(":")[1]);
     await assert.rejects(listenHttp2(echoService(), { port }), {
@@ -29,7 +29,7 @@ test("a port in use is refused with the port in the message", async () => {
   });
 });
 
-test("a method that the service does not have is UNIMPLEMENTED, also for a stream that goes on sending", async () => {
+test("an unknown method returns UNIMPLEMENTED, even while the client is still sending", async () => {
   await withListener(echoService(), {}, (listener) =>
     withTransport({}, async (transport) => {
       const error = await failureOf(transport.unary(store(listener.address), "/test/Nope", ONE, within()));
@@ -60,7 +60,7 @@ test("a service that throws fails the call with the message", async () => {
     }));
 });
 
-test("a request over the limit is refused with RESOURCE_EXHAUSTED", async () => {
+test("an oversized request fails with RESOURCE_EXHAUSTED", async () => {
   await withListener(
     echoService(),
     { maxMessageBytes: 10 },
@@ -74,7 +74,7 @@ test("a request over the limit is refused with RESOURCE_EXHAUSTED", async () => 
   );
 });
 
-test("messages and an error can follow one another in a stream", async () => {
+test("a stream delivers its messages before an error status", async () => {
   const service = (call: ServerCall) => ({
     onMessage(): void {
       call.send(Uint8Array.of(1));
@@ -98,7 +98,7 @@ test("messages and an error can follow one another in a stream", async () => {
     }));
 });
 
-test("a client that does not read makes send() return false on the server until it reads", async () => {
+test("the server's send() returns false until the client reads", async () => {
   let drains = 0;
   let sent = 0;
   const service = (call: ServerCall) => {
@@ -124,7 +124,7 @@ test("a client that does not read makes send() return false on the server until 
     });
     stream.end(Uint8Array.of(0, 0, 0, 0, 0));
     await until(() => sent > 0, "the server sends");
-    await until(() => drains === 0, "nobody reads");
+    await until(() => drains === 0, "the client does not read");
     assert.ok(sent < 64, `${sent} messages were taken`);
     let received = 0;
     stream.on("data", (chunk: Uint8Array) => {
@@ -137,7 +137,7 @@ test("a client that does not read makes send() return false on the server until 
   });
 });
 
-test("the signal of a call is aborted by cancel, by deadline and by a lost connection, not by its end", async () => {
+test("a call's signal aborts on cancellation, deadline and connection loss, but not on completion", async () => {
   const calls: ServerCall[] = [];
   await withListener(echoService(calls), {}, (listener) =>
     withTransport({}, async (transport) => {
@@ -160,7 +160,7 @@ test("the signal of a call is aborted by cancel, by deadline and by a lost conne
     }));
 });
 
-test("onEnd is called for a half-close only", async () => {
+test("onEnd is called when the client half-closes", async () => {
   const ends: string[] = [];
   const service = (call: ServerCall) => ({
     onMessage(): void {},
@@ -178,7 +178,7 @@ test("onEnd is called for a half-close only", async () => {
     }));
 });
 
-test("disconnectAll() cuts the connections and goes on listening; close() is idempotent and final", async () => {
+test("disconnectAll() drops connections and keeps listening; close() is idempotent and final", async () => {
   const calls: ServerCall[] = [];
   const listener = await listenHttp2(echoService(calls));
   await withTransport({}, async (transport) => {

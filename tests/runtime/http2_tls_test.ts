@@ -39,7 +39,7 @@ function assertTls(error: RpcError, hint: RegExp): void {
   assert.ok(error.cause instanceof Error);
 }
 
-test("[RPC-005] a server whose CA is given is trusted, by address and by name, PEM as text or bytes", async () => {
+test("[RPC-005] a server is verified by IP address or name, with the CA as a string or bytes", async () => {
   await withListener(echoService(), { tls: server }, async (listener) => {
     await echoOver(listener.address, { ca });
     await echoOver(listener.address, { ca: new TextEncoder().encode(ca) });
@@ -47,19 +47,19 @@ test("[RPC-005] a server whose CA is given is trusted, by address and by name, P
   });
 });
 
-test("[RPC-005] a server is refused without its CA and with another one, for good", async () => {
+test("[RPC-005] a missing or wrong CA fails with a non-retryable TLS error", async () => {
   await withListener(echoService(), { tls: server }, async (listener) => {
     assertTls(await failureOver(listener.address, {}), /give its CA as "ca"/);
     assertTls(await failureOver(listener.address, { ca: stranger.cert }), /not issued by the given CA/);
   });
 });
 
-test("[CFG-020] mutual TLS passes with a certificate of the right CA", async () => {
+test("[CFG-020] mutual TLS succeeds with a certificate from the trusted CA", async () => {
   const tls = { ...server, ca, requireClientCertificate: true };
   await withListener(echoService(), { tls }, (listener) => echoOver(listener.address, { ca, ...client }));
 });
 
-test("[CFG-020] mutual TLS without a certificate fails and says what is missing (alert after the handshake)", async () => {
+test("[CFG-020] mutual TLS without a certificate fails after the handshake and names the missing options", async () => {
   const tls = { ...server, ca, requireClientCertificate: true };
   await withListener(echoService(), { tls }, async (listener) => {
     assertTls(await failureOver(listener.address, { ca }), /set "cert" and "key"/);
@@ -70,14 +70,14 @@ test("[CFG-020] mutual TLS with a certificate of another CA fails", async () => 
   const tls = { ...server, ca, requireClientCertificate: true };
   await withListener(echoService(), { tls }, async (listener) => {
     const error = await failureOver(listener.address, { ca, ...stranger.issue() });
-    // The listener closes without an alert; a peer that sends one makes it kind "tls".
+    // This listener closes without a TLS alert. With an alert, the kind is "tls".
     assert.ok(error.kind === "connection" || error.kind === "tls", error.kind);
     assert.equal(error.isMaybeExecuted, false);
     assert.match(error.message, /client certificate/);
   });
 });
 
-test("a server with another name is refused and its names are shown; serverName overrides", async () => {
+test("a name mismatch fails and lists the certificate's names; serverName overrides the expected name", async () => {
   const named = authority.issue({ dnsNames: ["tikv-7"] });
   await withListener(echoService(), { tls: named }, async (listener) => {
     assertTls(
@@ -89,7 +89,7 @@ test("a server with another name is refused and its names are shown; serverName 
   });
 });
 
-test("resolve() may name the server for one address", async () => {
+test("resolve() can set the server name per address", async () => {
   const named = authority.issue({ dnsNames: ["tikv-7"] });
   await withListener(echoService(), { tls: named }, (listener) => {
     const target = { host: "127.0.0.1", port: Number(listener.address.split(":")[1]), serverName: "tikv-7" };
@@ -99,14 +99,14 @@ test("resolve() may name the server for one address", async () => {
   });
 });
 
-test("an expired certificate is refused", async () => {
+test("an expired server certificate is rejected", async () => {
   const expired = authority.issue({ ips: ["127.0.0.1"], isExpired: true });
   await withListener(echoService(), { tls: expired }, async (listener) => {
     assert.equal((await failureOver(listener.address, { ca })).kind, "tls");
   });
 });
 
-test("dangerouslyDisableVerification takes any certificate", async () => {
+test("dangerouslyDisableVerification accepts any certificate", async () => {
   const unknown = stranger.issue({ dnsNames: ["elsewhere"] });
   await withListener(
     echoService(),
@@ -115,7 +115,7 @@ test("dangerouslyDisableVerification takes any certificate", async () => {
   );
 });
 
-test("TLS to a server without it, and no TLS to a server with it, fail", async () => {
+test("a TLS client fails against a plaintext server, and vice versa", async () => {
   await withListener(echoService(), {}, async (listener) => {
     assertTls(await failureOver(listener.address, { ca }), /does not speak TLS/);
   });
@@ -137,7 +137,7 @@ test("a peer that closes during the handshake is a lost connection, not a TLS fa
   }
 });
 
-test("[CFG-020] reload() is asked for each connection, and a new CA is picked up", async () => {
+test("[CFG-020] reload() is called for each connection, and a new CA takes effect", async () => {
   const calls: string[] = [];
   let material: TlsMaterial = { ca: stranger.cert };
   const reload = async (): Promise<TlsMaterial> => {
@@ -163,7 +163,7 @@ test("[CFG-020] reload() is asked for each connection, and a new CA is picked up
   );
 });
 
-test("reload() that throws or returns half a pair fails the call as tls, with the cause", async () => {
+test("a call fails with kind tls and a cause if reload() throws or returns a certificate without a key", async () => {
   const fault = new Error("no such file");
   const throwing = await failureOver("127.0.0.1:1", {
     reload: () => {
@@ -177,7 +177,7 @@ test("reload() that throws or returns half a pair fails the call as tls, with th
   assert.ok(half.cause instanceof TypeError);
 });
 
-test("TLS options that cannot work are a TypeError at once", () => {
+test("invalid TLS options throw a TypeError synchronously", () => {
   const bad: TlsOptions[] = [
     { cert: client.cert },
     { key: client.key },

@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// An idle client on real sockets.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -12,7 +11,7 @@ import { Playground } from "../../src/playground/mod.ts";
 import { createHttp2Transport, type Http2Transport } from "../../src/rpc/http2/transport.ts";
 import { until } from "../helpers/until.ts";
 
-test("an idle client closes its sockets without an error, and calls around that moment succeed", async () => {
+test("an idle client closes its sockets without an error, and calls that race with the close succeed", async () => {
   await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   let transport: Http2Transport | undefined;
   const problems: unknown[] = [];

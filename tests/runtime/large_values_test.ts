@@ -11,7 +11,7 @@ import { equalBytes } from "../../src/bytes/compare.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { createHttp2Transport } from "../../src/rpc/http2/transport.ts";
 
-/** Around the limits for sending by reference, for the stream of large requests, and for batching. */
+/** Sizes around the thresholds for sending by reference, for the large-request stream, and for batching. */
 const SIZES = [1, 16_383, 16_384, 65_400, 65_536, 70_000, 300_000, 1_048_400, 1_048_576, 100];
 
 function someValues(): Uint8Array[] {
@@ -42,7 +42,7 @@ test("raw values keep their content while the caller's buffer and the receive bu
   const concurrent = await Promise.all(keys.map((key) => raw.get(key)));
   const batch = await raw.batchGet(keys);
   const rows = await raw.scan({ prefix: "key" }, { batchSize: 3 }).toArray();
-  // Its response is read by the generated decoder.
+  // RawCompareAndSwap responses use the generated decoder.
   const swaps = await Promise.all(keys.map((key) => raw.compareAndSwap(key, { expect: "other", value: "" })));
   const ttl = await raw.ttl("key04") ?? 0;
   assert.ok(ttl > 0 && ttl <= 600, `TTL ${ttl}`);
@@ -52,7 +52,7 @@ test("raw values keep their content while the caller's buffer and the receive bu
   assertAllEqual(swaps.map(({ previous }) => previous), values);
 });
 
-test("transactional values keep their content too", async () => {
+test("large transactional values stay intact in reads, cached reads and locking reads", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   await using client = await connect([...cluster.pdAddresses]);
   const values = someValues();
@@ -68,7 +68,7 @@ test("transactional values keep their content too", async () => {
   for (const found of [fromStore, fromCache, locked]) assertAllEqual(found, values);
 });
 
-test("a plan uses its command's own encoder for a large value, and its decoder may keep views", async () => {
+test("a plan uses a custom encoder for large values, and a custom decoder may retain views", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   await using client = await connect([...cluster.pdAddresses]);
   const kept: Uint8Array[] = [];
@@ -93,7 +93,7 @@ test("a plan uses its command's own encoder for a large value, and its decoder m
   assertAllEqual(kept, values.map((value) => value.toReversed()));
 });
 
-test("large requests are unary calls where a stream may stall", async () => {
+test("large requests use unary calls if the stream may stall", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   for (const mayStall of [true, false]) {
     const batched: unknown[] = [];

@@ -21,7 +21,7 @@ class SlowLoadingClock extends ManualClock implements Clock {
 }
 
 for (const method of ["run", "advance"] as const) {
-  test(`ManualClock.${method}() stands still while the first changes() loads its modules`, async () => {
+  test(`ManualClock.${method}() does not advance while the first changes() loads its modules`, async () => {
     const clock = new SlowLoadingClock();
     await using cluster = await Playground.start({ clock, dataMode: "txn" });
     await using client = await connect(cluster);

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Tests of users have 5 seconds in most runners, and in Bun these have them too: that is what is shown here.
+// Recovery from lost responses must fit into 5 s, the default timeout of most test runners. Bun enforces it
+// here.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -7,7 +8,7 @@ import { connect } from "../../mod.ts";
 import { fault, Playground } from "../../src/playground/mod.ts";
 import { hasKind } from "../helpers/error_kind.ts";
 
-test("[TST-001] [TST-010] a transaction finds its way past a lost reply of the playground", async () => {
+test("[TST-001] [TST-010] a transaction commits despite a lost prewrite response", async () => {
   await using cluster = await Playground.start({ stores: 3 });
   await using client = await connect(cluster);
   using once = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.dropReply());
@@ -20,7 +21,7 @@ test("[TST-001] [TST-010] a transaction finds its way past a lost reply of the p
   assert.equal(await (await client.snapshot()).has("z"), true);
 });
 
-test("a write of which every reply is lost is given up before its test is", async () => {
+test("a write whose responses are all lost fails as undetermined within the default test timeout", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   using always = cluster.faults.add({ method: "RawPut" }, fault.dropReply());
@@ -28,7 +29,7 @@ test("a write of which every reply is lost is given up before its test is", asyn
   assert.ok(always.hits >= 2, `${always.hits} attempts`);
 });
 
-test("[TST-004] limits that a client of the playground is given are kept", async () => {
+test("[TST-004] explicit timeouts override the playground's defaults", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster, { timeoutMs: 600, attemptTimeoutMs: 60_000 });
   using always = cluster.faults.add({ method: "RawPut" }, fault.dropReply());

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Plain HTTP on the port that serves gRPC, as tools and the clients of other languages send it.
+// The playground's PD serves plain HTTP on its gRPC port, for tools and other clients.
 
 import assert from "node:assert/strict";
 import http2 from "node:http2";
@@ -11,7 +11,7 @@ import { createAuthority } from "../helpers/certificates.ts";
 
 const MEMBERS = "/pd/api/v1/members";
 
-test("PD on ports serves HTTP/1.1 and gRPC on one port", async () => {
+test("PD serves HTTP/1.1 and gRPC on one port", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const url = cluster.members()[0]?.url ?? "";
   const pd = await Pd.connect(url);
@@ -28,7 +28,7 @@ test("PD on ports serves HTTP/1.1 and gRPC on one port", async () => {
   await pd.close();
 });
 
-test("[RPC-005] PD with TLS serves HTTP/1.1, HTTP/2 and gRPC on one port, to those with a certificate", async () => {
+test("[RPC-005] PD with mutual TLS serves HTTP/1.1, HTTP/2 and gRPC on one port, and requires a certificate", async () => {
   const authority = createAuthority();
   const server = authority.issue({ ips: ["127.0.0.1"] });
   const client = authority.issue({ commonName: "client" });
@@ -74,7 +74,7 @@ async function getByHttp2(url: string, tls: Tls): Promise<string> {
       stream.end();
     });
   } finally {
-    // Deno 2.9.6 ends the process when the server goes away while the session is still closing.
+    // Deno 2.9.6 crashes if the server stops while the session is still closing.
     await new Promise<void>((resolve) => {
       session.on("close", () => resolve());
       session.close();

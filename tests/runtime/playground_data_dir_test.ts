@@ -50,7 +50,7 @@ function rawKeys(dataDir: string): Promise<string[]> {
   return session({ dataDir }, (client) => client.raw.sub("", TEXT).scanKeys({}).toArray());
 }
 
-/** Asserts that the directory is refused and left as it was. */
+/** Asserts that startup fails and leaves the directory unchanged. */
 async function assertRefused(
   options: PlaygroundOptions & { dataDir: string },
   message: RegExp,
@@ -60,12 +60,12 @@ async function assertRefused(
   assert.deepEqual(contentsOf(options.dataDir), before);
 }
 
-test("everything that was stored is replayed from the log", SLOW, async () => {
+test("a restart replays all state from the WAL", SLOW, async () => {
   await using file = await temporaryFiles();
   await checkHistory(file("a/b"), await writeHistory(file("a/b")));
 });
 
-test("everything that was stored survives compaction, which bounds the file", SLOW, async () => {
+test("compaction keeps all state and bounds the WAL's size", SLOW, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
   const tokens = await writeHistory(dataDir);
@@ -76,7 +76,7 @@ test("everything that was stored survives compaction, which bounds the file", SL
   await checkHistory(dataDir, tokens);
 });
 
-test("each change is in the file when its call returns", SLOW, async () => {
+test("each change is in the WAL when its call returns", SLOW, async () => {
   await using file = await temporaryFiles();
   let copies = 0;
   const crashed = <T>(read: Parameters<typeof session<T>>[1]): Promise<T> => {
@@ -106,7 +106,7 @@ test("each change is in the file when its call returns", SLOW, async () => {
   });
 });
 
-test("API V1 keeps its column families and the encoding of its region boundaries", SLOW, async () => {
+test("API V1 column families and region boundary encoding survive a restart", SLOW, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
   const families = ["default", "lock", "write"] as const;
@@ -121,7 +121,7 @@ test("API V1 keeps its column families and the encoding of its region boundaries
   });
 });
 
-test("timestamps increase, and locks expire, when the clock was set back", SLOW, async () => {
+test("timestamps increase and locks expire after a restart with an earlier clock", SLOW, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
   const last = await session({ dataDir, dataMode: "txn", services: {} }, async (client, cluster) => {
@@ -166,7 +166,7 @@ test("a connected client continues after a restart on the same network", SLOW, a
   }
 });
 
-test("each directory has its own cluster ID, and refuses other fixed options", SLOW, async () => {
+test("each directory has a distinct cluster ID and rejects changes to immutable options", SLOW, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
   const options = { apiVersion: 2, stores: 3, seed: 1, splitKeys: ["m"], keyspaces: ["one"] } as const;
@@ -188,7 +188,7 @@ test("each directory has its own cluster ID, and refuses other fixed options", S
   });
 });
 
-test("a directory with other files is refused, but not one with placeholders", SLOW, async () => {
+test("a directory with unrelated files is rejected, but placeholder files are allowed", SLOW, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
   mkdirSync(dataDir);
@@ -205,7 +205,7 @@ test("a directory with other files is refused, but not one with placeholders", S
   await assertRefused({ dataDir }, /not a playground log/);
 });
 
-test("a second playground is refused under any path until the first closes", SLOW, async () => {
+test("a second playground cannot open the directory by any path until the first closes", SLOW, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
   const starts = await Promise.allSettled([1, 2, 3].map(() => Playground.start({ dataDir })));
@@ -220,7 +220,7 @@ test("a second playground is refused under any path until the first closes", SLO
   assert.deepEqual(await rawKeys(file("link")), []);
 });
 
-test("a socket file locks while its process lives, and is replaced after SIGKILL", {
+test("a socket file lock is held while its process runs, and can be acquired after SIGKILL", {
   ...SLOW,
   skip: process.platform === "win32" && "Windows locks with a named pipe",
 }, async () => {
@@ -265,7 +265,7 @@ test("a torn tail is dropped, and later writes follow the last complete record",
 });
 
 test(
-  "every truncation after the snapshot is a torn tail, and every other damage an error",
+  "truncation after the snapshot is treated as a torn tail, and any other corruption is an error",
   SLOW,
   async () => {
     await using file = await temporaryFiles();
@@ -374,7 +374,7 @@ test("a compaction after the directory was renamed leaves the log at the old pat
   }
 });
 
-test("a keyspace's GC collects old versions although raw data was used first", SLOW, async () => {
+test("keyspace-level GC collects old versions even if raw data was written first", SLOW, async () => {
   await using file = await temporaryFiles();
   const dataDir = file("data");
   await session({ dataDir, apiVersion: 2 }, async ({ raw }, cluster) => {

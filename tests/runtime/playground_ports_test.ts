@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A store that comes back must find its port free, and a client that looks for it must meet nobody else.
+// Ports stay reserved, so that a store can restart on its port and its clients never reach another server.
 
 import assert from "node:assert/strict";
 import { createServer } from "node:net";
@@ -11,13 +11,13 @@ import { bind } from "../../src/server/server.ts";
 const hold = (): Promise<HeldPort<number>> => listenAndHold((port) => Promise.resolve(port));
 const portOf = (address: string | undefined): number => Number(address?.split(":")[1]);
 
-test("ports stay with a store that is down, and with the address it left", async () => {
+test("the ports of a stopped store and of its former address stay reserved", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const left = portOf(cluster.stores()[0]?.address);
   await cluster.readdressStore(1n);
   const { address } = cluster.stores()[0] ?? {};
   await cluster.stopStore(1n);
-  // More than one group has.
+  // More ports than one reservation group holds.
   const others = await Promise.all(Array.from({ length: 250 }, hold));
   const ports = new Set(others.map(({ listener }) => listener));
   try {
@@ -45,7 +45,7 @@ test("a store restarts on another status port when its old one was taken", async
   }
 });
 
-test("a port that somebody else took is passed over, and any other fault is told", async () => {
+test("listenAndHold() skips a port in use and propagates other errors", async () => {
   const { listener: first, release } = await hold();
   const stranger = createServer();
   await bind(stranger, "127.0.0.1", first + 1);
@@ -67,8 +67,8 @@ test("a port that somebody else took is passed over, and any other fault is told
   }
 });
 
-test("a process that needs its ports no more lets others have them", async () => {
-  // Enough for a group in which no other test has one.
+test("releasing all ports of a group frees the group for other processes", async () => {
+  // Enough to fill a group that no other test shares.
   const all = await Promise.all(Array.from({ length: 250 }, hold));
   const counts = new Map<number, number>();
   for (const { listener: port } of all) {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The playground on real ports, in each runtime: by calls over HTTP/2, and as the command.
+// The playground on TCP ports in each runtime, through HTTP/2 calls and as a command.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -16,7 +16,7 @@ import type { TlsOptions } from "../../src/rpc/http2/tls.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 import { bytes, contextFor, leaderAddress, openStream, text, unary } from "../helpers/gen_client.ts";
 
-/** Writes and reads a key over the ports, alone and in a batch, and asks PD for a region. */
+/** Sends a unary put, a batched get and PD requests over TCP. */
 async function roundTrip(cluster: Playground, tls?: TlsOptions): Promise<void> {
   const transport = createHttp2Transport(tls === undefined ? {} : { tls });
   try {
@@ -48,7 +48,7 @@ test("a playground on ports serves plain HTTP/2", async () => {
   await roundTrip(cluster);
 });
 
-test("a playground on ports serves TLS, and asks for the clients' certificates when it has their issuer", async () => {
+test("a playground on ports serves TLS, and requires client certificates if it has a CA", async () => {
   const authority = createAuthority();
   const server = authority.issue({ ips: ["127.0.0.1"] });
   const client = authority.issue({ commonName: "client" });
@@ -62,7 +62,7 @@ test("a playground on ports serves TLS, and asks for the clients' certificates w
   await assert.rejects(roundTrip(cluster, { ca: authority.cert }));
 });
 
-test("[TST-006] a store on ports stops, starts at the same port, and moves to another", async () => {
+test("[TST-006] a store stops, restarts on the same port, and moves to a new port", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const transport = createHttp2Transport({});
   try {
@@ -82,7 +82,7 @@ test("[TST-006] a store on ports stops, starts at the same port, and moves to an
   }
 });
 
-test("a playground refuses a port in use, and leaves nothing behind", async () => {
+test("Playground.start() fails if the PD port is in use", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const pdPort = Number(cluster.pdAddresses[0]?.split(":")[1]);
   await assert.rejects(Playground.start({ ports: { pdPort } }), /the port is in use/);
@@ -108,7 +108,7 @@ function command(
   child.stderr.on("data", (data) => stderr += String(data));
   child.stdout.on("data", (data) => {
     stdout += String(data);
-    // Not `child.kill()`: in Deno the exit code is then lost, whatever the child does.
+    // With `child.kill()`, Deno loses the exit code.
     onOutput(stdout, (signal) => process.kill(child.pid ?? 0, signal));
   });
   return new Promise((resolve, reject) => {
@@ -117,7 +117,7 @@ function command(
   });
 }
 
-test("the command prints where it listens, and stops cleanly on SIGTERM and SIGINT", {
+test("the command prints its addresses, and stops cleanly on SIGTERM and SIGINT", {
   skip: process.platform === "win32" && "Windows cannot send a signal to a process",
 }, async () => {
   for (const signal of ["SIGTERM", "SIGINT"] as const) {
@@ -145,7 +145,7 @@ test("the command prints where it listens, and stops cleanly on SIGTERM and SIGI
   }
 });
 
-test("the command gives its cluster the id that is asked for, and refuses what is none", async () => {
+test("the command applies --cluster-id and rejects invalid IDs", async () => {
   let asked: Promise<bigint> | undefined;
   await command(["--pd-port", "0", "--cluster-id", "18446744073709551615"], (seen, kill) => {
     const address = /pd-1 +(\S+)/.exec(seen)?.[1];
@@ -162,7 +162,7 @@ test("the command gives its cluster the id that is asked for, and refuses what i
   }
 });
 
-test("the command says which request has ended a store, and starts the store again", async () => {
+test("the command logs the request that crashed a store, and restarts the store", async () => {
   const transport = createHttp2Transport();
   let asked: Promise<string[]> | undefined;
   const { stderr } = await command(["--pd-port", "0"], (seen, kill) => {
@@ -173,15 +173,15 @@ test("the command says which request has ended a store, and starts the store aga
         startKey: bytes("a"),
         endKey: bytes(endKey),
       })
-        .then(({ error }) => `answered "${error}"`, () => "failed");
+        .then(({ error }) => `returned "${error}"`, () => "failed");
     asked = destroy("").then(async (first) => [first, await destroy("b")]).finally(() => kill("SIGTERM"));
   });
   await transport.close();
-  assert.deepEqual(await asked, ["failed", 'answered ""']);
+  assert.deepEqual(await asked, ["failed", 'returned ""']);
   assert.match(stderr, /^store-1 crashed as TiKV would, and restarted: UnsafeDestroyRange: .*get_end_key/);
 });
 
-test("the command refuses a port in use with exit code 1, and mistakes with exit code 2", async () => {
+test("the command exits with 1 if the port is in use, and with 2 on usage errors", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const port = cluster.pdAddresses[0]?.split(":")[1] ?? "";
   const taken = await command(["--pd-port", port]);
@@ -205,7 +205,7 @@ test("the command refuses a port in use with exit code 1, and mistakes with exit
   }
 });
 
-test("stores on ports tell their configuration over HTTP, as long as they run", async () => {
+test("a store serves its configuration over HTTP while it is running", async () => {
   await using cluster = await Playground.start({ stores: 2, apiVersion: "v2", ports: {} });
   await using pd = await Pd.connect(cluster.pdAddresses);
   const [first] = await pd.stores();

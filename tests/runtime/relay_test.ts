@@ -100,7 +100,7 @@ function handshake(address: string, changes: Record<string, string | undefined> 
   return `GET /?address=${address} HTTP/1.1\r\n${headers.join("")}\r\n`;
 }
 
-/** Opens a WebSocket by hand, so that the test controls when it is read. */
+/** Opens a WebSocket on a raw socket, so that the test controls when it is read. */
 async function rawDial(relay: Relay, address: string): Promise<Socket> {
   const socket = net.connect(parseAddress(relay.address)).on("error", () => {});
   socket.write(
@@ -155,7 +155,7 @@ test("a request may be executed if the relay's TLS connection fails after the ha
   assert.deepEqual([server.requests, kind, isMaybeExecuted], [1, "connection", true]);
 });
 
-test("the relay refuses a wrong token and an address that PD does not list, without dialling", async () => {
+test("the relay rejects a wrong token and an address that PD does not list, without dialing", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await using other = await startServer();
   await using relay = await startRelay("--pd", cluster.pdAddresses.join());
@@ -217,7 +217,7 @@ test("the relay logs a wrong token once per interval, without the token", async 
   await until(() => relay.connections === 0, "no tunnel is open");
 });
 
-test("the relay refuses a handshake that violates RFC 6455, and names the version it supports", async () => {
+test("the relay rejects a handshake that violates RFC 6455, and names the version it supports", async () => {
   await using server = await startServer();
   await using relay = await relayTo(server.address);
   for (
@@ -242,7 +242,7 @@ test("the relay refuses a handshake that violates RFC 6455, and names the versio
   assert.equal(server.sockets.length, 0);
 });
 
-test("on SIGTERM the relay refuses new connections, serves the open ones, and exits after the last", async () => {
+test("on SIGTERM the relay rejects new connections, serves open ones, and exits after the last closes", async () => {
   await using cluster = await Playground.start({ ports: {} });
   const relay = await startRelay("--pd", cluster.pdAddresses.join(), "--drain-ms", "600000");
   const client = await connect(cluster.pdAddresses, through(relay.url));
@@ -264,7 +264,7 @@ test("a transaction that needs a new connection during the drain commits through
     ...through(`ws://${old.address}`),
     observe: ({ type }) => void (isRefused ||= type === "retry"),
   });
-  // It has no connection to a store yet.
+  // The client is not connected to a store yet.
   const txn = await client.begin();
   await txn.put("k", "v");
   void old.close(600_000);
@@ -338,7 +338,7 @@ for (const stalled of ["client", "server"] as const) {
   });
 }
 
-test("WebSocket frames are unmasked at any chunk size, and text or unmasked frames are refused", () => {
+test("WebSocket frames are unmasked at any chunk size, and text or unmasked frames are rejected", () => {
   const mask = [1, 2, 4, 8];
   const masked = (head: number[], payload: number[]): Uint8Array =>
     Uint8Array.of(...head, ...mask, ...payload.map((byte, index) => byte ^ (mask[index % 4] ?? 0)));

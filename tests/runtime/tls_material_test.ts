@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// TLS material as people have it: what can be read is read alike in every runtime, and what cannot is
-// named before anything is dialled.
+// Real-world TLS files: valid ones load in every runtime, and invalid ones are diagnosed before dialing.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -30,7 +29,7 @@ function derOf(pem: string): Uint8Array {
 }
 
 async function messageOf(tls: object): Promise<string> {
-  // Nothing listens there, and nothing is asked: the message would be another one.
+  // Nothing listens on this port, so a dial would produce a different error.
   const error = await connect("https://127.0.0.1:1", { tls }).then(
     () => assert.fail("it connected"),
     (one) => one,
@@ -45,30 +44,38 @@ const SECOND = "-----BEGIN CERTIFICATE-----";
 
 const DAMAGED: readonly (readonly [what: string, tls: object, seen: RegExp])[] = [
   ["an empty file", { ca: "" }, /"tls\.ca": it is empty/],
-  ["a file with nothing but a mark", { ca: utf8("\ufeff\n") }, /"tls\.ca": it is empty/],
+  ["only a byte order mark", { ca: utf8("\ufeff\n") }, /"tls\.ca": it is empty/],
   ["a path", { ca: "/etc/tikv/ca.crt" }, /"tls\.ca": .*looks like a path, expected the contents/],
-  ["literal line ends", { ca: ESCAPED }, /"tls\.ca": its line breaks are written as "\\n"/],
-  ["spaces for line ends", { ca: ONE_LINE }, /"tls\.ca": its line breaks are missing/],
-  ["no line ends", { ca: ca.replaceAll("\n", "") }, /"tls\.ca": its line breaks are missing/],
+  ["escaped newlines", { ca: ESCAPED }, /"tls\.ca": its line breaks are written as "\\n"/],
+  ["spaces instead of newlines", { ca: ONE_LINE }, /"tls\.ca": its line breaks are missing/],
+  ["no newlines", { ca: ca.replaceAll("\n", "") }, /"tls\.ca": its line breaks are missing/],
   ["DER", { ca: derOf(ca) }, /"tls\.ca": it is binary/],
   ["DER read as text", { ca: new TextDecoder().decode(derOf(ca)) }, /"tls\.ca": it is binary/],
   ["PEM in base64", { ca: btoa(ca) }, /"tls\.ca": .*base64-encoded PEM, decode it first/],
-  ["base64 alone", { ca: ca.split("\n").slice(1, -2).join("\n") }, /"tls\.ca": it has no line "-----BEGIN/],
-  ["another file", { ca: "apiVersion: v1\nkind: Secret\n" }, /"tls\.ca": it is not PEM/],
-  ["half a file", { ca: ca.slice(0, 200) }, /"tls\.ca": it ends before the line "-----END CERTIFICATE-----"/],
   [
-    "a lost line",
+    "base64 without PEM markers",
+    { ca: ca.split("\n").slice(1, -2).join("\n") },
+    /"tls\.ca": it has no line "-----BEGIN/,
+  ],
+  ["an unrelated file", { ca: "apiVersion: v1\nkind: Secret\n" }, /"tls\.ca": it is not PEM/],
+  [
+    "a truncated file",
+    { ca: ca.slice(0, 200) },
+    /"tls\.ca": it ends before the line "-----END CERTIFICATE-----"/,
+  ],
+  [
+    "a missing line",
     { ca: ca.split("\n").toSpliced(2, 1).join("\n") },
     /"tls\.ca": certificate 1 of 1 is damaged/,
   ],
-  ["a strange character", { ca: ca.replace(/\nM/, "\n*") }, /"tls\.ca": certificate 1 of 1 is damaged/],
+  ["an invalid character", { ca: ca.replace(/\nM/, "\n*") }, /"tls\.ca": certificate 1 of 1 is damaged/],
   [
-    "a damaged second one",
+    "a corrupt second certificate",
     { ca: `${ca}${SECOND}\nMII=\n${SECOND.replace("BEGIN", "END")}` },
     /certificate 2 of 2 is/,
   ],
-  ["a key for the authority", { ca: own.key }, /"tls\.ca": it has "PRIVATE KEY", expected "CERTIFICATE"/],
-  ["a key alone", { key: own.key }, /"tls\.cert" and "tls\.key": expected both/],
+  ["a key as CA", { ca: own.key }, /"tls\.ca": it has "PRIVATE KEY", expected "CERTIFICATE"/],
+  ["a key without a certificate", { key: own.key }, /"tls\.cert" and "tls\.key": expected both/],
   [
     "swapped files",
     { cert: own.key, key: own.cert },
@@ -80,17 +87,17 @@ const DAMAGED: readonly (readonly [what: string, tls: object, seen: RegExp])[] =
     /"tls\.key": it has "CERTIFICATE", expected "PRIVATE KEY"/,
   ],
   [
-    "another one's key",
+    "a mismatched key",
     { cert: own.cert, key: other.key },
     /"tls\.key": it is not the key of the certificate in/,
   ],
   [
-    "a chain from its end",
+    "a reversed chain",
     { cert: ca + own.cert, key: own.key },
     /"tls\.key": it is the key of certificate 2/,
   ],
   [
-    "a key with literal line ends",
+    "a key with escaped newlines",
     { cert: own.cert, key: own.key.replaceAll("\n", "\\n") },
     /"tls\.key": its line/,
   ],
@@ -98,14 +105,14 @@ const DAMAGED: readonly (readonly [what: string, tls: object, seen: RegExp])[] =
     cert: own.cert,
     key: own.key.replaceAll("PRIVATE KEY", "ENCRYPTED PRIVATE KEY"),
   }, /"tls\.key": it is encrypted with a passphrase/],
-  ["a passphrase in the old form", {
+  ["a legacy PEM passphrase", {
     cert: own.cert,
     key: own.key.replace(/KEY-----\n/, "KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\n"),
   }, /"tls\.key": it is encrypted with a passphrase/],
 ];
 
 for (const [what, tls, seen] of DAMAGED) {
-  test(`[CFG-020] connect() names the TLS option that has ${what}, and shows nothing of it`, async () => {
+  test(`[CFG-020] connect() names the TLS option that has ${what}, without leaking its content`, async () => {
     const message = await messageOf(tls);
     assert.match(message, seen);
     assert.doesNotMatch(message, /MII|MIG/);
@@ -123,8 +130,8 @@ const FINE: readonly (readonly [what: string, tls: TlsOptions])[] = [
   ["saved by Notepad", { ca: utf8(ca.replaceAll("\n", "\r\n")), ...own }],
   ["written by PowerShell", { ca: utf16(ca), cert: utf16(own.cert), key: utf16(own.key) }],
   ["indented", { ca: `\n    ${indented(ca)}`, ...own }],
-  ["without the last line end", { ca: ca.trim(), cert: own.cert.trim(), key: own.key.trim() }],
-  ["in one file with notes", {
+  ["without a final newline", { ca: ca.trim(), cert: own.cert.trim(), key: own.key.trim() }],
+  ["in one combined file with comments", {
     ca,
     cert: `subject=client\n${own.key}${own.cert}`,
     key: `${own.cert}${own.key}`,
@@ -136,7 +143,7 @@ const FINE: readonly (readonly [what: string, tls: TlsOptions])[] = [
 ];
 
 for (const [what, tls] of FINE) {
-  test(`[CFG-020] TLS material ${what} works`, async () => {
+  test(`[CFG-020] TLS material ${what} is accepted`, async () => {
     const listening = { ...server, ca, requireClientCertificate: true };
     await withListener(
       echoService(),
@@ -163,7 +170,7 @@ async function refusalOf(listening: Identity, tls: TlsOptions): Promise<string> 
   return message;
 }
 
-test("[CFG-020] a handshake that fails names the own certificate that is out of date", async () => {
+test("[CFG-020] a failed handshake reports which certificate has expired", async () => {
   const expired = authority.issue({ commonName: "client", isExpired: true });
   const year = new Date().getUTCFullYear() - 1;
   assert.match(
@@ -177,7 +184,7 @@ test("[CFG-020] a handshake that fails names the own certificate that is out of 
   );
 });
 
-test("[CFG-020] reload() that returns no material is told so, and which field of it is damaged", async () => {
+test("[CFG-020] an invalid reload() result fails with an error that names the field", async () => {
   const failureWith = async (reload: () => unknown): Promise<string> =>
     await withTransportFailure({ reload: reload as NonNullable<TlsOptions["reload"]> });
   assert.match(await failureWith(() => undefined), /what "tls\.reload" returned: expected an object/);

@@ -16,7 +16,7 @@ interface Message {
   readonly error?: TikvError;
 }
 
-/** Listens to one step of a channel until it is disposed of. */
+/** Collects one event of a tracing channel until disposed. */
 function listen(
   name: string,
   step: "start" | "asyncEnd" | "error",
@@ -28,7 +28,7 @@ function listen(
   return { heard, [Symbol.dispose]: () => void subject.unsubscribe(hear) };
 }
 
-test("[OBS-052] calls, transactions and connections are on tracing channels, without keys and values", async () => {
+test("[OBS-052] calls, transactions and connections are published on tracing channels, without keys or values", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {}, dataMode: "txn" });
   const [pd = ""] = cluster.pdAddresses;
   using commands = listen("tikv:command", "start");
@@ -58,7 +58,7 @@ test("[OBS-052] calls, transactions and connections are on tracing channels, wit
   assert.doesNotMatch(JSON.stringify(all), /secret|hidden/);
 });
 
-test("[OBS-050] a call that has to wait for its connection has the dial in it; streams for all are in none", async () => {
+test("[OBS-050] a dial is a child span of the call that waits for it, and shared streams have no span", async () => {
   await using cluster = await Playground.start({ stores: 1, ports: {} });
   const tracer = new SpanRecorder();
   await using client = await connect(cluster.pdAddresses, { tracer });
@@ -66,12 +66,12 @@ test("[OBS-050] a call that has to wait for its connection has the dial in it; s
   await client.raw.get("a");
   const [connecting, [first, , ...parts] = [], ...more] = namesIn(tracer.roots);
   assert.deepEqual(connecting, ["connect", ["GetMembers", "dial"]]);
-  // Between them a region was looked for.
+  // The skipped span is the region lookup.
   assert.deepEqual([first, ...parts], ["raw.get", ["RawGet", "dial"]]);
   assert.deepEqual(more, [["raw.get", "RawGet"]]);
 });
 
-test("a timer of the background belongs to no call of the program", async () => {
+test("a background timer does not inherit the caller's async context", async () => {
   const request = new AsyncLocalStorage<string>();
   const seen = await request.run(
     "mine",

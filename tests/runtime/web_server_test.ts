@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Requests of the web over HTTP/1.1 and HTTP/2 on one port, and the end of such a server.
+// `listenWeb()`: HTTP/1.1 and HTTP/2 on one port, and shutdown.
 
 import assert from "node:assert/strict";
 import http2 from "node:http2";
@@ -9,7 +9,7 @@ import { listenWeb } from "../../src/server/web_server.ts";
 import { ManualClock } from "../../src/testing/manual_clock.ts";
 import { until } from "../helpers/until.ts";
 
-/** Sends a request over HTTP/2; resolves to the status and the text. */
+/** Sends a POST over HTTP/2 and returns the status and body. */
 async function post(
   session: http2.ClientHttp2Session,
   path: string,
@@ -24,7 +24,7 @@ async function post(
   return [await head, text];
 }
 
-test("both versions of HTTP are served on one port, with limits", async () => {
+test("serves HTTP/1.1 and HTTP/2 on one port and limits the body size", async () => {
   const server = await listenWeb(async (request) => {
     if (request.url.endsWith("/broken")) throw new Error("a fault");
     const parts = ["a", "b"];
@@ -56,7 +56,7 @@ test("both versions of HTTP are served on one port, with limits", async () => {
   await assert.rejects(fetch(url));
 });
 
-test("a server that ends answers what it has begun, and nothing more", async () => {
+test("close() completes in-flight requests and rejects new ones with 503", async () => {
   const begun = Promise.withResolvers<void>();
   const finish = Promise.withResolvers<void>();
   const server = await listenWeb(async (request) => {
@@ -76,7 +76,7 @@ test("a server that ends answers what it has begun, and nothing more", async () 
   session.destroy();
 });
 
-test("a server that ends cuts off what does not finish", async () => {
+test("close() aborts requests that outlast its timeout", async () => {
   const begun = Promise.withResolvers<void>();
   const server = await listenWeb(() => {
     begun.resolve();
@@ -88,7 +88,7 @@ test("a server that ends cuts off what does not finish", async () => {
   await cut;
 });
 
-test("a request whose body is cut off is none, however much of it was there", async () => {
+test("a request whose body is cut off never reaches the handler", async () => {
   const seen: string[] = [];
   const server = await listenWeb(async (request) => {
     seen.push(await request.text());
@@ -97,7 +97,7 @@ test("a request whose body is cut off is none, however much of it was there", as
   const port = Number(server.address.split(":")[1]);
   for (const begin of ["content-length: 10\r\n\r\npart", "transfer-encoding: chunked\r\n\r\n4\r\npart\r\n"]) {
     const socket = net.connect(port, "127.0.0.1");
-    // Bytes behind the head of the answer to the first request say that the second one has begun.
+    // The requests are pipelined in one write, so the first response shows that the second has arrived.
     const first = "POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 5\r\n\r\nwhole";
     await new Promise<void>((resolve) => socket.once("connect", resolve));
     socket.write(`${first}POST / HTTP/1.1\r\nhost: a\r\n${begin}`);
@@ -111,7 +111,7 @@ test("a request whose body is cut off is none, however much of it was there", as
   assert.deepEqual(seen, ["whole", "whole"]);
 });
 
-test("who is refused is told so before the body is kept", async () => {
+test("the reject hook responds before the body is buffered", async () => {
   const server = await listenWeb(async (request) => new Response(`${request.url} ${await request.text()}`), {
     maxBodyBytes: 10,
     reject: ({ method, headers }) =>

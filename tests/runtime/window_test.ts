@@ -25,7 +25,7 @@ for (const [name, transport] of Object.entries(TRANSPORTS)) {
     try {
       await until(() => peer.connections.length > 0, "the connection");
       const connection = peer.connections[0] ?? assert.fail();
-      // SETTINGS_INITIAL_WINDOW_SIZE is number 4; a connection begins with 65,535 bytes (RFC 9113 6.9.2).
+      // SETTINGS_INITIAL_WINDOW_SIZE has ID 4. The connection window starts at 65,535 bytes (RFC 9113 6.9.2).
       const { payload: settings } = await connection.next(FRAME.SETTINGS);
       assert.ok(Buffer.from(settings).includes(Buffer.from([0, 4, ...uint32(windowBytes)])));
       const { streamId, payload } = await connection.next(FRAME.WINDOW_UPDATE);
