@@ -1,18 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-// What transactions do when chance decides.
+// Random operations within a transaction.
 
 import type { RecordedTxn } from "./recorded.ts";
 import type { Simulation } from "./simulation.ts";
 import { someOf } from "./workers.ts";
 
-/** What is there to act on. */
 export interface Scope {
   readonly keys: readonly string[];
-  /** Makes a value that no write had before. */
+  /** Returns a value that was never written before. */
   readonly next: () => string;
 }
 
-/** One thing that any transaction can do. */
+/** Runs one random operation. */
 export async function actOnce(sim: Simulation, txn: RecordedTxn, { keys, next }: Scope): Promise<void> {
   const { random } = sim;
   const some = someOf(sim, keys, 1 + random.int(3));
@@ -42,7 +41,7 @@ export async function actOnce(sim: Simulation, txn: RecordedTxn, { keys, next }:
   }
 }
 
-/** One thing that a transaction can do that flushes while it runs. */
+/** Runs one random operation that pipelined transactions support. */
 export async function actPipelined(sim: Simulation, txn: RecordedTxn, { keys, next }: Scope): Promise<void> {
   const { random } = sim;
   const some = someOf(sim, keys, 1 + random.int(3));

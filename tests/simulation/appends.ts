@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions that read lists and append to them, noted down.
+// The list-append workload.
 
 import { SeededRandom } from "../../src/testing/mod.ts";
 import type { History, TxnRecord } from "./history.ts";
@@ -9,7 +9,7 @@ import { anyOptions, anyReplica, runWorkers, someOf, type Tally } from "./worker
 
 const LISTS = ["b", "g", "j", "q"];
 
-/** What one transaction has seen of a list, and that it has added itself to it. */
+/** A transaction's read of a list, and whether it then appended its ID. */
 export interface Look {
   readonly txn: TxnRecord;
   readonly list: string;
@@ -18,7 +18,7 @@ export interface Look {
 }
 
 /**
- * Lets workers read and append, and returns what each has seen.
+ * Runs the workload and returns every list access.
  *
  * @param isHot many calls with default options, each of which repeats its choices in every attempt
  */
@@ -75,7 +75,7 @@ export async function runAppends(
   return looks;
 }
 
-/** A list with what makes it unique cut off. */
+/** Parses a list, ignoring the suffix that makes the value unique. */
 function itemsOf(value: string | undefined): number[] {
   if (value === undefined) return [];
   return value.slice(0, value.lastIndexOf("/")).split(",").map(Number);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transfers between accounts: whoever looks sees all money, whenever and however, in any trouble.
+// The bank workload: every kind of read sees a constant total balance under faults.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,7 +13,7 @@ const ACCOUNTS = ["a", "c", "e", "g", "i", "k", "n", "p"];
 const EACH = 100;
 
 for (const mode of ["optimistic", "pessimistic", "mixed"] as const) {
-  test(`[T-01] [T-03] bank: no transfer changes how much money there is (${mode})`, async () => {
+  test(`[T-01] [T-03] bank: transfers preserve the total balance (${mode})`, async () => {
     const tally = new Tally();
     const isGate = await forEachSeed(3, (seed) =>
       simulate(seed, {}, async (sim) => {
@@ -57,7 +57,7 @@ async function open(sim: Simulation, history: History): Promise<void> {
       },
     });
     if (outcome === "committed") return;
-    // It may have happened all the same: then nobody has moved anything yet.
+    // It may have committed anyway. A retry is safe, because no transfer has run yet.
     await sim.sleep(1_000);
   }
 }
@@ -87,6 +87,6 @@ async function transfer(sim: Simulation, txn: RecordedTxn): Promise<void> {
   if (left < amount) return;
   txn.put(from, String(left - amount));
   txn.put(to, String(Number(valueOf(both.get(to))) + amount));
-  // In a pessimistic transaction a locked read may be newer than its moment: then the sum is not one.
+  // A pessimistic locking read may be newer than the snapshot, so the total would be inconsistent.
   if (txn.txn.mode === "optimistic" && random.int(3) === 0) await audit(sim, txn);
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Changes, applied in their order, are the data: at each moment that the feed tells of they give what a snapshot
-// of that moment has, whatever trouble the stores and their feeds are in, and however often the reader comes anew.
+// Applying a feed's changes in order must reproduce the snapshot at each resolved timestamp, despite store
+// faults, feed faults and reader restarts.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,15 +13,15 @@ import { anyOptions, runWorkers, someOf, Tally } from "./workers.ts";
 
 const KEYS = ["a", "b", "e", "f", "h", "j", "m", "n", "o", "q"];
 
-test("changes: what was told so far is what a snapshot has, nothing twice and nothing late", async () => {
+test("changes: the feed matches the snapshot at each resolved timestamp, with no duplicate or late event", async () => {
   const tally = new Tally();
   const seen = { transactions: 0, moments: 0, readers: 0 };
   const isGate = await forEachSeed(8, (seed) =>
     simulate(seed, {}, async (sim) => {
-      // It does not vanish, as nobody would go on with what it has read.
+      // This client never crashes, because no other would resume its feed.
       const reader = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
       const follower = new Follower(sim, reader, KEYS);
-      // Shares the subscriptions of the first, and joins and leaves them at other times.
+      // Shares the first follower's subscriptions, but joins and leaves at different times.
       const partial = new Follower(sim, reader, KEYS, { start: "f", end: "n" });
       const following = Promise.all([follower.run(), partial.run()]);
       const state = { isOver: false };
@@ -38,7 +38,7 @@ test("changes: what was told so far is what a snapshot has, nothing twice and no
           return await settled(client, async () => {
             await client.client.transaction((txn) => {
               for (const key of someOf(sim, KEYS, 1 + sim.random.int(4))) {
-                // Some are too long for a lock, and come by themselves.
+                // Long values do not fit into the lock, and arrive as separate events.
                 const isLong = sim.random.int(4) === 0;
                 if (sim.random.int(5) === 0) txn.delete(key);
                 else txn.put(key, `${value++}${isLong ? "x".repeat(300) : ""}`);
@@ -76,7 +76,7 @@ async function settled(client: SimClient, work: () => Promise<void>): Promise<Ou
   }
 }
 
-/** Collects garbage once in a while, as close to the present as the readers let it. */
+/** Runs GC at random intervals, up to the newest safe point that readers allow. */
 async function collect(
   sim: Simulation,
   { client }: SimClient,

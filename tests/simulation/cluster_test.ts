@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The bank in real time: on the cluster that TIKV_PD_ADDRS names, else on an embedded one with ports.
-// TIKV_API_VERSION (1 or 2) and TIKV_KEYSPACE are as in the contract suite. It ends by itself.
+// The bank workload in real time, on the cluster in TIKV_PD_ADDRS or on a playground with TCP ports.
+// TIKV_API_VERSION (1 or 2) and TIKV_KEYSPACE work as in the contract suite.
 
 import assert from "node:assert/strict";
 import { env } from "node:process";
@@ -13,8 +13,8 @@ import { UndeterminedError } from "../../src/errors.ts";
 const { TIKV_PD_ADDRS: addresses, TIKV_API_VERSION: version, TIKV_KEYSPACE: keyspace, TIKV_SEED } = env;
 
 /**
- * Unistore takes a timestamp for an async commit, or one in one phase, and writes the lock after that: a
- * reader in between misses it, and sees half a transaction (`prewriteMutations` in its `mvcc.go`).
+ * For async commit and 1PC, unistore picks the commit timestamp before it writes the lock, so a concurrent
+ * reader can see half a transaction (`prewriteMutations` in its `mvcc.go`).
  */
 const COMMITS = env.TIKV_SERVER_PROFILE === "unistore"
   ? ["2pc"] as const
@@ -26,7 +26,7 @@ const WORKERS = 6;
 const TRANSFERS = 20;
 const LIMIT_MS = 60_000;
 
-/** Others may use the cluster, and this test may have run before. */
+/** Unique, because the cluster may be shared or hold data of an earlier run. */
 const PREFIX = `model-bank/${Date.now()}/`;
 
 function accountsOf(txn: Transaction): Transaction<typeof codec.utf8, typeof codec.int64> {
@@ -57,7 +57,7 @@ async function total(txn: Transaction): Promise<bigint> {
   return ACCOUNTS.reduce((sum, key) => sum + (balances.get(key) ?? 0n), 0n);
 }
 
-test(`bank in real time: no transfer changes how much money there is`, async () => {
+test("bank in real time: transfers preserve the total balance", async () => {
   const seed = Number(TIKV_SEED ?? 1);
   const random = new SeededRandom(seed);
   const { clients, close } = await open();
@@ -117,7 +117,7 @@ async function transfer(
     return "committed";
   } catch (error) {
     if (error instanceof UndeterminedError) {
-      // Money moves or it does not, whichever: somebody has to be able to tell.
+      // Either outcome is valid, but it must be resolvable.
       const fate = await error.resolve();
       assert.notEqual(fate.state, "unknown");
       return fate.state;

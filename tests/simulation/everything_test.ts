@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Anything that a transaction can do, by chance, next to others that do the same. Each read has to be
-// what snapshot isolation says, each write has to be there or not as its client was told.
+// Concurrent transactions with random operations. Every read must satisfy snapshot isolation, and every
+// reported outcome must match the stored data.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,7 +13,7 @@ import { anyOptions, anyReplica, runWorkers, someOf, Tally } from "./workers.ts"
 
 const KEYS = ["a", "b", "e", "f", "h", "j", "m", "n", "s", "z"];
 
-test("[T-01] [T-03] [T-21] everything: reads are of one moment, commits are in order, fates are true", async () => {
+test("[T-01] [T-03] [T-21] random transactions read consistent snapshots, commit in order and report correct outcomes", async () => {
   const tally = new Tally();
   const isGate = await forEachSeed(6, (seed) =>
     simulate(seed, {}, async (sim) => {

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transfers between accounts whose range gets the data of earlier moments again and again: nobody ever sees a part of
-// that, or of a transfer.
+// The bank workload with repeated flashbacks of its range. No reader may see a partial flashback or transfer.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -20,12 +19,12 @@ const RANGE = { start: "b", end: "q" };
 
 interface State {
   isOver: boolean;
-  /** A flashback was given up half-way, and no other one has followed yet. */
+  /** A flashback was abandoned midway, and none has completed since. */
   isMixed: boolean;
   mixes: number;
 }
 
-test("[TXN-187] flashback: a range gets its old data as a whole, whatever trouble the cluster is in", async () => {
+test("[TXN-187] flashback restores a range atomically under faults", async () => {
   const seen = {
     transfers: 0,
     audits: 0,
@@ -72,7 +71,7 @@ test("[TXN-187] flashback: a range gets its old data as a whole, whatever troubl
         const to = sim.random.pick(moments);
         const { beforeTs } = await flashback(sim, keeper, { to, state, seen });
         const [restored, then] = await untilDone(sim, async () => {
-          // A request that was lost may have closed a region after all.
+          // A delayed prepare request may have blocked a region after the flashback finished.
           await client.ranges.reopen(RANGE);
           const ts = beforeTs + 1n as Timestamp;
           return [
@@ -101,7 +100,7 @@ test("[TXN-187] flashback: a range gets its old data as a whole, whatever troubl
   }
 });
 
-/** Until it is done, with the same timestamps once data has changed. Sometimes it is given up and begun anew. */
+/** Retries until the flashback completes, resuming from its cursor. Sometimes abandons it and starts over. */
 async function flashback(
   sim: Simulation,
   { client }: SimClient,
@@ -130,7 +129,7 @@ async function flashback(
         cursor = error.cursor;
       } else seen.unchanged++;
       if (/reopen\(\)/.test(error.message) || sim.random.int(4) === 0) {
-        // Some regions have the old data then, and others the newer.
+        // Only some regions are restored at this point.
         if (cursor !== undefined) state.isMixed = true;
         state.mixes++;
         await untilDone(sim, () => client.ranges.reopen(RANGE));
@@ -142,7 +141,7 @@ async function flashback(
   }
 }
 
-/** What can happen to the requests of a flashback. */
+/** Injects random faults into flashback requests. */
 function disturb({ cluster, random }: Simulation): void {
   for (const method of ["KvPrepareFlashbackToVersion", "KvFlashbackToVersion"]) {
     const effect = random.pick([

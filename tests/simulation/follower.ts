@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A reader of a change feed that compares what it was told with snapshots.
+// A change feed reader that checks its events against snapshots.
 
 import assert from "node:assert/strict";
 import { tmpdir } from "node:os";
@@ -11,7 +11,10 @@ import type { Timestamp } from "../../src/types.ts";
 import { RECEIPT } from "./recorded.ts";
 import type { SimClient, Simulation } from "./simulation.ts";
 
-/** Reads changes, leaves, and goes on with its cursor, until it has reached a moment. */
+/**
+ * Repeatedly reads some events, closes the feed and resumes from its cursor, until it reaches a target
+ * timestamp.
+ */
 export class Follower {
   readonly #sim: Simulation;
   readonly #reader: SimClient;
@@ -27,7 +30,7 @@ export class Follower {
   moments = 0;
   readers = 0;
 
-  /** @param keys those that are written, besides receipts */
+  /** @param keys the workload's keys, excluding receipts */
   constructor(sim: Simulation, reader: SimClient, keys: readonly string[], range = { start: "", end: "r" }) {
     this.#sim = sim;
     this.#reader = reader;
@@ -35,7 +38,7 @@ export class Follower {
     this.#range = range;
   }
 
-  /** Resolves when everything up to a moment was told. */
+  /** Resolves once every event up to `ts` has been applied. */
   reach(ts: bigint): Promise<void> {
     this.#target = ts;
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
@@ -51,12 +54,12 @@ export class Follower {
           await this.#readSome();
         } catch (error) {
           if (TikvError.is(error) && error.kind === "snapshot-too-old") {
-            // Nobody has held the history while this was not reading: it begins anew.
+            // GC passed the cursor while the feed was closed, so restart from a new snapshot.
             this.#cursor = undefined;
             this.#data.clear();
             continue;
           }
-          // The cluster may be away for longer than anybody waits, and some answers cannot be read.
+          // An outage may outlast the timeout, and responses may be corrupt.
           const isBroken = this.#sim.hasBrokenAnswers && TikvError.is(error) && error.kind === "protocol";
           if (!isBroken && (!TikvError.is(error) || error.retry !== "call")) throw error;
           await this.#sim.sleep(500);
@@ -124,7 +127,7 @@ export class Follower {
   }
 }
 
-/** Lets feeds have other trouble once in a while. */
+/** Changes the feed faults at random intervals. */
 export async function troubleFeeds(sim: Simulation, state: { readonly isOver: boolean }): Promise<void> {
   const { random } = sim;
   const share = (): number => random.pick([0, 0, 0.05, 0.3]);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transfers between accounts while garbage is collected: a transaction that somebody has left behind ends the same way
-// for all of its keys, and what is held stays.
+// The bank workload with concurrent GC. Abandoned transactions must resolve atomically, and held history must
+// stay readable.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -22,15 +22,15 @@ import { anyOptions, anyReplica, runWorkers, someOf, Tally } from "./workers.ts"
 const ACCOUNTS = ["a", "c", "e", "g", "i", "k", "n", "p"];
 const EACH = 100;
 
-test("[TXN-168] [TXN-183] [TXN-184] garbage: collection changes no transaction, and nothing that is held", async () => {
+test("[TXN-168] [TXN-183] [TXN-184] GC preserves transaction outcomes and held history", async () => {
   const tally = new Tally();
   const seen = { collections: 0, locks: 0, held: 0 };
-  // A collection meets a lock in one of four seeds at most.
+  // GC encounters a lock in at most one of four seeds.
   const isGate = await forEachSeed(24, (seed) =>
     simulate(seed, {}, async (sim) => {
       const history = new History();
       await open(sim, history);
-      // It does not vanish, as what it holds would go with it.
+      // This client never crashes, because its history holds would expire.
       const keeper = await SimClient.open(sim.cluster, {});
       const state = { isOver: false };
       const collecting = repeat(sim, state, async () => {
@@ -96,7 +96,7 @@ async function open(sim: Simulation, history: History): Promise<void> {
   }
 }
 
-/** Does it again and again, whatever the trouble makes of it. */
+/** Repeats `work` until the run ends, ignoring client errors. */
 async function repeat(
   sim: Simulation,
   state: { readonly isOver: boolean },
@@ -124,10 +124,10 @@ async function transfer(sim: Simulation, txn: RecordedTxn): Promise<void> {
   const amount = 1 + sim.random.int(20);
   const left = Number(valueOf(both.get(from)));
   if (left < amount) return;
-  // Some take their time, and garbage collection does not wait for them.
+  // Some transactions are slow enough for the safe point to pass them.
   if (sim.random.int(4) === 0) await sim.sleep(40_000 * sim.random.next());
   txn.put(from, String(left - amount));
   txn.put(to, String(Number(valueOf(both.get(to))) + amount));
-  // Some vanish in the middle of their commit, and nobody comes by at all that they have locked.
+  // Crash a client mid-commit, leaving locks that only GC may resolve.
   if (sim.random.int(3) === 0) void sim.sleep(12 * sim.random.next()).then(() => sim.replaceClient());
 }

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Callers that want a lock, do not wait for it, and go on: nothing that others wrote is lost, and no key
-// stays locked by somebody who does not know of it.
+// Transactions that cancel a lock request and continue must not lose updates or leave orphaned locks.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -16,16 +15,16 @@ const COUNTERS = ["c", "k", "p"];
 const WORKERS = 5;
 const STEPS = 8;
 
-/** Long enough for most locks, or not. */
+/** Returns a timeout or abort signal that may fire before the lock is acquired. */
 function impatient({ random, clock }: Simulation): CallOptions {
   const ms = random.pick([1, 4, 10, 60, 250]);
   if (random.int(2) === 0) return { timeoutMs: ms };
   const controller = new AbortController();
-  clock.timer(ms, () => controller.abort(new TikvError("misuse", "the caller has given up")));
+  clock.timer(ms, () => controller.abort(new TikvError("misuse", "canceled by the caller")));
   return { signal: controller.signal };
 }
 
-/** Adds one to a counter, with a lock if it can be had soon; or claims a name that nobody else may have. */
+/** Increments the counter, under a pessimistic lock if it is acquired in time. */
 async function act(sim: Simulation, txn: Transaction, counter: string): Promise<void> {
   const { random } = sim;
   let before = await txn.get(counter);
@@ -36,7 +35,7 @@ async function act(sim: Simulation, txn: Transaction, counter: string): Promise<
       before = await txn.get(counter);
     }
   } catch {
-    // It goes on with what it has read before.
+    // Continue with the value that was read without a lock.
     if (random.int(3) === 0) await sim.sleep(random.int(300));
   }
   txn.put(counter, String(1 + Number(before === undefined ? "0" : utf8Decode(before))));
@@ -69,13 +68,13 @@ async function run(sim: Simulation): Promise<Map<string, { committed: number; un
 }
 
 for (const hasTrouble of [true, false]) {
-  test(`who gives locks up loses nothing that others wrote${hasTrouble ? ", in trouble" : ""}`, async () => {
+  test(`canceled lock requests lose no update and leave no lock${hasTrouble ? ", under faults" : ""}`, async () => {
     let committed = 0;
     const isGate = await forEachSeed(
       6,
       (seed) =>
         simulate(seed, { hasTrouble, clientsVanish: false }, async (sim) => {
-          // Requests for locks are on their way for longer than their callers wait.
+          // Delay lock requests beyond their callers' timeouts.
           const { random } = sim;
           const late = hasTrouble ? [] : [5, 80, 400, 12_000].map((ms) =>
             sim.cluster.faults.add({
@@ -95,7 +94,7 @@ for (const hasTrouble of [true, false]) {
                 Number(utf8Decode(found.get(counter) ?? new Uint8Array([48])))
               );
             }, { mode: "pessimistic", timeoutMs: 60_000 });
-            // Far below the time that a lock lives of which nobody knows, which is 20 s.
+            // An orphaned lock would block for its TTL of 20 s.
             const tookMs = sim.clock.now() - beganAt;
             assert.ok(tookMs < 8_000, `the keys are not free for ${tookMs} ms`);
             COUNTERS.forEach((counter, index) => {

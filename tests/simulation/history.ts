@@ -1,31 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
-// What transactions have seen, written and been told, and whether that can be true of a database with
-// snapshot isolation whose order is that of real time.
+// Records the reads, writes and outcomes of transactions, and checks them for snapshot isolation and
+// real-time order.
 
 import assert from "node:assert/strict";
 
-/** What one transaction did. A snapshot is one that writes nothing. */
+/** The record of a transaction, or of a snapshot, which has no writes. */
 export interface TxnRecord {
   readonly id: number;
   readonly what: string;
-  /** Moments of the simulation, see `Simulation.tick()`. */
+  /** Logical time from `Simulation.tick()`. */
   readonly beganAt: number;
   readonly startTs: bigint;
   readonly reads: ReadRecord[];
   /** The last write of each key; undefined for a delete. */
   readonly writes: Map<string, string | undefined>;
-  /** Keys of its writes that were not to be there before. */
+  /** Written keys that must not exist before the commit. */
   readonly inserted: Set<string>;
-  /** Keys that it has locked, so that nobody writes them before it is over. */
+  /** Keys that it locked, which no other transaction may write until it ends. */
   readonly locked: Set<string>;
   readonly isCausal: boolean;
-  /** It does not read at its start, but at moments after that. */
+  /** It reads at an unknown timestamp after `startTs`. */
   readonly readsLater: boolean;
-  /** What it has flushed others may roll back when its time is up. It reads as if it had not written it then. */
+  /** Others may roll back its flushed locks after their TTL, and it then no longer reads those writes. */
   readonly isPipelined: boolean;
-  /** A key of its own writes that it has not read as it was written. */
+  /** A key for which it failed to read its own write. */
   misread: string | undefined;
-  /** A key that nobody else writes; absent as long as there is nothing to commit. */
+  /** A key that only this transaction writes; undefined while there is nothing to commit. */
   receipt: string | undefined;
   fate: "failed" | "committed" | "unknown";
   commitTs: bigint | undefined;
@@ -33,13 +33,12 @@ export interface TxnRecord {
   commitResolvedAt: number | undefined;
 }
 
-/** A value that was read; undefined for none. */
 export interface ReadRecord {
   readonly key: string;
   readonly value: string | undefined;
   /**
-   * The moment that was asked for; `newest` under a lock; a number for one moment after the start, the
-   * same for all reads with this number.
+   * The read timestamp, or `newest` under a lock. A number identifies an unknown timestamp after the start,
+   * shared by all reads with that number.
    */
   readonly at: bigint | "newest" | number;
 }
@@ -50,7 +49,6 @@ interface Version {
   readonly by: TxnRecord;
 }
 
-/** All that was seen in a run. */
 export class History {
   readonly txns: TxnRecord[] = [];
 
@@ -84,7 +82,7 @@ export class History {
     return this.txns.filter(({ fate, commitTs }) => fate === "committed" && commitTs !== undefined);
   }
 
-  /** Throws for the first thing that cannot be. */
+  /** Throws on the first anomaly. */
   check(): void {
     const versions = this.#versions();
     for (const txn of this.txns) {
@@ -133,7 +131,8 @@ export class History {
   ): void {
     const list = versions.get(key) ?? [];
     const own = txn.commitTs;
-    // What was locked is the newest right before the transaction's own writes.
+    // A locking read must return the last version before the transaction's commit, so it needs one to be
+    // checked.
     if (at === "newest" && own === undefined) return;
     const expected = list.findLast(({ commitTs }) =>
       at === "newest" ? commitTs < (own ?? 0n) : commitTs <= at
@@ -143,18 +142,21 @@ export class History {
       value,
       expected?.value,
       `${nameOf(txn)} has read ${key} at ${at}: "${value}" of ${
-        by === undefined ? "nobody who committed" : nameOf(by.by)
-      } and not "${expected?.value}" of ${expected === undefined ? "nobody" : nameOf(expected.by)}`,
+        by === undefined ? "no committed transaction" : nameOf(by.by)
+      } and not "${expected?.value}" of ${expected === undefined ? "no transaction" : nameOf(expected.by)}`,
     );
   }
 
-  /** Reads of one moment, whichever it was, are true at one. What was written then was still so at the commit. */
+  /**
+   * Reads at one unknown timestamp must fit one snapshot. Keys that were also written must be unchanged until
+   * the commit.
+   */
   #checkMoments(txn: TxnRecord, versions: Map<string, Version[]>): void {
     const moments = new Map<number, ReadRecord[]>();
     for (const read of txn.reads) {
       if (typeof read.at !== "number") continue;
       moments.set(read.at, [...moments.get(read.at) ?? [], read]);
-      // What was locked after that may be newer.
+      // A key that was locked later may have a newer version.
       if (txn.writes.has(read.key) && !txn.locked.has(read.key)) {
         this.#checkRead(txn, "newest", { read, versions });
       }
@@ -168,12 +170,15 @@ export class History {
         );
       assert.ok(
         candidates.some(isTrueAt),
-        `${nameOf(txn)} has read what is true at no moment: ${JSON.stringify(reads)}`,
+        `${nameOf(txn)} has reads that fit no snapshot: ${JSON.stringify(reads)}`,
       );
     }
   }
 
-  /** Nobody commits a write of a key between the start and the commit of another one that writes it. */
+  /**
+   * Checks inserts, and that no other transaction commits a written or locked key between `startTs` and
+   * `commitTs`.
+   */
   #checkWriters(txn: TxnRecord, versions: Map<string, Version[]>): void {
     const { commitTs = 0n } = txn;
     for (const key of txn.inserted) {
@@ -182,10 +187,10 @@ export class History {
       assert.equal(before?.value, undefined, `${nameOf(txn)} has inserted ${key}, which was there`);
     }
     for (const key of new Set([...txn.writes.keys(), ...txn.locked])) {
-      // Where the newest value was read under a lock, that read tells whether somebody came in between.
+      // `#checkRead` already detects an intervening write after a locking read.
       if (txn.reads.some((read) => read.key === key && read.at === "newest")) continue;
       if (txn.locked.has(key) && txn.what.startsWith("pessimistic")) continue;
-      // It has locked what it writes at some moment after its start.
+      // It locked its keys at an unknown timestamp after its start.
       if (txn.readsLater || isGoneAgain(txn, key)) continue;
       const between = versions.get(key)?.find((version) =>
         version.by !== txn && version.commitTs > txn.startTs && version.commitTs < commitTs
@@ -198,7 +203,10 @@ export class History {
     }
   }
 
-  /** Whoever begins when a commit has resolved sees it, and is committed after it. */
+  /**
+   * A transaction that begins after a commit returned must see it, and a later commit must be ordered after
+   * it.
+   */
   #checkRealTime(): void {
     const { committed } = this;
     const done = committed.filter(({ commitResolvedAt }) => commitResolvedAt !== undefined);
@@ -221,7 +229,7 @@ export class History {
   }
 }
 
-/** What was inserted and then deleted is only checked: nothing is written. */
+/** An insert followed by a delete only checks existence and writes nothing. */
 function isGoneAgain({ inserted, writes }: TxnRecord, key: string): boolean {
   return inserted.has(key) && writes.has(key) && writes.get(key) === undefined;
 }

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions read lists and append to them. What they have read tells in what order they must have
-// been; the timestamps are not looked at. With snapshot isolation that order has no circle, apart from
-// those in which two that follow each other each have missed a write of the next one.
+// Derives a dependency graph from the lists that transactions read, without using timestamps. Under snapshot
+// isolation, every cycle has two adjacent anti-dependency edges.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,7 +11,7 @@ import { forEachSeed } from "./seeds.ts";
 import { simulate } from "./simulation.ts";
 import { Tally } from "./workers.ts";
 
-test("list-append: what transactions have read and appended fits into one order", async () => {
+test("list-append: the dependency graph has no cycle that snapshot isolation forbids", async () => {
   const tally = new Tally();
   let edges = 0;
   const isGate = await forEachSeed(4, (seed) =>
@@ -21,7 +20,7 @@ test("list-append: what transactions have read and appended fits into one order"
       const looks = await runAppends(sim, { history, tally });
       return async () => {
         await settleFates(sim, history);
-        // What readers of a transaction that failed have seen is true as well.
+        // Snapshots count too, although they never commit.
         edges += assertNoCircle(looks, ({ fate, what }) => fate === "committed" || what === "snapshot");
         history.check();
       };
@@ -51,9 +50,8 @@ test("list-append: calls that queue and lock ahead have snapshot isolation", asy
 });
 
 /**
- * Puts the transactions in an order: who appended after whom, who saw whom, and who missed whom. There
- * must be no circle of edges in which each miss is right behind an edge of another kind (Cerone and
- * Gotsman, "Analysing Snapshot Isolation", 2016). Returns how many edges there were.
+ * Asserts that no cycle exists in which every anti-dependency (rw) directly follows a ww or wr dependency
+ * (Cerone and Gotsman, "Analysing Snapshot Isolation", 2016). Returns the number of edges.
  */
 function assertNoCircle(looks: readonly Look[], counts: (txn: TxnRecord) => boolean): number {
   const longest = new Map<string, readonly number[]>();
@@ -105,7 +103,7 @@ function assertAcyclic(edges: ReadonlyMap<number, ReadonlySet<number>>): void {
     assert.notEqual(
       state.get(node),
       "open",
-      `a circle: ${[...path.slice(path.indexOf(node)), node].join(" → ")}`,
+      `a cycle: ${[...path.slice(path.indexOf(node)), node].join(" → ")}`,
     );
     state.set(node, "open");
     path.push(node);

@@ -35,7 +35,7 @@ async function runOnCluster(folder: string, { isControl }: { isControl: boolean 
   const { split, merge, moveLeader } = clusterControl(cluster.pdAddresses, options);
   assert.ok(split && merge && moveLeader);
   const random = new SeededRandom(Number(env.TIKV_SEED ?? 1));
-  // Writers pause beyond the window at every step of a commit.
+  // Delay some prewrites and commits beyond the log's window.
   const pause: Interceptor = async (call, next) => {
     if (/KvPrewrite|KvCommit/.test(call.method) && random.int(25) === 0) await sleep(1.5 * WINDOW_MS);
     return await next(call);

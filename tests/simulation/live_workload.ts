@@ -100,7 +100,7 @@ export class LiveWorkload {
     });
   }
 
-  /** Call it when the writers pause. Names the subscribers that are still stale after `patienceMs`. */
+  /** Returns the subscribers that are still stale after `timeoutMs`. Writers must be paused. */
   async findStale(
     client: Client,
     sleep: (ms: number) => Promise<void>,

@@ -13,7 +13,7 @@ interface Event {
   readonly id: string;
   /** The last entry of a transaction that was acknowledged before this one began. */
   readonly follows?: string | undefined;
-  /** What it has raised the shared counter to. */
+  /** The value of the shared counter after its increment. */
   readonly count?: number | undefined;
 }
 
@@ -32,7 +32,7 @@ export class LogWorkload {
   readonly #log;
   #transactions = 0;
 
-  /** With `isNaive`, the negative control, keys come from the start timestamp and no commit is refused. */
+  /** With `isNaive`, the negative control, keys come from the start timestamp and no commit is rejected. */
   constructor(random: SeededRandom, { prefix = "", isNaive = false }) {
     this.#random = random;
     this.#prefix = prefix;
@@ -76,7 +76,9 @@ export class LogWorkload {
     this.acknowledged.push(...ids);
   }
 
-  /** Follows until the signal aborts. Now and then it trims what it has seen, and resumes from its position. */
+  /**
+   * Follows until the signal aborts. Occasionally trims the consumed entries and resumes from its position.
+   */
   async follow(client: Client, signal: AbortSignal): Promise<void> {
     try {
       for (;;) {
@@ -94,7 +96,10 @@ export class LogWorkload {
     }
   }
 
-  /** Call it when no commit is running. Resolves once the follower has passed every committed entry. */
+  /**
+   * Waits until the follower has passed every committed entry and returns the anomalies. No commit may be in
+   * flight.
+   */
   async check(client: Client, sleep: (ms: number) => Promise<void>): Promise<string[]> {
     // Prewrites of abandoned commits can succeed until their window ends.
     await sleep(WINDOW_MS + 100);

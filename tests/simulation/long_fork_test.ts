@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Independent writers and readers of several keys: all readers agree on the order of the writes, and
-// what was seen once is not unseen later.
+// Independent writers and multi-key readers: all readers must agree on the order of the writes, and reads
+// must be monotonic.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,14 +12,14 @@ import { anyOptions, anyReplica, runWorkers, Tally } from "./workers.ts";
 
 const KEYS = ["a", "f", "k", "r"];
 
-/** How far the writer of each key was, as one reader saw it. */
+/** The counter of each key, as one reader saw it. */
 interface Sight {
   readonly beganAt: number;
   readonly doneAt: number;
   readonly counts: readonly number[];
 }
 
-test("long fork: all readers see independent writes in one order, and later ones see no less", async () => {
+test("long fork: all readers see independent writes in one order, and reads are monotonic", async () => {
   const tally = new Tally();
   const isGate = await forEachSeed(4, (seed) =>
     simulate(seed, {}, async (sim) => {
@@ -70,7 +70,7 @@ test("long fork: all readers see independent writes in one order, and later ones
   if (isGate) assert.ok(tally.share > 0.15);
 });
 
-/** Of two readers one has seen all that the other one has. */
+/** For any two readers, one must have seen every write that the other saw. */
 function assertNoFork(sights: readonly Sight[]): void {
   for (const { counts: a } of sights) {
     for (const { counts: b } of sights) {
@@ -81,7 +81,7 @@ function assertNoFork(sights: readonly Sight[]): void {
   }
 }
 
-/** Who begins when another reader is done sees as much, in whatever client. */
+/** A reader that begins after another has finished must see at least the same writes, on any client. */
 function assertMonotonic(sights: readonly Sight[]): void {
   for (const before of sights) {
     for (const after of sights) {

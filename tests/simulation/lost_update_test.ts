@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// Counters: as many increments as were committed, whether by retries or by locks.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,7 +11,7 @@ import { anyOptions, runWorkers, Tally } from "./workers.ts";
 const COUNTERS = ["c", "k"];
 
 for (const how of ["get()", "getForUpdate()"] as const) {
-  test(`[T-01] lost update: a counter is the number of its committed increments (${how})`, async () => {
+  test(`[T-01] lost update: a counter equals the number of committed increments (${how})`, async () => {
     const tally = new Tally();
     const isGate = await forEachSeed(3, (seed) =>
       simulate(seed, {}, async (sim) => {

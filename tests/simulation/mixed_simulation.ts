@@ -1,15 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-// The mixed workload in the simulator.
 
 import assert from "node:assert/strict";
 import type { TransactionIsolation } from "../../mod.ts";
 import { type Findings, MixedWorkload } from "./mixed_workload.ts";
 import { simulate } from "./simulation.ts";
 
-/** The calls of `client.transaction()` for each seed. */
 export const TRANSACTIONS_PER_SEED = 100;
 
-/** Runs the workload with the faults of a seed, and replays it. Even seeds have many workers per client. */
+/** Simulates the workload under faults and checks it by replay. Even seeds have many workers per client. */
 export async function simulateMixed(seed: number, isolation: TransactionIsolation): Promise<Findings> {
   let findings: Findings | undefined;
   const options = { cluster: { apiVersion: seed % 3 === 0 ? 2 : 1 }, limitMs: 3_600_000 } as const;

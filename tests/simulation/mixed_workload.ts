@@ -23,9 +23,8 @@ const LISTS = ["b", "e", "g", "k", "n", "t"];
 const ROWS = ["a", "c", "f", "i", "j", "l", "p", "q", "s", "w"];
 const KEYS = [...LISTS, ...ROWS].sort();
 
-/** The result of checking a run. */
 export interface Findings {
-  /** What the replay found. */
+  /** The anomalies that the replay found. */
   readonly anomalies: readonly string[];
   /** The history of the lists, for Elle. */
   readonly lists: readonly ListTransaction[];
@@ -60,7 +59,7 @@ export class MixedWorkload {
     this.#isolation = isolation;
   }
 
-  /** Runs one transaction. `race` ends the wait if the client vanishes. */
+  /** Runs one transaction. `race` rejects if the client crashes. */
   async step(client: Client, race: <T>(work: Promise<T>) => Promise<T> = (work) => work): Promise<void> {
     const random = this.#random;
     const isBlind = random.int(8) === 0;
@@ -95,7 +94,7 @@ export class MixedWorkload {
   /** Checks the run against the versions in the stores. No request may be in flight any more. */
   async check(client: Client): Promise<Findings> {
     const commits = new Map<bigint, bigint>();
-    // A write resolves the remaining locks of a key, where a read may leave them.
+    // Locking resolves the remaining locks, which a read may bypass.
     const txn = await client.begin({ mode: "pessimistic" });
     const final = new Map(await txn.sub(this.#prefix, TEXT).batchGetForUpdate(KEYS, { timeoutMs: 120_000 }));
     for (const key of KEYS) {
@@ -205,7 +204,7 @@ class RecordedAttempt implements Attempt {
     const entries = kind === 1
       ? await txn.scanForUpdate(range, { limit, reverse })
       : txn.scan(range, kind === 2 ? { ...options, limit: undefined } : options);
-    // The third kind is abandoned after `limit` entries.
+    // The unlimited scan (kind 2) is abandoned after `limit` entries.
     for await (const { key, value } of entries) if (found.set(key, value).size === limit) break;
     // A scan observes each key up to its last entry, also the absent ones.
     let left = limit;

@@ -1,31 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
-// The trouble that a cluster is in: what happens, and how often, is drawn from the seed.
+// Injects faults into a simulated cluster. The seed determines their kinds and frequency.
 
 import { fault, type FaultEffect, type FaultRule, type Region } from "../../src/playground/mod.ts";
 import type { Simulation } from "./simulation.ts";
 
-/** One kind of trouble. */
+/** A kind of fault. */
 export interface Trouble {
   readonly name: string;
-  /** How often it comes, next to others. */
+  /** Relative frequency. */
   readonly weight: number;
-  /** What happens. What it began may go on after that, and is told by `mend()` to end. */
+  /** Injects the fault, which may stay active until `heal()`. */
   readonly act: () => Promise<void>;
   readonly mend?: (() => Promise<void>) | undefined;
 }
 
-/** What trouble there is. What is absent is drawn from the seed. */
+/** Omitted options are drawn from the seed. */
 export interface NemesisOptions {
   readonly clientsVanish: boolean;
-  /** Kinds that it does not know itself. */
+  /** Kinds in addition to the built-in ones. */
   readonly more?: readonly Trouble[] | undefined;
-  /** The names of the kinds that there are. */
+  /** The names of the enabled kinds. */
   readonly chosen?: ReadonlySet<string> | undefined;
-  /** The time between two of them, on average. */
+  /** The mean interval between faults. */
   readonly meanMs?: number | undefined;
 }
 
-/** Makes trouble until it is stopped. */
 export class Nemesis {
   readonly #sim: Simulation;
   readonly #actions: readonly (() => Promise<void>)[];
@@ -53,16 +52,16 @@ export class Nemesis {
       ["disturb-services", sim.cluster.services.servers().length > 0 ? 3 : 0, () => this.#disturbServices()],
     ];
     const all: Trouble[] = [...kinds.map(([name, weight, act]) => ({ name, weight, act })), ...more];
-    // Each seed has some kinds of trouble only: what one kind hides from another shows then.
+    // Each seed enables a random subset, because one kind of fault can mask bugs that another exposes.
     const some = all.filter(({ name }) => chosen === undefined ? random.int(3) > 0 : chosen.has(name));
     this.#actions = some.flatMap(({ weight, act }) => Array.from({ length: weight }, () => act));
     this.#meanMs = meanMs ?? random.pick([15, 50, 150, 400]);
   }
 
-  /** Begins. The function that is returned ends it and mends the cluster. */
+  /** Starts injecting faults. The returned function stops and heals the cluster. */
   start(): () => Promise<void> {
     const running = this.#run();
-    // It is heard at the end, where everybody waits for it.
+    // Awaited by the returned function.
     running.catch(() => {});
     return async () => {
       this.#isOver = true;
@@ -116,7 +115,7 @@ export class Nemesis {
     return Promise.resolve();
   }
 
-  /** Another server has the timestamps, one is away, or all are, and then PD has them. */
+  /** Moves the TSO primary, or stops one or all TSO servers. With all stopped, PD serves timestamps. */
   async #disturbServices(): Promise<void> {
     const { cluster: { services }, random } = this.#sim;
     const electionMs = random.int(500);
@@ -137,7 +136,7 @@ export class Nemesis {
     cluster.freezePdRegions(false);
   }
 
-  /** A store is away for a while. There are always two others, which elect leaders. */
+  /** Restarts one store at a time, so that a majority remains to elect leaders. */
   #bounceStore(): Promise<void> {
     const { cluster, random } = this.#sim;
     if (this.#stopped.size > 0) return Promise.resolve();
@@ -162,7 +161,7 @@ export class Nemesis {
     return Promise.resolve();
   }
 
-  /** Rarely: what its transactions have locked stays so for a long time. */
+  /** Rare, because a crashed client's locks block others until their TTL expires. */
   async #replaceClient(): Promise<void> {
     if (this.#sim.random.int(8) === 0) await this.#sim.replaceClient();
   }
@@ -178,7 +177,8 @@ export class Nemesis {
       () => fault.delay(3_000 * random.next()),
       () => fault.delay(15_000 * random.next()),
       () => fault.cutStream({ isExecuted: random.int(2) === 0 }),
-      // A transaction is the same one the second time. Raw writes have no names, and no connection does this.
+      // Transactional requests are idempotent. Raw writes are not, and no real connection duplicates a
+      // request.
       () => isRaw ? fault.cutStream() : fault.duplicate(),
       () => fault.serverIsBusy({ estimatedWaitMs: random.int(100) }),
       () => fault.staleCommand({ isExecuted: random.int(2) === 0 }),
@@ -187,7 +187,7 @@ export class Nemesis {
       () => fault.epochNotMatch(),
       () => fault.notLeader(),
     ])();
-    // Rules that hit rarely would become so many that nothing ever gets through.
+    // Rules that rarely match would otherwise accumulate until no request succeeds.
     if (this.#rules.length >= RULES) this.#rules.shift()?.remove();
     this.#rules.push(cluster.faults.add({
       method: random.int(4) === 0 ? methods : random.pick(methods),
@@ -198,12 +198,12 @@ export class Nemesis {
   }
 }
 
-/** A region that is flashed back stays as it is. */
+/** Ignores a change that the playground rejects, such as a split during a flashback. */
 export function ignoreRefusal(error: unknown): void {
   if (!(error instanceof RangeError)) throw error;
 }
 
-/** The kinds that each nemesis knows. */
+/** The built-in kinds. */
 export const TROUBLES = [
   "split",
   "merge",
@@ -221,7 +221,7 @@ export const TROUBLES = [
 type TroubleName = (typeof TROUBLES)[number];
 
 const RULES = 4;
-/** Then the cluster is left in peace, except for stores that are still away and requests on their way. */
+/** No new fault starts after this time, but stopped stores and delayed requests may remain. */
 const LONGEST_MS = 120_000;
 
 const RAW_METHODS: readonly string[] = ["RawGet", "RawPut", "RawCompareAndSwap"];

@@ -1,24 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
-// Callers that do not wait for as long as something takes, and go on without it.
+// Random timeouts and aborts of individual calls.
 
 import { TikvError } from "../../src/errors.ts";
 import type { CallOptions } from "../../src/types.ts";
 import type { Simulation } from "./simulation.ts";
 
-/** Why a caller has given up, in its own words. */
+/** An application-defined abort reason. */
 export class GivenUp extends Error {}
 
-/** How long one call is waited for. */
 export interface Patience {
-  /** What the call is made with. */
   readonly options: CallOptions;
-  /** Whether a call has failed because nobody waited for it any more. */
+  /** Whether this timeout or abort caused the error. */
   hasEnded(error: unknown): boolean;
 }
 
 const ENDLESS: Patience = { options: {}, hasEnded: () => false };
 
-/** Mostly one that waits; one in `oneIn` calls is given up, by a time limit or by a signal. */
+/** Limits one in `oneIn` calls with a short timeout or an abort signal. */
 export function patienceOf({ random, clock }: Simulation, oneIn: number): Patience {
   if (oneIn === Infinity || random.int(oneIn) > 0) return ENDLESS;
   const ms = random.pick([0, 1, 3, 8, 30, 200]) + random.next();
@@ -28,9 +26,9 @@ export function patienceOf({ random, clock }: Simulation, oneIn: number): Patien
       hasEnded: (error) => TikvError.is(error) && error.kind === "timeout",
     };
   }
-  // People pass on what they have caught, so that it may look like an error of the library.
+  // Applications may abort with an error that they caught, so the reason can be a TikvError.
   const reason = random.int(2) === 0
-    ? new GivenUp("enough of waiting")
+    ? new GivenUp("canceled by the caller")
     : new TikvError("server-busy", "something else has failed");
   const controller = new AbortController();
   clock.timer(ms, () => controller.abort(reason));

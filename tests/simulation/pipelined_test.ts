@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions that flush while they run, next to others, in any trouble, and while garbage is collected.
+// Pipelined and ordinary transactions, with faults and concurrent GC.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -14,7 +14,7 @@ import { anyOptions, anyReplica, runWorkers, someOf, Tally } from "./workers.ts"
 const KEYS = ["a", "b", "e", "f", "h", "j", "m", "n", "s", "z"];
 const PIPELINED = { pipelined: { flushBytes: 1 } } as const;
 
-test("[TXN-132] [TXN-134] [TXN-135] pipelined: what is flushed is committed as a whole, or not at all", async () => {
+test("[TXN-132] [TXN-134] [TXN-135] pipelined transactions commit atomically under faults and GC", async () => {
   const tally = new Tally();
   const flushed = new Tally();
   const isGate = await forEachSeed(6, (seed) =>

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactions and snapshots that note down what they see and do.
+// Wrappers that record transactions and snapshots in a `History`.
 
 import assert from "node:assert/strict";
 import { utf8Decode } from "../../src/bytes/utf8.ts";
@@ -14,10 +14,13 @@ import type { History, TxnRecord } from "./history.ts";
 import { type Patience, patienceOf } from "./patience.ts";
 import { type SimClient, type Simulation, Vanished } from "./simulation.ts";
 
-/** Each transaction writes a key of its own next to its first one, which shows in the end what became of it. */
+/**
+ * Marks receipt keys. Each transaction writes a unique receipt next to its first key, which later reveals
+ * whether it committed.
+ */
 export const RECEIPT = "~";
 
-/** What others or the trouble may do to a transaction that does nothing wrong. */
+/** Error kinds that conflicts or injected faults can cause. */
 const FAILURE_KINDS = [
   "write-conflict",
   "deadlock",
@@ -35,10 +38,9 @@ type FailureKind = (typeof FAILURE_KINDS)[number];
 
 const EXPECTED_KINDS: ReadonlySet<string> = new Set(FAILURE_KINDS);
 
-/** How a transaction ended: also by what kind of error it has failed. */
 export type Outcome = "committed" | "undetermined" | "vanished" | "given-up" | "protocol" | FailureKind;
 
-/** Reads of one moment, noted down. */
+/** Records the reads of a snapshot or transaction. */
 export class RecordedReads {
   readonly record: TxnRecord;
   readonly reader: Reader;
@@ -57,7 +59,7 @@ export class RecordedReads {
     return new Map(keys.map((key) => [key, this.#note(key, textOf(found.get(key)))]));
   }
 
-  /** Scans the range of the keys; notes also which of them it has not found. */
+  /** Scans the range that covers the keys, and also records the missing ones. */
   async scan(keys: readonly string[], isReverse = false): Promise<Map<string, string | undefined>> {
     const sorted = [...keys].sort();
     const range = { start: sorted[0] ?? "", end: `${sorted.at(-1)}\0` };
@@ -71,7 +73,7 @@ export class RecordedReads {
     return new Map(sorted.map((key) => [key, this.#note(key, found.get(key))]));
   }
 
-  /** One of the ways to read several keys. */
+  /** Reads the keys by batchGet, scan, reverse scan or single gets, as selected by `way`. */
   read(keys: readonly string[], way: number): Promise<Map<string, string | undefined>> {
     switch (way % 4) {
       case 0:
@@ -94,7 +96,7 @@ export class RecordedReads {
   #note(key: string, value: string | undefined): string | undefined {
     const { writes, reads, locked, what, startTs, readsLater } = this.record;
     if (writes.has(key)) this.#noteOwn(key, value);
-    // What a pessimistic transaction has locked nobody has written since.
+    // A pessimistic transaction reads the latest version of a key that it has locked.
     else if (locked.has(key) && what.startsWith("pessimistic")) reads.push({ key, value, at: "newest" });
     else reads.push({ key, value, at: readsLater ? 0 : startTs });
     return value;
@@ -107,19 +109,18 @@ export class RecordedReads {
   }
 }
 
-/** A transaction that is noted down. */
 export class RecordedTxn extends RecordedReads {
   readonly txn: Transaction;
   readonly #patience: () => Patience;
 
-  /** @param patience that of whoever waits for its locks */
+  /** @param patience draws the timeout or abort signal of each locking read */
   constructor(record: TxnRecord, txn: Transaction, patience: () => Patience) {
     super(record, txn);
     this.txn = txn;
     this.#patience = patience;
   }
 
-  /** The value is made unique, so that it tells who wrote it; see {@linkcode valueOf}. */
+  /** Appends a suffix that identifies the writer; see {@linkcode valueOf}. */
   put(key: string, value: string): void {
     this.#leaveReceipt(key);
     const unique = `${value}/${this.record.id}.${this.record.writes.size}`;
@@ -127,20 +128,19 @@ export class RecordedTxn extends RecordedReads {
     this.record.writes.set(key, unique);
   }
 
-  /** As `put()` of a key that must not be there. */
   insert(key: string, value: string): void {
     this.#leaveReceipt(key);
     const unique = `${value}/${this.record.id}.${this.record.writes.size}`;
     this.txn.insert(key, unique);
-    // Over its own delete it is a write like others.
+    // After the transaction's own delete, an insert is a plain put.
     if (!this.record.writes.has(key)) this.record.inserted.add(key);
     this.record.writes.set(key, unique);
   }
 
-  /** Does something and takes its writes back. */
+  /** Runs `work` and rolls its writes back to a savepoint. */
   async undone(work: () => Promise<void>): Promise<void> {
     const before = new Map(this.record.writes);
-    // The receipt is no part of what is taken back.
+    // Write the receipt before the savepoint, so that it survives the rollback.
     this.#leaveReceipt("k");
     const place = this.txn.savepoint();
     await work();
@@ -163,7 +163,7 @@ export class RecordedTxn extends RecordedReads {
 
   async getForUpdate(key: string, waitMs = Infinity): Promise<string | undefined> {
     const found = await this.#unlessGivenUp((options) => this.txn.getForUpdate(key, { waitMs, ...options }));
-    // It goes on as if it had never wanted the lock.
+    // The lock request was canceled, so fall back to a plain read.
     if (found === undefined) return await this.get(key);
     const value = textOf(found.value);
     this.#noteLocked(key, value);
@@ -206,27 +206,31 @@ export class RecordedTxn extends RecordedReads {
     this.#leaveReceipt(key);
     locked.add(key);
     if (writes.has(key)) return assert.equal(value, writes.get(key), `its own write of ${key} is not read`);
-    // An optimistic transaction reads its own moment; that it is still the newest shows at the commit.
+    // An optimistic transaction reads its snapshot, and the commit verifies that the value is still the
+    // latest.
     if (this.txn.mode === "optimistic") reads.push({ key, value, at: startTs });
     reads.push({ key, value, at: "newest" });
   }
 }
 
-/** The part of a value before what makes it unique. */
+/** Strips the writer's suffix from a value. */
 export function valueOf(unique: string | undefined): string | undefined {
   return unique?.slice(0, unique.lastIndexOf("/"));
 }
 
-/** Runs and commits a transaction, and notes down what it did and how it ended. */
+/** Runs and commits one transaction, recording its operations and outcome. */
 export async function runTxn(
   sim: Simulation,
   history: History,
   { client, options = {}, readsPastOneIn, givesUpOneIn = Infinity, body }: {
     readonly client: SimClient;
     readonly options?: BeginOptions | undefined;
-    /** How many transactions there are for one that reads the moment of the last one that was begun. */
+    /** One in this many transactions reuses the start timestamp of the most recent one. */
     readonly readsPastOneIn?: number | undefined;
-    /** How many locks and commits there are for one that is given up; see {@linkcode patienceOf}. */
+    /**
+     * One in this many lock calls and commits gets a short timeout or an abort; see
+     * {@linkcode randomCallLimit}.
+     */
     readonly givesUpOneIn?: number | undefined;
     readonly body: (txn: RecordedTxn) => Promise<void>;
   },
@@ -243,7 +247,7 @@ export async function runTxn(
     const txn = await client.race(client.client.begin({ ...options, startTs: past }));
     const { causalConsistency: isCausal = false } = options;
     record = history.add({ what, beganAt, startTs: txn.readTs, isCausal, isPipelined });
-    // Of a client that vanishes nobody knows how it ended.
+    // The outcome stays unknown if the client crashes.
     record.fate = "unknown";
     try {
       await client.race(body(new RecordedTxn(record, txn, patience)));
@@ -274,7 +278,7 @@ export async function runTxn(
   }
 }
 
-/** As {@linkcode runTxn}, with the call that runs the body again. */
+/** Like {@linkcode runTxn}, but with the retries of `client.transaction()`. */
 export async function runCall(
   sim: Simulation,
   history: History,
@@ -294,7 +298,7 @@ export async function runCall(
   let info: CommitInfo | undefined;
   const running = client.client.transaction(async (txn) => {
     const what = `${txn.mode} ${commit} in a call${txn.readTs > txn.startTs ? ", locked ahead" : ""}`;
-    // After a conflict a pessimistic one locks first what it has lost, and reads at that moment.
+    // A pessimistic retry first locks the conflicting keys, and reads at that forUpdateTs.
     const readsLater = txn.mode === "pessimistic" && attempts.length > 0;
     const startTs = readsLater ? txn.startTs : txn.readTs;
     const record = history.add({ what, beganAt, startTs, readsLater, isPipelined });
@@ -325,7 +329,6 @@ export async function runCall(
   }
 }
 
-/** Reads a snapshot, and notes down what it shows. */
 export async function runSnapshot(
   sim: Simulation,
   history: History,
@@ -336,7 +339,7 @@ export async function runSnapshot(
   },
 ): Promise<Outcome> {
   try {
-    // One of the past has not begun now.
+    // A historical snapshot has no real-time constraint.
     const isNow = options.ts === undefined && options.staleMs === undefined;
     const beganAt = isNow ? sim.tick() : 0;
     const snapshot = await client.race(client.client.snapshot(options));
@@ -348,14 +351,16 @@ export async function runSnapshot(
   }
 }
 
-/** Finds out, when all is quiet, what became of each transaction, and compares it with what was told. */
+/**
+ * After the workload, determines each transaction's outcome from its receipt and compares it with the
+ * reported outcome.
+ */
 export async function settleFates(sim: Simulation, history: History): Promise<void> {
-  // What is still on its way arrives, and the time of every lock is up.
+  // Wait for delayed requests to arrive and all lock TTLs to expire.
   await sim.sleep(40_000);
   const { client } = await sim.addClient();
   const snapshot = await client.snapshot({ timeoutMs: 60_000 });
   for (const txn of history.txns) {
-    // What wrote nothing has nothing to tell.
     if (txn.receipt === undefined) continue;
     const found = await snapshot.getVersioned(txn.receipt);
     const told = `#${txn.id} (${txn.what}) was told to be ${txn.fate} at ${txn.commitTs}`;
@@ -397,7 +402,7 @@ async function noteFailure(
   return endOf(sim, error);
 }
 
-/** The only failures are those that others or the trouble can lead to. */
+/** Returns the outcome for an expected error, and rethrows any other. */
 function endOf({ hasBrokenAnswers }: Simulation, error: unknown): Outcome {
   if (error instanceof Vanished) return "vanished";
   if (hasBrokenAnswers && TikvError.is(error) && error.kind === "protocol") return "protocol";

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Registers with compare-and-swap: their commits are in the order of real time, and who begins when
-// a commit has resolved sees it, in every client. With causal consistency only what is related is.
+// Compare-and-swap registers must be linearizable across clients. With causal consistency, only causally
+// related commits are ordered.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -17,7 +17,7 @@ import { anyOptions, anyReplica, runWorkers, Tally } from "./workers.ts";
 
 const REGISTERS = ["e", "o"];
 
-/** A swap that was done. */
+/** A committed swap. */
 interface Swap {
   readonly register: string;
   readonly from: string | undefined;
@@ -27,7 +27,7 @@ interface Swap {
   readonly resolvedAt: number;
 }
 
-test("register: swaps follow each other, in the order of their timestamps and of real time", async () => {
+test("register: swaps are linearizable in commit timestamp order", async () => {
   const tally = new Tally();
   const isGate = await forEachSeed(3, (seed) =>
     simulate(seed, {}, async (sim) => {
@@ -78,7 +78,7 @@ test("register: swaps follow each other, in the order of their timestamps and of
   if (isGate) assert.ok(tally.share > 0.15);
 });
 
-/** Swaps in the order of their commits: each takes what the one before has left, and none came too late. */
+/** In commit order, each swap must read its predecessor's value and respect real-time order. */
 function assertLinear(swaps: readonly Swap[]): void {
   let value: string | undefined;
   let calledAt = 0;
@@ -97,11 +97,11 @@ for (const commit of ["1pc", "async"] as const) {
   for (const causalConsistency of [false, true]) {
     const name = causalConsistency ? "may be ordered before" : "is ordered after";
     const how = causalConsistency ? " with causal consistency" : "";
-    test(`[T-10] [TXN-092] a commit that is called ${name} an unrelated one that has resolved (${commit}${how})`, async () => {
+    test(`[T-10] [TXN-092] a commit ${name} an unrelated commit that returned earlier (${commit}${how})`, async () => {
       const clock = new ManualClock();
       await using cluster = await Playground.start({ clock, dataMode: "txn", splitKeys: ["m"], seed: 1 });
       const [first, second] = [await clock.run(connect(cluster)), await clock.run(connect(cluster))];
-      // A store that begins to lead a region takes a timestamp of its own; that is over then.
+      // Warm up both regions, so that their new leaders have synced max_ts with PD.
       await clock.run(first.transaction((txn) => ["a", "z"].forEach((key) => txn.put(key, "0"))));
       const late = await clock.run(first.begin({ commit, causalConsistency }));
       late.put("a", "1");
@@ -112,7 +112,7 @@ for (const commit of ["1pc", "async"] as const) {
       const { commitTs: lateTs } = await clock.run(late.commit());
       assert.ok(earlyTs !== undefined && lateTs !== undefined);
       assert.equal(lateTs < earlyTs, causalConsistency);
-      // Whoever begins now sees both, in any case; only a moment in between tells.
+      // A new snapshot sees both commits. Only a snapshot between them reveals their order.
       const seenAt = async (ts: Timestamp | undefined): Promise<string[]> => {
         const found = await clock.run((await clock.run(second.snapshot({ ts }))).batchGet(["a", "z"]));
         return [...found].map(([, value]) => utf8Decode(value));
@@ -123,7 +123,7 @@ for (const commit of ["1pc", "async"] as const) {
       for (const client of [first, second]) await clock.run(client.close());
     });
 
-    test(`[TXN-092] a commit is ordered after what its transaction has read (${commit}${how})`, async () => {
+    test(`[TXN-092] a commit is ordered after the writes that its transaction read (${commit}${how})`, async () => {
       const clock = new ManualClock();
       await using cluster = await Playground.start({ clock, dataMode: "txn", splitKeys: ["m"], seed: 1 });
       const [first, second] = [await clock.run(connect(cluster)), await clock.run(connect(cluster))];

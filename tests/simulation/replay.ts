@@ -5,18 +5,18 @@
 /** The data of the serial execution. */
 export type State = Map<string, string>;
 
-/** Repeats one call on the state. Returns the difference if a read has another result. */
+/** Replays one call on the state. Returns a description if a read's result differs. */
 export type ReplayStep = (state: State) => string | void;
 
 /** One run of a transaction's callback. */
 export interface Attempt {
   readonly startTs: bigint;
   readonly steps: ReplayStep[];
-  /** What its client was told. */
+  /** The outcome reported to the client. */
   outcome: "committed" | "failed" | "unknown";
 }
 
-/** What the stores contain after a run. */
+/** The stores' contents after a run. */
 export interface StoredHistory {
   /** The commit timestamps of the transactions that have written a version, by start timestamp. */
   readonly commits: ReadonlyMap<bigint, bigint>;
@@ -36,7 +36,8 @@ export function replay(attempts: readonly Attempt[], { commits, final }: StoredH
   let state: State = new Map();
   const versions = [{ ts: 0n, state }];
   for (const [ts, tied] of [...byCommitTs].sort(([a], [b]) => a < b ? -1 : 1)) {
-    // Stores choose the timestamps of async and one-phase commits, so several can share one. Any order will do.
+    // Stores choose the commit timestamps of async commit and 1PC, so ties occur. Any valid order is
+    // accepted.
     while (tied.length > 0) {
       const runs = tied.map((attempt) => ({ attempt, ...run(attempt, state) }));
       const next = runs.find(({ difference }) => difference === undefined) ?? runs[0];
@@ -54,7 +55,7 @@ export function replay(attempts: readonly Attempt[], { commits, final }: StoredH
   }
   for (const attempt of attempts) {
     if (attempt.outcome !== "committed" || commits.has(attempt.startTs)) continue;
-    // Without a version it must fit, and leave unchanged, the state at its start or a later one.
+    // A commit without a version must match, and leave unchanged, the state at its start or a later one.
     const fits = versions.slice(versions.findLastIndex(({ ts }) => ts <= attempt.startTs)).some(
       ({ state }) => {
         const { difference, after } = run(attempt, state);

@@ -1,18 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
-// Which seeds a model is run with. Each run has fresh ones unless the environment names them:
-// `TIKV_SEED=7` plays one, `TIKV_SEEDS=500` many; `TIKV_SEED=7 TIKV_SEEDS=500` those from 7 on.
+// Seeds for randomized tests. They are fixed by default: `TIKV_SEED=7` runs one seed, `TIKV_SEEDS=500` runs
+// 500, and both together run 500 starting at 7.
 
 import { env, versions } from "node:process";
 
 /**
- * Runs a model with each seed. A failure tells how to see it again. Resolves to whether the seeds were
- * those of the gate, so that something can be expected of all of them together.
+ * Runs the model with each seed, and names the seed on failure. Returns whether the default seeds ran, in
+ * which case the caller may assert on aggregate statistics.
  */
 export async function forEachSeed(
   count: number,
   model: (seed: number) => Promise<void>,
   { differByRuntime = false }: {
-    /** Whether Deno, Bun and Node have seeds of their own in the gate, so that more are played. */
+    /** Gives Deno, Bun and Node different default seeds, for more coverage. */
     readonly differByRuntime?: boolean | undefined;
   } = {},
 ): Promise<boolean> {
@@ -47,5 +47,5 @@ function numberOf(name: string): number | undefined {
   return number;
 }
 
-// The gate plays the same histories each time; nights play others.
+// The gate always runs the same seeds, and nightly runs use others.
 const FIRST_SEED = 1;

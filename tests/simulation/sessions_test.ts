@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Each worker has a key that only it writes: what it reads is what it has written last, in its transaction
-// before the commit and everywhere after it, whichever client and replica it asks.
+// Read-your-writes: each worker has a private key and must read its last write, within the transaction and
+// afterwards through any client or replica.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -17,7 +17,7 @@ test("sessions: a worker reads its own writes, and never an older one", async ()
   const isGate = await forEachSeed(3, (seed) =>
     simulate(seed, {}, async (sim) => {
       const history = new History();
-      // What each worker knows to be there at least, and what it has tried last.
+      // Per worker, the last value known to be committed and the last value attempted.
       const known = KEYS.map(() => 0);
       const tried = KEYS.map(() => 0);
       await runWorkers(sim, {
@@ -27,7 +27,7 @@ test("sessions: a worker reads its own writes, and never an older one", async ()
         step: async (_, worker) => {
           const { random } = sim;
           const key = KEYS[worker] ?? "";
-          // Another client than before: what one has committed all see.
+          // Switch clients, because a commit must be visible to all of them.
           const client = sim.clientOf(random.int(3));
           const look = async (reads: RecordedReads): Promise<void> => {
             const value = await readSomehow(sim, reads, key);
@@ -47,7 +47,7 @@ test("sessions: a worker reads its own writes, and never an older one", async ()
             body: async (txn) => {
               await look(txn);
               txn.put(key, String(next));
-              // It is asserted there that the own write is what is read.
+              // `RecordedTxn` asserts that this returns the buffered write.
               await readSomehow(sim, txn, key);
             },
           });
@@ -64,7 +64,7 @@ test("sessions: a worker reads its own writes, and never an older one", async ()
   if (isGate) assert.ok(tally.share > 0.15);
 });
 
-test("a seed plays the same history each time", async () => {
+test("a seed always produces the same history", async () => {
   const play = async (): Promise<TxnRecord[]> => {
     const history = new History();
     await simulate(7, {}, async (sim) => {

@@ -25,7 +25,7 @@ interface Step {
   executed<T>(method: string): T[];
   int(below: number): number;
   sleep(ms: number): Promise<void>;
-  /** Keeps the regions as they are for the rest of the step. */
+  /** Stops splits and merges for the rest of the step. */
   holdRegions(): void;
 }
 

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A cluster and its clients in virtual time, in which every chance comes from one seed.
+// A deterministic simulation of a cluster and its clients, with virtual time and one seed for all randomness.
 
 import assert from "node:assert/strict";
 import type { Client } from "../../src/client/client.ts";
@@ -9,42 +9,39 @@ import { MemoryNetwork } from "../../src/rpc/memory/transport.ts";
 import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
 import { type Clock, ManualClock, SeededRandom } from "../../src/testing/mod.ts";
 import type { Interceptor } from "../../src/observe/interceptor.ts";
-// The client loads these when a feed is asked for. That takes real time, in which no virtual time may pass.
+// Preloaded: the client imports these lazily for feeds, and virtual time must not advance during an import.
 import "../../src/changes/feed_streams.ts";
 import "../../src/changes/reader.ts";
 import { Nemesis } from "./nemesis.ts";
 
-/** What a simulation is made of. */
 export interface SimulationOptions {
   /** @default {3} */
   readonly clients?: number | undefined;
-  /** @default three borders among the letters */
+  /** @default {["d", "h", "m"]} */
   readonly splitKeys?: readonly string[] | undefined;
-  /** Whether the cluster is in trouble while the body runs. @default {true} */
+  /** Whether the nemesis injects faults while the body runs. @default {true} */
   readonly hasTrouble?: boolean | undefined;
-  /** Whether clients vanish and others come. @default {true} */
+  /** Whether clients crash and are replaced. @default {true} */
   readonly clientsVanish?: boolean | undefined;
-  /** The kind of data; both need API version 2. @default {"txn"} */
+  /** `"both"` requires API V2. @default {"txn"} */
   readonly mode?: DataMode | undefined;
-  /** Other things about the cluster. */
   readonly cluster?: Pick<PlaygroundOptions, "stores" | "pdMembers" | "apiVersion" | "spreadsRegions">;
-  /** How long it may take at most, in its own time. */
+  /** The timeout in virtual time. */
   readonly limitMs?: number | undefined;
-  /** How far the wall clock of the next client is off. */
+  /** Draws the wall clock skew of each new client. */
   readonly skewMs?: ((sim: Simulation) => number) | undefined;
-  /** Whether some answers cannot be read, so that calls may fail for that reason. @default {false} */
+  /** Whether responses may be corrupt, so that protocol errors are expected. @default {false} */
   readonly hasBrokenAnswers?: boolean | undefined;
-  /** See each attempt of each client. */
+  /** Installed on every client. */
   readonly interceptors?: readonly Interceptor[] | undefined;
 }
 
-/** What kind of data a simulation is about. */
 export type DataMode = "txn" | "raw" | "both";
 
-/** Its client has vanished: nobody will ever hear what came of what it did. */
+/** The client crashed, so the outcome of its call is unknown. */
 export class Vanished extends Error {}
 
-/** A client that can vanish. */
+/** A client that can simulate a crash. */
 export class SimClient {
   readonly client: Client;
   readonly #vanished: Promise<never>;
@@ -79,20 +76,19 @@ export class SimClient {
     return this.#state.isGone;
   }
 
-  /** It sends nothing and hears nothing any more. */
+  /** Drops all further requests and responses. */
   vanish(): void {
     this.#state.isGone = true;
-    this.#vanish(new Vanished("the client has vanished"));
+    this.#vanish(new Vanished("the client has crashed"));
   }
 
-  /** Settles with the promise, or fails when the client vanishes. */
+  /** Settles with the promise, or rejects when the client crashes. */
   race<T>(promise: Promise<T>): Promise<T> {
     promise.catch(() => {});
     return Promise.race([promise, this.#vanished]);
   }
 }
 
-/** A cluster, its clients, and the trouble that they are in. */
 export class Simulation {
   readonly seed: number;
   readonly random: SeededRandom;
@@ -122,7 +118,7 @@ export class Simulation {
     this.#skewMs = skewMs;
   }
 
-  /** A number for a moment: larger than that of every moment before. */
+  /** Returns a strictly increasing logical time, for ordering events. */
   tick(): number {
     return ++this.#order;
   }
@@ -131,7 +127,7 @@ export class Simulation {
     return new Promise((resolve) => this.clock.timer(ms, resolve));
   }
 
-  /** The client of a worker; others come for those that have vanished. */
+  /** Returns a worker's current client, which changes after a crash. */
   clientOf(worker: number): SimClient {
     const client = this.#clients[worker % this.#clients.length];
     if (client === undefined) throw new RangeError("Cannot choose a client: there is none");
@@ -144,7 +140,7 @@ export class Simulation {
     return client;
   }
 
-  /** One client vanishes, and another one takes its place. */
+  /** Crashes a random client and replaces it. */
   async replaceClient(): Promise<void> {
     const index = this.random.int(this.#clients.length);
     const next = await this.#open();
@@ -171,7 +167,7 @@ export class Simulation {
       try {
         return await SimClient.open(this.cluster, options);
       } catch (error) {
-        // The answers of some members cannot be read, while another member may be away.
+        // One PD member may return corrupt responses while another is down.
         const isExpected = TikvError.is(error) && (error.kind === "protocol" || error.kind === "connection");
         if (!this.hasBrokenAnswers || !isExpected) throw error;
       }
@@ -184,8 +180,8 @@ export class Simulation {
 }
 
 /**
- * Runs workers on a new cluster, in trouble as the seed wants it. When all are done the trouble ends,
- * and what the body has returned is called to judge what is left.
+ * Runs `body` on a new cluster under the seed's faults, heals the cluster, then calls the checker that `body`
+ * returned.
  */
 export async function simulate(
   seed: number,
@@ -198,10 +194,10 @@ export async function simulate(
   const random = new SeededRandom(seed);
   const environment = { clock, random: new SeededRandom(seed + 1_000_003) };
   const ofNetwork = new SeededRandom(seed + 2_000_003);
-  // Mostly quick and never twice the same, so that requests overtake each other.
+  // Mostly low, random latency, so that requests are reordered.
   const latencyMs = (): number => ofNetwork.next() * (ofNetwork.int(16) === 0 ? 50 : 4);
   const network = new MemoryNetwork(environment, { latencyMs });
-  // With every other seed timestamps come from a service of their own.
+  // Even seeds use the TSO microservice.
   const services = seed % 2 === 0 ? {} : undefined;
   await using cluster = await Playground.start({
     stores: 3,
@@ -234,5 +230,4 @@ export async function simulate(
   );
 }
 
-/** Everything ends by then, whatever the trouble. */
 const LIMIT_MS = 600_000;

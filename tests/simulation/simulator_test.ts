@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Everything at once: `deno task simulate` with the seeds of the gate.
+// Runs the scenarios of `deno task simulate` with the gate's seeds.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,13 +9,13 @@ import { changedScenario, scenarioOf } from "./simulator/scenario.ts";
 import { shrink } from "./simulator/shrink.ts";
 import { Digest } from "./simulator/trace.ts";
 
-/** For a machine that is busy with other tests. */
+/** Generous, because other tests may load the machine. */
 const LIMIT_MS = 900_000;
 
-const PROMISE = "whatever a seed draws, nothing that was told is wrong, and all goes on afterwards";
+const PROMISE = "results are correct under faults, and the cluster recovers afterwards";
 
-// That a seed is the same run in each runtime shows in `tests/tools/simulate_test.ts`, so each plays others.
-// The gate plays Deno's 100. The nightly workflow plays all 300, and continues from there.
+// Each runtime runs different seeds, since `tests/tools/simulate_test.ts` shows that traces match across
+// runtimes. The gate runs Deno's 100. The nightly workflow runs all 300 and continues from there.
 test(`simulator: ${PROMISE}`, { timeout: LIMIT_MS }, async () => {
   const seen = { committed: 0, raw: 0, requests: 0 };
   const isGate = await forEachSeed(100, async (seed) => {
@@ -32,7 +32,7 @@ test(`simulator: ${PROMISE}`, { timeout: LIMIT_MS }, async () => {
   if (isGate) assert.ok(seen.committed > 1_050 && seen.raw > 360);
 });
 
-test("a trace tells apart what differs in a value, a name, a type or the order", () => {
+test("a digest distinguishes values, field names, types and order", () => {
   const values: unknown[] = [
     [],
     {},
@@ -65,7 +65,7 @@ test("a trace tells apart what differs in a value, a name, a type or the order",
   assert.equal(digestOf({ a: 1, b: undefined }), digestOf({ a: 1 }));
 });
 
-test("a scenario that fails is made as small as it can be", async () => {
+test("shrink() reduces a failing scenario to a minimal one", async () => {
   const scenario = changedScenario(scenarioOf(7), { troubles: ["split", "merge", "cut-pd", "bounce-pd"] });
   const found = await shrink(
     scenario,
@@ -76,7 +76,7 @@ test("a scenario that fails is made as small as it can be", async () => {
   assert.ok(workers === 2 || workers === 3);
 });
 
-test("a scenario cannot be changed in what it does not have", () => {
+test("changedScenario() rejects unknown fields, wrong types and a new seed", () => {
   for (const changes of [{ step: 1 }, { steps: "1" }, { seed: 2 }, { troubles: "split" }]) {
     assert.throws(() => changedScenario(scenarioOf(1), changes), RangeError);
   }

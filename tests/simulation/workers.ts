@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Workers that do the same kind of thing side by side, and what they come to together.
+// Concurrent workers, their statistics and their random choices.
 
 import assert from "node:assert/strict";
 import type { BeginOptions } from "../../src/txn/transaction/options.ts";
@@ -7,10 +7,9 @@ import type { SnapshotOptions } from "../../src/txn/snapshot/snapshot_options.ts
 import type { Outcome } from "./recorded.ts";
 import type { SimClient, Simulation } from "./simulation.ts";
 
-/** One step of a worker. */
 export type Step = (client: SimClient, worker: number) => Promise<Outcome>;
 
-/** Counts how steps ended, so that a test can tell that it was about something. */
+/** Counts outcomes, so that a test can verify that its workload made progress. */
 export class Tally {
   readonly outcomes: Partial<Record<Outcome, number>> = {};
   readonly paths: Record<string, number> = {};
@@ -19,7 +18,7 @@ export class Tally {
     this.outcomes[outcome] = (this.outcomes[outcome] ?? 0) + 1;
   }
 
-  /** The share of steps that were committed. */
+  /** The fraction of steps that committed. */
   get share(): number {
     const all = Object.values(this.outcomes).reduce((sum, count) => sum + count, 0);
     return (this.outcomes.committed ?? 0) / all;
@@ -34,7 +33,7 @@ export class Tally {
   }
 }
 
-/** Lets workers take steps, with pauses that the seed draws. */
+/** Runs the workers concurrently, with random pauses between steps. */
 export async function runWorkers(
   sim: Simulation,
   { workers, steps, tally, step, pauseMs = 60 }: {
@@ -53,7 +52,7 @@ export async function runWorkers(
   }));
 }
 
-/** Any of the ways to commit, in any mode unless one is given. */
+/** Picks a random commit protocol, and a random mode unless one is given. */
 export function anyOptions(
   { random }: Simulation,
   tally: Tally,
@@ -66,12 +65,12 @@ export function anyOptions(
   };
 }
 
-/** A snapshot that any replica may answer. */
+/** Picks a random replica read mode. */
 export function anyReplica({ random }: Simulation): SnapshotOptions {
   return { replicaRead: random.pick(["leader", "leader", "follower", "mixed", "prefer-leader"] as const) };
 }
 
-/** Some of a list, each once, in an order that the seed draws. */
+/** Samples `count` items without replacement. */
 export function someOf<T>({ random }: Simulation, list: readonly T[], count: number): T[] {
   const rest = [...list];
   return Array.from({ length: Math.min(count, list.length) }, () => {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Two doctors are on call, and each goes off when the other one stays. With snapshot isolation both may
-// go; locks on what was read prevent it.
+// Two doctors are on call, and each leaves if the other stays. Snapshot isolation lets both leave, unless the
+// reads are locked.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -17,14 +17,14 @@ import { anyOptions, runWorkers, Tally } from "./workers.ts";
 
 const DOCTORS = ["b", "p"];
 
-/** Reads both and locks, in some way, what was read. */
+/** Reads both keys, with or without locks. */
 type Look = (txn: RecordedTxn, sim: Simulation) => Promise<ReadonlyMap<string, string | undefined>>;
 
 const LOOKS: Readonly<
   Record<string, { readonly mode: "optimistic" | "pessimistic" | "mixed"; readonly look: Look }>
 > = {
   "reads only": { mode: "mixed", look: (txn, sim) => txn.read(DOCTORS, sim.random.int(4)) },
-  "lock() of what was read, optimistic": {
+  "lock() of the read keys, optimistic": {
     mode: "optimistic",
     look: async (txn, sim) => {
       const seen = await txn.read(DOCTORS, sim.random.int(4));
@@ -53,7 +53,7 @@ const LOOKS: Readonly<
 
 for (const [how, { mode, look }] of Object.entries(LOOKS)) {
   const isProtected = how !== "reads only";
-  test(`write skew: ${isProtected ? "nobody is left alone" : "it happens"} with ${how}`, async () => {
+  test(`write skew ${isProtected ? "is prevented" : "occurs"} with ${how}`, async () => {
     const tally = new Tally();
     let skews = 0;
     const isGate = await forEachSeed(
@@ -89,7 +89,7 @@ for (const [how, { mode, look }] of Object.entries(LOOKS)) {
           });
           return async () => {
             await settleFates(sim, history);
-            // One that has lost its locks may see anything; it does not commit.
+            // A transaction that lost its locks may read anything, but cannot commit.
             skews += alone.filter(({ fate, writes }) => fate === "committed" && writes.size > 0).length;
             const client = await sim.addClient();
             await runSnapshot(sim, history, {
@@ -110,7 +110,7 @@ for (const [how, { mode, look }] of Object.entries(LOOKS)) {
   });
 }
 
-test("write skew: two that read what the other one writes both commit, and with lock() one does not", async () => {
+test("two transactions that read each other's keys both commit, unless they lock() them", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock, dataMode: "txn", splitKeys: ["m"], seed: 1 });
   const client = await clock.run(connect(cluster));

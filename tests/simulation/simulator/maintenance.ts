@@ -12,7 +12,7 @@ import type { Simulation } from "../simulation.ts";
 import type { Scenario } from "./scenario.ts";
 import { serverTroubles } from "./server_troubles.ts";
 
-/** Plays the maintenance rounds of a scenario on a cluster that nobody else uses any more. */
+/** Runs a scenario's maintenance rounds after its workers have finished. */
 export async function playMaintenance(sim: Simulation, scenario: Scenario): Promise<void> {
   const { cluster, random } = sim;
   const keyspace = scenario.apiVersion === "v2" ? "tenant" : undefined;
@@ -62,9 +62,9 @@ export async function playMaintenance(sim: Simulation, scenario: Scenario): Prom
 interface Tenant {
   readonly sim: Simulation;
   readonly client: Client;
-  /** Runs GC, from another keyspace where there are any. */
+  /** Runs GC, from another keyspace in API V2. */
   readonly collector: Client;
-  /** Transactions that GC has tried to end. */
+  /** Start timestamps of the transactions whose locks GC tried to resolve. */
   readonly ended: ReadonlySet<bigint>;
 }
 
@@ -94,7 +94,7 @@ async function collect({ collector }: Tenant, heldTs: Timestamp): Promise<void> 
   }
 }
 
-/** Is interrupted at random, and then either resumed or reopened and restarted. */
+/** Runs a flashback that is interrupted at random, then either resumed or reopened and restarted. */
 async function flashBack({ sim, client }: Tenant, to: Timestamp): Promise<void> {
   const { random, cluster } = sim;
   // Long enough for the resolved timestamp to advance during the flashback.
@@ -114,7 +114,7 @@ async function flashBack({ sim, client }: Tenant, to: Timestamp): Promise<void> 
       if (error instanceof UnfinishedFlashbackError) cursor = error.cursor;
       if (random.int(2) === 0) {
         await retry(sim, () => client.ranges.reopen(RANGE));
-        // A cursor that is kept must fail, unless everything was restored.
+        // Resuming with the old cursor must fail, unless everything was restored.
         if (random.int(2) === 0) cursor = undefined;
       }
       throw error;
@@ -144,7 +144,7 @@ async function assertAll(tenant: Tenant, value: string): Promise<void> {
   assert.deepEqual([...found.values()].map((each) => utf8Decode(each)), KEYS.map(() => value));
 }
 
-/** A close request that arrives late can close a region after its flashback has finished. */
+/** A delayed prepare request can block a region after its flashback has finished. */
 function retryOpen<T>({ sim, client }: Tenant, work: () => Promise<T>): Promise<T> {
   return retry(sim, () =>
     work().catch(async (error) => {

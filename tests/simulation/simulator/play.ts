@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Plays a scenario. First comes trouble, and nothing that anybody is told may be wrong. Then the trouble ends:
-// what still runs has to end soon, and after that everything has to work.
+// Runs a scenario. Safety: every result under faults must be correct. Liveness: once the faults stop,
+// in-flight calls must finish promptly and new calls must succeed.
 
 import assert from "node:assert/strict";
 import { TikvError } from "../../../src/errors.ts";
@@ -19,23 +19,22 @@ import type { Feature, Scenario } from "./scenario.ts";
 import { serverTroubles } from "./server_troubles.ts";
 import { Trace } from "./trace.ts";
 
-/** What came of a scenario in which nothing was wrong. */
+/** The result of a scenario that passed. */
 export interface Played {
   readonly tally: Tally;
   readonly history: History;
-  /** For a judge of raw data. */
+  /** The history for the linearizability checker. */
   readonly raw: readonly RawOperation[];
   readonly trace: string;
   readonly requests: number;
-  /** How long it took by the clock of the cluster. */
   readonly virtualMs: number;
-  /** The longest time that something took which still ran when the trouble ended. */
+  /** The longest time that a step took after the faults stopped. */
   readonly longestMs: number;
 }
 
 /**
- * Plays a scenario; rejects when something was wrong. A run is full of errors that clients get over, and to
- * trace where each was made takes a tenth of its time: only `hasStacks` does so.
+ * Rejects if the scenario fails. Stack traces of the many retried errors cost a tenth of the run time, so
+ * they require `hasStacks`.
  */
 export async function play(
   scenario: Scenario,
@@ -104,12 +103,12 @@ class Run {
     this.#steps = scenario.features.filter(isStep);
   }
 
-  /** The trouble ends when the first worker is done, so that others are in the middle of something. */
+  /** Faults stop when the first worker finishes, while the others are still mid-operation. */
   async work(): Promise<void> {
     const { troubles, meanMs, workers, features } = this.#scenario;
     const sim = this.#sim;
     if (features.includes("garbage-collection") || features.includes("change-feed")) {
-      // It does not vanish, as nobody would go on with what it does.
+      // This client never crashes, because no other would take over its feed and GC.
       this.#keeper = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
       if (features.includes("change-feed")) this.#follow(this.#keeper);
       if (features.includes("garbage-collection")) this.#background.push(this.#collect(this.#keeper));
@@ -132,7 +131,7 @@ class Run {
     this.#state.isOver = true;
   }
 
-  /** When all is quiet, everything works, and what was told has to be true. */
+  /** Checks that the healed cluster serves calls and that every reported result was correct. */
   async judge(): Promise<void> {
     const { data, features } = this.#scenario;
     const sim = this.#sim;
@@ -144,25 +143,25 @@ class Run {
     if (data !== "raw") {
       for (const body of [this.#writeAll, this.#writeAll]) {
         const outcome = await runCall(sim, this.history, { client, body });
-        assert.equal(outcome, "committed", "the trouble is over, and a transaction fails");
+        assert.equal(outcome, "committed", "after the faults stopped, a transaction fails");
       }
       for (let way = 0; way < 4; way++) {
         const body = async (reads: Pick<RecordedTxn, "read">): Promise<void> =>
           void await reads.read(KEYS, way);
         const outcome = await runSnapshot(sim, this.history, { client, body });
-        assert.equal(outcome, "committed", "the trouble is over, and a snapshot cannot be read");
+        assert.equal(outcome, "committed", "after the faults stopped, a snapshot cannot be read");
       }
       this.history.check();
     }
     if (data !== "txn") {
       for (const key of RAW_KEYS) {
         const found = await readRaw({ sim, client, sent: this.#sent, seen: new Map() }, key);
-        assert.equal(found.length, 1, "the trouble is over, and raw data cannot be read");
+        assert.equal(found.length, 1, "after the faults stopped, raw data cannot be read");
         this.raw.push(...found);
       }
     }
     const tookMs = sim.clock.now() - startMs;
-    assert.ok(tookMs < QUIET_MS, `the trouble is over, and a few calls take ${tookMs} ms`);
+    assert.ok(tookMs < QUIET_MS, `after the faults stopped, a few calls take ${tookMs} ms`);
     if (this.#follower !== undefined) {
       const { ts } = await client.client.snapshot();
       await this.#follower.reach(ts);
@@ -193,7 +192,7 @@ class Run {
       if (endMs > this.#healedAt) {
         const tookMs = endMs - Math.max(startMs, this.#healedAt);
         this.longestMs = Math.max(this.longestMs, tookMs);
-        assert.ok(tookMs < BOUND_MS, `one of the ${feature} takes ${tookMs} ms after the trouble has ended`);
+        assert.ok(tookMs < BOUND_MS, `one of the ${feature} takes ${tookMs} ms after the faults stopped`);
       }
       await this.#sim.sleep(pauseMs * random.next());
     }
@@ -259,12 +258,12 @@ class Run {
   #follow(keeper: SimClient): void {
     this.#follower = new Follower(this.#sim, keeper, KEYS);
     const following = this.#follower.run();
-    // It is looked at when all is done.
+    // Awaited in `check()`.
     following.catch(() => {});
     this.#background.push(following, troubleFeeds(this.#sim, this.#state));
   }
 
-  /** Collects garbage once in a while, as close to the present as the readers let it. */
+  /** Runs GC at random intervals, up to the newest safe point that readers allow. */
   async #collect({ client }: SimClient): Promise<void> {
     const { random } = this.#sim;
     while (!this.#state.isOver) {
@@ -297,8 +296,8 @@ function repeated(
 const KEYS = ["a", "b", "e", "f", "h", "j", "m", "n", "o", "q"];
 const RAW_KEYS = ["b", "g", "k", "r"];
 
-/** A step is up to ten calls, each of which may wait for what a client that vanished has locked. */
+/** A step makes up to ten calls, each of which may wait for a crashed client's locks to expire. */
 const BOUND_MS = 120_000;
-/** For a few calls that nobody disturbs. */
+/** The limit for a few calls on a healthy cluster. */
 const QUIET_MS = 5_000;
 const LIMIT_MS = 3_600_000;

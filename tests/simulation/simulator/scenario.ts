@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a seed draws: the cluster, who works on it, with what, and what goes wrong.
+// Derives the cluster, clients, workload and faults of a run from its seed.
 
 import { SeededRandom } from "../../../src/testing/mod.ts";
 import { TROUBLES } from "../nemesis.ts";
 import type { DataMode } from "../simulation.ts";
 import { SERVER_TROUBLES } from "./server_troubles.ts";
 
-/** What workers do. */
+/** The workloads that a scenario can enable. */
 export const FEATURES = [
   "transactions",
   "calls",
@@ -18,10 +18,9 @@ export const FEATURES = [
   "change-feed",
 ] as const;
 
-/** One of the things that workers do. */
 export type Feature = (typeof FEATURES)[number];
 
-/** All that a run is made of. The same scenario is the same run. */
+/** Fully determines a run. */
 export interface Scenario {
   readonly seed: number;
   readonly data: DataMode;
@@ -29,25 +28,24 @@ export interface Scenario {
   readonly stores: number;
   readonly clients: number;
   readonly workers: number;
-  /** What each worker does before the trouble ends. */
+  /** Steps per worker. */
   readonly steps: number;
-  /** The longest time between two of them. */
+  /** The maximum pause between steps. */
   readonly pauseMs: number;
-  /** How many calls there are for one that is given up; 0 for none. */
+  /** One in this many calls gets a short timeout or an abort; 0 for none. */
   readonly givesUpOneIn: number;
-  /** How far the clocks of clients are off, at most. */
+  /** The maximum clock skew of clients. */
   readonly skewMs: number;
   readonly features: readonly Feature[];
   readonly troubles: readonly string[];
-  /** The time between two troubles, on average. */
+  /** The mean interval between faults. */
   readonly meanMs: number;
   /** Rounds of GC, pipelined transactions, flashback and feeds together, after the workers are done. */
   readonly maintenanceRounds: number;
 }
 
-/** Draws the scenario of a seed. */
 export function scenarioOf(seed: number): Scenario {
-  // A sequence of its own: whoever changes a scenario does not change what happens in it.
+  // A separate generator, so that overriding a field does not shift the run's random draws.
   const random = new SeededRandom(seed + 3_000_003);
   const data = random.pick(["txn", "txn", "txn", "both", "both", "raw"] as const);
   const some = <T>(list: readonly T[], oneIn: number): T[] => list.filter(() => random.int(oneIn) === 0);
@@ -79,7 +77,7 @@ function fits(feature: Feature, data: DataMode): boolean {
   return (feature === "raw") === (data === "raw");
 }
 
-/** Takes the place of some of what was drawn, as `--with` of `deno task simulate` gives it. */
+/** Applies the overrides of `deno task simulate --with`. */
 export function changedScenario(scenario: Scenario, changes: Readonly<Record<string, unknown>>): Scenario {
   for (const [name, value] of Object.entries(changes)) {
     const drawn = scenario[name as keyof Scenario];

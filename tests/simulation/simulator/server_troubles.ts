@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// Trouble of servers that most models do without: PD's members, disks, clocks, replicas, and answers that
-// nobody can read.
+// Additional faults that only the full simulator injects: PD members, disks, clocks, replicas and corrupt
+// responses.
 
 import { fault, type FaultRule } from "../../../src/playground/mod.ts";
 import { ignoreRefusal, type Trouble } from "../nemesis.ts";
 import type { Simulation } from "../simulation.ts";
 
-/** The names of these kinds. */
 export const SERVER_TROUBLES = [
   "move-pd-leader",
   "bounce-pd",
@@ -24,7 +23,6 @@ export const SERVER_TROUBLES = [
 
 type ServerTroubleName = (typeof SERVER_TROUBLES)[number];
 
-/** All of them, for one simulation. */
 export function serverTroubles(sim: Simulation): Trouble[] {
   const { cluster, random } = sim;
   const storeId = (): bigint => random.pick(cluster.stores()).id;
@@ -39,7 +37,7 @@ export function serverTroubles(sim: Simulation): Trouble[] {
       return { begin: () => cluster.stopPd(name), end: () => cluster.startPd(name), lastsMs: 4_000 };
     }],
     "cut-pd": [2, () => ({ begin: () => cluster.disconnectPd(member()) })],
-    // Forwards: a PD that restarts begins after what the one before may have handed out.
+    // Only forward: a restarted PD resumes above every timestamp that it may have allocated.
     "jump-timestamps": [1, () => ({ begin: () => cluster.jumpTso(random.int(5_000)) })],
     "fill-disk": [1, () => {
       const id = storeId();
@@ -86,7 +84,7 @@ export function serverTroubles(sim: Simulation): Trouble[] {
     "lose-leader": [2, () => {
       const { id } = random.pick(cluster.regions());
       const end = async (): Promise<void> => {
-        // It may have been split since, and its parts have none either.
+        // The region may have split since, and the new regions have no leader either.
         for (const region of cluster.regions()) {
           if (region.leader === undefined) await cluster.moveLeader(region.id);
         }
@@ -106,15 +104,15 @@ export function serverTroubles(sim: Simulation): Trouble[] {
   });
 }
 
-/** What begins, and what ends it after some time. */
+/** A fault, and how to heal it. */
 interface Lasting {
   readonly begin: () => unknown;
   readonly end?: (() => unknown) | undefined;
-  /** At most. */
+  /** The maximum duration. */
   readonly lastsMs?: number | undefined;
 }
 
-/** Trouble of which there is one at a time, so that most of the cluster goes on. */
+/** Allows one active fault of this kind at a time, so that most of the cluster stays available. */
 function lasting(
   sim: Simulation,
   { name, weight, make }: Pick<Trouble, "name" | "weight"> & { readonly make: () => Lasting },
@@ -140,7 +138,7 @@ function lasting(
   return { name, weight, act, mend: async () => await (end?.() ?? running) };
 }
 
-/** Another store gets a replica of a region, and one that has one loses it; a majority stays. */
+/** Adds a peer on another store, then removes an old one, so that a majority remains. */
 async function movePeer({ cluster, random }: Simulation): Promise<void> {
   const region = random.pick(cluster.regions());
   const has = new Set(region.peers.map(({ storeId }) => storeId));

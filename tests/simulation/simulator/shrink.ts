@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-// Makes a scenario that fails smaller, as long as it still fails.
 
 import type { Scenario } from "./scenario.ts";
 
-/** Returns the smallest scenario that was found to fail, with at most so many tries. */
+/** Returns the smallest failing variant of a failing scenario that is found within `tries` runs. */
 export async function shrink(
   scenario: Scenario,
   fails: (smaller: Scenario) => Promise<boolean>,
@@ -25,7 +24,7 @@ export async function shrink(
   return best;
 }
 
-/** The large steps come first. */
+/** Returns candidate reductions, largest first. */
 function changesOf(scenario: Scenario): Partial<Scenario>[] {
   const { steps, workers, clients, stores, troubles, features, skewMs, givesUpOneIn } = scenario;
   const changes: Partial<Scenario>[] = [];

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// Plays scenarios in threads, of which each has a world of its own. They end with the program.
+// Runs scenarios in isolated worker threads.
 
 import type { Scenario } from "./scenario.ts";
 import type { Order, Told } from "./worker.ts";
 
-/** A thread that plays one scenario at a time. */
+/** Runs one scenario at a time. */
 export class Thread {
   #worker: Worker | undefined;
 
@@ -12,7 +12,7 @@ export class Thread {
     const worker = this.#worker ??= new Worker(new URL("./worker.ts", import.meta.url), { type: "module" });
     return new Promise((resolve) => {
       worker.onmessage = ({ data }: MessageEvent<Told>) => resolve(data);
-      // As when nobody handles an error, which ends a program: the next scenario has a new thread.
+      // An uncaught error ends the worker, so the next scenario starts a new one.
       worker.onerror = (event) => {
         event.preventDefault();
         this.end();
@@ -28,7 +28,7 @@ export class Thread {
   }
 }
 
-/** Plays scenarios in so many threads, and reports them one after the other, in the order in which they come. */
+/** Runs scenarios on `jobs` threads and reports the results sequentially, in input order. */
 export async function playAll(
   scenarios: Iterator<Scenario>,
   { jobs, report }: {

@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
-// All requests and answers of a run, in their order, as one number.
+// Hashes all requests and responses of a run, in order.
 
 import { kindOf } from "../../../src/errors.ts";
 import type { Interceptor } from "../../../src/observe/interceptor.ts";
 
-/** Two runs with the same trace were the same for their clients. */
+/** Runs with equal traces are indistinguishable to their clients. */
 export class Trace {
   readonly #digest = new Digest();
   #requests = 0;
 
-  /** How many requests were sent to stores. */
+  /** The number of requests sent to stores. */
   get requests(): number {
     return this.#requests;
   }
@@ -23,27 +23,27 @@ export class Trace {
       this.#digest.add([id, reply]);
       return reply;
     } catch (error) {
-      // Texts of errors may have those of the runtime in them.
+      // Error messages can differ by runtime, so hash only the kind.
       this.#digest.add([id, kindOf(error)]);
       throw error;
     }
   };
 
-  /** The number so far, in hexadecimal digits. */
+  /** The current hash, in hex. */
   digest(): string {
     return this.#digest.toString();
   }
 }
 
 /**
- * 64 bits that depend on all values that were added, and on their order. A simulation adds tens of kilobytes a
- * second: as text, and with a hash that withstands attacks, that takes a tenth of its time.
+ * An order-sensitive 64-bit hash. A simulation adds tens of kilobytes per second; serializing that for a
+ * cryptographic hash would cost a tenth of its run time.
  */
 export class Digest {
   #low = 1;
   #high = 2;
 
-  /** Adds a value with all that is in it. */
+  /** Adds a value recursively. */
   add(value: unknown): void {
     switch (typeof value) {
       case "string":
@@ -80,7 +80,7 @@ export class Digest {
       this.#word(TYPES.object);
       for (const name of Object.keys(value)) {
         const field: unknown = value[name as keyof typeof value];
-        // A field that is absent is the same as one without a value.
+        // An undefined field hashes like an absent one.
         if (field === undefined) continue;
         this.#text(name);
         this.add(field);
@@ -95,14 +95,14 @@ export class Digest {
     for (let i = 0; i < text.length; i++) this.#word(text.charCodeAt(i));
   }
 
-  /** What stands in the eight bytes that numbers share. */
+  /** Adds the eight bytes that `FLOAT` and `LONG` share. */
   #long(type: number): void {
     this.#word(type);
     this.#word(WORDS[0] ?? 0);
     this.#word(WORDS[1] ?? 0);
   }
 
-  /** A product carries bits upwards only; the turn brings them down again. */
+  /** Multiplication propagates bits only upward, so rotate to mix the high bits back in. */
   #word(word: number): void {
     const low = Math.imul(this.#low ^ word, 0x85ebca6b);
     const high = Math.imul(this.#high ^ word, 0xc2b2ae35);

@@ -1,21 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
-// What runs in the threads of `threads.ts`: plays the scenarios that it is sent, and tells what came of each.
+// The worker of `threads.ts`: runs each scenario that it receives and posts the result.
 
 import type { RawOperation } from "../../checkers/porcupine.ts";
 import { play } from "./play.ts";
 import type { Scenario } from "./scenario.ts";
 
-/** What is sent to a thread. */
 export interface Order {
   readonly scenario: Scenario;
-  /** Whether errors tell where they were made, which takes time. */
+  /** Whether to capture stack traces, which is slow. */
   readonly hasStacks: boolean;
 }
 
-/** What came of a scenario: the reason if something was wrong. */
 export type Told = { readonly error: string } | { readonly summary: Summary };
 
-/** What came of a scenario in which nothing was wrong. */
+/** The result of a scenario that passed. */
 export interface Summary {
   readonly trace: string;
   readonly requests: number;
@@ -35,7 +33,7 @@ async function toldOf({ scenario, hasStacks }: Order): Promise<Told> {
   }
 }
 
-/** The types know a window here, which posts to others. */
+/** `globalThis` is typed as a window, whose `postMessage` has another signature. */
 const thread = globalThis as unknown as {
   onmessage: (event: { readonly data: Order }) => void;
   postMessage(told: Told): void;
