@@ -9,7 +9,7 @@ function setup(options: { readonly probes?: number } = {}): {
   readonly clock: ManualClock;
   readonly breaker: CircuitBreaker;
   readonly opened: () => number;
-  /** Makes calls that end like this, and tells how many were let through. */
+  /** Attempts `count` calls with this outcome and returns how many were admitted. */
   readonly calls: (outcome: CircuitOutcome, count: number) => number;
 } {
   const clock = new ManualClock();
@@ -26,16 +26,16 @@ function setup(options: { readonly probes?: number } = {}): {
   const calls = (outcome: CircuitOutcome, count: number): number => {
     let through = 0;
     for (let i = 0; i < count; i++) {
-      const tell = breaker.enter();
-      tell?.(outcome);
-      if (tell !== undefined) through++;
+      const report = breaker.enter();
+      report?.(outcome);
+      if (report !== undefined) through++;
     }
     return through;
   };
   return { clock, breaker, opened: () => opened, calls };
 }
 
-test("[PD-019] a circuit breaker opens after a window with enough calls and enough errors", async () => {
+test("[PD-019] the breaker opens after a window that reaches both the call and the error threshold", async () => {
   for (
     const [served, overloaded, isOpen] of [
       [10, 10, true],
@@ -47,13 +47,13 @@ test("[PD-019] a circuit breaker opens after a window with enough calls and enou
   ) {
     const { clock, calls, opened } = setup();
     assert.equal(calls("served", served) + calls("overloaded", overloaded), served + overloaded);
-    assert.equal(opened(), 0, "it is judged at the end of the window");
+    assert.equal(opened(), 0, "the error rate is evaluated at the end of the window");
     await clock.advance(10_000);
     assert.deepEqual([calls("served", 1), opened()], isOpen ? [0, 1] : [1, 0], `${served}, ${overloaded}`);
   }
 });
 
-test("[PD-019] only calls of the same window count together", async () => {
+test("[PD-019] errors do not accumulate across windows", async () => {
   const { clock, calls, opened } = setup();
   calls("overloaded", 19);
   await clock.advance(10_000);
@@ -62,7 +62,7 @@ test("[PD-019] only calls of the same window count together", async () => {
   assert.deepEqual([calls("overloaded", 1), opened()], [1, 0]);
 });
 
-test("[PD-019] after its time an open one lets as many calls through as have to be served", async () => {
+test("[PD-019] after the cooldown, the breaker admits only the configured number of probes", async () => {
   const { clock, breaker, calls, opened } = setup({ probes: 2 });
   calls("overloaded", 20);
   await clock.advance(10_000);
@@ -73,14 +73,14 @@ test("[PD-019] after its time an open one lets as many calls through as have to 
   const [first, second, third] = [breaker.enter(), breaker.enter(), breaker.enter()];
   assert.deepEqual([first === undefined, second === undefined, third === undefined], [false, false, true]);
   first?.("served");
-  assert.equal(breaker.enter(), undefined, "one is still to be heard of");
+  assert.equal(breaker.enter(), undefined, "a probe is still in flight");
   second?.("overloaded");
   assert.deepEqual([calls("served", 1), opened()], [0, 2]);
   await clock.advance(5_000);
   assert.equal(calls("served", 9), 9);
 });
 
-test("[PD-019] a probe that its caller left makes room for another, and late answers count for nothing", async () => {
+test("[PD-019] a canceled probe frees its slot, and late responses are ignored", async () => {
   const { clock, breaker, calls, opened } = setup();
   const late = breaker.enter();
   calls("overloaded", 20);

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { TikvError, TimeoutError, UndeterminedError, WriteConflictError } from "../../src/errors.ts";
 import type { Timestamp } from "../../src/types.ts";
 
-test("JSON.stringify() of an error tells what is printed of it: 64-bit numbers as text, causes, no keys", () => {
+test("JSON.stringify() of an error writes bigints as strings, includes causes and omits keys", () => {
   const conflict = new WriteConflictError("Cannot write key 7365…: x", {
     key: new TextEncoder().encode("secret"),
     startTs: 9_007_199_254_740_993n as Timestamp,
@@ -42,14 +42,14 @@ test("JSON.stringify() of an error tells what is printed of it: 64-bit numbers a
   });
 });
 
-test("JSON.stringify() takes any cause, and ends where causes go round", () => {
+test("JSON.stringify() handles any cause, including a cyclic one", () => {
   const jsonOf = (cause: unknown): unknown =>
     JSON.parse(JSON.stringify(new UndeterminedError("x", { cause, startTs: 1n as Timestamp }))).cause;
   assert.equal(jsonOf("text"), "text");
   assert.equal(jsonOf(null), "null");
   assert.equal(jsonOf(Symbol("s")), "Symbol(s)");
   assert.equal(jsonOf(undefined), undefined);
-  const circle = new TikvError("server", "round");
-  Object.defineProperty(circle, "cause", { value: circle });
-  assert.ok(JSON.stringify(circle).split("round").length < 20);
+  const cyclic = new TikvError("server", "round");
+  Object.defineProperty(cyclic, "cause", { value: cyclic });
+  assert.ok(JSON.stringify(cyclic).split("round").length < 20);
 });

@@ -41,7 +41,7 @@ async function failure(clock: ManualClock, promise: Promise<unknown>): Promise<T
   return error;
 }
 
-test("[BO-010] [TXN-014] the curves are those of client-go", () => {
+test("[BO-010] [TXN-014] the backoff parameters match client-go", () => {
   const rows: Record<BackoffName, readonly [number, number, string]> = {
     tikvRPC: [100, 2000, "equal"],
     txnLock: [100, 3000, "equal"],
@@ -72,7 +72,7 @@ const curve = (jitter: BackoffKind["jitter"], baseMs = 100, capMs = 1000): Backo
   exhausted: "timeout",
 });
 
-test("[BO-002] without jitter the wait doubles up to the cap, from 2 ms at least", () => {
+test("[BO-002] without jitter, the backoff doubles from at least 2 ms up to the cap", () => {
   const random = new SeededRandom(1);
   const waits = [0, 1, 2, 3, 4, 5, 1000].map((attempts) =>
     nextWaitMs(curve("none", 1, 50), { attempts, lastMs: 0, random })
@@ -80,7 +80,7 @@ test("[BO-002] without jitter the wait doubles up to the cap, from 2 ms at least
   assert.deepEqual(waits, [2, 4, 8, 16, 32, 50, 50]);
 });
 
-test("[BO-002] jitter stays within its bounds and reaches most of them", () => {
+test("[BO-002] jitter stays within its bounds and covers most of the range", () => {
   const random = new SeededRandom(7);
   const bounds = { equal: [200, 400], full: [0, 400], decorrelated: [100, 900] } as const;
   for (const jitter of ["equal", "full", "decorrelated"] as const) {
@@ -100,7 +100,7 @@ test("[BO-002] jitter stays within its bounds and reaches most of them", () => {
   assert.equal(capped, 1000);
 });
 
-test("[BO-002] each reason has its own curve", async () => {
+test("[BO-002] each backoff reason counts its attempts separately", async () => {
   const { clock, backoffs, waits } = setup(NEVER);
   for (const name of ["regionMiss", "regionMiss", "txnNotFound", "regionMiss"] as const) {
     await clock.run(backoffs.wait(name, new Error()));
@@ -114,7 +114,7 @@ test("[BO-002] each reason has its own curve", async () => {
   assert.equal(backoffs.totalWaitMs, 16);
 });
 
-test("[BO-002] maxMs caps one wait and leaves the curve alone", async () => {
+test("[BO-002] maxMs caps one backoff without affecting later ones", async () => {
   const { clock, backoffs, waits } = setup(NEVER);
   for (let attempt = 0; attempt < 6; attempt++) {
     await clock.run(backoffs.wait("regionMiss", new Error(), { maxMs: 5 }));
@@ -123,15 +123,15 @@ test("[BO-002] maxMs caps one wait and leaves the curve alone", async () => {
   assert.deepEqual(waits.map(({ waitMs }) => waitMs), [2, 4, 5, 5, 5, 5, 128]);
 });
 
-test("[BO-007] [OBS-002] [OBS-030] a wait is reported with its region and store before it begins", async () => {
+test("[BO-007] [OBS-002] [OBS-030] a backoff is reported with its region and store before it starts", async () => {
   const { clock, backoffs, waits } = setup(NEVER);
   const waiting = backoffs.wait("tikvDiskFull", new Error(), { regionId: 7n, storeId: 3n });
   assert.deepEqual(waits, [{ reason: "tikvDiskFull", attempt: 1, waitMs: 500, regionId: 7n, storeId: 3n }]);
   await clock.run(waiting);
 });
 
-test("[BO-003] [BO-001] [TXN-014] a wait that does not fit the budget fails at once, with the cause", async () => {
-  // The budget is used as given: client-go's doubles it behind its caller's back (trap 1).
+test("[BO-003] [BO-001] [TXN-014] a backoff that exceeds the budget fails immediately with the cause", async () => {
+  // The budget is used as given; client-go doubles it by default.
   const { clock, backoffs } = setup({ budgetMs: 14 });
   for (let attempt = 0; attempt < 3; attempt++) await clock.run(backoffs.wait("regionMiss", new Error()));
   assert.equal(backoffs.totalWaitMs, 14);
@@ -145,7 +145,7 @@ test("[BO-003] [BO-001] [TXN-014] a wait that does not fit the budget fails at o
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("[BO-003] the last waits are cut, so that each leaves time for an attempt before the deadline", async () => {
+test("[BO-003] the last backoffs are shortened to leave time for an attempt before the deadline", async () => {
   const { clock, backoffs, deadline, waits } = setup({ timeoutMs: 4_000 });
   const left: number[] = [];
   const error = await failure(
@@ -163,7 +163,7 @@ test("[BO-003] the last waits are cut, so that each leaves time for an attempt b
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("[BO-003] a wait for which no time is left fails at once", async () => {
+test("[BO-003] a backoff fails immediately if it would leave no time for an attempt", async () => {
   const { clock, backoffs, waits } = setup({ timeoutMs: 50 });
   const error = await failure(clock, backoffs.wait("tikvDiskFull", new Error()));
   assert.equal(error.kind, "server-busy");
@@ -171,13 +171,13 @@ test("[BO-003] a wait for which no time is left fails at once", async () => {
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("[BO-003] a short wait fits a deadline that is near", async () => {
+test("[BO-003] a short backoff is allowed close to the deadline", async () => {
   const { clock, backoffs, waits } = setup({ timeoutMs: 10 });
   await clock.run(backoffs.wait("regionMiss", new Error()));
   assert.deepEqual(waits.map(({ waitMs }) => waitMs), [2]);
 });
 
-test("[BO-003] waits for a busy server count like all others", async () => {
+test("[BO-003] ServerIsBusy backoffs count against the budget", async () => {
   const { clock, backoffs } = setup({ budgetMs: 20_000 });
   const error = await failure(
     clock,
@@ -189,7 +189,7 @@ test("[BO-003] waits for a busy server count like all others", async () => {
   assert.ok(backoffs.totalWaitMs <= 20_000);
 });
 
-test("[BO-003] [TXN-014] the error is that of the reason that took the longest", async () => {
+test("[BO-003] [TXN-014] an exhausted budget reports the reason with the longest total backoff", async () => {
   const { clock, backoffs } = setup({ budgetMs: 600 });
   const disk = new Error("disk");
   await clock.run(backoffs.wait("tikvDiskFull", disk));
@@ -208,12 +208,12 @@ test("[BO-006] a budget of 0 means no retry", async () => {
   assert.deepEqual(waits, []);
 });
 
-test("an exhausted reason of kind timeout is a TimeoutError", async () => {
+test("exhausting the budget on txnLock throws a TimeoutError", async () => {
   const { clock, backoffs } = setup({ budgetMs: 0 });
   assert.ok(await failure(clock, backoffs.wait("txnLock", new Error())) instanceof TimeoutError);
 });
 
-test("[BO-004] an abort ends the wait with its own reason, before and during it", async () => {
+test("[BO-004] an abort before or during a backoff rejects with the signal's reason", async () => {
   const controller = new AbortController();
   const { clock, backoffs } = setup({ signal: controller.signal });
   const reason = new Error("stop");
@@ -222,12 +222,12 @@ test("[BO-004] an abort ends the wait with its own reason, before and during it"
   await assert.rejects(waiting, (error) => error === reason);
   await assert.rejects(backoffs.wait("pdRPC", new Error()), (error) => error === reason);
   assert.equal(clock.pendingTimers, 0);
-  // A wait that was cut short does not move the curve, and is not reported as one that was held.
+  // An aborted backoff is not counted.
   assert.equal(backoffs.totalWaitMs, 0);
   assert.deepEqual(backoffs.causes(), []);
 });
 
-test("[BO-005] a fork starts its curves anew within what is left of the budget", async () => {
+test("[BO-005] a fork resets the attempt counts and inherits the remaining budget", async () => {
   const { clock, backoffs, waits } = setup({ budgetMs: 10 });
   for (let attempt = 0; attempt < 2; attempt++) await clock.run(backoffs.wait("regionMiss", new Error()));
   const fork = backoffs.fork();
@@ -238,7 +238,7 @@ test("[BO-005] a fork starts its curves anew within what is left of the budget",
   assert.deepEqual(backoffs.causes(), [{ reason: "regionMiss", count: 3, waitedMs: 8 }]);
 });
 
-test("[BO-005] merge() adds forks that ran in turn and takes the longest of those side by side", async () => {
+test("[BO-005] merge() sums sequential forks and takes the maximum of concurrent ones", async () => {
   const { clock, backoffs } = setup(NEVER);
   const first = backoffs.fork();
   await clock.run(first.wait("tikvDiskFull", new Error()));

@@ -6,7 +6,7 @@ import { Deadline } from "../../../src/async/time/deadline.ts";
 import { TimeoutError } from "../../../src/errors.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 
-test("within() only makes a deadline earlier and keeps its start", async () => {
+test("within() only shortens a deadline and keeps its start time", async () => {
   const clock = new ManualClock();
   const deadline = Deadline.after(clock, 100);
   await clock.advance(10);
@@ -15,7 +15,7 @@ test("within() only makes a deadline earlier and keeps its start", async () => {
   assert.deepEqual([inner.remainingMs(), inner.elapsedMs()], [20, 10]);
 });
 
-test("race() settles as the promise does and leaves nothing behind", async () => {
+test("race() settles like the promise and cancels its timer", async () => {
   const clock = new ManualClock();
   const { signal } = new AbortController();
   assert.equal(await Deadline.after(clock, 5, signal).race(Promise.resolve(7), "wait"), 7);
@@ -26,7 +26,7 @@ test("race() settles as the promise does and leaves nothing behind", async () =>
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("race() ends with a timeout that says what was not done", async () => {
+test("race() times out with an error that names the operation", async () => {
   const clock = new ManualClock();
   const racing = Deadline.after(clock, 5).race(new Promise(() => {}), "load the region");
   await assert.rejects(clock.run(racing), (error) => {
@@ -36,7 +36,7 @@ test("race() ends with a timeout that says what was not done", async () => {
   });
 });
 
-test("an abort ends with the signal's own reason, before and during", async () => {
+test("an abort before or during a wait rejects with the signal's reason", async () => {
   const clock = new ManualClock();
   const controller = new AbortController();
   const deadline = Deadline.after(clock, 50, controller.signal);
@@ -49,7 +49,7 @@ test("an abort ends with the signal's own reason, before and during", async () =
   assert.deepEqual([clock.pendingTimers, deadline.isExpired(), deadline.isAborted], [0, true, true]);
 });
 
-test("withSignal() ends at either of two signals", async () => {
+test("withSignal() aborts when either signal does", async () => {
   const clock = new ManualClock();
   for (const which of [0, 1]) {
     const controllers = [new AbortController(), new AbortController()] as const;
@@ -60,7 +60,7 @@ test("withSignal() ends at either of two signals", async () => {
   }
 });
 
-test("sleep() resolves after its time, or ends at the deadline if that comes first", async () => {
+test("sleep() resolves after its duration, or rejects at an earlier deadline", async () => {
   const clock = new ManualClock();
   const start = clock.now();
   await clock.run(Deadline.after(clock, 100).sleep(30, "wait"));
@@ -69,12 +69,12 @@ test("sleep() resolves after its time, or ends at the deadline if that comes fir
   assert.deepEqual([clock.now() - start, clock.pendingTimers], [40, 0]);
 });
 
-test("a deadline that never passes needs no timer", async () => {
+test("an infinite deadline sets no timer", async () => {
   const clock = new ManualClock();
   const never = Deadline.never(clock);
   const promise = Promise.resolve(1);
   assert.equal(never.race(promise, "wait"), promise);
-  never.onExpired("wait", () => assert.fail("it is over"))();
+  never.onExpired("wait", () => assert.fail("expired"))();
   assert.deepEqual([clock.pendingTimers, never.remainingMs(), never.isExpired()], [0, Infinity, false]);
   await promise;
 });

@@ -26,7 +26,7 @@ function setup(signal?: AbortSignal): Setup {
   return { clock, events, operation };
 }
 
-test("fail() adds what is known of the operation, and keeps what the error knew", async () => {
+test("fail() adds the operation's context without overwriting the error's", async () => {
   const { clock, operation } = setup();
   operation.attempts = 3;
   await clock.run(operation.backoffs.wait("regionMiss", new Error()));
@@ -42,14 +42,14 @@ test("fail() adds what is known of the operation, and keeps what the error knew"
   });
 });
 
-test("fail() leaves errors that are not ours alone", () => {
+test("fail() passes through errors other than TikvError", () => {
   const { operation } = setup();
   operation.markUndetermined("open");
   const error = new TypeError("x");
   assert.equal(operation.fail(error), error);
 });
 
-test("fail() makes a lost answer to a write undetermined, whatever failed after it", () => {
+test("fail() wraps the error in an UndeterminedError after a write's response was lost", () => {
   const kinds: ErrorKind[] = [
     "timeout",
     "connection",
@@ -70,7 +70,7 @@ test("fail() makes a lost answer to a write undetermined, whatever failed after 
   }
 });
 
-test("fail() keeps answers that settle a transaction, and an error that is undetermined already", () => {
+test("fail() keeps definitive transaction errors and an existing UndeterminedError", () => {
   for (const kind of ["write-conflict", "key-exists", "deadlock", "assertion-failed"] as const) {
     const { operation } = setup();
     operation.markUndetermined("open");
@@ -83,7 +83,7 @@ test("fail() keeps answers that settle a transaction, and an error that is undet
   assert.equal(operation.fail(error), error);
 });
 
-test("[BO-004] fail() gives the caller's abort back as it is, unless a write may have happened", () => {
+test("[BO-004] fail() returns the abort reason unchanged unless a write is undetermined", () => {
   const controller = new AbortController();
   const { operation } = setup(controller.signal);
   const reason = new Error("stop");
@@ -95,7 +95,7 @@ test("[BO-004] fail() gives the caller's abort back as it is, unless a write may
   assert.equal(error.cause, reason);
 });
 
-test("attempts and doubts of parts count for the whole; an answer to one part clears that part only", () => {
+test("forks propagate attempts and undetermined state to the parent; clearing affects only the fork", () => {
   const { operation } = setup();
   const [first, second] = [operation.fork(), operation.fork()];
   first.attempts++;
@@ -110,7 +110,7 @@ test("attempts and doubts of parts count for the whole; an answer to one part cl
   assert.deepEqual([first.isUndetermined, operation.isUndetermined], [false, true]);
 });
 
-test("[BO-005] parts have their own curves, their waits show in the whole and join() charges them", async () => {
+test("[BO-005] forks back off independently, report to the parent, and are charged to it by join()", async () => {
   const { clock, events, operation } = setup();
   const part = operation.fork();
   await clock.run(operation.backoffs.wait("regionMiss", new Error()));
@@ -129,7 +129,7 @@ test("[BO-005] parts have their own curves, their waits show in the whole and jo
   assert.equal(operation.backoffs.totalWaitMs, 4);
 });
 
-test("a part can end earlier and keep its doubts to itself", () => {
+test("a fork can have an earlier deadline and isolate its undetermined state", () => {
   const { clock, operation } = setup();
   const deadline = operation.deadline.within(5);
   const part = operation.fork({ deadline, isolatesUndetermined: true });

@@ -19,7 +19,7 @@ function source(pages: number, log: string[], failAt = -1): AsyncIterable<number
   })();
 }
 
-test("the next page is read while the caller holds one, and no more than one", async () => {
+test("prefetch() reads exactly one page ahead", async () => {
   const log: string[] = [];
   for await (const page of prefetch(source(3, log))) {
     log.push(`use ${page}`);
@@ -28,13 +28,13 @@ test("the next page is read while the caller holds one, and no more than one", a
   assert.deepEqual(log, ["read 0", "read 1", "use 0", "read 2", "use 1", "returned", "use 2"]);
 });
 
-test("nothing is read before the caller asks", () => {
+test("prefetch() reads nothing before iteration starts", () => {
   const log: string[] = [];
   prefetch(source(3, log));
   assert.deepEqual(log, []);
 });
 
-test("an error comes after the pages before it", async () => {
+test("prefetch() throws an error after yielding the pages before it", async () => {
   const log: string[] = [];
   const seen: number[] = [];
   await assert.rejects(async () => {
@@ -46,7 +46,7 @@ test("an error comes after the pages before it", async () => {
   assert.deepEqual(seen, [0]);
 });
 
-test("a caller that leaves early ends the read under way and returns the source", async () => {
+test("an early exit cancels the in-flight read and closes the source", async () => {
   const log: string[] = [];
   const controller = new AbortController();
   const endless = (async function* (): AsyncGenerator<number> {
@@ -68,7 +68,7 @@ test("a caller that leaves early ends the read under way and returns the source"
   assert.deepEqual(log, ["reading", "returned"]);
 });
 
-test("a read-ahead that fails after the caller left is nobody's error", async () => {
+test("a read-ahead error after an early exit is ignored", async () => {
   const log: string[] = [];
   for await (const _ of prefetch(source(3, log, 1))) break;
   assert.deepEqual(log, ["read 0", "read 1", "returned"]);

@@ -10,7 +10,7 @@ async function all<T>(queue: Queue<T>): Promise<T[]> {
   return items;
 }
 
-test("a reader gets what was pushed before and while it waits, undefined too", async () => {
+test("a reader receives items pushed before and while it waits, including undefined", async () => {
   const queue = new Queue<number | undefined>();
   queue.push(1);
   const reading = all(queue);
@@ -22,7 +22,7 @@ test("a reader gets what was pushed before and while it waits, undefined too", a
   assert.equal(queue.size, 0);
 });
 
-test("push() refuses what is over the capacity, but takes one item of any size", async () => {
+test("push() returns false above the capacity, but an empty queue accepts an item of any size", async () => {
   const queue = new Queue<string>({ capacity: 5, sizeOf: (item) => item.length });
   assert.deepEqual([queue.push("123456"), queue.push("")], [true, false]);
   assert.deepEqual(await queue.next(), { done: false, value: "123456" });
@@ -34,7 +34,7 @@ test("push() refuses what is over the capacity, but takes one item of any size",
   ]);
 });
 
-test("fail() throws after what was pushed, once", async () => {
+test("after fail(), next() returns the buffered items and then throws once", async () => {
   const queue = new Queue<number>();
   const error = new Error("no");
   queue.push(1);
@@ -46,7 +46,7 @@ test("fail() throws after what was pushed, once", async () => {
   assert.deepEqual(await queue.next(), { done: true, value: undefined });
 });
 
-test("a reader that leaves early stops whoever pushes, once", async () => {
+test("an early exit calls onReturn once and rejects further pushes", async () => {
   let returns = 0;
   const queue = new Queue<number>({ onReturn: () => returns++ });
   queue.push(1);
@@ -57,7 +57,7 @@ test("a reader that leaves early stops whoever pushes, once", async () => {
   assert.equal(returns, 1);
 });
 
-test("a reader that reads to the end is no early one", async () => {
+test("reading to the end does not call onReturn", async () => {
   let returns = 0;
   const queue = new Queue<number>({ onReturn: () => returns++ });
   queue.push(1);
@@ -67,14 +67,14 @@ test("a reader that reads to the end is no early one", async () => {
   assert.equal(returns, 0);
 });
 
-test("a reader that waits gets an item as soon as it is pushed, not only at the end", async () => {
+test("push() wakes a waiting reader", async () => {
   const queue = new Queue<number>();
   const read = queue.next();
   queue.push(1);
   assert.deepEqual(await read, { done: false, value: 1 });
 });
 
-test("reads that wait at the same time each get one item", async () => {
+test("concurrent reads each receive one item", async () => {
   const queue = new Queue<number>();
   const reads = [queue.next(), queue.next(), queue.next()];
   queue.push(1);

@@ -10,7 +10,7 @@ import { ManualClock } from "../../../src/testing/manual_clock.ts";
 const clock = new ManualClock();
 const never = Deadline.never(clock);
 
-test("acquire() lets in as many as there are permits, the others in order", async () => {
+test("acquire() grants up to the permit count and queues the rest in FIFO order", async () => {
   const semaphore = new Semaphore(2);
   const entered: number[] = [];
   const permits = [0, 1, 2, 3].map(async (index) => {
@@ -23,7 +23,7 @@ test("acquire() lets in as many as there are permits, the others in order", asyn
   assert.deepEqual([entered, semaphore.free, semaphore.waiting], [[0, 1], 0, 2]);
   first.release();
   await permits[2];
-  // Released twice, a permit must not let two in.
+  // A second release() must be a no-op.
   first.release();
   assert.deepEqual([entered, semaphore.free, semaphore.waiting], [[0, 1, 2], 0, 1]);
   (await (permits[1] as (typeof permits)[0]))[Symbol.dispose]();
@@ -31,7 +31,7 @@ test("acquire() lets in as many as there are permits, the others in order", asyn
   assert.deepEqual(entered, [0, 1, 2, 3]);
 });
 
-test("a waiter that runs out of time leaves the queue, with its timer", async () => {
+test("a waiter that times out is dequeued and its timer is canceled", async () => {
   const semaphore = new Semaphore(1);
   const held = await semaphore.acquire(never, "enter");
   const late = assert.rejects(semaphore.acquire(Deadline.after(clock, 10), "enter"), TimeoutError);
@@ -44,7 +44,7 @@ test("a waiter that runs out of time leaves the queue, with its timer", async ()
   assert.equal(semaphore.free, 1);
 });
 
-test("a waiter that is let in leaves no timer and no listener", async () => {
+test("granting a permit cancels the waiter's timer", async () => {
   const semaphore = new Semaphore(1);
   const held = await semaphore.acquire(never, "enter");
   const waiting = semaphore.acquire(Deadline.after(clock, 10, new AbortController().signal), "enter");
@@ -53,7 +53,7 @@ test("a waiter that is let in leaves no timer and no listener", async () => {
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("an aborted caller gets its own reason, even when a permit is free", async () => {
+test("acquire() rejects with the abort reason even if a permit is free", async () => {
   const reason = new Error("stop");
   const deadline = new Deadline(clock, Infinity, AbortSignal.abort(reason));
   const semaphore = new Semaphore(1);
@@ -70,7 +70,7 @@ test("tryAcquire() never waits", () => {
   assert.notEqual(semaphore.tryAcquire(), undefined);
 });
 
-test("close() rejects who waits and who comes later", async () => {
+test("close() rejects current and future waiters", async () => {
   const semaphore = new Semaphore(1);
   await semaphore.acquire(never, "enter");
   const waiting = semaphore.acquire(Deadline.after(clock, 10), "enter");
@@ -82,6 +82,6 @@ test("close() rejects who waits and who comes later", async () => {
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("a semaphore without permits is refused", () => {
+test("the constructor rejects zero permits", () => {
   assert.throws(() => new Semaphore(0), RangeError);
 });

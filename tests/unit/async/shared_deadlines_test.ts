@@ -7,7 +7,7 @@ import { SharedDeadlines } from "../../../src/async/time/deadline_watch.ts";
 import { kindOf } from "../../../src/errors.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
 
-test("waits that share a timer end each at its own time, unless they were stopped", async () => {
+test("deadlines that share a timer each expire on time unless canceled", async () => {
   const clock = new ManualClock(0);
   const deadlines = new SharedDeadlines(clock, "wait");
   const ends: unknown[] = [];
@@ -21,7 +21,7 @@ test("waits that share a timer end each at its own time, unless they were stoppe
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("a wait that shares a timer ends once with its signal, and the last one takes the timer away", () => {
+test("an abort fires the callback once, and removing the last deadline cancels the timer", () => {
   const clock = new ManualClock(0);
   const deadlines = new SharedDeadlines(clock, "wait");
   const [first, second] = [new AbortController(), new AbortController()];

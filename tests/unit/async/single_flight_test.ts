@@ -37,7 +37,7 @@ function setup(): Setup {
   return { flights, started, startedAt, run };
 }
 
-test("run() joins the task of the same key, and starts one for another", async () => {
+test("run() shares one task per key", async () => {
   const { flights, started, startedAt, run } = setup();
   const calls = [run("a"), run("a"), run("b")];
   assert.deepEqual([started.length, flights.size], [2, 2]);
@@ -49,7 +49,7 @@ test("run() joins the task of the same key, and starts one for another", async (
   assert.equal(started.length, 3);
 });
 
-test("an error reaches all who wait, and nobody who comes later", async () => {
+test("an error reaches all current waiters and is not cached", async () => {
   const { startedAt, run } = setup();
   const calls = [run("a"), run("a")];
   const error = new Error("no");
@@ -60,7 +60,7 @@ test("an error reaches all who wait, and nobody who comes later", async () => {
   assert.equal(await again, 7);
 });
 
-test("each who waits gets an error of the library of its own, to which it can add what it was doing", async () => {
+test("each waiter receives a separate copy of a TikvError", async () => {
   const { startedAt, run } = setup();
   const calls = [run("a"), run("a")].map((call) => call.catch((error: unknown) => error));
   startedAt(0).reject(new TikvError("server", "Cannot load: no"));
@@ -70,7 +70,7 @@ test("each who waits gets an error of the library of its own, to which it can ad
   assert.deepEqual([first.kind, first.message], [second.kind, second.message]);
 });
 
-test("one waiter that leaves takes nothing away from the others", async () => {
+test("a waiter's abort or timeout does not affect the other waiters", async () => {
   const { startedAt, run } = setup();
   const controller = new AbortController();
   const impatient = run("a", new Deadline(clock, Infinity, controller.signal));
@@ -87,7 +87,7 @@ test("one waiter that leaves takes nothing away from the others", async () => {
   assert.equal(clock.pendingTimers, 0);
 });
 
-test("the last waiter that leaves ends the task, and the next one starts anew", async () => {
+test("the task is aborted when its last waiter leaves, and the next call starts a new one", async () => {
   const { started, startedAt, run } = setup();
   const only = assert.rejects(run("a", Deadline.after(clock, 5)), TimeoutError);
   await clock.advance(5);
@@ -95,13 +95,13 @@ test("the last waiter that leaves ends the task, and the next one starts anew", 
   assert.equal(startedAt(0).signal.aborted, true);
   const next = run("a");
   assert.equal(started.length, 2);
-  // What the dying task still says is heard by nobody.
+  // The aborted task's result is ignored.
   startedAt(0).reject(new Error("aborted"));
   startedAt(1).resolve(4);
   assert.equal(await next, 4);
 });
 
-test("a task that ended is not aborted", async () => {
+test("a completed task is not aborted", async () => {
   const { startedAt, run } = setup();
   const call = run("a");
   startedAt(0).resolve(1);
@@ -109,7 +109,7 @@ test("a task that ended is not aborted", async () => {
   assert.equal(startedAt(0).signal.aborted, false);
 });
 
-test("a caller whose time is up starts nothing", async () => {
+test("a caller with an expired deadline starts no task", async () => {
   const { started, run } = setup();
   await assert.rejects(run("a", Deadline.after(clock, 0)), TimeoutError);
   assert.equal(started.length, 0);

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { formatBigJson, parseBigJson } from "../../../src/bytes/big_json.ts";
 
-test("parseBigJson() makes a bigint of a whole number that a number would round, and of no other", () => {
+test("parseBigJson() parses only unsafe integers as bigint", () => {
   const text =
     '{"id":7400000000000000001,"max":-9007199254740993,"safe":9007199254740991,"rate":0.12345678901234567}';
   assert.deepEqual(parseBigJson(text), {
@@ -15,7 +15,7 @@ test("parseBigJson() makes a bigint of a whole number that a number would round,
   });
 });
 
-test("parseBigJson() leaves digits in texts and names alone", () => {
+test("parseBigJson() ignores digits in strings and keys", () => {
   const text =
     '{"7400000000000000001":"7400000000000000001","a\\"9007199254740993":"\\\\","n":[9007199254740993]}';
   assert.deepEqual(parseBigJson(text), {
@@ -25,13 +25,13 @@ test("parseBigJson() leaves digits in texts and names alone", () => {
   });
 });
 
-test("parseBigJson() refuses what is no JSON", () => {
+test("parseBigJson() rejects invalid JSON", () => {
   for (const text of ["", "{", "7400000000000000001x", '{"a":9007199254740993']) {
     assert.throws(() => parseBigJson(text), SyntaxError, text);
   }
 });
 
-test("formatBigJson() writes every digit, and the rest as JSON.stringify()", () => {
+test("formatBigJson() writes bigints exactly and otherwise matches JSON.stringify()", () => {
   const value = {
     id: 7400000000000000001n,
     unsupportedReason: undefined,

@@ -17,7 +17,7 @@ test("[TXN-156] compareBytes() orders unsigned bytes, a prefix first", () => {
   }
 });
 
-test("compareBytes() is the order of the bytes written as one character each", () => {
+test("compareBytes() matches the order of Latin-1 strings", () => {
   fc.assert(fc.property(keys(), keys(), (left, right) => {
     const [l, r] = [String.fromCharCode(...left), String.fromCharCode(...right)];
     assert.equal(Math.sign(compareBytes(left, right)), l < r ? -1 : l > r ? 1 : 0);
@@ -34,7 +34,7 @@ test("equalBytes() compares content, not identity", () => {
   assert.equal(equalBytes(b(9, 1, 2, 3).subarray(1), bytes), true);
 });
 
-test("startsWith() is true exactly for the first bytes", () => {
+test("startsWith() is true exactly for prefixes", () => {
   fc.assert(fc.property(keys(), keys(3), (bytes, prefix) => {
     const head = Array.from(bytes.slice(0, prefix.length));
     assert.equal(startsWith(bytes, prefix), head.join() === Array.from(prefix).join());

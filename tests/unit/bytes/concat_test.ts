@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { concatBytes, copyBytes, EMPTY } from "../../../src/bytes/concat.ts";
 
-test("concatBytes() puts all parts into bytes of their own", () => {
+test("concatBytes() copies its arguments into a new array", () => {
   const part = Uint8Array.of(1, 2);
   const whole = concatBytes(part, EMPTY, Uint8Array.of(3));
   assert.deepEqual(whole, Uint8Array.of(1, 2, 3));
@@ -14,9 +14,9 @@ test("concatBytes() puts all parts into bytes of their own", () => {
   assert.deepEqual(concatBytes(), new Uint8Array(0));
 });
 
-test("copyBytes() takes a plain copy of a view and of a subclass", () => {
+test("copyBytes() returns a plain copy of a view or a subclass", () => {
   class Shared extends Uint8Array {
-    // What a Node Buffer does: slice() is a view.
+    // Like Node's Buffer, returns a view.
     override slice(start?: number, end?: number): Uint8Array<ArrayBuffer> {
       return new Uint8Array(this.buffer as ArrayBuffer).subarray(start, end);
     }

@@ -8,8 +8,7 @@ import { crc64 } from "../../../src/bytes/crc64.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { keys } from "../../helpers/arbitrary_keys.ts";
 
-// Made with hash/crc64 of the Go standard library, table ECMA. The third is the check value of
-// CRC-64/XZ in the catalogue of CRC algorithms.
+// Computed with Go's hash/crc64 (ECMA table). The third is the standard check value of CRC-64/XZ.
 const GOLDEN: readonly (readonly [bytes: Uint8Array, checksum: bigint])[] = [
   [EMPTY, 0n],
   [utf8Encode("a"), 0x330284772e652b05n],
@@ -24,7 +23,7 @@ test("[RAW-015] crc64() is CRC-64/XZ", () => {
   for (const [bytes, checksum] of GOLDEN) assert.equal(crc64(bytes), checksum);
 });
 
-test("[RAW-015] crc64() with a seed continues the checksum of what came before", () => {
+test("[RAW-015] crc64() with a seed continues a previous checksum", () => {
   fc.assert(fc.property(keys(), keys(), (key, value) => {
     assert.equal(crc64(value, crc64(key)), crc64(concatBytes(key, value)));
   }));

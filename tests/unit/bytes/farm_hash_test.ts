@@ -4,7 +4,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { farmFingerprint64 } from "../../../src/bytes/farm_hash.ts";
 
-/** Made by the Go module github.com/dgryski/go-farm: length, and the fingerprint of `7 * i + length`. */
+/**
+ * Input length and fingerprint, computed with github.com/dgryski/go-farm. Byte `i` of the input is `7 * i +
+ * length`.
+ */
 const FINGERPRINTS: readonly (readonly [number, bigint])[] = [
   [0, 11160318154034397263n],
   [1, 5161771770385946686n],
@@ -30,7 +33,7 @@ const FINGERPRINTS: readonly (readonly [number, bigint])[] = [
   [1000, 14110994584816394816n],
 ];
 
-test("farmFingerprint64() is FarmHash's for every length class", () => {
+test("farmFingerprint64() matches FarmHash for every length class", () => {
   for (const [length, fingerprint] of FINGERPRINTS) {
     const bytes = Uint8Array.from({ length }, (_, index) => (index * 7 + length) & 0xff);
     assert.equal(farmFingerprint64(bytes), fingerprint, `length ${length}`);

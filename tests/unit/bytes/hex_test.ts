@@ -11,7 +11,7 @@ import { keys } from "../../helpers/arbitrary_keys.ts";
 
 const ALL = Uint8Array.from({ length: 256 }, (_, byte) => byte);
 
-test("hex() and parseHex() are each other's reverse", () => {
+test("hex() and parseHex() round-trip", () => {
   fc.assert(fc.property(keys(), (bytes) => {
     assert.deepEqual(parseHex(hex(bytes)), bytes);
     assert.deepEqual(parseHex(hex(bytes).toUpperCase()), bytes);
@@ -20,13 +20,13 @@ test("hex() and parseHex() are each other's reverse", () => {
   assert.equal(hex(Uint8Array.of(0, 10, 255)), "000aff");
 });
 
-test("parseHex() refuses what is not two digits per byte", () => {
+test("parseHex() rejects odd lengths and non-hex characters", () => {
   for (const text of ["0", "0g", " 00", "00 ", "0x00", "00\n", "٠٠"]) {
     assert.throws(() => parseHex(text), TypeError);
   }
 });
 
-test("escapeBytes() and parseEscaped() are each other's reverse", () => {
+test("escapeBytes() and parseEscaped() round-trip", () => {
   fc.assert(fc.property(keys(), (bytes) => {
     assert.deepEqual(parseEscaped(escapeBytes(bytes)), bytes);
   }));
@@ -37,17 +37,17 @@ test("escapeBytes() shows printable ASCII and escapes the rest", () => {
   assert.equal(escapeBytes(utf8Encode('a b~"\\\n\x7fé')), 'a b~"\\\\\\x0a\\x7f\\xc3\\xa9');
 });
 
-test("parseEscaped() takes other characters as their UTF-8 bytes", () => {
+test("parseEscaped() encodes unescaped characters as UTF-8", () => {
   assert.deepEqual(parseEscaped("é\\xFF"), Uint8Array.of(0xc3, 0xa9, 0xff));
 });
 
-test("parseEscaped() refuses a backslash that starts no escape", () => {
+test("parseEscaped() rejects invalid escapes", () => {
   for (const text of ["\\", "a\\", "\\n", "\\x", "\\x1", "\\x1g", "\\xg1", "\\X00", "\\\\\\"]) {
     assert.throws(() => parseEscaped(text), TypeError, text);
   }
 });
 
-test("shortKey() tells only the length unless it may reveal the key", () => {
+test("shortKey() shows only the length unless keys are revealed", () => {
   assert.equal(shortKey(Uint8Array.of(1, 2), false), "<redacted> (2 bytes)");
   assert.equal(shortKey(Uint8Array.of(1), false), "<redacted> (1 byte)");
   assert.equal(shortKey(Uint8Array.of(), false), "<redacted> (0 bytes)");

@@ -31,17 +31,17 @@ test("KeyMap does not mistake a string for the bytes of its UTF-16 units", () =>
   assert.equal(new KeyMap([[b(0x80), 1]]).has("€"), false);
 });
 
-test("KeyMap tells all 256 bytes apart", () => {
+test("KeySet distinguishes all 256 byte values", () => {
   const set = new KeySet(Array.from({ length: 256 }, (_, byte) => b(byte)));
   assert.equal(set.size, 256);
   const content = new TextDecoder("latin1").decode(Uint8Array.from({ length: 256 }, (_, byte) => byte));
   assert.equal(content.length, 256);
   assert.equal(new Set(content).size, 256);
-  // The fast path for ASCII strings takes the string for its own content.
+  // The ASCII fast path relies on this identity.
   for (let byte = 0; byte < 128; byte++) assert.equal(content.charCodeAt(byte), byte);
 });
 
-test("KeyMap keeps the order in which keys were first set", () => {
+test("KeyMap preserves insertion order", () => {
   const map = new KeyMap([["b", 1], ["a", 2], ["c", 3]]);
   map.set("a", 9);
   const [, first] = map.keys();
@@ -90,7 +90,7 @@ test("KeyMap behaves like a Map over the hex of its keys", () => {
   }));
 });
 
-test("KeyMap tells a stored undefined from an absent key", () => {
+test("KeyMap distinguishes a stored undefined from an absent key", () => {
   const map = new KeyMap<undefined>([["a", undefined]]);
   assert.equal(map.has("a"), true);
   assert.equal(map.has("b"), false);
@@ -106,7 +106,7 @@ test("KeyMap can be changed while it is iterated, like Map", () => {
   assert.deepEqual(seen, [1, 2, 3]);
 });
 
-test("KeyMap refuses keys that are no bytes with a TypeError", () => {
+test("KeyMap throws a TypeError for invalid keys", () => {
   for (const key of [1, null, undefined, [1], "\ud800"] as unknown[]) {
     const map = new KeyMap<number>();
     assert.throws(() => map.set(key as string, 1), TypeError);
@@ -115,7 +115,7 @@ test("KeyMap refuses keys that are no bytes with a TypeError", () => {
   }
 });
 
-test("TypedKeyMap finds keys by their encoded content and gives them back decoded", () => {
+test("TypedKeyMap compares keys by their encoding and returns them decoded", () => {
   const coding = {
     encode: (key: readonly [string, number]) => utf8Encode(JSON.stringify(key)),
     decode: (bytes: Uint8Array): readonly [string, number] => JSON.parse(new TextDecoder().decode(bytes)),
@@ -140,7 +140,7 @@ test("TypedKeyMap finds keys by their encoded content and gives them back decode
   assert.equal(map.size, 0);
 });
 
-test("TypedKeyMap may take keys in a wider form than it gives them back", () => {
+test("TypedKeyMap can accept a wider key type than it returns", () => {
   const coding = { encode: (key: Uint8Array | string) => toBytes(key), decode: (bytes: Uint8Array) => bytes };
   const map: ReadonlyKeyMap<number> = new TypedKeyMap<number, Uint8Array, Uint8Array | string>(coding).set(
     "a",
@@ -150,7 +150,7 @@ test("TypedKeyMap may take keys in a wider form than it gives them back", () => 
   assert.deepEqual([...map.keys()], [b(0x61)]);
 });
 
-test("both maps are read through one interface", () => {
+test("KeyMap and TypedKeyMap both implement ReadonlyKeyMap", () => {
   const bytesMap: ReadonlyKeyMap<number> = new KeyMap([["a", 1]]);
   const coding = { encode: utf8Encode, decode: (bytes: Uint8Array) => new TextDecoder().decode(bytes) };
   const typedMap: ReadonlyKeyMap<number, string> = new TypedKeyMap(coding, new KeyMap([["a", 1]]));
@@ -161,7 +161,7 @@ test("both maps are read through one interface", () => {
   assert.throws(() => typedMap.get(b(0x61)));
 });
 
-test("KeySet holds each content once, in order", () => {
+test("KeySet deduplicates keys and preserves insertion order", () => {
   const set = new KeySet(["b", b(0x61), "b", utf8Encode("a")]);
   assert.deepEqual([...set], [b(0x62), b(0x61)]);
   assert.deepEqual([...set.values()], [b(0x62), b(0x61)]);
@@ -174,14 +174,14 @@ test("KeySet holds each content once, in order", () => {
   assert.equal(set.size, 0);
 });
 
-test("KeyMap.add() leaves a key that is there as it is", () => {
+test("KeyMap.add() does not overwrite an existing key", () => {
   const map = new KeyMap<number>();
   assert.equal(map.add("a", 1), true);
   assert.equal(map.add(new Uint8Array([0x61]), 2), false);
   assert.deepEqual([...map.values()], [1]);
 });
 
-test("KeyMap.mapValues() and mapDefined() keep keys and order, and leave the map as it is", () => {
+test("KeyMap.mapValues() and mapDefined() preserve key order and do not modify the map", () => {
   const long = new Uint8Array(300).fill(0xff);
   const map = new KeyMap<number>([["b", 1], [long, 2], ["a", 3]]);
   const doubled = map.mapValues((value) => value * 2);
@@ -193,7 +193,7 @@ test("KeyMap.mapValues() and mapDefined() keep keys and order, and leave the map
   assert.deepEqual([...map.values()], [1, 2, 3]);
 });
 
-test("KeyMap with many keys behaves like a Map, also while it is iterated", () => {
+test("a large KeyMap behaves like a Map, even during iteration", () => {
   const random = new SeededRandom(7);
   const map = new KeyMap<number>();
   const model = new Map<string, number>();
@@ -202,25 +202,25 @@ test("KeyMap with many keys behaves like a Map, also while it is iterated", () =
   for (let step = 0; step < 20_000; step++) {
     const name = `key-${random.int(random.int(4) === 0 ? 40 : 4_000)}`;
     const key = random.int(2) === 0 ? name : utf8Encode(name);
-    // First it grows, then it shrinks.
+    // The map grows, then shrinks.
     if (random.int(10) < (step < 10_000 ? 7 : 3)) {
       map.set(key, step);
       model.set(name, step);
     } else assert.equal(map.delete(key), model.delete(name));
     if (random.int(50) === 0) {
-      assert.equal(texted(walk.next().value), modelWalk.next().value);
+      assert.equal(decoded(walk.next().value), modelWalk.next().value);
       assert.deepEqual([map.get(name), map.size], [model.get(name), model.size]);
     }
   }
-  assert.deepEqual(Array.from(map, ([key, value]) => [texted(key), value]), [...model]);
+  assert.deepEqual(Array.from(map, ([key, value]) => [decoded(key), value]), [...model]);
   const half = map.mapDefined((value) => value % 2 === 0 ? value : undefined);
   assert.deepEqual([...half.values()], [...model.values()].filter((value) => value % 2 === 0));
-  const walked = [...walk].map(texted);
+  const walked = [...walk].map(decoded);
   assert.deepEqual(walked, [...modelWalk]);
 });
 
-test("KeyMap finds its keys also when they were chosen to be hard to find", () => {
-  // All of them begin their search at the same place.
+test("KeyMap handles many hash collisions", () => {
+  // All keys hash to the same slot.
   const chosen: Uint8Array[] = [];
   for (let i = 0; chosen.length < 300; i++) {
     const name = `k${i}`;
@@ -238,6 +238,6 @@ test("KeyMap finds its keys also when they were chosen to be hard to find", () =
   assert.deepEqual([...map.keys()].slice(-some.length), some);
 });
 
-function texted(key: Uint8Array | undefined): string | undefined {
+function decoded(key: Uint8Array | undefined): string | undefined {
   return key === undefined ? undefined : new TextDecoder().decode(key);
 }

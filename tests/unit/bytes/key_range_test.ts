@@ -25,12 +25,12 @@ import { keys } from "../../helpers/arbitrary_keys.ts";
 
 const b = (...bytes: number[]) => Uint8Array.from(bytes);
 
-// Short keys, so that they are often equal, neighbours or in a range of two others.
+// Short keys, so that equal, adjacent and enclosed keys are common.
 const near = () => keys(3);
 const ranges = (): fc.Arbitrary<KeyRange> =>
   fc.record({ start: near(), end: near() }, { noNullPrototype: true });
 
-test("toRange() reads bounds, with strings as UTF-8", () => {
+test("toRange() accepts bounds and encodes strings as UTF-8", () => {
   assert.deepEqual(toRange({ start: "a", end: b(0x62) }), { start: b(0x61), end: b(0x62) });
   assert.deepEqual(toRange({ start: "a" }), { start: b(0x61), end: EMPTY });
   assert.deepEqual(toRange({ end: "é" }), { start: EMPTY, end: b(0xc3, 0xa9) });
@@ -40,7 +40,7 @@ test("toRange() reads bounds, with strings as UTF-8", () => {
   assert.equal(isEmptyRange(toRange({ start: "a", end: "a" })), true);
 });
 
-test("toRange() reads a prefix as the keys that begin with it, and no others", () => {
+test("toRange() converts a prefix to exactly the keys that start with it", () => {
   fc.assert(fc.property(near(), near(), (prefix, key) => {
     assert.equal(contains(toRange({ prefix }), key), startsWith(key, prefix));
   }));
@@ -48,7 +48,7 @@ test("toRange() reads a prefix as the keys that begin with it, and no others", (
   assert.deepEqual(toRange({ prefix: "" }), ALL_KEYS);
 });
 
-test("toRange() refuses start after end with a RangeError that shows no key", () => {
+test("toRange() rejects start > end with a RangeError that redacts the keys", () => {
   assert.throws(() => toRange({ start: "secret", end: "a" }), (error: unknown) => {
     assert.ok(error instanceof RangeError);
     assert.equal(error.message.includes("secret"), false);
@@ -57,7 +57,7 @@ test("toRange() refuses start after end with a RangeError that shows no key", ()
   });
 });
 
-test("toRange() refuses what is no range with a TypeError", () => {
+test("toRange() throws a TypeError for malformed ranges", () => {
   const wrong: unknown[] = [
     undefined,
     null,
@@ -91,7 +91,7 @@ test("[TXN-156] prefixEnd() is the first key after all keys with the prefix, and
   assert.deepEqual(prefix, b(1, 2));
 });
 
-test("[TXN-156] keyAfter() leaves no room for a key in between", () => {
+test("[TXN-156] keyAfter() returns the immediate successor", () => {
   fc.assert(fc.property(near(), near(), (key, other) => {
     const next = keyAfter(key);
     assert.ok(compareBytes(key, next) < 0);
@@ -99,7 +99,7 @@ test("[TXN-156] keyAfter() leaves no room for a key in between", () => {
   }));
 });
 
-test("underPrefix() keeps which keys are in the range, and adds none", () => {
+test("underPrefix() preserves range membership and excludes keys outside the prefix", () => {
   fc.assert(fc.property(near(), ranges(), near(), near(), (prefix, range, key, foreign) => {
     const under = underPrefix(prefix, range);
     assert.equal(contains(under, Uint8Array.of(...prefix, ...key)), contains(range, key));
@@ -107,7 +107,7 @@ test("underPrefix() keeps which keys are in the range, and adds none", () => {
   }));
 });
 
-test("contains() has the start and not the end", () => {
+test("contains() includes the start and excludes the end", () => {
   const range = toRange({ start: "b", end: "d" });
   const seen = ["a", "b", "c", "c\uffff", "d"].map((key) => contains(range, utf8Encode(key)));
   assert.deepEqual(seen, [false, true, true, true, false]);
@@ -115,7 +115,7 @@ test("contains() has the start and not the end", () => {
   assert.equal(contains(toRange({ start: "b" }), b(0xff)), true);
 });
 
-test("[REG-003] containsByEnd() has the end and not the start, and the unbounded end only if it is the last", () => {
+test("[REG-003] containsByEnd() excludes the start, includes the end, and treats an empty key as +inf", () => {
   const range = toRange({ start: "b", end: "d" });
   const seen = ["a", "b", "b\0", "d", "d\0", ""].map((key) => containsByEnd(range, utf8Encode(key)));
   assert.deepEqual(seen, [false, false, true, true, false, false]);
@@ -123,7 +123,7 @@ test("[REG-003] containsByEnd() has the end and not the start, and the unbounded
   assert.deepEqual(["d", "e", ""].map((key) => containsByEnd(last, utf8Encode(key))), [false, true, true]);
 });
 
-test("compareEnds() has an empty end after all others", () => {
+test("compareEnds() sorts an empty end key last", () => {
   const ends = [b(0), b(1), b(255), b(255, 255), EMPTY];
   for (const [i, left] of ends.entries()) {
     for (const [j, right] of ends.entries()) {
@@ -132,7 +132,7 @@ test("compareEnds() has an empty end after all others", () => {
   }
 });
 
-test("intersect() has exactly the keys of both ranges", () => {
+test("intersect() contains exactly the keys that are in both ranges", () => {
   fc.assert(fc.property(ranges(), ranges(), near(), (left, right, key) => {
     const both = intersect(left, right);
     const inBoth = contains(left, key) && contains(right, key);
@@ -144,13 +144,13 @@ test("intersect() has exactly the keys of both ranges", () => {
   }));
 });
 
-test("isEmptyRange() is true exactly for a range without its own start", () => {
+test("isEmptyRange() is true exactly if the range does not contain its start", () => {
   fc.assert(fc.property(ranges(), (range) => {
     assert.equal(isEmptyRange(range), !contains(range, range.start));
   }));
 });
 
-test("covers() means that the intersection is the inner range", () => {
+test("covers() is true exactly if the intersection equals the inner range", () => {
   fc.assert(fc.property(ranges(), ranges(), (outer, inner) => {
     const both = intersect(outer, inner);
     const same = both !== undefined && compareBytes(both.start, inner.start) === 0 &&

@@ -34,7 +34,7 @@ test("[KS-015] decodeBytes() reverses encodeBytes()", () => {
   }));
 });
 
-test("[KS-015] encoded keys keep their order whatever follows them", () => {
+test("[KS-015] encoded keys preserve their order regardless of suffix", () => {
   fc.assert(fc.property(keys(), keys(), keys(3), keys(3), (a, b, afterA, afterB) => {
     const order = Math.sign(compareBytes(a, b));
     assert.equal(Math.sign(compareBytes(encodeBytes(a), encodeBytes(b))), order);
@@ -44,7 +44,7 @@ test("[KS-015] encoded keys keep their order whatever follows them", () => {
   }));
 });
 
-test("[KS-015] decodeBytes() refuses everything that encodeBytes() does not write", () => {
+test("[KS-015] decodeBytes() rejects malformed groups, markers and padding", () => {
   const bad: readonly (readonly [encoded: string, why: string])[] = [
     ["", "no group"],
     ["0000000000000000", "a group without its marker"],
@@ -56,12 +56,12 @@ test("[KS-015] decodeBytes() refuses everything that encodeBytes() does not writ
     ["0102030100000000fa", "padding in the middle that is not zero"],
     ["0102030000000001fa", "padding at the end that is not zero"],
     ["0100000000000000f7", "padding that is not zero in an empty key"],
-    ["0102030405060700fe0000000000000000f7", "a group that goes on after padding"],
+    ["0102030405060700fe0000000000000000f7", "another group after padding"],
   ];
   for (const [encoded, why] of bad) throwsKind(() => decodeBytes(parseHex(encoded)), "codec", why);
 });
 
-test("[KS-015] decodeBytes() accepts no second encoding of a key", () => {
+test("[KS-015] decodeBytes() accepts only canonical encodings", () => {
   const groups = fc.array(fc.constantFrom(0x00, 0x01, 0xf6, 0xf7, 0xf8, 0xfe, 0xff), {
     minLength: 9,
     maxLength: 18,

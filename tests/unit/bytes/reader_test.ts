@@ -11,7 +11,7 @@ import { throwsKind } from "../../helpers/error_kind.ts";
 const reader = (digits: string) => new Reader(parseHex(digits));
 const uint64s = () => fc.oneof(fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }), edges());
 
-// 2^n and its neighbours, where varints get longer and halves carry.
+// 2^n and 2^n ± 1, where the varint length changes and 32-bit halves carry.
 function edges(): fc.Arbitrary<bigint> {
   const around = fc.tuple(fc.integer({ min: 0, max: 64 }), fc.constantFrom(-1n, 0n, 1n));
   return around.map(([bits, off]) => 2n ** BigInt(bits) + off).filter((value) =>
@@ -56,14 +56,14 @@ test("int64() reads signed values", () => {
   }));
 });
 
-test("varints that are longer than they need to be are read", () => {
+test("non-minimal varints are accepted", () => {
   assert.equal(reader("8000").varint32(), 0);
   assert.equal(reader("ff8080808000").varint64(), 127n);
   assert.equal(reader("81808080808080808000").varintNumber(), 1);
   assert.equal(reader("80808080808080808001").varint64(), 2n ** 63n);
 });
 
-test("varints that do not end, or end after 10 bytes, are refused by every reader", () => {
+test("every read method rejects truncated varints and varints over 10 bytes", () => {
   const reads = ["varint32", "varint64", "varintNumber", "bool", "int64", "tag", "bytes", "enter"] as const;
   for (
     const digits of [
@@ -81,14 +81,14 @@ test("varints that do not end, or end after 10 bytes, are refused by every reade
   }
 });
 
-test("bool() is true for any bit of the 64", () => {
+test("bool() is true if any of the 64 bits is set", () => {
   assert.equal(reader("00").bool(), false);
   assert.equal(reader("8000").bool(), false);
   assert.equal(reader("01").bool(), true);
   assert.equal(reader("80808080808080808001").bool(), true);
 });
 
-test("tag() gives field and wire type, and refuses field 0", () => {
+test("tag() returns the field number and wire type, and rejects field 0", () => {
   assert.equal(reader("0a").tag(), (1 << 3) | 2);
   assert.equal(reader("f8ffffff0f").tag(), ((2 ** 29 - 1) << 3) >>> 0);
   for (const digits of ["00", "02", "07"]) throwsKind(() => reader(digits).tag(), "protocol");
@@ -104,7 +104,7 @@ test("fixed32(), fixed64() and double() are little endian, at any offset", () =>
   assert.equal(at.end - at.pos, 1);
 });
 
-test("bytes() is a view of exactly its length", () => {
+test("bytes() returns a view of the field", () => {
   const source = parseHex("03aabbcc00");
   const at = new Reader(source);
   const bytes = at.bytes();
@@ -114,7 +114,7 @@ test("bytes() is a view of exactly its length", () => {
   throwsKind(() => at.bytes(), "protocol");
 });
 
-test("ownBytes() is memory of its own, whatever its length", () => {
+test("ownBytes() returns an exact-size copy for any length", () => {
   for (const length of [0, 1, 32, 33, 5_000]) {
     const written = bytesField(length);
     const own = new Reader(written).ownBytes();
@@ -124,7 +124,7 @@ test("ownBytes() is memory of its own, whatever its length", () => {
   }
 });
 
-test("sharedBytes() reads every field right, in blocks of at most 8 KiB that do not change", () => {
+test("sharedBytes() copies fields into shared blocks of at most 8 KiB", () => {
   const lengths = fc.array(fc.oneof(fc.integer({ min: 0, max: 300 }), fc.integer({ min: 0, max: 3_000 })), {
     maxLength: 80,
   });
@@ -143,7 +143,7 @@ test("sharedBytes() reads every field right, in blocks of at most 8 KiB that do 
   }));
 });
 
-test("sharedBytes() shares nothing with what is outside of the message, nor with another one", () => {
+test("sharedBytes() never shares a block between messages", () => {
   const inner = joined([bytesField(10), bytesField(20)]);
   const two = new Reader(joined([Uint8Array.of(inner.length), inner, Uint8Array.of(inner.length), inner]));
   const blocks = [0, 1].map(() => {
@@ -151,7 +151,7 @@ test("sharedBytes() shares nothing with what is outside of the message, nor with
     two.startSharing();
     const [first, second] = [two.sharedBytes(), two.sharedBytes()];
     two.leave(outer);
-    // Where memory of its own for each field would cost more.
+    // Blocks are shared only in runtimes where an allocation per field costs more.
     const isShared = !("Bun" in globalThis);
     assert.equal(first.buffer === second.buffer, isShared);
     assert.equal(first.buffer.byteLength, isShared ? inner.length - 1 : first.length);
@@ -160,7 +160,7 @@ test("sharedBytes() shares nothing with what is outside of the message, nor with
   assert.notEqual(blocks[0], blocks[1]);
 });
 
-test("sharedBytes() after a jump back reads right", () => {
+test("sharedBytes() reads correctly after seeking backward", () => {
   const jumping = new Reader(joined([bytesField(10), bytesField(20)]));
   jumping.pos = 11;
   jumping.startSharing();
@@ -169,7 +169,7 @@ test("sharedBytes() after a jump back reads right", () => {
   assert.deepEqual([...jumping.sharedBytes()], pattern(10));
 });
 
-/** A `bytes` field as it is behind its tag. */
+/** A length-prefixed `bytes` field without its tag. */
 function bytesField(length: number): Uint8Array<ArrayBuffer> {
   return new Uint8Array(new BinaryWriter().bytes(Uint8Array.from(pattern(length))).finish());
 }
@@ -182,7 +182,7 @@ function joined(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
   return Uint8Array.from(parts.flatMap((part) => [...part]));
 }
 
-test("a nested message that is used up has no further field, though the buffer goes on", () => {
+test("reads fail at the end of a nested message even if the buffer continues", () => {
   const at = reader("0001aa");
   const outer = at.enter();
   for (const read of ["varint32", "varint64", "bytes", "enter", "fixed32", "bool"] as const) {
@@ -202,7 +202,7 @@ test("bytes() of a subclass, such as a Buffer, is a plain Uint8Array", () => {
   assert.equal(bytes.buffer, chunk.buffer);
 });
 
-test("a length beyond the end is refused, up to the largest, and not cut to 32 bits", () => {
+test("a length past the end is rejected, without truncation to 32 bits", () => {
   for (
     const digits of ["01", "02aa", "ffffffff0f00", "ffffffff07", "80808080808001aa", "ffffffffffffffffff01"]
   ) {
@@ -228,7 +228,7 @@ test("enter() and leave() keep reads within nested messages", () => {
   const middle = at.enter();
   assert.equal(at.end - at.pos, 2);
   assert.equal(at.varint32(), 7);
-  throwsKind(() => at.varint32(), "protocol"); // 0x99 goes on behind the message
+  throwsKind(() => at.varint32(), "protocol"); // 0x99 continues past the end of the message
   at.leave(middle);
   assert.equal(at.tag(), 24);
   at.leave(outer);
@@ -236,13 +236,13 @@ test("enter() and leave() keep reads within nested messages", () => {
   assert.equal(at.pos, at.end);
 });
 
-test("enter() refuses a message that is longer than the one around it", () => {
+test("enter() rejects a message longer than its parent", () => {
   const at = reader("02" + "05aa" + "bbbbbbbb");
   at.enter();
   throwsKind(() => at.enter(), "protocol");
 });
 
-test("skip() goes over every wire type to the next field", () => {
+test("skip() skips every wire type", () => {
   const bytes = new BinaryWriter().tag(1, 0).uint64(2n ** 64n - 1n).tag(2, 1).fixed64(1n).tag(3, 2).bytes(
     new Uint8Array(300),
   )
@@ -260,19 +260,19 @@ test("skip() goes over every wire type to the next field", () => {
   assert.equal(at.pos, bytes.length);
 });
 
-test("skip() refuses unknown wire types, wrong and missing group ends, and bottomless groups", () => {
+test("skip() rejects unknown wire types, mismatched or missing group ends, and excessive nesting", () => {
   for (const wireType of [4, 6, 7]) throwsKind(() => reader("00").skip(8 | wireType), "protocol");
-  throwsKind(() => reader("14").skip((1 << 3) | 3), "protocol"); // group 1 ends as 2
+  throwsKind(() => reader("14").skip((1 << 3) | 3), "protocol"); // group 1 closed as group 2
   throwsKind(() => reader("0801").skip((1 << 3) | 3), "protocol");
   reader("0b".repeat(99) + "0c".repeat(100)).skip((1 << 3) | 3);
   throwsKind(() => reader("0b".repeat(100) + "0c".repeat(101)).skip((1 << 3) | 3), "protocol");
 });
 
-test("cut anywhere, a message ends in a protocol error or at a field border, never in another one", () => {
+test("a truncated message throws a protocol error unless it ends at a field boundary", () => {
   const whole = new BinaryWriter().tag(1, 0).uint64(2n ** 40n).tag(2, 2).bytes(new Uint8Array(200)).tag(3, 1)
     .fixed64(5n)
     .tag(4, 5).fixed32(6).finish();
-  const borders: number[] = [];
+  const boundaries: number[] = [];
   for (let length = 0; length <= whole.length; length++) {
     const at = new Reader(whole.subarray(0, length));
     const read = () => {
@@ -280,12 +280,12 @@ test("cut anywhere, a message ends in a protocol error or at a field border, nev
     };
     try {
       read();
-      borders.push(length);
+      boundaries.push(length);
       assert.equal(at.pos, length);
     } catch {
       at.pos = 0;
       throwsKind(read, "protocol");
     }
   }
-  assert.equal(borders.length, 5);
+  assert.equal(boundaries.length, 5);
 });

@@ -8,7 +8,7 @@ import { nameOf, toBytes, utf8Decode, utf8Encode } from "../../../src/bytes/utf8
 import { texts } from "../../helpers/arbitrary_keys.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 
-test("utf8Encode() and utf8Decode() are each other's reverse", () => {
+test("utf8Encode() and utf8Decode() round-trip", () => {
   fc.assert(fc.property(texts(), (text) => {
     const bytes = utf8Encode(text);
     assert.deepEqual(bytes, new TextEncoder().encode(text));
@@ -16,24 +16,24 @@ test("utf8Encode() and utf8Decode() are each other's reverse", () => {
   }));
 });
 
-test("utf8Encode() encodes ASCII of every length around its fast path", () => {
+test("utf8Encode() encodes ASCII on both sides of the fast path's length limit", () => {
   for (let length = 0; length < 100; length++) {
     const text = "k".repeat(length);
     assert.deepEqual(utf8Encode(text), new Uint8Array(length).fill(0x6b));
   }
 });
 
-test("utf8Encode() leaves nothing behind when a short string is not ASCII", () => {
+test("utf8Encode() falls back correctly for a short non-ASCII string", () => {
   assert.deepEqual(utf8Encode("aé"), Uint8Array.of(0x61, 0xc3, 0xa9));
 });
 
-test("utf8Encode() refuses lone surrogates, which would not come back", () => {
+test("utf8Encode() rejects lone surrogates, which cannot round-trip", () => {
   for (const text of ["\ud800", "a\udc00", "\udc00\ud800", "x".repeat(100) + "\ud83d"]) {
     assert.throws(() => utf8Encode(text), TypeError);
   }
 });
 
-test("utf8Decode() refuses malformed bytes and keeps the cause", () => {
+test("utf8Decode() rejects malformed bytes and keeps the cause", () => {
   for (const bytes of [[0x80], [0xc3], [0xc0, 0x80], [0xed, 0xa0, 0x80], [0xf5, 0x80, 0x80, 0x80]]) {
     const error = throwsKind(() => utf8Decode(Uint8Array.from(bytes)), "codec");
     assert.notEqual(error.cause, undefined);
@@ -44,7 +44,7 @@ test("utf8Decode() keeps a byte order mark", () => {
   assert.equal(utf8Decode(Uint8Array.of(0xef, 0xbb, 0xbf, 0x61)), "\ufeffa");
 });
 
-test("toBytes() takes strings and bytes, and says what else it saw", () => {
+test("toBytes() accepts strings and bytes, and throws a TypeError otherwise", () => {
   const bytes = Uint8Array.of(1);
   assert.equal(toBytes(bytes), bytes);
   assert.deepEqual(toBytes("é"), Uint8Array.of(0xc3, 0xa9));
@@ -63,7 +63,7 @@ test("toBytes() takes strings and bytes, and says what else it saw", () => {
   for (const value of wrong) assert.throws(() => toBytes(value as string), TypeError);
 });
 
-test("toBytes() takes a Uint8Array of another realm", () => {
+test("toBytes() accepts a Uint8Array from another realm", () => {
   const foreign: Uint8Array = runInNewContext("Uint8Array.of(1, 2, 3).subarray(1)");
   const bytes = toBytes(foreign);
   assert.ok(bytes instanceof Uint8Array);

@@ -9,7 +9,7 @@ import { hex } from "../../../src/bytes/hex.ts";
 import { varintSize, Writer } from "../../../src/bytes/writer.ts";
 import { keys, texts } from "../../helpers/arbitrary_keys.ts";
 
-/** A field of any kind, as a step on our writer and the same step on the reference. */
+/** The same write applied to `Writer` and to the reference `BinaryWriter`. */
 type Step = { readonly ours: (w: Writer) => unknown; readonly theirs: (w: BinaryWriter) => unknown };
 
 function steps(): fc.Arbitrary<Step> {
@@ -42,7 +42,7 @@ function steps(): fc.Arbitrary<Step> {
   );
 }
 
-/** Nested messages, some with a length expected that turns out wrong. */
+/** Nested messages, some with a wrong length hint. */
 function messages(depth = 3): fc.Arbitrary<Step> {
   const step = depth === 0 ? steps() : fc.oneof({ weight: 4, arbitrary: steps() }, {
     weight: 1,
@@ -67,7 +67,7 @@ function messages(depth = 3): fc.Arbitrary<Step> {
   }));
 }
 
-test("Writer writes the bytes that protobuf writes, whatever the size of its chunks", () => {
+test("Writer matches BinaryWriter for any chunk size", () => {
   const chunkBytes = fc.constantFrom(1, 7, 64, 16 * 1024);
   fc.assert(
     fc.property(fc.array(messages(), { maxLength: 4 }), chunkBytes, (parts, size) => {
@@ -83,14 +83,14 @@ test("Writer writes the bytes that protobuf writes, whatever the size of its chu
         finished.push(writer.finish());
         expected.push(message);
       }
-      // Compared at the end: a later message must not touch an earlier one.
+      // Compared last, to detect a message that overwrites an earlier one.
       assert.deepEqual(finished.map(hex), expected.map(hex));
     }),
     { numRuns: 500 },
   );
 });
 
-test("join() writes lengths of every size, expected or not", () => {
+test("join() writes the length prefix for any size and length hint", () => {
   for (const length of [0, 1, 127, 128, 129, 16_383, 16_384, 16_385, 2_097_151, 2_097_152]) {
     for (const expected of [0, 127, 128, 16_384, 2_097_152]) {
       const writer = new Writer(64);
@@ -105,7 +105,7 @@ test("join() writes lengths of every size, expected or not", () => {
   }
 });
 
-test("finish() gives a message away that is never written again", () => {
+test("later writes never modify a finished message", () => {
   const writer = new Writer(64);
   const first = writer.varint(1).finish();
   const second = writer.varint(2).finish();
@@ -116,7 +116,7 @@ test("finish() gives a message away that is never written again", () => {
   assert.equal(writer.finish().length, 0);
 });
 
-test("reset() forgets the message under way and no other", () => {
+test("reset() discards only the unfinished message", () => {
   const writer = new Writer();
   const kept = writer.varint(1).finish();
   writer.bytes(new Uint8Array(100)).reset();
@@ -125,7 +125,7 @@ test("reset() forgets the message under way and no other", () => {
   assert.deepEqual(kept, Uint8Array.of(1));
 });
 
-test("Writer refuses values out of range and writes nothing of them", () => {
+test("Writer rejects out-of-range values without writing anything", () => {
   const writer = new Writer();
   const wrong: (() => unknown)[] = [
     ...[-1, 0.5, NaN, Infinity, 2 ** 53].map((v) => () => writer.varint(v)),

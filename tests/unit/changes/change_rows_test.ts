@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// From the rows of a feed to changes in their order: the parts that know nothing of stores.
+// The store-independent parts of the change feed: row matching, ordering, the frontier and cursors.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -30,7 +30,7 @@ function row(
   });
 }
 
-/** What comes of rows, with the outcome of the last one. */
+/** Returns the emitted changes and the outcome of the last row. */
 function changesOf(rows: readonly Event_Row[], checkpointTs = 10n): readonly [string[], string] {
   const seen: string[] = [];
   const matcher = new RowMatcher(checkpointTs, ({ commitTs, value }) => {
@@ -63,7 +63,7 @@ test("a transaction beyond the budget is dropped, and its commit is reported as 
   }
 });
 
-test("a commit that comes before its prewrite waits for the end of the scan", () => {
+test("a commit that arrives before its prewrite is held until the incremental scan ends", () => {
   const rows = [
     row("COMMIT", 20n, { commitTs: 21n }),
     row("PREWRITE", 20n, { value: "v" }),
@@ -72,14 +72,14 @@ test("a commit that comes before its prewrite waits for the end of the scan", ()
   assert.deepEqual(changesOf(rows), [["21:v"], "initialized"]);
 });
 
-test("a commit that the scan has told of whole needs no prewrite, but one after the scan does", () => {
+test("a COMMIT needs no prewrite if the scan sent a COMMITTED row, but does after the scan", () => {
   const early = [row("COMMIT", 20n, { commitTs: 21n }), row("COMMITTED", 20n, { commitTs: 21n, value: "v" })];
   assert.deepEqual(changesOf([...early, row("INITIALIZED")]), [["21:v"], "initialized"]);
   const late = [row("INITIALIZED"), row("COMMIT", 20n, { commitTs: 21n })];
   assert.deepEqual(changesOf(late), [[], "lost-prewrite"]);
 });
 
-test("of several values before the end of the scan nobody knows the last one, unless one is none", () => {
+test("conflicting prewrite values during the scan count as a lost prewrite; empty values are ignored", () => {
   const values = (...all: string[]): Event_Row[] => all.map((value) => row("PREWRITE", 20n, { value }));
   const commit = row("COMMIT", 20n, { commitTs: 21n });
   const end = row("INITIALIZED");
@@ -89,7 +89,7 @@ test("of several values before the end of the scan nobody knows the last one, un
   assert.deepEqual(changesOf([...values("", "a", "a", ""), commit, end]), [["21:a"], "initialized"]);
 });
 
-test("a lock that is written again keeps its value, unless it deletes by then", () => {
+test("a repeated prewrite without a value keeps the earlier value, unless it is a delete", () => {
   const first = [row("INITIALIZED"), row("PREWRITE", 20n, { value: "v" })];
   const commit = row("COMMIT", 20n, { commitTs: 21n });
   assert.deepEqual(changesOf([...first, row("PREWRITE", 20n), commit]), [["21:v"], "ok"]);
@@ -98,7 +98,7 @@ test("a lock that is written again keeps its value, unless it deletes by then", 
   assert.deepEqual(changesOf([...first, ...again]), [["21:-"], "ok"]);
 });
 
-test("what was rolled back, or committed before the beginning, is no change", () => {
+test("rollbacks and commits at or before the checkpoint emit no change", () => {
   const rows = [
     row("PREWRITE", 5n, { value: "old" }),
     row("PREWRITE", 20n, { value: "v", key: "other" }),
@@ -114,7 +114,7 @@ function change(commitTs: bigint, startTs: bigint, key = "k"): RowChange {
   return { key: utf8Encode(key), value: utf8Encode("v"), oldValue: undefined, commitTs, startTs, source: 0n };
 }
 
-test("held changes come out as transactions in their order, each once", () => {
+test("pending changes are grouped by transaction, ordered and deduplicated", () => {
   const held = new PendingChanges();
   for (
     const one of [
@@ -136,7 +136,7 @@ test("held changes come out as transactions in their order, each once", () => {
   assert.equal(held.bytes, 0);
 });
 
-test("shrinking drops the newest, and never all", () => {
+test("shrinkTo() drops the newest changes but keeps the oldest commit", () => {
   const held = new PendingChanges();
   for (const ts of [3n, 1n, 2n]) held.add(change(ts, 0n));
   assert.equal(held.shrinkTo(0), 1n);
@@ -152,7 +152,7 @@ function shown(pieces: Frontier): string {
   return pieces.all().map(({ start, end, ts }) => `${utf8Decode(start)}-${utf8Decode(end)}:${ts}`).join(" ");
 }
 
-test("pieces follow the borders of regions without gaps, from the oldest moment of what is joined", () => {
+test("the frontier follows region boundaries without gaps, and a merge takes the minimum timestamp", () => {
   const pieces = new Frontier([range("a", "m"), range("p", "")], 5n);
   const [first, last] = pieces.all();
   assert.ok(first !== undefined && last !== undefined);
@@ -170,7 +170,7 @@ test("pieces follow the borders of regions without gaps, from the oldest moment 
   assert.equal(shown(pieces), "a-m:7 p-t:5 t-:5");
 });
 
-test("a cursor comes back as it was, and belongs to its cluster and range", () => {
+test("a cursor round-trips and is rejected for another cluster or range", () => {
   const own = new CursorFormat({ clusterId: 7n, ranges: [range("a", "b")] });
   const position = { commitTs: 455412358402719745n, startTs: MAX_TS };
   assert.deepEqual(own.read(own.write(position)), position);

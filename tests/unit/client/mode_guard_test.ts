@@ -6,7 +6,7 @@ import { type DataMode, ModeGuard } from "../../../src/client/mode_guard.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
 
 for (const [first, second] of [["raw", "txn"], ["txn", "raw"]] as const) {
-  test(`in API version 1 the first kind of data is the only one (${first} before ${second})`, () => {
+  test(`on API V1, the first data mode used excludes the other (${first} before ${second})`, () => {
     const guard = new ModeGuard(undefined, false);
     guard.use(first);
     assert.equal(guard.mode, first);
@@ -14,7 +14,7 @@ for (const [first, second] of [["raw", "txn"], ["txn", "raw"]] as const) {
     guard.use(first);
   });
 
-  test(`where keys do not meet, or both are allowed, both can be used (${first} before ${second})`, () => {
+  test(`both modes are allowed with disjoint key spaces or "mixed" (${first} before ${second})`, () => {
     for (const guard of [new ModeGuard(undefined, true), new ModeGuard("mixed", false)]) {
       guard.use(first);
       guard.use(second);
@@ -22,7 +22,7 @@ for (const [first, second] of [["raw", "txn"], ["txn", "raw"]] as const) {
     }
   });
 
-  test(`a client that was told what there is refuses the other (${first}, not ${second})`, () => {
+  test(`an explicit data mode rejects the other (${first}, not ${second})`, () => {
     for (const hasOwnKeys of [false, true]) {
       const guard = new ModeGuard(first, hasOwnKeys);
       assert.equal(guard.mode, first);
@@ -32,7 +32,7 @@ for (const [first, second] of [["raw", "txn"], ["txn", "raw"]] as const) {
   });
 }
 
-test("before anything is used keys are those of raw data", () => {
+test("the mode is raw before first use", () => {
   const modes: readonly (DataMode | "mixed" | undefined)[] = [undefined, "mixed", "raw"];
   for (const mode of modes) assert.equal(new ModeGuard(mode, false).mode, "raw");
 });

@@ -6,7 +6,7 @@ import { connect } from "../../../src/client/connect.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { splitTikvUrl } from "../../../src/client/url.ts";
 
-test("[CFG-034] splitTikvUrl() takes the options off a tikv:// URL and leaves the rest", () => {
+test("[CFG-034] splitTikvUrl() separates the query options of a tikv:// URL from its endpoints", () => {
   assert.deepEqual(splitTikvUrl("TiKV://a:1,b:2?disableGC=false&keyspaceName=x"), {
     endpoints: "TiKV://a:1,b:2",
     keyspace: "x",
@@ -15,15 +15,15 @@ test("[CFG-034] splitTikvUrl() takes the options off a tikv:// URL and leaves th
   assert.deepEqual(splitTikvUrl("http://a:1"), { endpoints: "http://a:1", keyspace: undefined });
 });
 
-test("[CFG-034] splitTikvUrl() refuses options that mean nothing", () => {
+test("[CFG-034] splitTikvUrl() rejects unknown or invalid options", () => {
   assert.throws(() => splitTikvUrl("http://a:1?keyspace=x"), RangeError);
   assert.throws(() => splitTikvUrl("tikv://a:1?disableGC=maybe"), RangeError);
   assert.throws(() => splitTikvUrl("tikv://a:1?keyspace="), RangeError);
   assert.throws(() => splitTikvUrl("tikv://a:1?keyspce=x"), /did you mean "keyspace"/);
 });
 
-test("[CFG-034] addresses that name several keyspaces are refused: data would end up in any of them", async () => {
-  // In memory: what is not refused reaches this cluster and nothing else.
+test("[CFG-034] connect() rejects addresses that name different keyspaces", async () => {
+  // The in-memory transport confines any accepted address to this cluster.
   await using cluster = await Playground.start({ apiVersion: "v2" });
   const { pd: [pd = ""], transport } = cluster.connectOptions();
   for (const name of ["x", "y"]) cluster.createKeyspace(name);
@@ -42,7 +42,7 @@ test("[CFG-034] addresses that name several keyspaces are refused: data would en
   }
 });
 
-test("[CFG-034] splitTikvUrl() says where the certificates go that other programs name there", () => {
+test("[CFG-034] splitTikvUrl() rejects certificate paths and points to the tls option", () => {
   const url = "tikv://pd/jfs?ca=/etc/tikv/ca.crt&cert=/etc/tikv/client.crt&key=/etc/tikv/client.key";
   assert.throws(() => splitTikvUrl(url), { name: "TypeError", message: /"ca".*no files are read.*"tls"/ });
   assert.throws(() => splitTikvUrl("tikv://pd?key=x"), /"key" in the address of PD/);

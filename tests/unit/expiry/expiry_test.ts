@@ -12,7 +12,7 @@ import { hex } from "../../../src/bytes/hex.ts";
 
 const codes = defineExpiring({ prefix: "c/", key: codec.utf8, value: codec.utf8 });
 
-test("the stored bytes of entries that expire are those that are promised", async () => {
+test("expiring entries are stored in the documented format", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   await client.transaction((txn) => {
@@ -28,7 +28,7 @@ test("the stored bytes of entries that expire are those that are promised", asyn
   ]);
 });
 
-test("a sweeper removes what is over, goes on after errors, and ends when it is closed", async () => {
+test("a sweeper keeps running after an error and stops when closed", async () => {
   const environment = { clock: new ManualClock(), random: new SeededRandom(1) };
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
@@ -54,7 +54,7 @@ test("a sweeper removes what is over, goes on after errors, and ends when it is 
   assert.equal(runs, before);
 });
 
-test("bad input to entries that expire is refused", async () => {
+test("expiring entries reject invalid options and values without an expiry header", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const both = { ttlMs: 1, expiresAtMs: 1 };
@@ -71,7 +71,7 @@ test("bad input to entries that expire is refused", async () => {
   await assert.rejects(codes.in(await client.snapshot()).get("odd"), { kind: "codec" });
 });
 
-test("a machine whose clock is ahead takes no entry for over", async () => {
+test("entries do not expire early if the local clock is ahead of PD", async () => {
   const clock = { ...systemClock, wallNow: () => Date.now() - 3_600_000 };
   await using cluster = await Playground.start({ clock });
   await using client = await connect(cluster);
@@ -86,7 +86,7 @@ test("a machine whose clock is ahead takes no entry for over", async () => {
   assert.equal((await kv.get(["a"])).value, 1);
 });
 
-test("a sweeper holds few values at a time, which may be large", async () => {
+test("a sweep reads values in small batches to bound memory", async () => {
   await using cluster = await Playground.start();
   const sizes: number[] = [];
   await using client = await connect(cluster, {
@@ -96,7 +96,7 @@ test("a sweeper holds few values at a time, which may be large", async () => {
     }],
   });
   await client.transaction((txn) => {
-    // The same sum of their bytes puts them into the same part of the index.
+    // Equal byte sums put all keys in the same index shard.
     for (let i = 0; i < 90; i++) {
       codes.in(txn).put(String.fromCharCode(33 + i, 126 - i), "x", { expiresAtMs: 1 });
     }

@@ -48,7 +48,7 @@ test("an idle sweeper does not scan the keys it has deleted, but finds backdated
   });
 });
 
-test("a sweeper returns to an entry that was locked", () =>
+test("a sweeper retries an entry that was locked", () =>
   inWorld(async ({ client, elapse }) => {
     const codes = defineExpiring(OPTIONS);
     await using _sweeper = codes.startSweeper(client);

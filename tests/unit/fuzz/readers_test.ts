@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Everything that reads what others have written is given what is nearly right. It reads that, or says what is
-// wrong in an error of its own; it neither hangs, nor takes memory for a length that somebody has made up.
+// Fuzzes every parser of external input with mutated valid samples. A parser must succeed or throw a
+// validation error, without hanging or allocating for a bogus length.
 
 import assert from "node:assert/strict";
 import { memoryUsage } from "node:process";
@@ -39,18 +39,18 @@ import { forEachSeed } from "../../simulation/seeds.ts";
 interface Target {
   readonly samples: readonly (Uint8Array | string)[];
   readonly read: (bytes: Uint8Array) => unknown;
-  /** Whoever calls it makes an error of the library of any other, see `channel.ts`. */
+  /** Any error is acceptable, because the caller wraps it in a TikvError; see `channel.ts`. */
   readonly mayFail?: boolean | undefined;
 }
 
-function answers(schema: Parameters<typeof arbitraryMessage>[0], read: Target["read"]): Target {
+function responses(schema: Parameters<typeof arbitraryMessage>[0], read: Target["read"]): Target {
   return { samples: messages(schema), read, mayFail: true };
 }
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 
-/** Messages that the generated code has written, the same each time. */
+/** Deterministic samples, encoded by the generated code. */
 function messages(schema: Parameters<typeof arbitraryMessage>[0]): Uint8Array[] {
   return fc.sample(arbitraryMessage(schema), { seed: 1, numRuns: 20 }).map((one) => toBinary(schema, one));
 }
@@ -59,13 +59,13 @@ function ofText(samples: readonly string[], read: (text: string) => unknown): Ta
   return { samples, read: (bytes) => read(decoder.decode(bytes)) };
 }
 
-async function cut<T>(text: string, cutter: RecordParser<T>): Promise<void> {
+async function parseInHalves<T>(text: string, parser: RecordParser<T>): Promise<void> {
   const half = text.length >> 1;
   const pieces = async function* (): AsyncGenerator<string, void, undefined> {
     yield text.slice(0, half);
     yield text.slice(half);
   };
-  for await (const _ of recordsOf(pieces(), cutter));
+  for await (const _ of recordsOf(pieces(), parser));
 }
 
 const { cert, key } = createAuthority().issue();
@@ -90,7 +90,7 @@ const KV_WRITE = concatBytes(
 );
 
 const TARGETS: Readonly<Record<string, Target>> = {
-  "frames of gRPC": {
+  "gRPC frames": {
     samples: [
       encodeFrame(new Uint8Array(20)),
       encodeFrame(encoder.encode("hello")),
@@ -104,7 +104,7 @@ const TARGETS: Readonly<Record<string, Target>> = {
       frames.finish();
     },
   },
-  "batches of answers": {
+  "batched responses": {
     samples: messages(kvrpc.GetResponseSchema).map((one) =>
       toBinary(
         tikv.BatchCommandsResponseSchema,
@@ -116,25 +116,25 @@ const TARGETS: Readonly<Record<string, Target>> = {
     ),
     read: (bytes) => new BatchResponses().read(new Reader(bytes)),
   },
-  "answers to KvGet": answers(kvrpc.GetResponseSchema, COMMANDS.KvGet.decode),
-  "answers to KvScan": answers(kvrpc.ScanResponseSchema, COMMANDS.KvScan.decode),
-  "answers to KvBatchGet": answers(kvrpc.BatchGetResponseSchema, COMMANDS.KvBatchGet.decode),
-  "answers to KvPrewrite": answers(kvrpc.PrewriteResponseSchema, COMMANDS.KvPrewrite.decode),
-  "answers to RawScan": answers(kvrpc.RawScanResponseSchema, COMMANDS.RawScan.decode),
-  "timestamps of PD": { samples: messages(pdpb.TsoResponseSchema), read: decodeTsoResponse },
-  "reads of KV Connect": { samples: [KV_READ], read: readSnapshotRead },
-  "writes of KV Connect": { samples: [KV_WRITE], read: readAtomicWrite },
+  "KvGet responses": responses(kvrpc.GetResponseSchema, COMMANDS.KvGet.decode),
+  "KvScan responses": responses(kvrpc.ScanResponseSchema, COMMANDS.KvScan.decode),
+  "KvBatchGet responses": responses(kvrpc.BatchGetResponseSchema, COMMANDS.KvBatchGet.decode),
+  "KvPrewrite responses": responses(kvrpc.PrewriteResponseSchema, COMMANDS.KvPrewrite.decode),
+  "RawScan responses": responses(kvrpc.RawScanResponseSchema, COMMANDS.RawScan.decode),
+  "TSO responses": { samples: messages(pdpb.TsoResponseSchema), read: decodeTsoResponse },
+  "KV Connect reads": { samples: [KV_READ], read: readSnapshotRead },
+  "KV Connect writes": { samples: [KV_WRITE], read: readAtomicWrite },
   "certificates": { samples: [cert], read: (bytes) => readPem("cert", bytes, "certificates") },
   "private keys": { samples: [key], read: (bytes) => readPem("key", bytes, "private key") },
-  "addresses of PD": ofText(
+  "PD addresses": ofText(
     ["tikv://pd1:2379,[::1]:2379?keyspaceName=orders&disableGC=true", "http://a.b:1,c", "127.0.0.1:2379"],
     (text) => parsePdAddresses(splitTikvUrl(text).endpoints),
   ),
-  "tables as text": ofText(ROWS, (text) => cut(text, csvParser({ separator: "," }))),
-  "rows as JSON": ofText(JSON_ROWS, (text) => cut(text, jsonParser())),
+  "CSV rows": ofText(ROWS, (text) => parseInHalves(text, csvParser({ separator: "," }))),
+  "JSON rows": ofText(JSON_ROWS, (text) => parseInHalves(text, jsonParser())),
   "hexadecimal bytes": ofText(["00ff10", "ABCDEF"], parseHex),
   "escaped bytes": ofText(["a\\x00b", "\\\\\\xff"], parseEscaped),
-  "keys of regions": {
+  "region keys": {
     samples: [
       encodeBytes(encoder.encode("12345678")),
       encodeBytes(encoder.encode("a")),
@@ -142,7 +142,7 @@ const TARGETS: Readonly<Record<string, Target>> = {
     ],
     read: decodeBytes,
   },
-  "keys of a keyspace": {
+  "keyspace keys": {
     samples: [
       v2Codec("txn", 7).encodeKey(encoder.encode("key")),
     ],
@@ -155,7 +155,7 @@ const TARGETS: Readonly<Record<string, Target>> = {
       assert.deepEqual(tuples.decode(tuples.encode(items)), items);
     },
   },
-  "structured data": {
+  "structured values": {
     samples: [new Map([["a", { b: [1n, new Date(0), /x/g] }]]), new Set([1, "é"]), [
       new Uint16Array(3),
       undefined,
@@ -166,13 +166,13 @@ const TARGETS: Readonly<Record<string, Target>> = {
 };
 
 const INPUTS = 1_500;
-/** Far more than any of the samples needs. */
-const MOST_BYTES = 256 * 1024 * 1024;
+/** Far more than any sample needs. */
+const MAX_GROWTH_BYTES = 256 * 1024 * 1024;
 
 for (const [name, { samples, read, mayFail = false }] of Object.entries(TARGETS)) {
-  test(`whoever reads ${name} takes any bytes, or says what is wrong`, { timeout: 60_000 }, async () => {
+  test(`fuzz: ${name} are parsed or rejected with a validation error`, { timeout: 60_000 }, async () => {
     const whole = samples.map((one) => typeof one === "string" ? encoder.encode(one) : one);
-    let refused = 0;
+    let rejected = 0;
     for (const one of whole) await read(one);
     await forEachSeed(1, async (seed) => {
       const random = new SeededRandom(seed);
@@ -182,15 +182,17 @@ for (const [name, { samples, read, mayFail = false }] of Object.entries(TARGETS)
         try {
           await read(bytes);
         } catch (error) {
-          if (!mayFail && !isRefusal(error)) {
+          if (!mayFail && !isValidationError(error)) {
             throw new Error(`Cannot read ${JSON.stringify([...bytes])}`, { cause: error });
           }
-          refused++;
+          rejected++;
         }
-        if (i % 50 === 0) assert.ok(usedBytes() - before < MOST_BYTES, `input ${i} takes too much memory`);
+        if (i % 50 === 0) {
+          assert.ok(usedBytes() - before < MAX_GROWTH_BYTES, `input ${i} takes too much memory`);
+        }
       }
     });
-    assert.ok(refused > 0, "nothing was refused");
+    assert.ok(rejected > 0, "nothing was rejected");
   });
 }
 
@@ -199,15 +201,15 @@ function usedBytes(): number {
   return heapUsed + external;
 }
 
-const KV_REFUSALS =
+const KV_VALIDATION_ERRORS =
   /^(Invalid (versionstamp|mutation|expiry time|KvU64)|Unknown value encoding|Key cannot be empty)/;
 
-/** Errors of the library and its command line, and none that a runtime has made because something was forgotten. */
-function isRefusal(error: unknown): boolean {
+/** Distinguishes deliberate validation errors from runtime errors caused by a missing check. */
+function isValidationError(error: unknown): boolean {
   if (TikvError.is(error) || error instanceof InputError) return true;
   if (!(error instanceof TypeError || error instanceof RangeError || error instanceof SyntaxError)) {
     return false;
   }
-  if (KV_REFUSALS.test(error.message)) return true;
+  if (KV_VALIDATION_ERRORS.test(error.message)) return true;
   return /^Cannot (?!read propert|destructure|convert|access|set propert|mix)/.test(error.message);
 }

@@ -18,11 +18,11 @@ describe("entryModule()", () => {
     assert.match(entryModule(["metapb.proto"], PIN), /follow kvproto `v1\.2\.3`/);
   });
 
-  test("refuses two files that give the same namespace", () => {
+  test("rejects two files with the same namespace", () => {
     assert.throws(() => entryModule(["a/health.proto", "b/health.proto"], PIN), DefinitionError);
   });
 
-  test("refuses a pin without a version", () => {
+  test("rejects a pin without a version", () => {
     assert.throws(() => entryModule(["metapb.proto"], "module example.org/definitions\n"), DefinitionError);
   });
 });

@@ -8,7 +8,7 @@ import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
 import * as gen from "../../../gen/mod.ts";
 
-/** What `tools/proto` read from the pinned Go package; `golden.go` has the grammar of the lines. */
+/** Descriptors extracted from the pinned Go package by `tools/proto`; `golden.go` defines the line format. */
 interface Golden {
   readonly files: Readonly<Record<string, readonly string[]>>;
   readonly messages: Readonly<Record<string, readonly string[]>>;
@@ -68,7 +68,7 @@ function serviceLines(service: DescService): string[] {
   );
 }
 
-/** Reads the generated descriptors into the form of the golden file. */
+/** Converts the generated descriptors to the golden file's format. */
 function describeAll(): Record<keyof Golden, Lines> {
   const all: Record<keyof Golden, Lines> = { files: {}, messages: {}, enums: {}, services: {} };
   for (const file of files) {
@@ -100,7 +100,7 @@ describe("gen/ equals the pinned kvproto package", () => {
     });
   }
 
-  test("the comparison covers the whole of what a client needs", () => {
+  test("the golden file covers every service that the client uses", () => {
     const services = Object.keys(golden.services);
     const needed = [
       "tikvpb.Tikv",
@@ -115,7 +115,7 @@ describe("gen/ equals the pinned kvproto package", () => {
     assert.ok(Object.keys(golden.messages).includes("coprocessor.Request"));
   });
 
-  test("what a store does not survive cannot be said", () => {
+  test("NotifyTxnStatus, which crashes TiKV, is not generated", () => {
     assert.ok(!Object.keys(golden.messages).some((name) => name.endsWith("NotifyTxnStatus")));
   });
 
@@ -127,13 +127,13 @@ describe("gen/ equals the pinned kvproto package", () => {
   });
 });
 
-describe("the names that gen/ exports", () => {
-  /** `RaftMessage_Kind` for a type that is nested in another one, as the generator writes it. */
+describe("the exports of gen/", () => {
+  /** The generator's name for a type, such as `RaftMessage_Kind` for a nested one. */
   function exportName(type: DescMessage | DescEnum | DescService): string {
     return type.typeName.slice(type.file.proto.package.length + 1).replaceAll(".", "_");
   }
 
-  test("describe the type of the same name, and enum objects hold its values", () => {
+  test("each export describes the type it is named after, and enum objects hold its values", () => {
     for (const { exports, file } of modules) {
       for (const type of nestedTypes(file)) {
         if (type.kind === "extension") continue;
@@ -150,14 +150,14 @@ describe("the names that gen/ exports", () => {
 });
 
 describe("grpc.health.v1", () => {
-  test("Health checks once, and watches as a stream of answers", () => {
+  test("Check is unary and Watch is server-streaming", () => {
     const request = "grpc.health.v1.HealthCheckRequest", response = "grpc.health.v1.HealthCheckResponse";
     const lines = [`Check unary ${request} ${response}`, `Watch server_streaming ${request} ${response}`];
     assert.deepEqual(serviceLines(gen.health.Health), lines);
     assert.equal(gen.health.Health.typeName, "grpc.health.v1.Health");
   });
 
-  test("its messages have the numbers of the gRPC health protocol", () => {
+  test("field numbers match the gRPC health protocol", () => {
     assert.deepEqual(gen.health.HealthCheckRequestSchema.fields.map(fieldLine), [
       "1 service singular string",
     ]);

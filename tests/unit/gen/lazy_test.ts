@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import * as lazy from "../../../gen/lazy.ts";
 
-/** A file with a message, an enumeration in it, one beside it, and a service. */
+/** A file descriptor with a message, a nested message, an enum and a service. */
 const DEFINITION: string = btoa(String.fromCharCode(...toBinary(
   FileDescriptorProtoSchema,
   create(FileDescriptorProtoSchema, {
@@ -23,7 +23,7 @@ const DEFINITION: string = btoa(String.fromCharCode(...toBinary(
   }),
 )));
 
-/** The same descriptor, made by the library at once and by ours when it is needed. */
+/** Builds each kind of descriptor with the eager library or the lazy wrapper. */
 const KINDS = {
   file: (by: typeof library | typeof lazy): object => by.fileDesc(DEFINITION),
   message: (by: typeof library | typeof lazy): object => by.messageDesc(by.fileDesc(DEFINITION), 0),
@@ -33,13 +33,13 @@ const KINDS = {
   service: (by: typeof library | typeof lazy): object => by.serviceDesc(by.fileDesc(DEFINITION), 0),
 };
 
-describe("descriptors that are made at the first look", () => {
+describe("lazy descriptors", () => {
   for (const [kind, make] of Object.entries(KINDS)) {
-    test(`a ${kind} has every field of the library's own, whichever is read first`, () => {
+    test(`a lazy ${kind} has every field of the eager one, whichever is read first`, () => {
       const want = make(library);
       for (const field of Object.keys(want)) {
         const desc = make(lazy);
-        assert.deepEqual(Object.keys(desc), [], "it is made before somebody looks");
+        assert.deepEqual(Object.keys(desc), [], "built before the first access");
         const read = (one: object): unknown => Reflect.get(one, field);
         assert.equal(typeof read(desc), typeof read(want), field);
         assert.deepEqual(Object.keys(desc), Object.keys(want));
@@ -48,7 +48,7 @@ describe("descriptors that are made at the first look", () => {
     });
   }
 
-  test("messages and registries take them as they take the library's own", () => {
+  test("work with create(), toBinary(), fromBinary() and registries", () => {
     const file = lazy.fileDesc(DEFINITION);
     const schema = lazy.messageDesc(file, 0);
     const bytes = toBinary(schema, create(schema, { id: 7n } as object));

@@ -37,7 +37,7 @@ test("a local write wakes the watches and listeners of every handle", () =>
   }));
 
 for (const server of ["store", "PD"]) {
-  test(`watches and listeners outlast and log a ${server} outage`, () =>
+  test(`watches and listeners survive and log a ${server} outage`, () =>
     simulate(async ({ kv, remote, cluster, pass, warnings }) => {
       const reader = kv.watch([["a"]]).getReader();
       await reader.read();
@@ -73,7 +73,7 @@ test("an idle listener sends no requests, and still receives late commits and de
     await listening;
   }));
 
-test("on stores that a feed could crash, polls find late commits and then skip their tombstones", (t) =>
+test("on stores that a feed could crash, polling finds late commits and then skips their tombstones", (t) =>
   simulate(async ({ kv, client, cluster, pass }) => {
     const seen: unknown[] = [];
     const listening = kv.listenQueue((value) => void seen.push(value));

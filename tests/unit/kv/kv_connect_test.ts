@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the server answers, message by message. Real clients are in `tests/integrations/`.
+// Message-level tests of the KV Connect handler. `tests/integrations/` tests it with real clients.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -27,7 +27,7 @@ async function metadata(handler: Handler, path = "/", versions = [1, 2, 3]): Pro
   return await reply.json();
 }
 
-/** Sends a message as clients do; resolves to the status and the bytes. */
+/** Sends a data path request and returns the status and body. */
 async function call(handler: Handler, method: string, message: Uint8Array): Promise<[number, string]> {
   const { databaseId = "" } = await metadata(handler);
   const headers = { "x-denokv-version": "3", "x-denokv-database-id": databaseId };
@@ -35,7 +35,7 @@ async function call(handler: Handler, method: string, message: Uint8Array): Prom
   return [reply.status, await reply.text()];
 }
 
-/** A write that sets a key, or does another mutation. */
+/** Encodes an AtomicWrite with one mutation. */
 function mutation(type: number, key: string, value?: Uint8Array, encoding = 3): Uint8Array {
   const out = new Writer();
   const message = out.tag(2, 2).fork();
@@ -47,7 +47,7 @@ function mutation(type: number, key: string, value?: Uint8Array, encoding = 3): 
   return out.tag(3, 0).varint(type).join(message).finish();
 }
 
-test("the metadata is what clients accept, wherever the server is", async () => {
+test("the metadata response is valid for any path and protocol version", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const handler = createKvHandler(client, { accessToken: ["another-secret", TOKEN] });
@@ -61,7 +61,7 @@ test("the metadata is what clients accept, wherever the server is", async () => 
   assert.notEqual((await metadata(other)).databaseId, databaseId);
 });
 
-test("requests that are wrong get the status that the protocol has for them", async () => {
+test("invalid requests get the status codes that the protocol specifies", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const handler = createKvHandler(client, { accessToken: TOKEN });
@@ -94,7 +94,7 @@ test("requests that are wrong get the status that the protocol has for them", as
   assert.throws(() => createKvHandler(client, { accessToken: "short" }), RangeError);
 });
 
-test("a write that may have happened is never asked for again", async () => {
+test("an undetermined write returns 400 so that clients do not retry it", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const write = mutation(1, "a", new Uint8Array(8));
@@ -106,36 +106,37 @@ test("a write that may have happened is never asked for again", async () => {
     };
     return createKvHandler(broken as unknown as Client, { accessToken: TOKEN });
   };
-  const unreachable = (): Promise<never> => Promise.reject(new TikvError("timeout", "Cannot ask"));
+  const unreachable = (): Promise<never> =>
+    Promise.reject(new TikvError("timeout", "Cannot check the status"));
   for (const resolve of [undefined, unreachable]) {
-    const doubt = new UndeterminedError("It may have happened", { resolve });
-    assert.deepEqual(await call(failing(doubt), "atomic_write", write), [400, "It may have happened"]);
+    const undetermined = new UndeterminedError("It may have happened", { resolve });
+    assert.deepEqual(await call(failing(undetermined), "atomic_write", write), [400, "It may have happened"]);
   }
   const busy = new TikvError("timeout", "It has not happened");
   assert.deepEqual(await call(failing(busy), "atomic_write", write), [503, "It has not happened"]);
 });
 
-test("a program with a client and one of the protocol share their data", async () => {
+test("openKv() reads data written through KV Connect", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   using kv = openKv(client, { sweepEveryMs: 0 });
   const handler = createKvHandler(client, { accessToken: TOKEN });
-  // The key ["a"] in bytes.
+  // The encoding of the key ["a"].
   const [status] = await call(handler, "atomic_write", mutation(1, "\x02a\0", new Uint8Array([1, 2])));
   assert.equal(status, 200);
   assert.deepEqual((await kv.get(["a"])).value, new Uint8Array([1, 2]));
 });
 
-test("a server keeps no more of a body than the largest message has, and names no other host", async () => {
+test("the handler stops reading an oversized body, and never returns an endpoint on another host", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   const handler = createKvHandler(client, { accessToken: TOKEN });
   const { databaseId = "", endpoints } = await metadata(handler, "//elsewhere/");
   assert.deepEqual(endpoints, [{ url: "./v2", consistency: "strong" }]);
-  let asked = 0;
+  let pulls = 0;
   const endless = new ReadableStream({
     pull: (controller) => {
-      asked++;
+      pulls++;
       controller.enqueue(new Uint8Array(65_536));
     },
   });
@@ -146,7 +147,7 @@ test("a server keeps no more of a body than the largest message has, and names n
   };
   const init = { method: "POST", headers, body: endless, duplex: "half" };
   assert.equal((await handler(new Request("http://kv/v2/atomic_write", init))).status, 413);
-  assert.ok(asked < 40, String(asked));
+  assert.ok(pulls < 40, String(pulls));
 });
 
 test("the data endpoint resolves below the client's URL, also behind a proxy that changes the path", async () => {

@@ -2,15 +2,15 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect, UndeterminedError, type WriteFate } from "../../../mod.ts";
+import { type Client, connect, UndeterminedError, type WriteOutcome } from "../../../mod.ts";
 import { hex } from "../../../src/bytes/hex.ts";
 import { calculate } from "../../../src/kv/apply.ts";
 import { KvU64, openKv } from "../../../src/kv/mod.ts";
 import { packU64, packValue, unpackValue } from "../../../src/kv/row.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 
-/** A client whose first commit is told to be in doubt, after it has happened or instead of that. */
-function doubtful(client: Client, fate: WriteFate["state"]): Client {
+/** Wraps a client so that its first commit throws an UndeterminedError that resolves to `state`. */
+function withUndeterminedCommit(client: Client, state: WriteOutcome["state"]): Client {
   let isFirst = true;
   const transaction: Client["transaction"] = async (body, options) => {
     if (!isFirst) return await client.transaction(body, options);
@@ -19,32 +19,32 @@ function doubtful(client: Client, fate: WriteFate["state"]): Client {
     const run = client.transaction(async (txn) => {
       startTs = txn.startTs;
       const result = await body(txn);
-      if (fate !== "committed") throw new Error("not committed");
+      if (state !== "committed") throw new Error("not committed");
       return result;
     }, options);
     await run.catch(() => {});
-    const resolve = (): Promise<WriteFate> =>
-      Promise.resolve({ state: fate, commitTs: startTs } as WriteFate);
-    throw new UndeterminedError("Cannot tell", { resolve });
+    const resolve = (): Promise<WriteOutcome> =>
+      Promise.resolve({ state, commitTs: startTs } as WriteOutcome);
+    throw new UndeterminedError("No response", { resolve });
   };
   return { transaction, snapshot: (options) => client.snapshot(options) } as Client;
 }
 
-test("a write in doubt is asked for: it happens once, or fails", async () => {
+test("an undetermined write is resolved and applied once, or rejects if its status is unknown", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
-  for (const fate of ["committed", "rolled-back"] as const) {
-    using kv = openKv(doubtful(client, fate), { sweepEveryMs: 0, prefix: `${fate}/` });
+  for (const state of ["committed", "rolled-back"] as const) {
+    using kv = openKv(withUndeterminedCommit(client, state), { sweepEveryMs: 0, prefix: `${state}/` });
     const result = await kv.atomic().sum(["n"], 1n).commit();
     assert.ok(result.ok);
     const { value, versionstamp } = await kv.get(["n"]);
     assert.deepEqual([value, versionstamp], [new KvU64(1n), result.versionstamp]);
   }
-  using kv = openKv(doubtful(client, "unknown"), { sweepEveryMs: 0 });
+  using kv = openKv(withUndeterminedCommit(client, "unknown"), { sweepEveryMs: 0 });
   await assert.rejects(kv.set(["n"], 1), { kind: "undetermined" });
 });
 
-test("who watches sees the last state of entries", async () => {
+test("watch() reports the latest state of its keys", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   using kv = openKv(client, { sweepEveryMs: 0 });
@@ -60,7 +60,7 @@ test("who watches sees the last state of entries", async () => {
   await remote.delete(["a"]);
   assert.deepEqual((await late).value?.map(({ value }) => value), [null, "x"]);
   await reader.cancel();
-  // Where stores have no feed, it is read all the time.
+  // Closing the database ends a pending read.
   const other = openKv(client, { sweepEveryMs: 0, prefix: "r/" });
   const last = other.watch([["a"]]).getReader();
   await last.read();
@@ -69,7 +69,7 @@ test("who watches sees the last state of entries", async () => {
   assert.equal((await closing).done, true);
 });
 
-test("the stored bytes of a KV database are those that are promised", async () => {
+test("KV entries are stored in the documented format", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   using kv = openKv(client, { sweepEveryMs: 0 });
@@ -84,7 +84,7 @@ test("the stored bytes of a KV database are those that are promised", async () =
   assert.match(hex(stored[2]?.value ?? new Uint8Array()), /^0003[0-9a-f]{16}07$/);
 });
 
-test("sums of numbers and bigints keep to their bounds", () => {
+test("sums of numbers and bigints respect their bounds", () => {
   const sum = (before: unknown, by: unknown, bounds: object = {}): unknown =>
     unpackValue(calculate(packValue(before), { type: "sum", value: packValue(by), ...bounds }));
   assert.equal(sum(1.5, 2), 3.5);
@@ -104,11 +104,11 @@ test("sums of numbers and bigints keep to their bounds", () => {
   assert.deepEqual(unpackValue(calculate(undefined, least)), new KvU64(3n));
 });
 
-test("a key with its versionstamp is no longer than one that can be read", async () => {
+test("the key size limit includes the appended versionstamp", async () => {
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
   using kv = openKv(client, { sweepEveryMs: 0 });
-  // Two bytes say that it is a string.
+  // The string encoding adds two bytes.
   const write = (length: number): Promise<unknown> =>
     kv.set(["a".repeat(length - 2), kv.commitVersionstamp()], 1);
   await write(2_048 - 22);

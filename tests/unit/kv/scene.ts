@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// A playground on simulated time, for KV tests.
 
 import { type Client, connect } from "../../../mod.ts";
 import { type Kv, openKv } from "../../../src/kv/mod.ts";
@@ -13,9 +12,9 @@ export interface Scene {
   /** The same database through another client. */
   readonly remote: Kv;
   readonly warnings: string[];
-  /** Lets simulated time pass. */
+  /** Advances simulated time. */
   pass(ms: number): Promise<void>;
-  /** The requests to PD for timestamps, and to stores, during some work. */
+  /** Counts the TSO and store requests sent during `work`. */
   cost(work: () => Promise<unknown>): Promise<[pd: number, store: number]>;
 }
 

@@ -14,7 +14,7 @@ const memory = new Uint8Array([1, 2, 3, 4, 5, 6, 7, 8]).buffer;
 const holes = [1, , 3];
 const named = Object.assign([1, 2], { more: "x" });
 
-/** Of each kind of value something; what views of memory are made of is not the same in all of Node's calls. */
+/** A sample of each type. Views are separate, because Node's serializer APIs encode them differently. */
 const VALUES: Readonly<Record<string, unknown>> = {
   undefined: undefined,
   null: null,
@@ -51,7 +51,7 @@ const VIEWS = [
   new Int16Array([1, -2]),
 ];
 
-test("values come back as they were written", () => {
+test("values round-trip", () => {
   for (const [name, value] of Object.entries({ ...VALUES, views: VIEWS })) {
     assert.deepEqual(decodeV8(encodeV8(value)), value, name);
   }
@@ -65,7 +65,7 @@ test("values come back as they were written", () => {
 
 // Bun's `node:v8` uses the format of JavaScriptCore.
 if (!("Bun" in globalThis)) {
-  test("the bytes are those of the engine", () => {
+  test("the encoding interoperates with V8's serializer", () => {
     for (const [name, value] of Object.entries(VALUES)) {
       assert.deepEqual(v8.deserialize(encodeV8(value)), value, name);
       assert.deepEqual(decodeV8(new Uint8Array(v8.serialize(value))), value, name);
@@ -78,26 +78,26 @@ if (!("Bun" in globalThis)) {
   });
 }
 
-test("bytes of the engine are read in every runtime", () => {
+test("bytes recorded from V8 decode in every runtime", () => {
   const stored = "ff0f6f220161490222016241024e333333333333f33f4902240002220163630 4ac20ac207b03".replace(
     " ",
     "",
   );
   assert.deepEqual(decodeV8(parseHex(stored)), { a: 1, b: [1.2, 1], c: "\u20ac\u20ac" });
   assert.equal(hex(encodeV8({ a: 1 })), "ff0f6f22016149027b01");
-  // Version 16 of the format, as Deno 2.9.6 has stored it.
+  // Format version 16, as written by Deno 2.9.6.
   const views = decodeV8(parseHex("ff104101420801020304050607085642020300240001"));
   assert.deepEqual(views, [new Uint8Array([3, 4, 5])]);
   assert.deepEqual(decodeV8(parseHex("ff103b22016149023a02")), new Map([["a", 1]]));
 });
 
-test("what cannot be stored is refused", () => {
+test("unserializable values throw a TypeError", () => {
   for (const value of [() => 1, Symbol("s"), new WeakMap(), Promise.resolve(), { a: () => 1 }]) {
     assert.throws(() => encodeV8(value), TypeError);
   }
 });
 
-test("damaged bytes are a codec error", () => {
+test("corrupt bytes throw a codec error", () => {
   const whole = encodeV8([VALUES, VIEWS]);
   for (let length = 0; length < 2_000 && length < whole.length; length++) {
     assert.throws(() => decodeV8(whole.subarray(0, length)), { kind: "codec" });

@@ -75,7 +75,7 @@ test("typed arrays written by Node and errors written by earlier releases are re
   assert.deepEqual([name, message, cause, stack], ["TypeError", "m", 1, "s"]);
 });
 
-test("a write is not affected by what the caller does after the call", () =>
+test("a write is unaffected by later changes to its arguments", () =>
   simulate(async ({ kv }) => {
     const bytes = Buffer.from([1]);
     const operation = kv.atomic().set([bytes], bytes);
@@ -86,7 +86,7 @@ test("a write is not affected by what the caller does after the call", () =>
     assert.deepEqual(entries, [[[Uint8Array.of(1)], Uint8Array.of(1)]]);
   }));
 
-test("current and whole-key cursors resume at the same entry, also where keys repeat the prefix", () =>
+test("current and whole-key cursors resume at the same entry, even if keys repeat the prefix", () =>
   simulate(async ({ kv }) => {
     const keys = [["a"], ["a", new Uint8Array(6).fill(251)], ["a", "a"], ["a", "a", "z"], ["a", "b"], [
       "a",

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What each event becomes: series with the names of client-go, and instruments of OpenTelemetry.
+// Maps client events to client-go's Prometheus series and to OpenTelemetry instruments.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -17,7 +17,7 @@ const RPC = {
   isError: false,
 } as const;
 
-const ANSWER = {
+const RESPONSE = {
   type: "region-answer",
   method: "KvGet",
   regionId: 1n,
@@ -28,16 +28,16 @@ const ANSWER = {
   prefersLeader: false,
 } as const;
 
-/** The rows of the inventory, what happened, the samples of Prometheus, and names for OpenTelemetry. */
+/** Title, events, expected Prometheus samples and expected OpenTelemetry instruments. */
 const ROWS: readonly (readonly [string, readonly ClientEvent[], readonly string[], readonly string[]])[] = [
   [
-    "[RAW-025] [OBS-008] sizes of what is put",
+    "[RAW-025] [OBS-008] raw key and value sizes",
     [{ ...RPC, method: "RawPut", keyBytes: 3, valueBytes: 100 }],
     ['rawkv_kv_size_bytes_sum{type="key"} 3', 'rawkv_kv_size_bytes_sum{type="value"} 100'],
     ["tikv.client.raw.size"],
   ],
   [
-    "[RPC-027] [OBS-004] [OBS-005] requests by their source, and the time on the way",
+    "[RPC-027] [OBS-004] [OBS-005] request sources and network latency",
     [{ ...RPC, source: "internal_gc", storeMs: 6 }],
     [
       `source_request_seconds_sum{type="Get",store="${STORE}",stale_read="false",scope="internal",source="internal_gc"} 0.008`,
@@ -46,7 +46,7 @@ const ROWS: readonly (readonly [string, readonly ClientEvent[], readonly string[
     ["tikv.client.network.duration", "tikv.client.request.duration"],
   ],
   [
-    "[OBS-041] small reads by their duration, and larger ones by their throughput",
+    "[OBS-041] small read durations and large read throughput",
     [
       { ...RPC, readKeys: 20, readBytes: 2 ** 20 - 1, readMs: 4 },
       { ...RPC, readKeys: 21, readBytes: 1_000, readMs: 500 },
@@ -62,7 +62,7 @@ const ROWS: readonly (readonly [string, readonly ClientEvent[], readonly string[
     ["tikv.client.read.small.duration", "tikv.client.read.throughput"],
   ],
   [
-    "[OBS-007] errors of requests by their kind",
+    "[OBS-007] RPC errors by kind",
     [{ ...RPC, isError: true, error: "timeout" }, { ...RPC, isError: true, error: "other" }],
     [
       `rpc_err_total{type="timeout",store="${STORE}"} 1`,
@@ -71,7 +71,7 @@ const ROWS: readonly (readonly [string, readonly ClientEvent[], readonly string[
     ["tikv.client.request.duration"],
   ],
   [
-    "[RPC-035] [OBS-019] stages of requests",
+    "[RPC-035] [OBS-019] request stages",
     [{ ...RPC, queueMs: 2 }, { ...RPC, queueMs: 8, isError: true, error: "timeout" }],
     [
       `batch_request_stage_duration_seconds_sum{store="${STORE}",stage="batch_wait",result="ok"} 0.002`,
@@ -82,13 +82,13 @@ const ROWS: readonly (readonly [string, readonly ClientEvent[], readonly string[
     ["tikv.client.request.stage.duration"],
   ],
   [
-    "[OBS-026] requests that were passed on",
+    "[OBS-026] forwarded requests",
     [{ ...RPC, forwardedTo: "kv-2:20160" }],
     [`forward_request_counter{from_store="${STORE}",to_store="kv-2:20160",type="Get",result="ok"} 1`],
     ["tikv.client.request.forwards"],
   ],
   [
-    "[OBS-035] [OBS-038] bytes of reads by zone",
+    "[OBS-035] [OBS-038] read bytes by zone",
     [
       { ...RPC, reader: "follower", isStaleRead: true, isSameZone: true, sentBytes: 10, answerBytes: 90 },
       { ...RPC, reader: "leader", isSameZone: false, sentBytes: 10, answerBytes: 20 },
@@ -103,7 +103,7 @@ const ROWS: readonly (readonly [string, readonly ClientEvent[], readonly string[
     ["tikv.client.read.size", "tikv.client.stale_read.requests", "tikv.client.stale_read.size"],
   ],
   [
-    "[OBS-033] [OBS-039] [OBS-042] requests that have a number of their own",
+    "[OBS-033] [OBS-039] [OBS-042] health feedback, heartbeat and safe point requests",
     [
       { ...RPC, method: "GetHealthFeedback" },
       { ...RPC, method: "KvTxnHeartBeat" },
@@ -119,7 +119,7 @@ const ROWS: readonly (readonly [string, readonly ClientEvent[], readonly string[
     ["tikv.client.request.duration"],
   ],
   [
-    "[OBS-016] [OBS-018] batches, and answers that come too late",
+    "[OBS-016] [OBS-018] batches and late responses",
     [
       { type: "batch", address: STORE, commands: 3, waiting: 2 },
       { ...RPC, isBatched: true },
@@ -138,7 +138,7 @@ const ROWS: readonly (readonly [string, readonly ClientEvent[], readonly string[
     ["tikv.client.batch.late_answers", "tikv.client.batch.pending", "tikv.client.batch.size"],
   ],
   [
-    "[OBS-020] [OBS-024] [OBS-031] connections: their state, their making, their loss",
+    "[OBS-020] [OBS-024] [OBS-031] connection states, connect times and failures",
     [
       { type: "connection", address: STORE, state: "connecting", connection: 1 },
       { type: "connection", address: STORE, state: "ready", connection: 1, durationMs: 4, outageMs: 90 },
@@ -157,7 +157,7 @@ const ROWS: readonly (readonly [string, readonly ClientEvent[], readonly string[
     ],
   ],
   [
-    "[OBS-013] [OBS-028] [OBS-032] how stores are doing",
+    "[OBS-013] [OBS-028] [OBS-032] store liveness, slow scores and safe-ts lag",
     [
       { type: "store", storeId: 1n, state: "unreachable", address: STORE },
       { type: "store-slowness", storeId: 1n, address: STORE, reported: 20, measured: 80 },
@@ -183,7 +183,7 @@ const ROWS: readonly (readonly [string, readonly ClientEvent[], readonly string[
     ],
   ],
   [
-    "[OBS-009] [OBS-010] [OBS-012] questions to PD for regions, and why",
+    "[OBS-009] [OBS-010] [OBS-012] region loads by reason",
     [
       { type: "region-load", reason: "key", regions: 1, durationMs: 1, why: "no-leader" },
       { type: "region-load", reason: "ranges", regions: 0, durationMs: 1, isError: true },
@@ -205,12 +205,12 @@ const ROWS: readonly (readonly [string, readonly ClientEvent[], readonly string[
     ],
   ],
   [
-    "[OBS-029] [OBS-030] [OBS-034] [OBS-035] answers of regions after several attempts, or none",
+    "[OBS-029] [OBS-030] [OBS-034] [OBS-035] retries, stale reads and replica selection failures",
     [
-      { ...ANSWER, attempts: 3, isStaleRead: true },
-      { ...ANSWER, isStaleRead: true },
-      { ...ANSWER, prefersLeader: true },
-      { ...ANSWER, prefersLeader: true },
+      { ...RESPONSE, attempts: 3, isStaleRead: true },
+      { ...RESPONSE, isStaleRead: true },
+      { ...RESPONSE, prefersLeader: true },
+      { ...RESPONSE, prefersLeader: true },
       { type: "no-replica", regionId: 1n, reason: "exhausted" },
     ],
     [
@@ -317,7 +317,7 @@ const ROWS: readonly (readonly [string, readonly ClientEvent[], readonly string[
 ];
 
 for (const [name, events, samples, instruments] of ROWS) {
-  test(`${name} have their series, and their instruments for OpenTelemetry`, () => {
+  test(`${name} are exported to Prometheus and OpenTelemetry`, () => {
     const metrics = createMetrics();
     const recorded = new Set<string>();
     const record = (instrument: string) => () => void recorded.add(instrument);
@@ -340,7 +340,7 @@ for (const [name, events, samples, instruments] of ROWS) {
   });
 }
 
-test("[REG-043] the series of a store that has left or moved go, also those that late requests begin anew", () => {
+test("[REG-043] the series of a removed or moved store are deleted, and late requests do not recreate them", () => {
   const metrics = createMetrics();
   const hasSeries = (address: string): boolean => metrics.text().includes(address);
   const late: ClientEvent = { ...RPC, isError: true, error: "connection" };
@@ -349,7 +349,7 @@ test("[REG-043] the series of a store that has left or moved go, also those that
   metrics.observe({ type: "store", storeId: 1n, state: "removed", address: STORE });
   metrics.observe(late);
   assert.equal(hasSeries(STORE), false);
-  // Another store may be given the address.
+  // Another store may reuse the address.
   metrics.observe(RPC);
   assert.equal(hasSeries(STORE), true);
   const moved = { type: "store", storeId: 2n, state: "moved", previousAddress: STORE } as const;

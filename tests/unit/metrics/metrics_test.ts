@@ -13,7 +13,7 @@ function linesAfter(events: readonly ClientEvent[], name: string): string[] {
   return metrics.text().split("\n").filter((line) => line.startsWith(`tikv_client_go_${name}`));
 }
 
-test("[OBS-001] [OBS-008] calls are measured with the names of client-go, and all of them with those of OpenTelemetry", () => {
+test("[OBS-001] [OBS-008] calls are recorded under client-go's and OpenTelemetry's metric names", () => {
   const metrics = createMetrics({ prefix: "tidb_tikvclient_", labels: { service: "shop" } });
   for (const operation of ["txn.get", "snapshot.get", "raw.scan", "raw.put", "health"]) {
     metrics.observe({ type: "call", operation, durationMs: 3 });
@@ -43,7 +43,7 @@ test("[OBS-001] [OBS-008] calls are measured with the names of client-go, and al
   assert.ok(metrics.text().endsWith("\n"));
 });
 
-test("[OBS-002] [OBS-003] [OBS-006] [OBS-007] requests, waits and errors of regions have client-go's types", () => {
+test("[OBS-002] [OBS-003] [OBS-006] [OBS-007] requests, backoffs and region errors use client-go's type labels", () => {
   const rpc = { type: "rpc", address: STORE, peer: "store", durationMs: 1 } as const;
   const events: ClientEvent[] = [
     { ...rpc, method: "KvGet", isError: false },
@@ -69,7 +69,7 @@ test("[OBS-002] [OBS-003] [OBS-006] [OBS-007] requests, waits and errors of regi
   ]);
 });
 
-test("[OBS-044] a store that is gone takes its series along", () => {
+test("[OBS-044] removing a store deletes its series", () => {
   const at = (address: string): ClientEvent => ({
     type: "rpc",
     method: "KvGet",
@@ -89,7 +89,7 @@ test("[OBS-044] a store that is gone takes its series along", () => {
   assert.ok(lines.some((line) => line.includes("here:1")));
 });
 
-test("whatever is in a label stays in it, and names that Prometheus refuses are refused", () => {
+test("label values are escaped, and names invalid in Prometheus are rejected", () => {
   const text = 'a"} 1\nb\\';
   const metrics = createMetrics({ labels: { service: text } });
   metrics.observe({ type: "region-invalidated", regionId: 1n, reason: "" });

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Loggers of the kinds that people have, by their structure, and what each of them shows.
+// Logger libraries are detected by shape, and each is called in its own convention.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -30,7 +30,7 @@ const RETRY_DETAILS = {
 };
 const WARNING_DETAILS = { type: "warning", cause: CAUSE.toJSON() };
 
-/** What the logger is called with, of the three events. */
+/** Returns the logger calls made for the three events. */
 function linesOf(own: object): unknown[] {
   const lines: unknown[] = [];
   const add = (level: string) => (...args: unknown[]): unknown => lines.push([level, ...args]);
@@ -41,14 +41,14 @@ function linesOf(own: object): unknown[] {
 
 const method = (): void => {};
 
-test("[REG-061] [OBS-076] the console and what is like it get the event behind the message", () => {
+test("[REG-061] [OBS-076] console-like loggers receive the event after the message", () => {
   assert.deepEqual(linesOf({}), [
     ["debug", "tikv: retrying raw.get in 2 ms: regionMiss", RETRY],
     ["warn", "tikv: Cannot {do} it", WARNING],
   ]);
 });
 
-test("pino and bunyan get the details before the message, in a form that JSON has", () => {
+test("pino and bunyan receive JSON-safe details before the message", () => {
   for (const own of [{ child: method, bindings: method }, { child: method, fields: {} }]) {
     assert.deepEqual(linesOf(own), [
       ["debug", RETRY_DETAILS, "tikv: retrying raw.get in 2 ms: regionMiss"],
@@ -57,14 +57,14 @@ test("pino and bunyan get the details before the message, in a form that JSON ha
   }
 });
 
-test("winston gets the details behind the message, without another message in them", () => {
+test("winston receives the details after the message, without a message field", () => {
   assert.deepEqual(linesOf({ child: method, transports: [] }), [
     ["debug", "tikv: retrying raw.get in 2 ms: regionMiss", RETRY_DETAILS],
     ["warn", "tikv: Cannot {do} it", WARNING_DETAILS],
   ]);
 });
 
-test("@std/log, which shows the message only, has the details in it", () => {
+test("@std/log, which prints only the message, receives the details inside it", () => {
   for (const own of [{ handlers: [] }, { setup: method }]) {
     assert.deepEqual(linesOf(own), [
       ["debug", `tikv: retrying raw.get in 2 ms: regionMiss ${JSON.stringify(RETRY_DETAILS)}`, RETRY],

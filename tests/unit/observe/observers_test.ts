@@ -20,18 +20,18 @@ function loggerTo(lines: unknown[][]): LoggerLike {
   return { debug: add("debug"), info: add("info"), warn: add("warn"), error: add("error") };
 }
 
-/** What is written to the console meanwhile. */
-async function saidDuring(action: () => unknown): Promise<unknown[][]> {
-  const said: unknown[][] = [];
+/** Returns the console.error() calls made during `action`. */
+async function consoleErrorsOf(action: () => unknown): Promise<unknown[][]> {
+  const printed: unknown[][] = [];
   const before = console.error;
-  console.error = (...args: unknown[]): unknown => said.push(args);
+  console.error = (...args: unknown[]): unknown => printed.push(args);
   try {
     await action();
     await Promise.resolve();
   } finally {
     console.error = before;
   }
-  return said;
+  return printed;
 }
 
 const ignored = (name: string, type: string): ClientEvent => ({
@@ -40,10 +40,10 @@ const ignored = (name: string, type: string): ClientEvent => ({
   cause: FAULT,
 });
 
-test("what an observer throws is a warning in the log, once for each type of event", async () => {
+test("an observer's exception is logged as a warning, once per event type", async () => {
   const lines: unknown[][] = [];
   const observe = observerOf({ observe: fail, logger: loggerTo(lines) });
-  const said = await saidDuring(() => [STORE, STORE, LEADER].forEach(observe));
+  const printed = await consoleErrorsOf(() => [STORE, STORE, LEADER].forEach(observe));
   assert.deepEqual(lines.filter(([level]) => level === "warn"), [
     [
       "warn",
@@ -57,37 +57,37 @@ test("what an observer throws is a warning in the log, once for each type of eve
     ],
   ]);
   assert.equal(lines.length, 5);
-  assert.deepEqual(said, []);
+  assert.deepEqual(printed, []);
 });
 
-test("an observer that rejects is told of as one that throws, and leaves no unhandled rejection", async () => {
+test("an observer's rejection is reported like an exception and is not left unhandled", async () => {
   const events: ClientEvent[] = [];
   const observe: Observer = async (event) => {
     events.push(event);
     if (event.type === "store") await Promise.reject(FAULT);
   };
-  const said = await saidDuring(async () => {
+  const printed = await consoleErrorsOf(async () => {
     observerOf({ observe })(STORE);
     for (let turn = 0; turn < 5; turn++) await Promise.resolve();
   });
   assert.deepEqual(events, [STORE, ignored("observe", "store")]);
-  assert.deepEqual(said, []);
+  assert.deepEqual(printed, []);
 });
 
-test("a logger that throws is told to the observer", async () => {
+test("a logger's exception is reported to the observer", async () => {
   const events: ClientEvent[] = [];
   const logger: LoggerLike = { debug: fail, info: fail, warn: fail, error: fail };
   const observe = observerOf({ observe: (event) => void events.push(event), logger });
-  assert.deepEqual(await saidDuring(() => observe(STORE)), []);
+  assert.deepEqual(await consoleErrorsOf(() => observe(STORE)), []);
   assert.deepEqual(events, [ignored("logger", "store"), STORE]);
 });
 
-test("what nobody takes is written to the console", async () => {
-  const said = await saidDuring(() => [STORE, STORE].forEach(observerOf({ observe: fail })));
-  assert.deepEqual(said, [['tikv: Ignored an error from "observe" on an event of type "store"', FAULT]]);
+test("a throwing observer without a logger is reported on the console", async () => {
+  const printed = await consoleErrorsOf(() => [STORE, STORE].forEach(observerOf({ observe: fail })));
+  assert.deepEqual(printed, [['tikv: Ignored an error from "observe" on an event of type "store"', FAULT]]);
 });
 
-test("what a tracer throws fails nothing, and the first of it is a warning", async () => {
+test("a tracer's exceptions do not fail calls, and only the first is reported", async () => {
   const events: ClientEvent[] = [];
   const span = { setAttribute: fail, recordException: fail, setStatus: fail, end: fail };
   for (const startSpan of [fail, () => span]) {

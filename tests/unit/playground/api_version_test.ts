@@ -10,7 +10,7 @@ const V1 = 0;
 const V1TTL = 1;
 const V2 = 2;
 
-function refusal(action: () => void): string | undefined {
+function errorOf(action: () => void): string | undefined {
   try {
     action();
     return undefined;
@@ -20,7 +20,7 @@ function refusal(action: () => void): string | undefined {
   }
 }
 
-test("[RAW-022] a store takes the versions of requests that TiKV takes", () => {
+test("[RAW-022] a store accepts the same API versions and key modes as TiKV", () => {
   const rows: readonly (readonly [ApiVersionName, number, CommandMode, string, boolean])[] = [
     ["v1", V1, "raw", "k", true],
     ["v1", V1, "txn", "k", true],
@@ -42,34 +42,34 @@ test("[RAW-022] a store takes the versions of requests that TiKV takes", () => {
     ["v2", V1, "txn", "k", false],
     ["v2", 3, "raw", "rk", false],
   ];
-  for (const [storage, request, mode, key, isTaken] of rows) {
+  for (const [storage, request, mode, key, isAccepted] of rows) {
     const rules = new ApiRules(storage);
-    const result = refusal(() => rules.checkKeys("raw_get", mode, request, [bytes(key)]));
+    const result = errorOf(() => rules.checkKeys("raw_get", mode, request, [bytes(key)]));
     assert.equal(
       result === undefined,
-      isTaken,
+      isAccepted,
       `${storage} ${request} ${mode} ${JSON.stringify(key)}: ${result}`,
     );
   }
 });
 
-test("[RAW-022] the texts of refusals are those of TiKV", () => {
+test("[RAW-022] API version error messages match TiKV's", () => {
   assert.equal(
-    refusal(() => new ApiRules("v1").checkKeys("raw_get", "raw", V2, [bytes("k")])),
+    errorOf(() => new ApiRules("v1").checkKeys("raw_get", "raw", V2, [bytes("k")])),
     "Api version in request does not match with TiKV storage, cmd: raw_get, storage: V1, request: V2",
   );
   assert.equal(
-    refusal(() => new ApiRules("v2").checkKeys("raw_put", "raw", V2, [bytes("k")])),
+    errorOf(() => new ApiRules("v2").checkKeys("raw_put", "raw", V2, [bytes("k")])),
     "Key mode mismatched with the request mode, cmd: raw_put, storage: V2, key: 6B",
   );
   const range = { start: bytes("ra"), end: undefined };
   assert.equal(
-    refusal(() => new ApiRules("v2").checkRanges("raw_scan", "raw", V2, [range])),
+    errorOf(() => new ApiRules("v2").checkRanges("raw_scan", "raw", V2, [range])),
     `Key mode mismatched with the request mode, cmd: raw_scan, storage: V2, range: (Some("7261"), None)`,
   );
 });
 
-test("[KS-003] a range of V2 has both ends in one mode, or the end right behind the mode", () => {
+test("[KS-003] an API V2 range must stay within one key mode or end at that mode's upper bound", () => {
   const rows: readonly (readonly [string, string | undefined, boolean])[] = [
     ["r\0\0\0a", "r\0\0\0b", true],
     ["r", "s", true],
@@ -81,21 +81,21 @@ test("[KS-003] a range of V2 has both ends in one mode, or the end right behind 
     ["a", "r", false],
     ["x\0\0\0a", "x\0\0\0b", false],
   ];
-  for (const [start, end, isTaken] of rows) {
+  for (const [start, end, isAccepted] of rows) {
     const range = { start: bytes(start), end: end === undefined ? undefined : bytes(end) };
-    const result = refusal(() => new ApiRules("v2").checkRanges("raw_scan", "raw", V2, [range]));
-    assert.equal(result === undefined, isTaken, JSON.stringify([start, end]));
+    const result = errorOf(() => new ApiRules("v2").checkRanges("raw_scan", "raw", V2, [range]));
+    assert.equal(result === undefined, isAccepted, JSON.stringify([start, end]));
   }
 });
 
-test("[RAW-018] column families have names in V1 and none in V2", () => {
+test("[RAW-018] column family names are accepted in API V1 and rejected in V2", () => {
   for (const name of ["default", "lock", "write"] as const) {
     assert.equal(new ApiRules("v1").columnFamily(name), name);
   }
   assert.equal(new ApiRules("v2").columnFamily(""), "default");
-  assert.equal(refusal(() => new ApiRules("v1").columnFamily("other")), "invalid cf name: other");
+  assert.equal(errorOf(() => new ApiRules("v1").columnFamily("other")), "invalid cf name: other");
   assert.equal(
-    refusal(() => new ApiRules("v2").columnFamily("default")),
+    errorOf(() => new ApiRules("v2").columnFamily("default")),
     "cf is deprecated in API V2, cf name: default",
   );
 });

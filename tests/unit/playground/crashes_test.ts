@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What ends the process of TiKV ends a store here.
+// Requests that panic TiKV also crash a playground store.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,11 +13,11 @@ import { at, faults, Op, TxnBench } from "./mvcc/txn_bench.ts";
 
 const { method } = Tikv;
 
-/** A request that only its kind tells from others: the types of all of them do not fit in one table. */
+/** A method name and its request, loosely typed so that all methods fit in one table. */
 type Request = readonly [keyof typeof method, Readonly<Record<string, unknown>>];
 
-/** Sends it to the leader of all keys, and returns whether there was an answer. */
-async function isAnswered(cluster: Playground, [name, request]: Request): Promise<boolean> {
+/** Sends the request to the region leader and returns whether it responded without an error string. */
+async function responds(cluster: Playground, [name, request]: Request): Promise<boolean> {
   const region = cluster.regionOf("k");
   const address = leaderAddress(cluster, region);
   const call = unary(cluster.network.transport(), address, method[name as "kvGet"], {
@@ -31,42 +31,42 @@ async function start(options: PlaygroundOptions = {}): Promise<Playground> {
   return await Playground.start({ stores: 3, clock: new ManualClock(1_000_000), seed: 1, ...options });
 }
 
-/** Requests that end the store, whatever is in it, with its last words. */
-const DEADLY: readonly (readonly [string, ...Request, reason: RegExp])[] = [
-  ["a range to destroy without a start", "unsafeDestroyRange", { endKey: bytes("z") }, /get_start_key/],
-  ["a range to destroy without an end", "unsafeDestroyRange", { startKey: bytes("a") }, /get_end_key/],
-  ["the TTL of raw data in plain V1", "rawGetKeyTTL", { key: bytes("k") }, /get ttl on non-ttl store/],
+/** Requests that crash a store in any state, with the panic message. */
+const FATAL_REQUESTS: readonly (readonly [string, ...Request, reason: RegExp])[] = [
+  ["UnsafeDestroyRange without a start key", "unsafeDestroyRange", { endKey: bytes("z") }, /get_start_key/],
+  ["UnsafeDestroyRange without an end key", "unsafeDestroyRange", { startKey: bytes("a") }, /get_end_key/],
+  ["RawGetKeyTTL on API V1", "rawGetKeyTTL", { key: bytes("k") }, /get ttl on non-ttl store/],
   [
-    "a prewrite of a lock for the time before",
+    "a prewrite with Op.PessimisticLock",
     "kvPrewrite",
     { mutations: [{ op: Op.PessimisticLock, key: bytes("k") }], startVersion: 1n },
     /mismatch Op in prewrite mutations/,
   ],
   [
-    "a pessimistic lock that is a write",
+    "a pessimistic lock request with Op.Put",
     "kvPessimisticLock",
     { mutations: [{ op: Op.Put, key: bytes("k") }], startVersion: 1n },
     /mismatch Op in pessimistic lock mutations/,
   ],
   [
-    "keys to resolve without a start timestamp",
+    "ResolveLock with keys but no startTs",
     "kvResolveLock",
     { keys: [bytes("k")] },
     /start_ts.is_zero/,
   ],
-  ["a prewrite of nothing", "kvPrewrite", { startVersion: 1n }, /write lock is expected/],
+  ["an empty prewrite", "kvPrewrite", { startVersion: 1n }, /write lock is expected/],
   [
     "a pessimistic prewrite without an action for each mutation",
     "kvPrewrite",
     { mutations: [{ op: Op.Put, key: bytes("k") }], startVersion: 1n, forUpdateTs: 1n },
     /write lock is expected/,
   ],
-  ["a lock of nothing", "kvPessimisticLock", { startVersion: 1n }, /write lock is expected/],
-  ["a commit of nothing", "kvCommit", { startVersion: 1n, commitVersion: 2n }, /write lock is expected/],
-  ["a rollback of nothing", "kvBatchRollback", { startVersion: 1n }, /write lock is expected/],
-  ["a flush of nothing", "kvFlush", { startTs: 1n, generation: 1n }, /write lock is expected/],
+  ["an empty pessimistic lock request", "kvPessimisticLock", { startVersion: 1n }, /write lock is expected/],
+  ["an empty commit", "kvCommit", { startVersion: 1n, commitVersion: 2n }, /write lock is expected/],
+  ["an empty rollback", "kvBatchRollback", { startVersion: 1n }, /write lock is expected/],
+  ["an empty flush", "kvFlush", { startTs: 1n, generation: 1n }, /write lock is expected/],
   [
-    "a question about no secondaries",
+    "CheckSecondaryLocks without keys",
     "kvCheckSecondaryLocks",
     { startVersion: 1n },
     /write lock is expected/,
@@ -88,22 +88,22 @@ const DEADLY: readonly (readonly [string, ...Request, reason: RegExp])[] = [
     /self.0 < u64::MAX/,
   ],
   [
-    "a broadcast of a transaction that is over without an end",
+    "BroadcastTxnStatus of a completed transaction without an outcome",
     "broadcastTxnStatus",
     { txnStatus: [{ startTs: 1n, isCompleted: true }] },
     /txn_state/,
   ],
-  ["an import", "kvImport", {}, /not implemented/],
-  ["a task of TiFlash", "dispatchMPPTask", {}, /not implemented/],
-  ["an atomic raw write of nothing", "rawBatchPut", { forCas: true }, /write lock is expected/],
-  ["an atomic raw deletion of nothing", "rawBatchDelete", { forCas: true }, /write lock is expected/],
+  ["KvImport", "kvImport", {}, /not implemented/],
+  ["a TiFlash MPP task", "dispatchMPPTask", {}, /not implemented/],
+  ["an empty atomic RawBatchPut", "rawBatchPut", { forCas: true }, /write lock is expected/],
+  ["an empty atomic RawBatchDelete", "rawBatchDelete", { forCas: true }, /write lock is expected/],
 ];
 
-for (const [name, rpc, request, reason] of DEADLY) {
-  test(`a store ends on ${name}, as TiKV does`, async () => {
+for (const [name, rpc, request, reason] of FATAL_REQUESTS) {
+  test(`a store crashes on ${name}, as TiKV does`, async () => {
     await using cluster = await start();
     const storeId = cluster.regionOf("k").leader?.storeId;
-    assert.equal(await isAnswered(cluster, [rpc, request]), false);
+    assert.equal(await responds(cluster, [rpc, request]), false);
     const [crash, ...others] = cluster.crashes;
     assert.deepEqual([crash?.storeId, crash?.method, others], [storeId, method[rpc].name, []]);
     assert.match(crash?.reason ?? "", reason);
@@ -112,26 +112,26 @@ for (const [name, rpc, request, reason] of DEADLY) {
   });
 }
 
-test("a store that has ended itself can be started again", async () => {
+test("a crashed store can be restarted", async () => {
   await using cluster = await start({ stores: 1 });
-  assert.equal(await isAnswered(cluster, ["unsafeDestroyRange", {}]), false);
+  assert.equal(await responds(cluster, ["unsafeDestroyRange", {}]), false);
   assert.equal(cluster.regionOf("k").leader, undefined);
   await cluster.startStore(1n);
-  assert.equal(await isAnswered(cluster, ["rawGet", { key: bytes("k") }]), true);
+  assert.equal(await responds(cluster, ["rawGet", { key: bytes("k") }]), true);
 });
 
-test("crashAction decides what becomes of the store", async () => {
+test("crashAction can keep the store available, and onCrash reports the crash", async () => {
   for (const crashAction of ["restart", "refuse"] as const) {
-    const heard: StoreCrash[] = [];
-    await using cluster = await start({ crashAction, onCrash: (crash) => heard.push(crash) });
-    assert.equal(await isAnswered(cluster, ["unsafeDestroyRange", {}]), false);
+    const reported: StoreCrash[] = [];
+    await using cluster = await start({ crashAction, onCrash: (crash) => reported.push(crash) });
+    assert.equal(await responds(cluster, ["unsafeDestroyRange", {}]), false);
     assert.equal(cluster.crashes.length, 1);
-    assert.deepEqual(heard, cluster.crashes);
-    assert.equal(await isAnswered(cluster, ["rawGet", { key: bytes("k") }]), true);
+    assert.deepEqual(reported, cluster.crashes);
+    assert.equal(await responds(cluster, ["rawGet", { key: bytes("k") }]), true);
   }
 });
 
-test("a command of a batch that ends the store leaves none of the others an answer", async () => {
+test("a crash on one batched command drops the rest of the batch", async () => {
   await using cluster = await start();
   const region = cluster.regionOf("k");
   const context = contextFor(region);
@@ -156,15 +156,15 @@ test("a command of a batch that ends the store leaves none of the others an answ
     method.rawGet,
     { context: contextFor(cluster.regionOf("k")), key: bytes("k") },
   );
-  assert.deepEqual(value, new Uint8Array(0), "it was carried out by a store that had ended");
+  assert.deepEqual(value, new Uint8Array(0), "the crashed store executed the put");
 });
 
-/** A minute and some more, in timestamps. */
+/** The allowed max_ts drift: 60 s as a timestamp delta. */
 const DRIFT = 60_000n << 18n;
 const LATEST = 0xffff_ffff_ffff_ffffn;
 
-/** Requests that make a store remember a timestamp; `isExact`: it must not be ahead of PD at all. */
-const TIMED: readonly {
+/** Requests that advance max_ts. With `isExact`, no drift ahead of PD is allowed. */
+const MAX_TS_REQUESTS: readonly {
   readonly rpc: keyof typeof method;
   readonly isExact: boolean;
   readonly requestAt: (ts: bigint) => Readonly<Record<string, unknown>>;
@@ -208,30 +208,30 @@ const TIMED: readonly {
   { rpc: "kvCleanup", isExact: true, requestAt: (startVersion) => ({ key: bytes("k"), startVersion }) },
 ];
 
-for (const { rpc, isExact, requestAt } of TIMED) {
+for (const { rpc, isExact, requestAt } of MAX_TS_REQUESTS) {
   const fields = Object.keys(requestAt(1n)).join();
-  test(`${rpc} (${fields}) ends a store with a timestamp that is too far ahead of PD`, async () => {
+  test(`${rpc} (${fields}) crashes a store if its timestamp is too far ahead of PD`, async () => {
     const now = 1_000_000n << 18n;
     const rows: [ts: bigint, context: Readonly<Record<string, unknown>>, isAlive: boolean][] = [
       [now, {}, true],
       [now + (1_000n << 18n), {}, !isExact],
       [now + DRIFT + (1_000n << 18n), {}, false],
       [LATEST, {}, true],
-      // Only TiDB is trusted to be a little ahead.
+      // Only requests from TiDB are always allowed the drift.
       [now + (1_000n << 18n), { requestOrigin: 1 }, true],
       [now + DRIFT + (1_000n << 18n), { requestOrigin: 1 }, false],
     ];
     for (const [ts, changes, isAlive] of rows) {
       await using cluster = await start({ dataMode: "txn" });
       const context = contextFor(cluster.regionOf("k"), changes);
-      const found = await isAnswered(cluster, [rpc, { ...requestAt(ts), context }]);
+      const found = await responds(cluster, [rpc, { ...requestAt(ts), context }]);
       assert.deepEqual([found, cluster.crashes.length], [isAlive, isAlive ? 0 : 1], `${ts - now}`);
       if (!isAlive) assert.match(cluster.crashes[0]?.reason ?? "", /^invalid max_ts update: \d+ exceeds/);
     }
   });
 }
 
-test("timestamps that change nothing that a store remembers may be of any time", async () => {
+test("requests that do not advance max_ts accept any timestamp", async () => {
   await using bench = await TxnBench.start({ maxTsAction: "panic" });
   const future = at(1_000_000_000);
   const stale = await bench.call(method.kvGet, "k", { key: bytes("k"), version: future }, {
@@ -242,15 +242,15 @@ test("timestamps that change nothing that a store remembers may be of any time",
   assert.deepEqual(bench.cluster.crashes, []);
 });
 
-test("a store takes every timestamp while PD cannot say that it is too large", async () => {
+test("a store skips the max_ts check while PD is down", async () => {
   await using cluster = await start({ dataMode: "txn" });
   await cluster.stopPd("pd-1");
   const request = { key: bytes("k"), version: 2n ** 62n };
-  assert.equal(await isAnswered(cluster, ["kvGet", request]), true);
+  assert.equal(await responds(cluster, ["kvGet", request]), true);
   assert.deepEqual(cluster.crashes, []);
 });
 
-test("maxTsAction refuses a timestamp of the future, or takes it", async () => {
+test('maxTsAction "error" rejects a future timestamp, and "log" accepts it', async () => {
   const version = 2n ** 62n;
   for (
     const [maxTsAction, message] of [["error", /^invalid max_ts update: \d+ exceeds/], ["log", /^$/]] as const
@@ -262,61 +262,61 @@ test("maxTsAction refuses a timestamp of the future, or takes it", async () => {
   }
 });
 
-test("a lock of a transaction that has committed on the key ends the store that rolls it back", async () => {
+test("rolling back a lock of a transaction already committed on the key crashes the store", async () => {
   await using bench = await TxnBench.start();
   await bench.prewrite({ k: "1" }, at(1));
   await bench.commit(["k"], at(1), at(2));
-  // A request that comes late, or somebody else with the same start timestamp.
+  // A delayed request, or another client with the same startTs.
   assert.equal(faults(await bench.lock(["k"], at(1), at(3))), "ok");
   const rollback = {
     context: contextFor(bench.cluster.regionOf("k")),
     keys: [bytes("k")],
     startVersion: at(1),
   };
-  assert.equal(await isAnswered(bench.cluster, ["kvBatchRollback", rollback]), false);
+  assert.equal(await responds(bench.cluster, ["kvBatchRollback", rollback]), false);
   assert.match(bench.cluster.crashes[0]?.reason ?? "", /^txn record found but not expected/);
 });
 
-test("a rollback without a start timestamp leaves what ends the store that locks the key and reads it", async () => {
+test("after a rollback with startTs 0, a locking read of the key crashes the store", async () => {
   await using bench = await TxnBench.start();
   const context = contextFor(bench.cluster.regionOf("k"));
   const keys = [bytes("k")];
-  assert.equal(await isAnswered(bench.cluster, ["kvBatchRollback", { context, keys }]), true);
+  assert.equal(await responds(bench.cluster, ["kvBatchRollback", { context, keys }]), true);
   const lock = {
     mutations: [{ op: Op.PessimisticLock, key: bytes("k") }],
     startVersion: at(1),
     forUpdateTs: at(1),
     returnValues: true,
   };
-  assert.equal(await isAnswered(bench.cluster, ["kvPessimisticLock", lock]), false);
+  assert.equal(await responds(bench.cluster, ["kvPessimisticLock", lock]), false);
   assert.equal(bench.cluster.crashes[0]?.reason, "assertion failed: self.0 > 0");
 });
 
-test("a buffer of a pipelined transaction that holds a pessimistic lock ends the store that is asked for it", async () => {
+test("KvBufferBatchGet on a pessimistic lock crashes the store", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(1), at(1));
   const request = { keys: [bytes("k")], version: at(1) };
-  assert.equal(await isAnswered(bench.cluster, ["kvBufferBatchGet", request]), false);
+  assert.equal(await responds(bench.cluster, ["kvBufferBatchGet", request]), false);
   assert.match(bench.cluster.crashes[0]?.reason ?? "", /pipelined-dml only supports optimistic/);
 });
 
-test("a flashback that commits before what it takes back ends the store", async () => {
+test("a flashback whose commitTs precedes the latest commit crashes the store", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ a: "1", k: "1" }, at(1), at(10));
   const flashback = { startKey: bytes("a"), endKey: bytes("z"), startTs: at(3), version: at(2) };
   await bench.call(method.kvPrepareFlashbackToVersion, "k", flashback);
   const finish = { ...flashback, commitTs: at(4) };
-  assert.equal(await isAnswered(bench.cluster, ["kvFlashbackToVersion", finish]), false);
+  assert.equal(await responds(bench.cluster, ["kvFlashbackToVersion", finish]), false);
   assert.match(bench.cluster.crashes[0]?.reason ?? "", /latest_commit_ts <= flashback_commit_ts/);
 });
 
-test("an async commit with one key twice is never answered: it waits for itself", async () => {
+test("an async commit prewrite with a duplicate key deadlocks and never responds", async () => {
   await using bench = await TxnBench.start();
   const twice = { op: Op.Put, key: bytes("k"), value: bytes("1") };
-  let isOver = false;
+  let isSettled = false;
   const call = bench.prewrite({}, at(1), { mutations: [twice, twice], useAsyncCommit: true });
-  call.finally(() => isOver = true).catch(() => {});
+  call.finally(() => isSettled = true).catch(() => {});
   await bench.clock.advance(3_600_000);
-  assert.deepEqual([isOver, await bench.locks()], [false, []]);
+  assert.deepEqual([isSettled, await bench.locks()], [false, []]);
   assert.equal(faults(await bench.prewrite({}, at(2), { mutations: [twice, twice] })), "ok");
 });

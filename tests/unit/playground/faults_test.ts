@@ -28,7 +28,7 @@ function newFaults(): Faults {
   return new Faults(new SeededRandom(1));
 }
 
-test("a rule hits what it matches and nothing else", () => {
+test("a rule applies only to matching requests", () => {
   const rows = [
     [{}, {}, true],
     [{ method: "RawGet" }, {}, true],
@@ -50,7 +50,7 @@ test("a rule hits what it matches and nothing else", () => {
   }
 });
 
-test("a rule counts its hits, skips, and is spent", () => {
+test("a rule honors skip and times, and counts its hits", () => {
   const faults = newFaults();
   const rule = faults.add({ skip: 1, times: 2 }, fault.dropReply());
   const hits = [1, 2, 3, 4].map(() => faults.plan(target()) !== undefined);
@@ -58,7 +58,7 @@ test("a rule counts its hits, skips, and is spent", () => {
   assert.deepEqual([rule.hits, rule.isActive], [2, false]);
 });
 
-test("a rule ends when it is disposed of", () => {
+test("disposing of a rule removes it", () => {
   const faults = newFaults();
   {
     using rule = faults.add({}, fault.dropReply());
@@ -68,7 +68,7 @@ test("a rule ends when it is disposed of", () => {
   assert.equal(faults.plan(target()), undefined);
 });
 
-test("chance hits about its share of the calls, the same for the same seed", () => {
+test("probability hits about that share of calls, deterministically per seed", () => {
   const run = () => {
     const faults = newFaults();
     const rule = faults.add({ probability: 0.3 }, fault.dropReply());
@@ -79,7 +79,7 @@ test("chance hits about its share of the calls, the same for the same seed", () 
   assert.equal(run() > 250 && run() < 350, true);
 });
 
-test("delays add up with the first other effect", () => {
+test("delays accumulate and combine with the first other effect", () => {
   const faults = newFaults();
   faults.add({}, fault.delay(5));
   const first = faults.add({}, fault.staleCommand());
@@ -91,7 +91,7 @@ test("delays add up with the first other effect", () => {
   assert.deepEqual([first.hits, second.hits], [1, 0]);
 });
 
-test("every region error of the protocol has a fault that makes it", () => {
+test("every region error in errorpb has a fault", () => {
   const made = new Set<string>();
   for (const make of Object.values(fault) as (() => unknown)[]) {
     const effect = make();
@@ -108,7 +108,7 @@ test("every region error of the protocol has a fault that makes it", () => {
   assert.deepEqual([...made].sort(), wanted.sort());
 });
 
-test("[TST-010] unary calls meet faults: errors of regions, requests and gRPC, corrupt and lost answers", async () => {
+test("[TST-010] unary calls can inject region, request and gRPC errors, and corrupt or lost responses", async () => {
   await using cluster = await Playground.start({ clock: new ManualClock() });
   const { transport } = cluster.connectOptions();
   const region = cluster.regionOf("k");
@@ -132,7 +132,7 @@ test("[TST-010] unary calls meet faults: errors of regions, requests and gRPC, c
   assert.equal(cluster.calls.get("RawPut"), 6);
 });
 
-test("a region error can come after the command was executed", async () => {
+test("a region error can be injected after the command was executed", async () => {
   await using cluster = await Playground.start({ clock: new ManualClock() });
   const { transport } = cluster.connectOptions();
   const region = cluster.regionOf("k");
@@ -151,7 +151,7 @@ test("a region error can come after the command was executed", async () => {
   }
 });
 
-test("streams of PD and health checks meet faults too", async () => {
+test("faults apply to PD streams and health checks", async () => {
   const clock = new ManualClock();
   await using cluster = await Playground.start({ clock });
   const { transport } = cluster.connectOptions();
@@ -173,7 +173,7 @@ test("streams of PD and health checks meet faults too", async () => {
   await assert.rejects(unary(transport, "store-1.playground:20160", Health.method.check, {}), { code: 14 });
 });
 
-test("calls to PD meet faults, of one member if wanted", async () => {
+test("a fault can target one PD member", async () => {
   await using cluster = await Playground.start({ clock: new ManualClock(), pdMembers: 3 });
   const { transport } = cluster.connectOptions();
   using _rule = cluster.faults.add(

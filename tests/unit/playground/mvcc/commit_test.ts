@@ -16,10 +16,15 @@ interface Case {
   readonly writes: string;
 }
 
-/** A commit of `k` of the transaction at 10 ms. */
+/** The state of `k` before a commit with startTs at 10 ms. */
 const COMMITS: readonly Case[] = [
-  { name: "a lock", before: (b) => b.prewrite({ k: "1" }, at(10)), expect: "ok", writes: "put@10-20" },
-  { name: "nothing", before: async () => {}, expect: "lock-not-found", writes: "" },
+  {
+    name: "the transaction's lock",
+    before: (b) => b.prewrite({ k: "1" }, at(10)),
+    expect: "ok",
+    writes: "put@10-20",
+  },
+  { name: "no lock", before: async () => {}, expect: "lock-not-found", writes: "" },
   {
     name: "another transaction's lock",
     before: (b) => b.prewrite({ k: "1" }, at(9)),
@@ -27,31 +32,31 @@ const COMMITS: readonly Case[] = [
     writes: "",
   },
   {
-    name: "what is committed already",
+    name: "a commit record",
     before: (b) => b.put({ k: "1" }, at(10), at(20)),
     expect: "ok",
     writes: "put@10-20",
   },
   {
-    name: "what was rolled back",
+    name: "a rollback record",
     before: (b) => b.rollback(["k"], at(10)),
     expect: "lock-not-found",
     writes: "rollback@10-10",
   },
   {
-    name: "a lock that must commit later",
+    name: "a minCommitTs above commitTs",
     before: (b) => b.prewrite({ k: "1" }, at(10), { minCommitTs: at(21) }),
     expect: "commit-ts-expired",
     writes: "",
   },
   {
-    name: "a pessimistic lock, which is given up",
+    name: "only a pessimistic lock",
     before: (b) => b.lock(["k"], at(10), at(10)),
     expect: "ok",
     writes: "",
   },
   {
-    name: "a timestamp that is not after the start",
+    name: "a lock whose startTs equals commitTs",
     before: (b) => b.prewrite({ k: "1" }, at(10)),
     commitTs: at(10),
     expect: "abort:InvalidTxnTso",
@@ -60,7 +65,7 @@ const COMMITS: readonly Case[] = [
 ];
 
 for (const { name, before, commitTs = at(20), expect, writes } of COMMITS) {
-  test(`[TXN-079] a commit of ${name}: ${expect}`, async () => {
+  test(`[TXN-079] commit on a key with ${name}: ${expect}`, async () => {
     await using bench = await TxnBench.start();
     await before(bench);
     const reply = await bench.commit(["k"], at(10), commitTs);
@@ -70,7 +75,7 @@ for (const { name, before, commitTs = at(20), expect, writes } of COMMITS) {
   });
 }
 
-test("[TXN-079] a refused commit timestamp comes back with the smallest that would do", async () => {
+test("[TXN-079] CommitTsExpired carries the lock's minCommitTs", async () => {
   await using bench = await TxnBench.start();
   await bench.prewrite({ p: "1", k: "1" }, at(10), { minCommitTs: at(21) });
   const { error } = await bench.commit(["p"], at(10), at(20));
@@ -84,7 +89,7 @@ test("[TXN-079] a refused commit timestamp comes back with the smallest that wou
   assert.equal(secondary.error?.debugInfo?.mvccInfo[0]?.mvcc?.lock?.startTs, at(10));
 });
 
-test("a missing lock of a secondary comes with what the store has of the key", async () => {
+test("a missing secondary lock is reported with the key's MVCC debug info", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ k: "1" }, at(1), at(2));
   const { error } = await bench.commit(["k"], at(10), at(20), { commitRole: CommitRole.Secondary });
@@ -92,14 +97,14 @@ test("a missing lock of a secondary comes with what the store has of the key", a
   assert.deepEqual(error?.debugInfo?.mvccInfo[0]?.mvcc?.values, []);
 });
 
-test("a commit of several keys is all or nothing", async () => {
+test("a multi-key commit request is atomic", async () => {
   await using bench = await TxnBench.start();
   await bench.prewrite({ a: "1" }, at(10));
   assert.equal(faultName((await bench.commit(["a", "b"], at(10), at(20))).error), "lock-not-found");
   assert.equal(await bench.writes("a"), "");
 });
 
-test("a rollback is final, and is told apart from what it overlaps", async () => {
+test("a rollback blocks later commits and prewrites, and fails on a committed transaction", async () => {
   await using bench = await TxnBench.start();
   await bench.prewrite({ k: "1" }, at(10));
   await bench.rollback(["k"], at(10));
@@ -111,7 +116,7 @@ test("a rollback is final, and is told apart from what it overlaps", async () =>
   assert.match(faultName((await bench.rollback(["k"], at(20))).error), /^abort:Committed/);
 });
 
-test("rollbacks of secondaries collapse, those of primaries stay", async () => {
+test("rollback records collapse on secondaries and are protected on primaries", async () => {
   await using bench = await TxnBench.start();
   for (const start of [10, 20, 30]) {
     await bench.prewrite({ p: "1", k: "1" }, at(start));
@@ -121,7 +126,7 @@ test("rollbacks of secondaries collapse, those of primaries stay", async () => {
   assert.equal(await bench.writes("p"), "rollback!@30-30 rollback!@20-20 rollback!@10-10");
 });
 
-test("a protected rollback at another's commit timestamp becomes part of that record", async () => {
+test("a protected rollback at another transaction's commitTs sets hasOverlappedRollback", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ k: "1" }, at(10), at(20));
   await bench.call(method.kvCleanup, "k", { key: bytes("k"), startVersion: at(20) });
@@ -130,7 +135,7 @@ test("a protected rollback at another's commit timestamp becomes part of that re
   assert.equal(faults(await bench.prewrite({ k: "2" }, at(20))), "conflict:SelfRolledBack");
 });
 
-test("a rollback under the lock of an async commit shows when that commits at its timestamp", async () => {
+test("a rollback recorded on an async commit lock overlaps a commit at the same timestamp", async () => {
   await using bench = await TxnBench.start({ stores: 1 });
   const { minCommitTs } = await bench.prewrite({ k: "1" }, at(10), { useAsyncCommit: true });
   await bench.call(method.kvCheckSecondaryLocks, "k", { keys: [bytes("k")], startVersion: minCommitTs + 5n });
@@ -140,7 +145,7 @@ test("a rollback under the lock of an async commit shows when that commits at it
   assert.equal(faults(await bench.prewrite({ k: "2" }, minCommitTs + 5n)), "conflict:SelfRolledBack");
 });
 
-test("cleanup waits for the time to live, then rolls back, and tells what is committed", async () => {
+test("Cleanup rolls back only after the TTL expires, and returns the commitTs if committed", async () => {
   await using bench = await TxnBench.start();
   const cleanup = async (startVersion: bigint, currentTs: bigint) => {
     const reply = await bench.call(method.kvCleanup, "k", { key: bytes("k"), startVersion, currentTs });
@@ -154,7 +159,7 @@ test("cleanup waits for the time to live, then rolls back, and tells what is com
   assert.equal(await cleanup(at(20), 0n), at(30));
 });
 
-test("[TXN-163] a resolution by keys, of a region, and of many transactions at once", async () => {
+test("[TXN-163] ResolveLock resolves given keys, a whole region, or a batch of transactions", async () => {
   await using bench = await TxnBench.start();
   await bench.cluster.split("m");
   const resolve = async (key: string, fields: Record<string, unknown>) =>
@@ -176,7 +181,7 @@ test("[TXN-163] a resolution by keys, of a region, and of many transactions at o
   assert.equal(await bench.writes("f"), "");
 });
 
-test("long values are written beside the lock and go with a rollback", async () => {
+test("long values are stored in the default CF and removed by a rollback", async () => {
   await using bench = await TxnBench.start();
   const long = "v".repeat(300);
   await bench.prewrite({ k: long }, at(10));
@@ -189,7 +194,7 @@ test("long values are written beside the lock and go with a rollback", async () 
   assert.equal(write?.shortValue.length, 0);
 });
 
-test("[TXN-188] the record of a transaction is found by its start timestamp", async () => {
+test("[TXN-188] MvccGetByStartTs finds a transaction's write record", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ a: "1" }, at(10), at(20));
   const find = (startTs: bigint) => bench.call(method.mvccGetByStartTs, "a", { startTs });
@@ -199,7 +204,7 @@ test("[TXN-188] the record of a transaction is found by its start timestamp", as
   assert.deepEqual([missing.key.length, missing.info?.writes], [0, []]);
 });
 
-test("rollbacks of what never came collapse too, and those of flushed locks stay", async () => {
+test("rollbacks of missing locks collapse, and rollbacks of flushed locks are protected", async () => {
   await using bench = await TxnBench.start();
   await bench.rollback(["k"], at(10));
   await bench.rollback(["k"], at(20));
@@ -215,7 +220,7 @@ test("rollbacks of what never came collapse too, and those of flushed locks stay
   assert.equal(await bench.writes("s"), "rollback!@30-30");
 });
 
-test("a record with an overlapped rollback remembers the version that followed it", async () => {
+test("an overlapped rollback sets the GC fence to the next version's commitTs", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ k: "1" }, at(10), at(20));
   await bench.put({ k: "2" }, at(21), at(30));

@@ -20,7 +20,7 @@ function edge(txn: number, waitFor: number, key: string = `${txn}-${waitFor}`): 
   };
 }
 
-test("[TXN-120] an edge expires a second after it was last seen", () => {
+test("[TXN-120] a wait-for edge expires one second after its last refresh", () => {
   const table = new DetectTable(1_000);
   assert.equal(table.detect(edge(1, 2), 0), undefined);
   assert.notEqual(table.detect(edge(2, 1), 999), undefined);
@@ -29,7 +29,7 @@ test("[TXN-120] an edge expires a second after it was last seen", () => {
   assert.equal(table.detect(edge(2, 1), 1_500), undefined);
 });
 
-test("[TXN-120] an edge of two keys stays until both are gone", () => {
+test("[TXN-120] a wait-for edge on two keys remains until both are removed", () => {
   const table = new DetectTable(1_000);
   table.detect(edge(1, 2, "a"), 0);
   table.detect(edge(1, 2, "b"), 0);
@@ -39,7 +39,7 @@ test("[TXN-120] an edge of two keys stays until both are gone", () => {
   assert.equal(table.detect(edge(2, 1), 0), undefined);
 });
 
-test("[TXN-120] [TST-009] an edge is refused exactly when it closes a circle, and the chain is that circle", () => {
+test("[TXN-120] [TST-009] an edge is rejected exactly when it closes a cycle, and the wait chain is that cycle", () => {
   const pair = fc.tuple(fc.integer({ min: 1, max: 6 }), fc.integer({ min: 1, max: 6 })).filter(([a, b]) =>
     a !== b
   );
@@ -66,7 +66,7 @@ test("[TXN-120] [TST-009] an edge is refused exactly when it closes a circle, an
   }));
 });
 
-test("a record whose successor may have been collected is not taken for the latest", () => {
+test("latestPut() ignores a record at or beyond its GC fence", () => {
   const tables = new ColumnFamilies();
   const key = bytes("k");
   const write = makeWrite({ kind: "put", startTs: 10n, shortValue: bytes("old"), gcFence: 30n });

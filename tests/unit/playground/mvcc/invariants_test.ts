@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Laws that hold whatever clients do and wherever they stop.
+// Property tests: MVCC invariants hold wherever a client crashes.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -25,21 +25,21 @@ const MAX_LENGTH = { numRuns: 300 };
 
 type Path = "2pc" | "async" | "1pc";
 
-/** How far a client gets: prewrites of so many keys, then commits of so many. */
+/** A client that crashes after `prewrites` prewrites and `commits` commits. */
 interface Plan {
   readonly path: Path;
   readonly keys: readonly string[];
   readonly prewrites: number;
   readonly commits: number;
   readonly rollsBack: boolean;
-  /** A reader looks at all keys in between, and resolves what it meets. */
+  /** Whether a reader first reads all keys and resolves their locks. */
   readonly readsBefore: boolean;
 }
 
 interface Outcome {
   readonly startTs: bigint;
   readonly keys: readonly string[];
-  /** What the client was told: undefined when it does not know. */
+  /** The acknowledged commitTs, or undefined if the commit was not acknowledged. */
   readonly commitTs: bigint | undefined;
   readonly isRolledBack: boolean;
 }
@@ -55,7 +55,7 @@ const PLAN: fc.Arbitrary<Plan> = fc.record({
   readsBefore: fc.boolean(),
 });
 
-/** A store, timestamps, and clients that keep to the protocol until they stop. */
+/** An MVCC engine, a TSO, and clients that follow the protocol until they crash. */
 class World {
   readonly engine: MvccEngine;
   #ts = 1n << 18n;
@@ -84,7 +84,6 @@ class World {
     }
   }
 
-  /** Runs one client as far as its plan goes. */
   client(plan: Plan): Outcome {
     const startTs = this.nextTs();
     if (plan.readsBefore) this.readAll(this.nextTs());
@@ -99,11 +98,13 @@ class World {
     let minCommitTs = 0n;
     for (const key of keys.slice(0, stops)) {
       const result = this.#prewrite(plan, [key], startTs);
-      if (result instanceof MvccError || result.locks.length > 0) return this.#giveUp(plan, startTs, unknown);
+      if (result instanceof MvccError || result.locks.length > 0) {
+        return this.#abandon(plan, startTs, unknown);
+      }
       if (result.minCommitTs > minCommitTs) ({ minCommitTs } = result);
     }
-    if (stops < keys.length) return this.#giveUp(plan, startTs, unknown);
-    // An async commit is committed here, before anything else is sent.
+    if (stops < keys.length) return this.#abandon(plan, startTs, unknown);
+    // An async commit is durable once all prewrites succeed.
     const commitTs = plan.path === "async" ? minCommitTs : this.nextTs();
     let isCommitted = plan.path === "async";
     for (const key of keys.slice(0, plan.commits)) {
@@ -114,7 +115,7 @@ class World {
     return { ...unknown, commitTs: isCommitted ? commitTs : undefined };
   }
 
-  #giveUp({ rollsBack, keys }: Plan, startTs: bigint, unknown: Outcome): Outcome {
+  #abandon({ rollsBack, keys }: Plan, startTs: bigint, unknown: Outcome): Outcome {
     if (!rollsBack) return unknown;
     const result = this.run(startTs, (txn) => rollbackKeys(txn, keys.map(encoded)));
     return { ...unknown, isRolledBack: !(result instanceof MvccError) };
@@ -148,7 +149,7 @@ class World {
       }));
   }
 
-  /** Which transaction each key shows at a timestamp, after resolving what stands in the way. */
+  /** Reads every key at `ts`, resolving locks. Each value is its writer's startTs. */
   readAll(ts: bigint): Map<string, string> {
     this.engine.raiseMaxTs(1n, ts);
     return new Map(KEYS.map((key) => [key, this.#read(key, ts)]));
@@ -166,9 +167,9 @@ class World {
     throw new Error(`cannot read ${key} at ${ts}`);
   }
 
-  /** Ends a transaction that left a lock, as a client does who finds it expired. */
+  /** Resolves a lock as a client does after its TTL expires. */
   resolve(key: string, startTs: bigint, primary: string): void {
-    const ask = (forcesSyncCommit: boolean) =>
+    const checkStatus = (forcesSyncCommit: boolean) =>
       this.run(startTs, (txn) =>
         checkTxnStatus(txn, encoded(primary), {
           callerStartTs: 0n,
@@ -178,7 +179,7 @@ class World {
           isResolvingPessimisticLock: false,
           verifiesPrimary: true,
         }));
-    let status = ask(false);
+    let status = checkStatus(false);
     if (status instanceof MvccError) throw status;
     let commitTs = status.kind === "committed" ? status.commitTs : 0n;
     if (status.kind === "alive") {
@@ -187,7 +188,7 @@ class World {
       const seen = this.run(startTs, (txn) => checkSecondaryLocks(txn, others.map(encoded)));
       if (seen instanceof MvccError) throw seen;
       if (seen.kind === "locked" && seen.locks.some(({ useAsyncCommit }) => useAsyncCommit !== true)) {
-        status = ask(true);
+        status = checkStatus(true);
         commitTs = 0n;
       } else if (seen.kind === "locked") {
         commitTs = seen.locks.reduce((max, { minCommitTs: ts = 0n }) => (ts > max ? ts : max), minCommitTs);
@@ -212,7 +213,7 @@ function play(plans: readonly Plan[]): { readonly world: World; readonly outcome
 
 const PLANS = fc.array(PLAN, { minLength: 1, maxLength: 8 });
 
-test("[TXN-165] a reader sees all of a transaction or nothing, wherever its client stopped", () => {
+test("[TXN-165] a transaction is atomic wherever its client crashes", () => {
   fc.assert(
     fc.property(PLANS, fc.nat(100), (plans, back) => {
       const { world, outcomes } = play(plans);
@@ -226,7 +227,7 @@ test("[TXN-165] a reader sees all of a transaction or nothing, wherever its clie
   );
 });
 
-/** The commit timestamp on each key that nothing stands in the way of; 0 for none. */
+/** The transaction's commitTs on each key that it no longer locks, or 0 if not committed. */
 function commitsOf(world: World, startTs: bigint, keys: readonly string[]): bigint[] {
   return keys.flatMap((key) => {
     const { cfs } = world.engine;
@@ -239,7 +240,7 @@ function commitsOf(world: World, startTs: bigint, keys: readonly string[]): bigi
   });
 }
 
-test("[TXN-094] what a client was told is committed stays committed, at that timestamp", () => {
+test("[TXN-094] an acknowledged commit is durable and keeps its commitTs", () => {
   fc.assert(
     fc.property(PLANS, (plans) => {
       const { world, outcomes } = play(plans);
@@ -253,7 +254,7 @@ test("[TXN-094] what a client was told is committed stays committed, at that tim
   );
 });
 
-test("what was rolled back never commits", () => {
+test("a rolled-back transaction never commits", () => {
   fc.assert(
     fc.property(PLANS, (plans) => {
       const { world, outcomes } = play(plans);
@@ -274,7 +275,7 @@ test("what was rolled back never commits", () => {
   );
 });
 
-test("[TXN-094] a snapshot that was read once reads the same for ever", () => {
+test("[TXN-094] snapshot reads are repeatable", () => {
   fc.assert(
     fc.property(PLANS, PLANS, (before, after) => {
       const world = new World();
@@ -289,7 +290,7 @@ test("[TXN-094] a snapshot that was read once reads the same for ever", () => {
   );
 });
 
-test("[TXN-095] one phase commits on all keys at once", () => {
+test("[TXN-095] 1PC commits all keys atomically and leaves no locks", () => {
   fc.assert(
     fc.property(PLANS, (plans) => {
       const { world, outcomes } = play(plans.map((plan) => ({ ...plan, path: "1pc" })));
@@ -302,7 +303,7 @@ test("[TXN-095] one phase commits on all keys at once", () => {
   );
 });
 
-test("versions are found as in a plain list, whatever is written and deleted", () => {
+test("version lookups match a sorted list model under writes and deletes", () => {
   const change = fc.record({ ts: fc.bigInt(0n, 20n), isDeletion: fc.boolean() });
   fc.assert(fc.property(fc.array(change), fc.bigInt(0n, 21n), (changes, ts) => {
     const tables = new ColumnFamilies();

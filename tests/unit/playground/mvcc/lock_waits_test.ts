@@ -12,13 +12,12 @@ const { method } = Tikv;
 const FAIR = { wakeUpMode: PessimisticLockWakeUpMode.WakeUpModeForceLock };
 const WAITS = { waitTimeout: 500n };
 
-/** A request that waits, and whether it still does. */
 interface Pending {
   readonly reply: Promise<PessimisticLockResponse>;
   readonly isDone: () => boolean;
 }
 
-/** Starts a request and lets it reach the store. */
+/** Lets a request reach the store and tracks its completion. */
 async function begin(bench: TxnBench, reply: Promise<PessimisticLockResponse>): Promise<Pending> {
   let isDone = false;
   const settled = reply.then((value) => {
@@ -38,7 +37,7 @@ async function waiting(
   return await begin(bench, bench.lock(keys, at(startMs), at(startMs), { ...WAITS, ...fields }));
 }
 
-test("[TXN-113] a request waits as long as it says, at most a second, and a second for 0", async () => {
+test("[TXN-113] waitTimeout is capped at one second, and 0 means one second", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(10));
   for (const [waitTimeout, ms] of [[300n, 300], [5_000n, 1_000], [0n, 1_000]] as const) {
@@ -52,7 +51,7 @@ test("[TXN-113] a request waits as long as it says, at most a second, and a seco
   assert.equal(faults(await bench.lock(["k"], at(20), at(20), { waitTimeout: -1n })), "locked");
 });
 
-test("[TXN-117] a lock that changed hands while one waited says how long ago", async () => {
+test("[TXN-117] waiters get PessimisticRetry when the lock is released, even if it was reacquired", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(10));
   const first = await waiting(bench, ["k"], 20);
@@ -63,7 +62,7 @@ test("[TXN-117] a lock that changed hands while one waited says how long ago", a
   await bench.lock(["k"], at(20), at(20));
   await bench.clock.advance(10);
   await bench.lock(["k"], at(20), at(50));
-  // Woken a little after the first, in case that one does not come back.
+  // The second waiter is woken after the wake-up delay.
   await bench.clock.advance(10);
   assert.equal(faults(await second.reply), "conflict:PessimisticRetry");
   const third = await waiting(bench, ["k"], 40);
@@ -71,7 +70,7 @@ test("[TXN-117] a lock that changed hands while one waited says how long ago", a
   assert.equal(faults(await third.reply), "conflict:PessimisticRetry");
 });
 
-test("[TXN-117] a fair waiter that still waits tells the time since another took the lock", async () => {
+test("[TXN-117] a fair waiter that times out reports the time since the lock last changed owner", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(10));
   const first = await waiting(bench, ["k"], 20, FAIR);
@@ -109,7 +108,7 @@ test("the oldest transaction is woken first, the others 20 ms later", async () =
   assert.equal(bench.clock.pendingTimers, 0);
 });
 
-test("each further wake-up puts the waking of the rest off", async () => {
+test("each wake-up extends the delay for the remaining waiters", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(10));
   const [, , c] = [
@@ -127,7 +126,7 @@ test("each further wake-up puts the waking of the rest off", async () => {
   assert.equal(c.isDone(), true);
 });
 
-test("[TXN-121] a fair waiter gets the lock itself, the next one waits on", async () => {
+test("[TXN-121] a fair waiter acquires the lock on wake-up, and the next one keeps waiting", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(10));
   const first = await waiting(bench, ["k"], 20, { ...FAIR, returnValues: true });
@@ -150,7 +149,7 @@ test("[TXN-121] a fair waiter gets the lock itself, the next one waits on", asyn
   assert.equal((await second.reply).results[0]?.lockedWithConflictTs, at(50));
 });
 
-test("[TXN-121] a fair waiter whose region has changed gets the region error beside its result", async () => {
+test("[TXN-121] a fair waiter gets a failed result and EpochNotMatch after a split", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(10));
   const pending = await waiting(bench, ["k"], 20, FAIR);
@@ -160,7 +159,7 @@ test("[TXN-121] a fair waiter whose region has changed gets the region error bes
   assert.deepEqual([reply.results[0]?.type, reply.regionError?.epochNotMatch !== undefined], [2, true]);
 });
 
-test("a lock that is released at another store wakes nobody here", async () => {
+test("releasing a lock on a new leader does not wake waiters on the old one", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(10));
   const pending = await waiting(bench, ["k"], 20);
@@ -172,7 +171,7 @@ test("a lock that is released at another store wakes nobody here", async () => {
   assert.equal(faults(await pending.reply), "locked");
 });
 
-test("sharers wait and are woken together", async () => {
+test("shared lock waiters are woken together", async () => {
   await using bench = await TxnBench.start();
   const share = { op: Op.SharedPessimisticLock, primaryLock: bytes("p") };
   await bench.lock(["k"], at(10), at(10));
@@ -184,7 +183,7 @@ test("sharers wait and are woken together", async () => {
   ]);
 });
 
-test("[TXN-120] a circle over stores is found, with keys, hashes and tags of the whole chain", async () => {
+test("[TXN-120] detects a deadlock across stores and reports the wait chain's keys, hashes and tags", async () => {
   await using bench = await TxnBench.start();
   for (const key of ["b", "c"]) await bench.cluster.split(key);
   for (const [key, ms] of [["a", 10], ["b", 20], ["c", 30]] as const) await bench.lock([key], at(ms), at(ms));
@@ -224,7 +223,7 @@ test("[TXN-120] a circle over stores is found, with keys, hashes and tags of the
   assert.deepEqual([faults(await one.reply), faults(await two.reply)], ["locked", "locked"]);
 });
 
-test("[TXN-120] a first lock takes no part in the search, and edges go with the wait", async () => {
+test("[TXN-120] isFirstLock skips deadlock detection, and edges are removed when the wait ends", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["a"], at(10), at(10));
   await bench.lock(["b"], at(20), at(20));
@@ -239,7 +238,7 @@ test("[TXN-120] a first lock takes no part in the search, and edges go with the 
   assert.equal(faults(await alone.reply), "locked");
 });
 
-test("[TXN-120] nobody looks for circles while the first region has no leader", async () => {
+test("[TXN-120] deadlocks are not detected while the first region has no leader", async () => {
   await using bench = await TxnBench.start();
   await bench.cluster.split("a");
   await bench.lock(["a"], at(10), at(10));
@@ -252,7 +251,7 @@ test("[TXN-120] nobody looks for circles while the first region has no leader", 
   assert.equal(faults(await second.reply), "locked");
 });
 
-test("[TXN-188] a store lists what waits at it", async () => {
+test("[TXN-188] GetLockWaitInfo lists a store's waiters", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(10));
   await waiting(bench, ["k"], 20);
@@ -266,7 +265,7 @@ test("[TXN-188] a store lists what waits at it", async () => {
   assert.deepEqual((await bench.call(method.getLockWaitInfo, "k", {})).entries, []);
 });
 
-test("a cluster that closes leaves no timer of a wait behind", async () => {
+test("closing the cluster cancels lock wait timers", async () => {
   const bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(10));
   void bench.lock(["k"], at(20), at(20), WAITS).catch(() => {});
@@ -275,7 +274,7 @@ test("a cluster that closes leaves no timer of a wait behind", async () => {
   assert.equal(bench.clock.pendingTimers, 0);
 });
 
-test("who comes after a wake-up is not woken with those before", async () => {
+test("a delayed wake-up skips waiters that arrived after it was scheduled", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(10));
   const [, b] = [await waiting(bench, ["k"], 20), await waiting(bench, ["k"], 30)];
@@ -288,7 +287,7 @@ test("who comes after a wake-up is not woken with those before", async () => {
   assert.equal(faults(await late.reply), "locked");
 });
 
-test("a fair waiter among the late ones takes the key, and those behind it wait for that", async () => {
+test("a fair waiter in a delayed wake-up acquires the lock, and later waiters keep waiting", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(10));
   await waiting(bench, ["k"], 20);
@@ -303,7 +302,7 @@ test("a fair waiter among the late ones takes the key, and those behind it wait 
   assert.equal(faults(await behind.reply), "conflict:PessimisticRetry");
 });
 
-test("[TXN-120] a circle that closes when a lock changes hands is found", async () => {
+test("[TXN-120] detects a deadlock after the lock changes owner", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(10));
   await bench.lock(["other"], at(30), at(30));

@@ -18,17 +18,21 @@ interface Case {
   readonly expect: string;
 }
 
-/** Locks of `k` for the transaction at 30 ms, with `for_update_ts` at 40 ms. */
+/** The state of `k` before a lock request with startTs at 30 ms and forUpdateTs at 40 ms. */
 const CASES: readonly Case[] = [
-  { name: "a free key", before: async () => {}, expect: "ok" },
-  { name: "a key that was written before", before: (b) => b.put({ k: "1" }, at(31), at(35)), expect: "ok" },
+  { name: "no lock or version", before: async () => {}, expect: "ok" },
+  { name: "a commit before forUpdateTs", before: (b) => b.put({ k: "1" }, at(31), at(35)), expect: "ok" },
   {
-    name: "a key that was written since",
+    name: "a commit after forUpdateTs",
     before: (b) => b.put({ k: "1" }, at(31), at(45)),
     expect: "conflict:PessimisticRetry",
   },
-  { name: "another's lock", before: (b) => b.prewrite({ k: "1" }, at(20)), expect: "locked" },
-  { name: "another's pessimistic lock", before: (b) => b.lock(["k"], at(20), at(20)), expect: "locked" },
+  { name: "another transaction's lock", before: (b) => b.prewrite({ k: "1" }, at(20)), expect: "locked" },
+  {
+    name: "another transaction's pessimistic lock",
+    before: (b) => b.lock(["k"], at(20), at(20)),
+    expect: "locked",
+  },
   { name: "its own pessimistic lock", before: (b) => b.lock(["k"], at(30), at(30)), expect: "ok" },
   {
     name: "its own prewritten lock",
@@ -36,12 +40,12 @@ const CASES: readonly Case[] = [
     expect: "abort:LockTypeNotMatch",
   },
   {
-    name: "a key on which it was rolled back",
+    name: "its own rollback record",
     before: (b) => b.rollback(["k"], at(30)),
     expect: "abort:PessimisticLockRolledBack",
   },
   {
-    name: "a key on which it was rolled back before a newer version",
+    name: "its own rollback record below a newer version",
     before: async (b) => {
       await b.rollback(["k"], at(30));
       await b.put({ k: "1" }, at(31), at(35));
@@ -49,13 +53,13 @@ const CASES: readonly Case[] = [
     expect: "abort:PessimisticLockRolledBack",
   },
   {
-    name: "a key that should not exist",
+    name: "NotExist on an existing key",
     before: (b) => b.put({ k: "1" }, at(31), at(35)),
     fields: { assertion: NOT_EXIST },
     expect: "exists",
   },
   {
-    name: "its own key that should not exist",
+    name: "NotExist on an existing key that it has locked",
     before: async (b) => {
       await b.put({ k: "1" }, at(20), at(25));
       await b.lock(["k"], at(30), at(30));
@@ -64,7 +68,7 @@ const CASES: readonly Case[] = [
     expect: "exists",
   },
   {
-    name: "only what exists, without the value",
+    name: "lockOnlyIfExists but not returnValues",
     before: async () => {},
     fields: { lockOnlyIfExists: true },
     expect: "abort:LockIfExistsFailed",
@@ -72,14 +76,14 @@ const CASES: readonly Case[] = [
 ];
 
 for (const { name, before, fields = {}, expect } of CASES) {
-  test(`[TXN-111] a lock of ${name}: ${expect}`, async () => {
+  test(`[TXN-111] pessimistic lock with ${name}: ${expect}`, async () => {
     await using bench = await TxnBench.start();
     await before(bench);
     assert.equal(faults(await bench.lock(["k"], at(30), at(40), fields)), expect);
   });
 }
 
-test("[TXN-111] a lock has what the request says, and another request renews it", async () => {
+test("[TXN-111] a lock stores the request's fields, and only a newer forUpdateTs updates them", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(30), at(40), { primaryLock: bytes("p"), lockTtl: 9n, minCommitTs: at(41) });
   const show = async () => {
@@ -99,14 +103,14 @@ test("[TXN-111] a lock has what the request says, and another request renews it"
   assert.deepEqual(await show(), [Op.PessimisticLock, "q", at(50), 10n, 0n]);
 });
 
-test("locks are all or none", async () => {
+test("a multi-key lock request is atomic", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ b: "1" }, at(45), at(46));
   assert.equal(faults(await bench.lock(["a", "b"], at(30), at(40))), "conflict:PessimisticRetry");
   assert.deepEqual(await bench.locks(), []);
 });
 
-test("[TXN-114] values and existence come in the order of the keys", async () => {
+test("[TXN-114] values and notFounds are returned in key order", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ a: "1", c: "3" }, at(10), at(11));
   const values = await bench.lock(["a", "b", "c"], at(30), at(40), { returnValues: true });
@@ -117,7 +121,7 @@ test("[TXN-114] values and existence come in the order of the keys", async () =>
   assert.deepEqual([nothing.values, nothing.notFounds], [[], []]);
 });
 
-test("[TXN-115] a key that does not exist is not locked when only others are to be", async () => {
+test("[TXN-115] lockOnlyIfExists does not lock a missing key", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ a: "1" }, at(10), at(11));
   const reply = await bench.lock(["a", "b"], at(30), at(40), { returnValues: true, lockOnlyIfExists: true });
@@ -136,7 +140,7 @@ function result({ results: [one], errors }: PessimisticLockResponse): unknown[] 
   ];
 }
 
-test("[TXN-121] fair locking takes a key in spite of a newer version, and tells it", async () => {
+test("[TXN-121] fair locking locks despite a newer version and returns LockedWithConflict", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ k: "new" }, at(31), at(45));
   assert.deepEqual(result(await bench.lock(["k"], at(30), at(40), FAIR)), [
@@ -148,7 +152,7 @@ test("[TXN-121] fair locking takes a key in spite of a newer version, and tells 
   ]);
   const [lock] = await bench.locks();
   assert.equal(lock?.lockForUpdateTs, at(45));
-  // A copy of the request gets the same answer.
+  // The request is idempotent.
   assert.deepEqual(result(await bench.lock(["k"], at(30), at(40), FAIR)), [
     "LockResultLockedWithConflict",
     true,
@@ -167,7 +171,7 @@ test("[TXN-121] fair locking takes a key in spite of a newer version, and tells 
   assert.deepEqual(result(valued), ["LockResultNormal", false, "", 0n, "ok"]);
 });
 
-test("[TXN-121] fair locking answers a failure with a failed result and the error", async () => {
+test("[TXN-121] fair locking reports a failure as LockResultFailed plus the key error", async () => {
   await using bench = await TxnBench.start();
   await bench.prewrite({ k: "1" }, at(20));
   assert.deepEqual(result(await bench.lock(["k"], at(30), at(40), FAIR)), [
@@ -184,7 +188,7 @@ test("[TXN-121] fair locking answers a failure with a failed result and the erro
   assert.match(faults(two), /^abort/);
 });
 
-test("[TXN-122] a lock of a conflict is gone when its transaction is over", async () => {
+test("[TXN-122] CheckTxnStatus removes a stale force lock of a committed transaction", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ k: "1" }, at(30), at(40));
   await bench.lock(["k"], at(30), at(35), FAIR);
@@ -193,7 +197,7 @@ test("[TXN-122] a lock of a conflict is gone when its transaction is over", asyn
   assert.deepEqual(await bench.locks(), []);
 });
 
-test("[TXN-118] a pessimistic rollback takes locks up to its timestamp, of keys or a region", async () => {
+test("[TXN-118] PessimisticRollback releases locks up to its forUpdateTs, by key or for a whole region", async () => {
   await using bench = await TxnBench.start();
   await bench.cluster.split("m");
   const rollback = (key: string, keys: string[], forUpdateTs: bigint) =>
@@ -216,7 +220,7 @@ test("[TXN-118] a pessimistic rollback takes locks up to its timestamp, of keys 
   assert.equal((await bench.call(method.kvScanLock, "x", { maxVersion: at(99) })).locks.length, 2);
 });
 
-test("[TXN-124] shared locks let others share, and keep a writer out until the last is gone", async () => {
+test("[TXN-124] shared locks are compatible with each other and block exclusive locks", async () => {
   await using bench = await TxnBench.start();
   const share = { op: Op.SharedPessimisticLock, primaryLock: bytes("p") };
   assert.equal(faults(await bench.lock(["k"], at(10), at(10), share)), "ok");
@@ -225,7 +229,7 @@ test("[TXN-124] shared locks let others share, and keep a writer out until the l
   assert.deepEqual([wrapper?.lockType, wrapper?.lockVersion], [Op.SharedLock, 0n]);
   assert.deepEqual(wrapper?.sharedLockInfos.map(({ lockVersion }) => lockVersion), [at(10), at(20)]);
   assert.equal(await bench.get("k", at(50)), undefined);
-  // The first writer closes the door; after that nobody may join.
+  // Once an exclusive request has conflicted, new shared locks are blocked too.
   assert.equal(faults(await bench.lock(["k"], at(30), at(30))), "locked");
   assert.equal(faults(await bench.lock(["k"], at(40), at(40), share)), "locked");
   assert.equal(

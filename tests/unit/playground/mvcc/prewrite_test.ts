@@ -7,7 +7,7 @@ import { at, bytes, faultName, faults, Op, text, TxnBench } from "./txn_bench.ts
 
 const { SKIP_PESSIMISTIC_CHECK, DO_CONSTRAINT_CHECK } = PrewriteRequest_PessimisticAction;
 
-/** Writes of one key `k` at 30 ms after these. */
+/** The state of `k` before a prewrite with startTs at 30 ms. */
 interface Case {
   readonly name: string;
   readonly before: (bench: TxnBench) => Promise<unknown>;
@@ -17,21 +17,21 @@ interface Case {
 }
 
 const CASES: readonly Case[] = [
-  { name: "a key that nobody has touched", before: async () => {}, expect: "ok" },
+  { name: "no lock or version", before: async () => {}, expect: "ok" },
   { name: "an older version", before: (b) => b.put({ k: "1" }, at(10), at(20)), expect: "ok" },
   {
-    name: "a version that was committed after the start",
+    name: "a version committed after startTs",
     before: (b) => b.put({ k: "1" }, at(31), at(40)),
     expect: "conflict:Optimistic",
   },
   {
-    name: "a lock that was committed after the start",
+    name: "a Lock record committed after startTs",
     before: (b) => b.put({ k: Op.Lock }, at(31), at(40)),
     expect: "conflict:Optimistic",
   },
   { name: "its own rollback", before: (b) => b.rollback(["k"], at(30)), expect: "conflict:SelfRolledBack" },
   {
-    name: "a version after the start, when the check is skipped",
+    name: "a newer version and skipConstraintCheck",
     before: (b) => b.put({ k: "1" }, at(31), at(40)),
     fields: { skipConstraintCheck: true },
     expect: "ok",
@@ -48,7 +48,7 @@ const CASES: readonly Case[] = [
     before: (b) => b.lock(["k"], at(30), at(30)),
     expect: "abort:LockTypeNotMatch",
   },
-  { name: "an insert of a free key", before: async () => {}, op: Op.Insert, expect: "ok" },
+  { name: "an insert of a new key", before: async () => {}, op: Op.Insert, expect: "ok" },
   {
     name: "an insert of a key that exists",
     before: (b) => b.put({ k: "1" }, at(10), at(20)),
@@ -74,7 +74,7 @@ const CASES: readonly Case[] = [
     expect: "ok",
   },
   {
-    name: "a check of a key that exists",
+    name: "CheckNotExists on an existing key",
     before: (b) => b.put({ k: "1" }, at(10), at(20)),
     op: Op.CheckNotExists,
     expect: "exists",
@@ -82,7 +82,7 @@ const CASES: readonly Case[] = [
 ];
 
 for (const { name, before, op = "2", fields = {}, expect } of CASES) {
-  test(`[TXN-076] a prewrite of ${name}: ${expect}`, async () => {
+  test(`[TXN-076] prewrite with ${name}: ${expect}`, async () => {
     await using bench = await TxnBench.start();
     await before(bench);
     assert.equal(faults(await bench.prewrite({ k: op }, at(30), fields)), expect);
@@ -107,7 +107,7 @@ test("[TXN-076] a conflict names both transactions, the key, the primary and the
   assert.match(error?.retryable ?? "", /WriteConflict/);
 });
 
-test("[TXN-076] a lock error shows the lock, and no time to live to pessimistic transactions", async () => {
+test("[TXN-076] KeyIsLocked describes the lock, with a TTL of 0 for pessimistic transactions", async () => {
   await using bench = await TxnBench.start();
   await bench.prewrite({ p: "1", k: "1" }, at(20), { lockTtl: 77n, txnSize: 2n, minCommitTs: at(21) });
   const { errors: [error] } = await bench.prewrite({ k: "2" }, at(30));
@@ -124,20 +124,20 @@ test("[TXN-076] a lock error shows the lock, and no time to live to pessimistic 
   assert.equal(pessimistic.errors[0]?.locked?.lockTtl, 0n);
 });
 
-test("a prewrite that finds a lock writes nothing, not even its other keys", async () => {
+test("a prewrite blocked by one lock writes none of its keys", async () => {
   await using bench = await TxnBench.start();
   await bench.prewrite({ b: "1" }, at(20));
   assert.equal(faults(await bench.prewrite({ a: "2", b: "2", c: "2" }, at(30))), "locked");
   assert.deepEqual((await bench.locks()).map(({ key }) => text(key)), ["b"]);
 });
 
-test("[TXN-082] a key that is only checked gets no lock", async () => {
+test("[TXN-082] CheckNotExists writes no lock", async () => {
   await using bench = await TxnBench.start();
   assert.equal(faults(await bench.prewrite({ a: "1", k: Op.CheckNotExists }, at(30))), "ok");
   assert.deepEqual((await bench.locks()).map(({ key }) => text(key)), ["a"]);
 });
 
-test("[TXN-093] [TXN-094] an async commit goes above what was read, and falls back above its limit", async () => {
+test("[TXN-093] [TXN-094] async commit picks minCommitTs above max_ts, and falls back to 2PC above maxCommitTs", async () => {
   await using bench = await TxnBench.start({ stores: 1 });
   const now = BigInt(bench.clock.wallNow());
   const start = now << 18n;
@@ -160,7 +160,7 @@ test("[TXN-093] [TXN-094] an async commit goes above what was read, and falls ba
   assert.equal((await bench.locks())[1]?.useAsyncCommit, false);
 });
 
-test("[TXN-094] a repeated async prewrite tells the same timestamp, and 0 of a plain lock", async () => {
+test("[TXN-094] a repeated async prewrite returns the same minCommitTs, or 0 for a 2PC lock", async () => {
   await using bench = await TxnBench.start({ stores: 1 });
   const fields = { useAsyncCommit: true, secondaries: [] };
   const start = BigInt(bench.clock.wallNow()) << 18n;
@@ -171,7 +171,7 @@ test("[TXN-094] a repeated async prewrite tells the same timestamp, and 0 of a p
   assert.equal((await bench.prewrite({ b: "1" }, start, fields)).minCommitTs, 0n);
 });
 
-test("[TXN-095] one phase commits at once above what was read, or falls back to plain locks", async () => {
+test("[TXN-095] 1PC commits above max_ts, and falls back to 2PC above maxCommitTs", async () => {
   await using bench = await TxnBench.start({ stores: 1 });
   const start = BigInt(bench.clock.wallNow()) << 18n;
   await bench.get("x", start + 100n);
@@ -187,7 +187,7 @@ test("[TXN-095] one phase commits at once above what was read, or falls back to 
   ]]);
 });
 
-test("[TXN-095] one phase releases pessimistic locks", async () => {
+test("[TXN-095] 1PC releases pessimistic locks", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(10));
   const done = await bench.prewriteLocked({ k: "1" }, at(10), at(10), { tryOnePc: true });
@@ -195,7 +195,7 @@ test("[TXN-095] one phase releases pessimistic locks", async () => {
   assert.deepEqual(await bench.locks(), []);
 });
 
-test("[TXN-077] [TXN-096] a late copy of a committed transaction's prewrite succeeds and writes nothing", async () => {
+test("[TXN-077] [TXN-096] a delayed duplicate prewrite of a committed transaction succeeds and writes nothing", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ k: "1" }, at(10), at(20));
   const again = await bench.prewrite({ k: "1" }, at(10), { useAsyncCommit: true });
@@ -205,12 +205,12 @@ test("[TXN-077] [TXN-096] a late copy of a committed transaction's prewrite succ
   assert.deepEqual(await bench.locks(), []);
 });
 
-test("[TXN-077] a copy of a prewrite that skips checks is checked when it says that it is one", async () => {
+test("[TXN-077] a retried 1PC prewrite that skips pessimistic checks returns the original commitTs", async () => {
   await using bench = await TxnBench.start();
   const fields = { forUpdateTs: at(10), pessimisticActions: [SKIP_PESSIMISTIC_CHECK], tryOnePc: true };
   const { onePcCommitTs } = await bench.prewrite({ k: "1" }, at(10), fields);
   await bench.get("k", onePcCommitTs + 100n);
-  // The store remembers for a while that it was committed.
+  // The transaction status cache detects the duplicate without isRetryRequest.
   assert.equal((await bench.prewrite({ k: "1" }, at(10), fields)).onePcCommitTs, onePcCommitTs);
   await bench.put({ k: "2" }, at(10_000_000), at(10_000_001));
   const retry = await bench.prewrite({ k: "1" }, at(10), fields, { isRetryRequest: true });
@@ -218,7 +218,7 @@ test("[TXN-077] a copy of a prewrite that skips checks is checked when it says t
   assert.equal(await bench.get("k", at(20_000_000)), "2");
 });
 
-test("[TXN-125] a lazy uniqueness check finds what was committed since the start", async () => {
+test("[TXN-125] a lazy uniqueness check detects a commit after startTs", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ k: "1" }, at(31), at(40));
   const fields = { forUpdateTs: at(50), pessimisticActions: [DO_CONSTRAINT_CHECK] };
@@ -228,7 +228,7 @@ test("[TXN-125] a lazy uniqueness check finds what was committed since the start
   );
 });
 
-test("[TXN-122] a pessimistic lock must be there, be the transaction's, and have the expected timestamp", async () => {
+test("[TXN-122] a pessimistic prewrite requires the transaction's lock with the expected forUpdateTs", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(12));
   const constraints = (expectedForUpdateTs: bigint) => ({
@@ -250,7 +250,7 @@ test("[TXN-122] a pessimistic lock must be there, be the transaction's, and have
   assert.equal(faults(await bench.prewriteLocked({ k: "1" }, at(10), at(12), constraints(at(12)))), "ok");
 });
 
-test("a lost pessimistic lock is made up for when nothing was written since", async () => {
+test("a lost pessimistic lock is amended if the key has no newer write", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ old: "0", newer: "0" }, at(5), at(6));
   await bench.lock(["old", "newer"], at(10), at(10));
@@ -264,7 +264,7 @@ test("a lost pessimistic lock is made up for when nothing was written since", as
   );
 });
 
-test("[TXN-086] assertions: off never fails, fast only where versions are looked at, strict always", async () => {
+test("[TXN-086] assertions are skipped at level Off, checked at Fast if versions are read, and always at Strict", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ k: "1" }, at(10), at(20));
   const asserts = async (key: string, assertion: number, assertionLevel: AssertionLevel, fields = {}) =>
@@ -289,7 +289,7 @@ test("[TXN-086] assertions: off never fails, fast only where versions are looked
   assert.equal(await asserts("no", exist, AssertionLevel.Fast, skipped), "ok");
 });
 
-test("[TXN-086] a failed assertion tells what is there", async () => {
+test("[TXN-086] AssertionFailed reports the existing version", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ k: "1" }, at(10), at(20));
   const { errors: [error] } = await bench.prewrite({}, at(30), {
@@ -307,7 +307,7 @@ test("[TXN-086] a failed assertion tells what is there", async () => {
   assert.equal(faultName(error), "assertion-failed");
 });
 
-test("[TXN-132] a flush writes locks of its generation, and an older one changes nothing", async () => {
+test("[TXN-132] a flush overwrites older generations and ignores a stale one", async () => {
   await using bench = await TxnBench.start();
   const { kvFlush, kvBufferBatchGet } = (await import("../../../../gen/tikvpb_pb.ts")).Tikv.method;
   const flush = async (value: string | null | Op, generation: bigint) =>
@@ -344,7 +344,7 @@ test("[TXN-132] a flush writes locks of its generation, and an older one changes
   assert.deepEqual([lock?.txnSize, lock?.minCommitTs], [0xffff_ffff_ffff_ffffn, at(10) + 1n]);
 });
 
-test("[TXN-075] a prewrite keeps the larger time to live and timestamps of the pessimistic lock", async () => {
+test("[TXN-075] a prewrite keeps the pessimistic lock's TTL and timestamps if they are larger", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(20), { lockTtl: 9_000n, minCommitTs: at(21) });
   await bench.prewriteLocked({ k: "1" }, at(10), at(15), { lockTtl: 5n, minCommitTs: at(16) });
@@ -352,7 +352,7 @@ test("[TXN-075] a prewrite keeps the larger time to live and timestamps of the p
   assert.deepEqual([lock?.lockTtl, lock?.minCommitTs, lock?.lockForUpdateTs], [9_000n, at(21), at(20)]);
 });
 
-test("[TXN-094] one key that has a plain lock makes the whole request one of a plain commit", async () => {
+test("[TXN-094] an existing 2PC lock makes an async commit prewrite fall back to 2PC", async () => {
   await using bench = await TxnBench.start();
   await bench.prewrite({ b: "1" }, at(10));
   const mixed = await bench.prewrite({ a: "1", b: "1", c: "1" }, at(10), { useAsyncCommit: true });
@@ -361,7 +361,7 @@ test("[TXN-094] one key that has a plain lock makes the whole request one of a p
   assert.equal(kinds.join(), "a:true,b:false,c:false");
 });
 
-test("[TXN-086] in a range without any data, more than 12 keys are not looked at one by one", async () => {
+test("[TXN-086] a prewrite of more than 12 keys in an empty range skips per-key checks", async () => {
   await using bench = await TxnBench.start();
   const asserts = (count: number) =>
     bench.prewrite({}, at(10), {
