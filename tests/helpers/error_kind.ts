@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { type ErrorKind, TikvError } from "../../src/errors.ts";
+import { RpcError } from "../../src/rpc/grpc_status.ts";
 
 /** A validator for `assert.rejects()` and `assert.throws()` that requires a `TikvError` of this kind. */
 export function hasKind(kind: ErrorKind): (error: unknown) => true {
@@ -33,4 +34,11 @@ export function throwsKind(action: () => unknown, kind: ErrorKind, why = ""): Ti
     return error;
   }
   assert.fail(`expected a TikvError of kind "${kind}", nothing was thrown ${why}`);
+}
+
+/** Asserts that a promise rejects with an {@linkcode RpcError}, and returns it. */
+export async function rpcError(promise: Promise<unknown>): Promise<RpcError> {
+  const error: unknown = await promise.then(() => undefined, (error) => error);
+  assert.ok(error instanceof RpcError, `expected an RpcError, got ${error}`);
+  return error;
 }

@@ -19,17 +19,20 @@ import "../../../src/changes/reader.ts";
 import { changesUpTo, leaveStaleLock, started } from "../../helpers/feed_events.ts";
 import { openFeed } from "../../helpers/feed_stream.ts";
 
-interface Scene {
+interface Fixture {
   readonly cluster: Playground;
   readonly client: Client;
   readonly warnings: string[];
   /** Messages to PD; requests sent and bytes received on change feed streams. */
   readonly traffic: { pd: number; requests: number; bytes: number };
   put(key: string, value: string): Promise<void>;
-  pass(ms: number): Promise<void>;
+  sleep(ms: number): Promise<void>;
 }
 
-async function withScene<T>(options: PlaygroundOptions, work: (scene: Scene) => Promise<T>): Promise<T> {
+async function withFixture<T>(
+  options: PlaygroundOptions,
+  work: (fixture: Fixture) => Promise<T>,
+): Promise<T> {
   const clock = new ManualClock();
   const environment = { clock, random: new SeededRandom(1) };
   const cluster = await clock.run(Playground.start({ stores: 1, dataMode: "txn", environment, ...options }));
@@ -56,10 +59,10 @@ async function withScene<T>(options: PlaygroundOptions, work: (scene: Scene) => 
     transport,
     observe: (event) => void (event.type === "warning" && warnings.push(event.message)),
   }));
-  const pass = (ms: number): Promise<void> => new Promise((resolve) => void clock.timer(ms, resolve));
+  const sleep = (ms: number): Promise<void> => new Promise((resolve) => void clock.timer(ms, resolve));
   const put = (key: string, value: string): Promise<void> => client.transaction((txn) => txn.put(key, value));
   try {
-    return await clock.run(work({ cluster, client, warnings, traffic, put, pass }));
+    return await clock.run(work({ cluster, client, warnings, traffic, put, sleep }));
   } finally {
     await clock.run(client.close());
     await clock.run(cluster.close());
@@ -67,7 +70,7 @@ async function withScene<T>(options: PlaygroundOptions, work: (scene: Scene) => 
 }
 
 /** Commits `count` transactions of 2 KB each, out of key order. */
-async function writeBacklog({ put }: Scene, count: number): Promise<string[]> {
+async function writeBacklog({ put }: Fixture, count: number): Promise<string[]> {
   const written: string[] = [];
   for (let i = 0; i < count; i++) {
     const [key, value] = [`a${i * 37 % count}-${count}`, String(i).padEnd(2_000, "x")];
@@ -78,20 +81,20 @@ async function writeBacklog({ put }: Scene, count: number): Promise<string[]> {
 }
 
 test("watchers share one barrier, one subscription per region, and their PD requests", async () => {
-  const trafficOf = (count: number): Promise<Scene["traffic"]> =>
-    withScene({}, async ({ cluster, client, traffic, pass }) => {
+  const trafficOf = (count: number): Promise<Fixture["traffic"]> =>
+    withFixture({}, async ({ cluster, client, traffic, sleep }) => {
       const keys = Array.from({ length: count }, (_, i) => `k${i % 10}/${i}`);
       const watches = await Promise.all(
         keys.map((key) => started(client.watch([key], { value: codec.utf8 }))),
       );
-      await pass(2_000);
+      await sleep(2_000);
       // Count only steady-state requests: each watcher starts with a separate backfill.
       traffic.requests = 0;
       await cluster.split("k5");
-      await pass(2_000);
+      await sleep(2_000);
       const outage = cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.UNAVAILABLE));
       cluster.disconnectStore(1n);
-      await pass(2_000);
+      await sleep(2_000);
       outage.remove();
       await client.transaction((txn) => keys.forEach((key) => txn.put(key, key)));
       const states = await Promise.all(watches.map((watch) => watch.next()));
@@ -104,14 +107,14 @@ test("watchers share one barrier, one subscription per region, and their PD requ
 });
 
 test("at most 128 watchers run their initial read concurrently", async () => {
-  await withScene({}, async ({ cluster, client, pass }) => {
+  await withFixture({}, async ({ cluster, client, sleep }) => {
     cluster.faults.add({ method: "KvBatchGet" }, fault.delay(1_000));
     let count = 0;
     const all = Array.from(
       { length: 150 },
       (_, i) => started(client.watch([`a${i}`, "b"])).then(() => count++),
     );
-    await pass(1_500);
+    await sleep(1_500);
     const first = count;
     await Promise.all(all);
     assert.equal(first, 128);
@@ -119,7 +122,7 @@ test("at most 128 watchers run their initial read concurrently", async () => {
 });
 
 test("watchers of the same key receive separate copies of its value", async () => {
-  await withScene({}, async ({ client, put }) => {
+  await withFixture({}, async ({ client, put }) => {
     const watches = [await started(client.watch(["a"])), await started(client.watch({ prefix: "a" }))];
     await put("a", "1");
     for (const watch of watches) {
@@ -132,10 +135,10 @@ test("watchers of the same key receive separate copies of its value", async () =
 
 test("with a spill directory, a backlog of 100 times the buffer size is fetched once and leaves no files", async () => {
   const spillDirectory = mkdtempSync(join(tmpdir(), "spill-"));
-  await withScene({ splitKeys: ["a3", "a6"] }, async (scene) => {
-    const { client, traffic, warnings } = scene;
+  await withFixture({ splitKeys: ["a3", "a6"] }, async (fixture) => {
+    const { client, traffic, warnings } = fixture;
     const { ts: since } = await client.snapshot();
-    const written = await writeBacklog(scene, 300);
+    const written = await writeBacklog(fixture, 300);
     const options = { since, maxBufferedBytes: 6_000, spillDirectory };
     const feed = await started(client.changes({ prefix: "a" }, options));
     const { cursor } = (await feed.next()).value;
@@ -150,7 +153,7 @@ test("with a spill directory, a backlog of 100 times the buffer size is fetched 
 });
 
 test("a transaction larger than the buffer is delivered whole, or in chunks with splitsTransactions", async () => {
-  await withScene({ splitKeys: ["a3", "a6"] }, async ({ client }) => {
+  await withFixture({ splitKeys: ["a3", "a6"] }, async ({ client }) => {
     const { ts: since } = await client.snapshot();
     await client.transaction((txn) => {
       for (let i = 0; i < 100; i++) txn.put(`a${i}`, "x".repeat(2_000));
@@ -177,16 +180,16 @@ test("a transaction larger than the buffer is delivered whole, or in chunks with
 });
 
 test("a consumer that stops reading does not fill the spill directory", async () => {
-  await withScene({}, async (scene) => {
-    const { client, traffic, warnings, pass } = scene;
+  await withFixture({}, async (fixture) => {
+    const { client, traffic, warnings, sleep } = fixture;
     const feed = await started(
       client.changes({ prefix: "a" }, { maxBufferedBytes: 6_000, spillDirectory: tmpdir() }),
     );
-    const written = await writeBacklog(scene, 10);
-    await pass(3_000);
+    const written = await writeBacklog(fixture, 10);
+    await sleep(3_000);
     const { bytes } = traffic;
-    written.push(...await writeBacklog(scene, 11));
-    await pass(20_000);
+    written.push(...await writeBacklog(fixture, 11));
+    await sleep(20_000);
     assert.equal(traffic.bytes, bytes);
     assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), written);
     assert.deepEqual(warnings, []);
@@ -194,12 +197,12 @@ test("a consumer that stops reading does not fill the spill directory", async ()
 });
 
 test("an unusable spill directory fails the feed and leaves no barrier", async () => {
-  await withScene({}, async (scene) => {
-    const { client } = scene;
+  await withFixture({}, async (fixture) => {
+    const { client } = fixture;
     const spillDirectory = mkdtempSync(join(tmpdir(), "spill-"));
     const changes = client.changes({ prefix: "a" }, { maxBufferedBytes: 1, spillDirectory });
     const feed = await started(changes).finally(() => rmSync(spillDirectory, { recursive: true }));
-    await writeBacklog(scene, 1);
+    await writeBacklog(fixture, 1);
     const expected = { kind: "misuse", message: /spillDirectory.*ENOENT/ };
     await assert.rejects(changesUpTo(feed, await client.pd.timestamp()), expected);
     await assert.rejects(started(changes), expected);
@@ -210,10 +213,10 @@ test("an unusable spill directory fails the feed and leaves no barrier", async (
 });
 
 test("a backlog larger than the buffer emits a warning if there is no spill directory", async () => {
-  await withScene({}, async (scene) => {
-    const { client, warnings } = scene;
+  await withFixture({}, async (fixture) => {
+    const { client, warnings } = fixture;
     const { ts: since } = await client.snapshot();
-    const written = await writeBacklog(scene, 6);
+    const written = await writeBacklog(fixture, 6);
     const feed = client.changes({ prefix: "a" }, { since, maxBufferedBytes: 6_000 });
     assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), written);
     assert.match(warnings.join("\n"), /^.*maxBufferedBytes.*spillDirectory.*$/);
@@ -222,10 +225,10 @@ test("a backlog larger than the buffer emits a warning if there is no spill dire
 
 test("regions are scanned concurrently, 32 at a time", async () => {
   const splitKeys = Array.from({ length: 41 }, (_, i) => `a${10 + i}`);
-  await withScene({ splitKeys }, async ({ cluster, client, traffic, pass }) => {
+  await withFixture({ splitKeys }, async ({ cluster, client, traffic, sleep }) => {
     cluster.setFeedFaults({ scanMs: 2_000 });
     const feed = started(client.changes({ start: "a10", end: "a50" }));
-    await pass(1_000);
+    await sleep(1_000);
     const { requests } = traffic;
     await feed;
     assert.equal(requests, 32);
@@ -233,21 +236,21 @@ test("regions are scanned concurrently, 32 at a time", async () => {
 });
 
 test('frequent writes to an "r" key do not starve the feeds of its region', async () => {
-  await withScene({}, async ({ client, put, pass }) => {
+  await withFixture({}, async ({ client, put, sleep }) => {
     const feed = await started(client.changes({ prefix: "q" }));
     let events = 0;
     const reading = (async () => {
       while (!(await feed.next()).done) events++;
     })();
-    await pass(100);
-    for (let i = 0; i < 80; i++) await Promise.all([put("room", "1"), pass(250)]);
+    await sleep(100);
+    for (let i = 0; i < 80; i++) await Promise.all([put("room", "1"), sleep(250)]);
     await feed.return?.();
     await reading;
     assert.ok(events >= 19, `${events} of 20 resolved timestamps`);
   });
 });
 
-const STALLS: readonly (readonly [RegExp, (scene: Scene) => unknown])[] = [
+const STALLS: readonly (readonly [RegExp, (fixture: Fixture) => unknown])[] = [
   [/too many pending incremental scans/, ({ cluster }) => {
     cluster.setFeedFaults({ busy: 1 });
     cluster.disconnectStore(1n);
@@ -257,23 +260,23 @@ const STALLS: readonly (readonly [RegExp, (scene: Scene) => unknown])[] = [
     cluster.disconnectStore(1n);
   }],
   [/sends no resolved timestamps/, ({ cluster }) => cluster.setFeedFaults({ freezes: 1 })],
-  [/transaction \d+ holds a lock/, ({ client, pass }) =>
+  [/transaction \d+ holds a lock/, ({ client, sleep }) =>
     client.transaction(async (txn) => {
       txn.put("b", "1");
-      await pass(14_000);
+      await sleep(14_000);
     }, { pipelined: { flushBytes: 1 }, timeoutMs: 60_000 })],
-  [/pd\.split/, async ({ cluster, put, pass }) => {
+  [/pd\.split/, async ({ cluster, put, sleep }) => {
     cluster.setFeedFaults({ scanMs: 1_000 });
-    for (let i = 0; i < 28; i++) await Promise.all([put("room", "1"), pass(500)]);
+    for (let i = 0; i < 28; i++) await Promise.all([put("room", "1"), sleep(500)]);
   }],
 ];
 
 for (const [cause, stall] of STALLS) {
   test(`a stall is reported once for all readers, with region, lag and cause: ${cause.source}`, async () => {
-    await withScene({}, async (scene) => {
-      const { cluster, client, warnings, pass } = scene;
+    await withFixture({}, async (fixture) => {
+      const { cluster, client, warnings, sleep } = fixture;
       await Promise.all(["a", "b"].map((prefix) => started(client.changes({ prefix }))));
-      await Promise.all([stall(scene), pass(14_000)]);
+      await Promise.all([stall(fixture), sleep(14_000)]);
       assert.equal(warnings.length, 1, warnings.join("\n"));
       assert.match(
         warnings.join(),
@@ -284,7 +287,7 @@ for (const [cause, stall] of STALLS) {
 }
 
 test("a stale lock is cleared although another subscriber stays registered", async () => {
-  await withScene({}, async ({ cluster, client, warnings }) => {
+  await withFixture({}, async ({ cluster, client, warnings }) => {
     openFeed(cluster).register("s");
     const feed = await started(client.changes({ prefix: "s" }));
     await leaveStaleLock(client, "s");
@@ -294,10 +297,10 @@ test("a stale lock is cleared although another subscriber stays registered", asy
 });
 
 test("a stale lock on an unknown key is reported, and does not block watch()", async () => {
-  await withScene({}, async ({ cluster, client, warnings, put, pass }) => {
+  await withFixture({}, async ({ cluster, client, warnings, put, sleep }) => {
     const foreign = openFeed(cluster);
     foreign.register("s");
-    await pass(10);
+    await sleep(10);
     await leaveStaleLock(client, "s");
     const watch = await started(client.watch(["s", "t"], { value: codec.utf8 }));
     const feed = started(client.changes({ prefix: "s" }));
@@ -305,12 +308,12 @@ test("a stale lock on an unknown key is reported, and does not block watch()", a
       await put("t", value);
       assert.equal((await watch.next()).value.entries.get("t"), value);
     }
-    await pass(15_000);
+    await sleep(15_000);
     assert.match(warnings.join(), /stale lock/);
     foreign.stream.cancel(undefined);
     const next = watch.next();
     await feed;
-    await pass(2_000);
+    await sleep(2_000);
     await put("s", "4");
     const { changed, entries } = (await next).value;
     assert.deepEqual([changed.length, entries.get("s"), entries.get("t")], [1, "4", "3"]);
@@ -320,7 +323,7 @@ test("a stale lock on an unknown key is reported, and does not block watch()", a
 test("on TiKV versions that a feed can crash, watch() polls and changes() warns", async () => {
   const versions = { "8.5.0": true, "v8.5.3": true, "9.0.0-beta.1": true, "8.5.4": false, "8.5.10": false };
   for (const [storeVersion, isUnsafe] of Object.entries(versions)) {
-    await withScene({ storeVersion }, async ({ client, traffic, warnings, put }) => {
+    await withFixture({ storeVersion }, async ({ client, traffic, warnings, put }) => {
       await put("a", "1");
       const stop = new AbortController();
       const watch = await started(client.watch({ prefix: "a" }, { value: codec.utf8, signal: stop.signal }));

@@ -3,50 +3,18 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  type ChangeEvent,
-  type Client,
-  codec,
-  connect,
-  type ConnectOptions,
-  type Transaction,
-} from "../../../mod.ts";
+import { type ChangeEvent, type Client, codec, connect, type Transaction } from "../../../mod.ts";
 import { utf8Decode } from "../../../src/bytes/utf8.ts";
-import { fault, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
+import { fault, Playground } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
-import { ManualClock } from "../../../src/testing/manual_clock.ts";
 // Preloaded, because a dynamic import takes real time, during which virtual time must not pass.
 import "../../../src/changes/feed_streams.ts";
 import "../../../src/changes/reader.ts";
-import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
 import { leaveLock } from "../../helpers/left_locks.ts";
+import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
-interface Scene {
-  readonly cluster: Playground;
-  readonly client: Client;
-  readonly sleep: (ms: number) => Promise<void>;
-}
-
-async function withScene(
-  work: (scene: Scene) => Promise<void>,
-  options: PlaygroundOptions = {},
-  ofClient: ConnectOptions = {},
-): Promise<void> {
-  const clock = new ManualClock();
-  const environment = { clock, random: new SeededRandom(1) };
-  const cluster = await clock.run(Playground.start({ stores: 3, environment, ...options }));
-  const client = await clock.run(connect(cluster, { ...ofClient }));
-  try {
-    const sleep = (ms: number): Promise<void> => new Promise((resolve) => void clock.timer(ms, resolve));
-    await clock.run(work({ cluster, client, sleep }));
-  } finally {
-    await clock.run(client.close());
-    await clock.run(cluster.close());
-  }
-}
-
-function told({ changes }: ChangeEvent): string {
+function format({ changes }: ChangeEvent): string {
   const text = (bytes: Uint8Array | undefined): string => bytes === undefined ? "-" : utf8Decode(bytes);
   return changes.map(({ key, value, oldValue }) => `${text(key)}:${text(oldValue)}>${text(value)}`).join(" ");
 }
@@ -73,42 +41,42 @@ function write(txn: Transaction, pairs: Readonly<Record<string, string | undefin
 }
 
 test("changes() yields whole transactions in commit order, with old and new values", async () => {
-  await withScene(async ({ client }) => {
+  await withVirtualCluster(async ({ client }) => {
     const { ts } = await client.snapshot();
     await put(client, { a: "1", z: "1" });
     await put(client, { a: "2", b: "x".repeat(300) });
     await put(client, { a: undefined });
     const events = await take(client.changes({ end: "p" }, { since: ts }), 3);
-    assert.deepEqual(events.map(told), ["a:->1", `a:1>2 b:->${"x".repeat(300)}`, "a:2>-"]);
+    assert.deepEqual(events.map(format), ["a:->1", `a:1>2 b:->${"x".repeat(300)}`, "a:2>-"]);
     assert.ok(events.every((event, index) => index === 0 || event.ts > (events[index - 1]?.ts ?? 0n)));
   }, { splitKeys: ["b", "m"] });
 });
 
 test("changes() starts at the current timestamp by default, and a snapshot at a resolved ts includes all earlier events", async () => {
-  await withScene(async ({ client, sleep }) => {
+  await withVirtualCluster(async ({ client, sleep }) => {
     await put(client, { a: "before" });
     const iterator = client.changes({ prefix: "a" })[Symbol.asyncIterator]();
     const first = iterator.next();
     await sleep(100);
     await put(client, { a: "after" });
     const events = [(await first).value, (await iterator.next()).value] as ChangeEvent[];
-    assert.deepEqual(events.map(told), ["a:before>after", ""]);
-    const moment = events[1];
-    assert.equal(moment?.kind, "resolved");
-    const snapshot = await client.snapshot({ ts: moment?.ts });
+    assert.deepEqual(events.map(format), ["a:before>after", ""]);
+    const resolved = events[1];
+    assert.equal(resolved?.kind, "resolved");
+    const snapshot = await client.snapshot({ ts: resolved?.ts });
     assert.equal(utf8Decode(await snapshot.get("a") ?? new Uint8Array()), "after");
     await iterator.return?.();
   });
 });
 
 test("a cursor resumes after its event, and is rejected for another range", async () => {
-  await withScene(async ({ client }) => {
+  await withVirtualCluster(async ({ client }) => {
     const { ts } = await client.snapshot();
     for (const value of ["1", "2", "3"]) await put(client, { a: value });
     const range = { prefix: "a" };
     const [first] = await take(client.changes(range, { since: ts }), 1);
     const rest = await take(client.changes(range, { since: first?.cursor }), 2);
-    assert.deepEqual(rest.map(told), ["a:1>2", "a:2>3"]);
+    assert.deepEqual(rest.map(format), ["a:1>2", "a:2>3"]);
     await assert.rejects(
       take(client.changes({ prefix: "b" }, { since: first?.cursor }), 1),
       hasKind("misuse"),
@@ -118,7 +86,7 @@ test("a cursor resumes after its event, and is rejected for another range", asyn
 });
 
 test("a start before the GC safe point is rejected, and an open feed blocks GC", async () => {
-  await withScene(async ({ client, sleep }) => {
+  await withVirtualCluster(async ({ client, sleep }) => {
     const { ts } = await client.snapshot();
     await put(client, { a: "1" });
     await sleep(10);
@@ -138,37 +106,37 @@ test("a start before the GC safe point is rejected, and an open feed blocks GC",
 });
 
 test("a feed fails instead of skipping changes if GC ran after its barrier expired", async () => {
-  await withScene(async ({ cluster, client, sleep }) => {
+  await withVirtualCluster(async ({ cluster, client, sleep }) => {
     const iterator = client.changes({ prefix: "a" }, { historyTtlMs: 10_000 })[Symbol.asyncIterator]();
     await iterator.next();
-    const isUnheld = cluster.faults.add(
+    const barrierOutage = cluster.faults.add(
       { method: ["SetGCBarrier", "UpdateServiceGCSafePoint"] },
       fault.grpcStatus(GRPC.UNAVAILABLE),
     );
-    const isUntold = cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.UNAVAILABLE));
+    const feedOutage = cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.UNAVAILABLE));
     for (const { id } of cluster.stores()) cluster.disconnectStore(id);
     await put(client, { a: "1" });
     await put(client, { a: "2" });
     await sleep(15_000);
     await client.gc({ keepMs: 0 }, { waitMs: 0 });
-    isUntold.remove();
+    feedOutage.remove();
     const reading = assert.rejects(async () => {
       for (;;) assert.deepEqual((await iterator.next()).value.changes, []);
     }, hasKind("snapshot-too-old"));
     await sleep(5_000);
-    isUnheld.remove();
+    barrierOutage.remove();
     await reading;
   });
 });
 
 test("a feed whose barrier expired fails with a message that names garbage collection", async () => {
-  await withScene(async ({ cluster, client, sleep }) => {
+  await withVirtualCluster(async ({ cluster, client, sleep }) => {
     const iterator = client.changes({ prefix: "a" }, { historyTtlMs: 10_000 })[Symbol.asyncIterator]();
     await iterator.next();
-    const isUnheld = cluster.faults.add({ method: "SetGCBarrier" }, fault.grpcStatus(GRPC.UNAVAILABLE));
+    const barrierOutage = cluster.faults.add({ method: "SetGCBarrier" }, fault.grpcStatus(GRPC.UNAVAILABLE));
     await sleep(15_000);
     await client.gc({ keepMs: 0 }, { waitMs: 0 });
-    isUnheld.remove();
+    barrierOutage.remove();
     await sleep(5_000);
     await assert.rejects(async () => {
       for (;;) await iterator.next();
@@ -180,16 +148,16 @@ test("a feed whose barrier expired fails with a message that names garbage colle
 });
 
 test("a feed resolves the locks of a crashed client", async () => {
-  await withScene(async ({ cluster, client }) => {
+  await withVirtualCluster(async ({ cluster, client }) => {
     const { ts } = await client.snapshot();
     await leaveLock(cluster, ["a", "m"]);
     const events = await take(client.changes({ start: "m", end: "p" }, { since: ts }), 1);
-    assert.deepEqual(events.map(told), ["m:->1"]);
+    assert.deepEqual(events.map(format), ["m:->1"]);
   });
 });
 
 test("a region that stops sending resolved timestamps is resubscribed", async () => {
-  await withScene(async ({ cluster, client, sleep }) => {
+  await withVirtualCluster(async ({ cluster, client, sleep }) => {
     const iterator = client.changes({ end: "p" })[Symbol.asyncIterator]();
     await iterator.next();
     cluster.setFeedFaults({ freezes: 1 });
@@ -198,13 +166,13 @@ test("a region that stops sending resolved timestamps is resubscribed", async ()
     await put(client, { a: "1", n: "1" });
     let event = (await iterator.next()).value as ChangeEvent;
     while (event.kind === "resolved") event = (await iterator.next()).value as ChangeEvent;
-    assert.equal(told(event), "a:->1 n:->1");
+    assert.equal(format(event), "a:->1 n:->1");
     await iterator.return?.();
   }, { splitKeys: ["m"] });
 });
 
 test("a region that stalls after many ServerIsBusy errors is still resubscribed", async () => {
-  await withScene(async ({ cluster, client, sleep }) => {
+  await withVirtualCluster(async ({ cluster, client, sleep }) => {
     const changes = client.changes({ end: "p" });
     const first = changes[Symbol.asyncIterator]();
     const event = first.next();
@@ -219,13 +187,13 @@ test("a region that stalls after many ServerIsBusy errors is still resubscribed"
 });
 
 test("a flashback is delivered as one transaction", async () => {
-  await withScene(async ({ client }) => {
+  await withVirtualCluster(async ({ client }) => {
     await put(client, { a: "1", n: "1" });
     const { ts } = await client.snapshot();
     await put(client, { a: "2", b: "1", n: "2" });
     await client.ranges.flashback({ start: "a", end: "p" }, { to: ts });
     const events = await take(client.changes({ end: "p" }, { since: ts }), 2);
-    assert.deepEqual(events.map(told), ["a:1>2 b:->1 n:1>2", "a:2>1 b:1>- n:2>1"]);
+    assert.deepEqual(events.map(format), ["a:1>2 b:->1 n:1>2", "a:2>1 b:1>- n:2>1"]);
     const iterator = client.changes({ end: "p" })[Symbol.asyncIterator]();
     const next = iterator.next();
     await put(client, { a: "3", b: "3", c: "3" });
@@ -236,7 +204,7 @@ test("a flashback is delivered as one transaction", async () => {
     const live: string[] = [];
     while (live.length < 2) {
       const { value } = await iterator.next() as { value: ChangeEvent };
-      if (value.kind === "transaction") live.push(told(value));
+      if (value.kind === "transaction") live.push(format(value));
     }
     assert.equal(live.at(-1), "a:4>3 b:4>3 c:4>3");
     await iterator.return?.();
@@ -244,7 +212,7 @@ test("a flashback is delivered as one transaction", async () => {
 });
 
 test("a key that a pipelined transaction writes twice has its last value, even if the incremental scan is slow", async () => {
-  await withScene(async ({ cluster, client, sleep }) => {
+  await withVirtualCluster(async ({ cluster, client, sleep }) => {
     const { ts } = await client.snapshot();
     let events: Promise<ChangeEvent[]> | undefined;
     await client.transaction(async (txn) => {
@@ -257,19 +225,19 @@ test("a key that a pipelined transaction writes twice has its last value, even i
       await sleep(5_000);
       events = reading;
     }, { pipelined: { flushBytes: 1 }, timeoutMs: 60_000 });
-    assert.deepEqual((await events)?.map(told), ["a:->second"]);
+    assert.deepEqual((await events)?.map(format), ["a:->second"]);
   });
 });
 
 test("changes() follows raw data on API V2 and rejects a raw-only API V1 client", async () => {
-  await withScene(async ({ cluster, client, sleep }) => {
+  await withVirtualCluster(async ({ cluster, client, sleep }) => {
     const ts = await client.pd.timestamp();
     await client.raw.batchPut([["a/1", "1"], ["a/2", "1"], ["b", "1"]]);
     await client.raw.delete("a/1");
     await client.transaction((txn) => txn.put("a/1", "of a transaction"));
     const raw = { mode: "raw", since: ts } as const;
     const [first, second] = await take(client.changes({ prefix: "a/" }, raw), 2);
-    assert.deepEqual([first, second].map((event) => event && told(event)), ["a/2:->1", "a/1:->-"]);
+    assert.deepEqual([first, second].map((event) => event && format(event)), ["a/2:->1", "a/1:->-"]);
     const iterator = client.changes({ prefix: "a/" }, { ...raw, since: second?.cursor })
       [Symbol.asyncIterator]();
     const next = iterator.next();
@@ -278,7 +246,7 @@ test("changes() follows raw data on API V2 and rejects a raw-only API V1 client"
     await cluster.moveLeader("a/3");
     const seen: string[] = [];
     for (let event = await next; !seen.includes("a/3:->live"); event = await iterator.next()) {
-      seen.push(told(event.value as ChangeEvent));
+      seen.push(format(event.value as ChangeEvent));
     }
     await iterator.return?.();
     await assert.rejects(
@@ -286,7 +254,7 @@ test("changes() follows raw data on API V2 and rejects a raw-only API V1 client"
       hasKind("misuse"),
     );
   }, { apiVersion: 2 });
-  await withScene(
+  await withVirtualCluster(
     async ({ client }) => {
       await assert.rejects(take(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
     },
@@ -296,14 +264,14 @@ test("changes() follows raw data on API V2 and rejects a raw-only API V1 client"
 });
 
 test("a raw feed includes a write made right after its start timestamp", async () => {
-  await withScene(
+  await withVirtualCluster(
     async ({ client }) => {
       const since = await client.pd.timestamp();
       await client.raw.put("a", "1");
       const end = await client.pd.timestamp();
       const seen: string[] = [];
       for await (const event of client.changes({ end: "p" }, { dataMode: "raw", since })) {
-        if (event.kind === "transaction") seen.push(told(event));
+        if (event.kind === "transaction") seen.push(format(event));
         if (seen.length > 0 || event.ts >= end) break;
       }
       assert.deepEqual(seen, ["a:->1"]);
@@ -314,20 +282,20 @@ test("a raw feed includes a write made right after its start timestamp", async (
 });
 
 test("exceptSource filters out transactions with that txnSource", async () => {
-  await withScene(async ({ client }) => {
+  await withVirtualCluster(async ({ client }) => {
     const { ts } = await client.snapshot();
     await client.transaction((txn) => write(txn, { a: "own" }), { txnSource: 17n });
     await client.transaction((txn) => write(txn, { a: "own" }), { txnSource: 17 });
     await put(client, { a: "other" });
     for (const exceptSource of [17n, 17]) {
       const [event] = await take(client.changes({ prefix: "a" }, { since: ts, exceptSource }), 1);
-      assert.equal(event === undefined ? "" : told(event), "a:own>other");
+      assert.equal(event === undefined ? "" : format(event), "a:own>other");
     }
   });
 });
 
 test("sub() on a feed applies codecs and strips the key prefix", async () => {
-  await withScene(async ({ client }) => {
+  await withVirtualCluster(async ({ client }) => {
     const { ts } = await client.snapshot();
     const counts = { key: codec.utf8, value: codec.uint64 };
     await client.transaction((txn) => txn.sub("n/", counts).put("a", 7n));
@@ -340,20 +308,20 @@ test("sub() on a feed applies codecs and strips the key prefix", async () => {
 });
 
 test("changes() rejects unsafe ranges, mixed data, invalid options and stores without CDC", async () => {
-  await withScene(async ({ client }) => {
+  await withVirtualCluster(async ({ client }) => {
     await assert.rejects(take(client.changes(), 1), hasKind("unsupported"));
     await assert.rejects(take(client.changes({ prefix: "row/" }), 1), hasKind("unsupported"));
     assert.throws(() => client.changes({ prefix: "a" }, { sinse: 1n } as never), TypeError);
     assert.throws(() => client.changes({ prefix: "a" }, { since: 1 as never }), TypeError);
   });
-  await withScene(
+  await withVirtualCluster(
     async ({ client }) => {
       await assert.rejects(take(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
     },
     {},
     { dataMode: "mixed" },
   );
-  await withScene(async ({ cluster, client }) => {
+  await withVirtualCluster(async ({ cluster, client }) => {
     cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
     await assert.rejects(take(client.changes({ prefix: "a" }), 1), hasKind("unsupported"));
   });
@@ -374,7 +342,7 @@ test("EventFeedV2 is not called if the stores use another API version", async ()
 });
 
 test("an abort signal or client.close() ends a feed", async () => {
-  await withScene(async ({ cluster, client, sleep }) => {
+  await withVirtualCluster(async ({ cluster, client, sleep }) => {
     const controller = new AbortController();
     const reason = new Error("enough");
     const reading = assert.rejects(
@@ -393,7 +361,7 @@ test("an abort signal or client.close() ends a feed", async () => {
 });
 
 test("a feed aborted during startup rejects with the signal's reason and leaves no barrier", async () => {
-  await withScene(async ({ cluster, client, sleep }) => {
+  await withVirtualCluster(async ({ cluster, client, sleep }) => {
     cluster.faults.add({ method: "SetGCBarrier" }, fault.delay(200));
     const reason = new Error("enough");
     const controller = new AbortController();
@@ -412,7 +380,7 @@ test("a feed aborted during startup rejects with the signal's reason and leaves 
 });
 
 test("return() during startup does not wait for SetGCBarrier", async () => {
-  await withScene(async ({ cluster, client, sleep }) => {
+  await withVirtualCluster(async ({ cluster, client, sleep }) => {
     cluster.faults.add({ method: "SetGCBarrier" }, fault.delay(900));
     const ended: unknown[] = [];
     for (const reader of [client.changes({ prefix: "a" }), client.watch(["a"])]) {
@@ -429,7 +397,7 @@ test("return() during startup does not wait for SetGCBarrier", async () => {
 });
 
 test("return() on a watch cancels its initial read", async () => {
-  await withScene(async ({ cluster, client, sleep }) => {
+  await withVirtualCluster(async ({ cluster, client, sleep }) => {
     await put(client, { a: "1" });
     cluster.faults.add({ method: ["KvScan", "KvBatchGet", "KvGet"] }, fault.delay(900));
     const ended: unknown[] = [];
@@ -445,7 +413,7 @@ test("return() on a watch cancels its initial read", async () => {
 });
 
 test("abort and return() do not block on an unresponsive PD", async () => {
-  await withScene(async ({ cluster, client, sleep }) => {
+  await withVirtualCluster(async ({ cluster, client, sleep }) => {
     const controller = new AbortController();
     const changes = client.changes({ prefix: "a" }, { signal: controller.signal, historyTtlMs: 10_000 });
     const iterator = changes[Symbol.asyncIterator]();
@@ -453,7 +421,7 @@ test("abort and return() do not block on an unresponsive PD", async () => {
     await using other = await connect(cluster);
     const left = other.changes({ prefix: "b" })[Symbol.asyncIterator]();
     await Promise.all([iterator.next(), left.next()]);
-    const isAway = cluster.faults.add({ method: ["SetGCBarrier", "DeleteGCBarrier"] }, fault.delay(60_000));
+    const outage = cluster.faults.add({ method: ["SetGCBarrier", "DeleteGCBarrier"] }, fault.delay(60_000));
     for (let i = 0; i < 4; i++) await iterator.next(); // The barrier update to PD now hangs.
     const ended: string[] = [];
     const reading = assert.rejects(async () => {
@@ -465,13 +433,13 @@ test("abort and return() do not block on an unresponsive PD", async () => {
     assert.deepEqual(ended, ["aborted"]);
     await sleep(1_000);
     assert.deepEqual(ended, ["aborted", "left"]);
-    isAway.remove();
+    outage.remove();
     await Promise.all([reading, leaving]);
   });
 });
 
 test("changes that exceed maxBufferedBytes are fetched again without loss", async () => {
-  await withScene(async ({ client }) => {
+  await withVirtualCluster(async ({ client }) => {
     const { ts } = await client.snapshot();
     for (let i = 0; i < 40; i++) {
       await put(client, { [`a${i % 7}`]: `${i}-${"x".repeat(500)}`, m: String(i) });
@@ -483,7 +451,7 @@ test("changes that exceed maxBufferedBytes are fetched again without loss", asyn
 });
 
 test("no change is lost if the buffer overflows during a region lookup", async () => {
-  await withScene(async ({ cluster, client, sleep }) => {
+  await withVirtualCluster(async ({ cluster, client, sleep }) => {
     const iterator = client.changes({ end: "p" }, { maxBufferedBytes: 4_000 })[Symbol.asyncIterator]();
     await iterator.next();
     const storeId = cluster.regionOf("n").leader?.storeId ?? 0n;
@@ -511,12 +479,12 @@ test("no change is lost if the buffer overflows during a region lookup", async (
 });
 
 test("a region queued behind another region's scan is resubscribed after a buffer overflow", async () => {
-  await withScene(async ({ cluster, client, sleep }) => {
+  await withVirtualCluster(async ({ cluster, client, sleep }) => {
     await cluster.moveLeader("a", 1n);
     await cluster.moveLeader("n", 2n);
     const iterator = client.changes({ end: "p" }, { maxBufferedBytes: 4_000 })[Symbol.asyncIterator]();
     await iterator.next();
-    const isAway = cluster.faults.add(
+    const outage = cluster.faults.add(
       { method: "EventFeedV2", storeId: 2n },
       fault.grpcStatus(GRPC.UNAVAILABLE),
     );
@@ -526,7 +494,7 @@ test("a region queued behind another region's scan is resubscribed after a buffe
     cluster.setFeedFaults({ scanMs: 6_000 });
     cluster.disconnectStore(1n);
     for (let i = 2; i < 5; i++) await put(client, { a: `${i}${"x".repeat(700)}` });
-    isAway.remove();
+    outage.remove();
     const seen: string[] = [];
     const reading = (async () => {
       while (seen.length < 5) {
@@ -541,7 +509,7 @@ test("a region queued behind another region's scan is resubscribed after a buffe
 });
 
 test("watch() yields the current state of its keys, then the state after each change", async () => {
-  await withScene(async ({ client }) => {
+  await withVirtualCluster(async ({ client }) => {
     await put(client, { a: "1", b: "1", c: "1" });
     const seen: string[] = [];
     for await (const { entries, changed } of client.watch(["b", "a", "x"], { value: codec.utf8 })) {

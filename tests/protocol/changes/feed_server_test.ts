@@ -5,183 +5,158 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
 import { ChangeDataRequest_DeregisterSchema, Event_LogType, type Event_Row } from "../../../gen/cdcpb_pb.ts";
-import { type Client, connect } from "../../../mod.ts";
 import { utf8Decode } from "../../../src/bytes/utf8.ts";
-import { Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
-import { ManualClock } from "../../../src/testing/manual_clock.ts";
-import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import { openFeed } from "../../helpers/feed_stream.ts";
+import { startVirtualCluster, type VirtualCluster } from "../../helpers/virtual_cluster.ts";
 
-interface Scene {
-  readonly clock: ManualClock;
-  readonly cluster: Playground;
-  readonly client: Client;
-}
-
-async function withScene(
-  work: (scene: Scene) => Promise<void>,
-  options: PlaygroundOptions = {},
-): Promise<void> {
-  const clock = new ManualClock();
-  const environment = { clock, random: new SeededRandom(1) };
-  const cluster = await clock.run(Playground.start({ stores: 3, environment, ...options }));
-  const client = await clock.run(connect(cluster));
-  try {
-    await work({ clock, cluster, client });
-  } finally {
-    await clock.run(client.close());
-    await clock.run(cluster.close());
-  }
-}
-
-function told({ type, key, value, oldValue }: Event_Row): string {
+function format({ type, key, value, oldValue }: Event_Row): string {
   const name = Object.entries(Event_LogType).find(([, number]) => number === type)?.[0];
   return `${name} ${utf8Decode(key)} ${utf8Decode(oldValue)}>${utf8Decode(value)}`;
 }
 
-async function put({ clock, client }: Scene, pairs: Readonly<Record<string, string>>): Promise<void> {
+async function put(
+  { clock, client }: VirtualCluster,
+  pairs: Readonly<Record<string, string>>,
+): Promise<void> {
   await clock.run(client.transaction((txn) => {
     for (const [key, value] of Object.entries(pairs)) txn.put(key, value);
   }));
 }
 
 test("a feed starts with an incremental scan, newest version first, then streams live changes", async () => {
-  await withScene(async (scene) => {
-    const { clock, cluster } = scene;
-    await put(scene, { a: "1" });
-    await put(scene, { a: "2", b: "1" });
-    const feed = openFeed(cluster);
-    feed.register("a");
-    await clock.advance(10);
-    assert.deepEqual(feed.rows.map(told), [
-      "COMMITTED a 1>2",
-      "COMMITTED a >1",
-      "COMMITTED b >1",
-      "INITIALIZED  >",
-    ]);
-    await put(scene, { b: "2" });
-    await clock.advance(10);
-    assert.equal(told(feed.rows.at(-1) as Event_Row), "COMMITTED b 1>2");
-    assert.equal(feed.resolved.length, 0);
-    await clock.advance(1_000);
-    const last = feed.rows.at(-1)?.commitTs ?? 0n;
-    assert.ok((feed.resolved.at(-1)?.ts ?? 0n) > last);
-    assert.equal(feed.resolved.at(-1)?.requestId, 1n);
-  });
+  await using fixture = await startVirtualCluster();
+  const { clock, cluster } = fixture;
+  await put(fixture, { a: "1" });
+  await put(fixture, { a: "2", b: "1" });
+  const feed = openFeed(cluster);
+  feed.register("a");
+  await clock.advance(10);
+  assert.deepEqual(feed.rows.map(format), [
+    "COMMITTED a 1>2",
+    "COMMITTED a >1",
+    "COMMITTED b >1",
+    "INITIALIZED  >",
+  ]);
+  await put(fixture, { b: "2" });
+  await clock.advance(10);
+  assert.equal(format(feed.rows.at(-1) as Event_Row), "COMMITTED b 1>2");
+  assert.equal(feed.resolved.length, 0);
+  await clock.advance(1_000);
+  const last = feed.rows.at(-1)?.commitTs ?? 0n;
+  assert.ok((feed.resolved.at(-1)?.ts ?? 0n) > last);
+  assert.equal(feed.resolved.at(-1)?.requestId, 1n);
 });
 
 test("a PREWRITE row has the old and new values, and its COMMIT row has no old value", async () => {
-  await withScene(async (scene) => {
-    const { clock, cluster, client } = scene;
-    await clock.run(cluster.split("m"));
-    await put(scene, { a: "1" });
-    const feed = openFeed(cluster, { storeId: cluster.regionOf("a").leader?.storeId });
-    feed.register("a");
-    await clock.advance(10);
-    const txn = await clock.run(client.begin({ mode: "pessimistic" }));
-    await clock.run(txn.getForUpdate("a"));
-    txn.put("a", "2");
-    txn.put("z", "x".repeat(300));
-    await clock.run(txn.commit());
-    await clock.advance(1_010);
-    assert.deepEqual(feed.rows.slice(2).map(told), ["PREWRITE a 1>2", "COMMIT a >2"]);
-    assert.equal(feed.rows[2]?.startTs, txn.startTs);
-  });
+  await using fixture = await startVirtualCluster();
+  const { clock, cluster, client } = fixture;
+  await clock.run(cluster.split("m"));
+  await put(fixture, { a: "1" });
+  const feed = openFeed(cluster, { storeId: cluster.regionOf("a").leader?.storeId });
+  feed.register("a");
+  await clock.advance(10);
+  const txn = await clock.run(client.begin({ mode: "pessimistic" }));
+  await clock.run(txn.getForUpdate("a"));
+  txn.put("a", "2");
+  txn.put("z", "x".repeat(300));
+  await clock.run(txn.commit());
+  await clock.advance(1_010);
+  assert.deepEqual(feed.rows.slice(2).map(format), ["PREWRITE a 1>2", "COMMIT a >2"]);
+  assert.equal(feed.rows[2]?.startTs, txn.startTs);
 });
 
 test("splits and merges end a subscription with EpochNotMatch, and leader transfers with NotLeader", async () => {
-  await withScene(async ({ clock, cluster }) => {
-    const storeId = cluster.regionOf("a").leader?.storeId;
-    const feed = openFeed(cluster, { storeId });
-    feed.register("a");
-    await clock.advance(10);
-    await cluster.split("m");
-    await clock.advance(10);
-    feed.register("a");
-    feed.register("z");
-    await clock.advance(10);
-    await cluster.merge("m");
-    await clock.advance(10);
-    feed.register("a");
-    await clock.advance(10);
-    await cluster.moveLeader("a");
-    await clock.advance(10);
-    feed.register("a");
-    await clock.advance(10);
-    assert.deepEqual(feed.errors.map(({ name }) => name), [
-      "epochNotMatch",
-      "epochNotMatch",
-      "epochNotMatch",
-      "notLeader",
-      "notLeader",
-    ]);
-  });
+  await using fixture = await startVirtualCluster();
+  const { clock, cluster } = fixture;
+  const storeId = cluster.regionOf("a").leader?.storeId;
+  const feed = openFeed(cluster, { storeId });
+  feed.register("a");
+  await clock.advance(10);
+  await cluster.split("m");
+  await clock.advance(10);
+  feed.register("a");
+  feed.register("z");
+  await clock.advance(10);
+  await cluster.merge("m");
+  await clock.advance(10);
+  feed.register("a");
+  await clock.advance(10);
+  await cluster.moveLeader("a");
+  await clock.advance(10);
+  feed.register("a");
+  await clock.advance(10);
+  assert.deepEqual(feed.errors.map(({ name }) => name), [
+    "epochNotMatch",
+    "epochNotMatch",
+    "epochNotMatch",
+    "notLeader",
+    "notLeader",
+  ]);
 });
 
 test("invalid registrations are rejected, and an unparsable TiCDC version gets no resolved timestamps", async () => {
-  await withScene(async ({ clock, cluster }) => {
-    const storeId = cluster.regionOf("a").leader?.storeId;
-    const feed = openFeed(cluster, { storeId });
-    feed.register("a");
-    feed.register("a");
-    feed.register("a", { requestId: 2n });
-    feed.register("a", { requestId: 3n, header: { clusterId: 1n, ticdcVersion: "8.5.0" } });
-    feed.register("a", { requestId: 4n, kvApi: 2 });
-    feed.register("a", { requestId: 5n, regionId: 99n });
-    feed.send({
-      requestId: 2n,
-      request: { case: "deregister", value: create(ChangeDataRequest_DeregisterSchema) },
-    });
-    await clock.advance(10);
-    assert.deepEqual(feed.errors.map(({ requestId, name }) => `${requestId} ${name}`), [
-      "1 duplicateRequest",
-      "3 clusterIdMismatch",
-      "4 compatibility",
-      "5 regionNotFound",
-      "2 regionNotFound",
-    ]);
-    const old = openFeed(cluster, { storeId, version: "v8.5.0" });
-    old.register("a");
-    const other = openFeed(cluster, { storeId, metadata: { features: "stream-multiplexing,speed" } });
-    await clock.advance(2_000);
-    assert.equal(old.rows.length, 1);
-    assert.equal(old.resolved.length, 0);
-    assert.equal(other.status?.code, 12);
-    assert.equal(other.status?.message, "speed");
+  await using fixture = await startVirtualCluster();
+  const { clock, cluster } = fixture;
+  const storeId = cluster.regionOf("a").leader?.storeId;
+  const feed = openFeed(cluster, { storeId });
+  feed.register("a");
+  feed.register("a");
+  feed.register("a", { requestId: 2n });
+  feed.register("a", { requestId: 3n, header: { clusterId: 1n, ticdcVersion: "8.5.0" } });
+  feed.register("a", { requestId: 4n, kvApi: 2 });
+  feed.register("a", { requestId: 5n, regionId: 99n });
+  feed.send({
+    requestId: 2n,
+    request: { case: "deregister", value: create(ChangeDataRequest_DeregisterSchema) },
   });
+  await clock.advance(10);
+  assert.deepEqual(feed.errors.map(({ requestId, name }) => `${requestId} ${name}`), [
+    "1 duplicateRequest",
+    "3 clusterIdMismatch",
+    "4 compatibility",
+    "5 regionNotFound",
+    "2 regionNotFound",
+  ]);
+  const old = openFeed(cluster, { storeId, version: "v8.5.0" });
+  old.register("a");
+  const other = openFeed(cluster, { storeId, metadata: { features: "stream-multiplexing,speed" } });
+  await clock.advance(2_000);
+  assert.equal(old.rows.length, 1);
+  assert.equal(old.resolved.length, 0);
+  assert.equal(other.status?.code, 12);
+  assert.equal(other.status?.message, "speed");
 });
 
 test("a short raw key crashes an API V1 store that has a feed on its region", async () => {
-  await withScene(async ({ clock, cluster, client }) => {
-    const feed = openFeed(cluster, { storeId: cluster.regionOf("a").leader?.storeId });
-    feed.register("a");
-    await clock.advance(10);
-    await clock.run(client.raw.put("a-long-key", "1"));
-    assert.equal(cluster.crashes.length, 0);
-    await clock.run(client.raw.put("short", "1").catch(() => {}));
-    assert.equal(cluster.crashes.length > 0, true);
-  });
+  await using fixture = await startVirtualCluster();
+  const { clock, cluster, client } = fixture;
+  const feed = openFeed(cluster, { storeId: cluster.regionOf("a").leader?.storeId });
+  feed.register("a");
+  await clock.advance(10);
+  await clock.run(client.raw.put("a-long-key", "1"));
+  assert.equal(cluster.crashes.length, 0);
+  await clock.run(client.raw.put("short", "1").catch(() => {}));
+  assert.equal(cluster.crashes.length > 0, true);
 });
 
 test("setFeedFaults() delays scans, freezes resolved timestamps and validates rates", async () => {
-  await withScene(async (scene) => {
-    const { clock, cluster } = scene;
-    const feed = openFeed(cluster, { storeId: cluster.regionOf("a").leader?.storeId });
-    await put(scene, { a: "1", b: "1" });
-    cluster.setFeedFaults({ scanMs: 100 });
-    feed.register("a");
-    await clock.advance(40);
-    await put(scene, { c: "1" });
-    await clock.advance(200);
-    assert.deepEqual(feed.rows.map(told).at(-1), "INITIALIZED  >");
-    assert.ok(feed.rows.map(told).indexOf("COMMITTED c >1") < 3);
-    cluster.setFeedFaults({ freezes: 1 });
-    await clock.advance(3_000);
-    assert.equal(feed.resolved.length, 0);
-    cluster.setFeedFaults({ busy: 1 });
-    feed.register("a", { requestId: 2n });
-    cluster.setFeedFaults({ congestions: 1 });
-    await clock.advance(1_000);
-    assert.throws(() => cluster.setFeedFaults({ busy: 2 }), RangeError);
-  });
+  await using fixture = await startVirtualCluster();
+  const { clock, cluster } = fixture;
+  const feed = openFeed(cluster, { storeId: cluster.regionOf("a").leader?.storeId });
+  await put(fixture, { a: "1", b: "1" });
+  cluster.setFeedFaults({ scanMs: 100 });
+  feed.register("a");
+  await clock.advance(40);
+  await put(fixture, { c: "1" });
+  await clock.advance(200);
+  assert.deepEqual(feed.rows.map(format).at(-1), "INITIALIZED  >");
+  assert.ok(feed.rows.map(format).indexOf("COMMITTED c >1") < 3);
+  cluster.setFeedFaults({ freezes: 1 });
+  await clock.advance(3_000);
+  assert.equal(feed.resolved.length, 0);
+  cluster.setFeedFaults({ busy: 1 });
+  feed.register("a", { requestId: 2n });
+  cluster.setFeedFaults({ congestions: 1 });
+  await clock.advance(1_000);
+  assert.throws(() => cluster.setFeedFaults({ busy: 2 }), RangeError);
 });

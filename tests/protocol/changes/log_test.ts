@@ -178,15 +178,18 @@ test("log: serializable transactions and transactions with an explicit startTs c
 
 test("log: an append fails and writes nothing if windowMs is below the commit latency", () =>
   inVirtualTime({}, async ({ client, cluster, sleep }) => {
-    const hasty = defineLog({ prefix: "hasty/", value: codec.utf8, windowMs: 50 });
+    const shortWindow = defineLog({ prefix: "short/", value: codec.utf8, windowMs: 50 });
     cluster.faults.add({ method: "KvPrewrite" }, fault.delay(200));
     const appending = client.transaction((txn) => {
       txn.put("a", "1");
-      hasty.in(txn).append("x");
+      shortWindow.in(txn).append("x");
     }, { commit: "2pc", maxAttempts: 2 });
     await assert.rejects(appending, { kind: "txn-aborted", message: /"windowMs" is 50/ });
     await sleep(100);
-    assert.deepEqual([await hasty.read(client), await (await client.snapshot()).get("a")], [[], undefined]);
+    assert.deepEqual([await shortWindow.read(client), await (await client.snapshot()).get("a")], [
+      [],
+      undefined,
+    ]);
   }));
 
 test("log: a writer with another window is rejected until the header is deleted", () =>

@@ -30,17 +30,17 @@ const CALLS: Readonly<Record<string, (client: Client, options: CallOptions) => P
 
 test("a cross-realm signal aborts every kind of call with its reason", async () => {
   for (const [name, call] of Object.entries(CALLS)) {
-    await using scene = await startScene({ dataMode: "mixed" }, { stores: 1, dataMode: undefined });
-    scene.cluster.faults.add({ storeId: 1n }, fault.dropReply());
+    await using fixture = await startScene({ dataMode: "mixed" }, { stores: 1, dataMode: undefined });
+    fixture.cluster.faults.add({ storeId: 1n }, fault.dropReply());
     const signal = new ForeignSignal();
-    const calling = call(scene.client, { signal: signal as unknown as AbortSignal });
+    const calling = call(fixture.client, { signal: signal as unknown as AbortSignal });
     const reason = new Error("enough");
     const ended = assert.rejects(calling, (error) => error === reason, name);
-    await scene.clock.advance(50);
+    await fixture.clock.advance(50);
     signal.abort(reason);
-    await scene.run(ended);
+    await fixture.run(ended);
     await assert.rejects(
-      scene.run(call(scene.client, { signal: signal as unknown as AbortSignal })),
+      fixture.run(call(fixture.client, { signal: signal as unknown as AbortSignal })),
       reason,
       name,
     );

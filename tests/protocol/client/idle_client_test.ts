@@ -13,7 +13,7 @@ import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 const IDLE_MS = 20_000;
 const TEXT = { value: codec.utf8 };
 
-interface World extends AsyncDisposable {
+interface Fixture extends AsyncDisposable {
   readonly clock: ManualClock;
   readonly cluster: Playground;
   readonly client: Client;
@@ -22,12 +22,12 @@ interface World extends AsyncDisposable {
   /** Counts the client's pending timers and open streams. */
   held(): number;
   /** Advances past the idle timeout and asserts that no timer or stream remains. */
-  rest(): Promise<void>;
+  becomeIdle(): Promise<void>;
   put(key: string, value: string): Promise<unknown>;
   get(key: string): Promise<string | undefined>;
 }
 
-async function start(own: ConnectOptions = {}, layout: PlaygroundOptions = {}): Promise<World> {
+async function start(own: ConnectOptions = {}, layout: PlaygroundOptions = {}): Promise<Fixture> {
   const clock = new ManualClock();
   const random = new SeededRandom(1);
   const cluster = await clock.run(
@@ -70,7 +70,7 @@ async function start(own: ConnectOptions = {}, layout: PlaygroundOptions = {}): 
     options,
     events,
     held: () => held.size,
-    async rest(): Promise<void> {
+    async becomeIdle(): Promise<void> {
       await clock.advance(IDLE_MS + 5_000);
       assert.equal(held.size, 0);
     },
@@ -85,49 +85,49 @@ async function start(own: ConnectOptions = {}, layout: PlaygroundOptions = {}): 
 
 for (const [name, layout] of [["PD", {}], ["PD microservices", { services: {} }]] as const) {
   test(`an idle client of ${name} has no timers, streams or traffic, and the next call succeeds`, async () => {
-    await using world = await start({ hungRequestMs: 1_000 }, layout);
+    await using fixture = await start({ hungRequestMs: 1_000 }, layout);
     for (const value of ["1", "2"]) {
-      await world.put("k", value);
-      await world.clock.advance(IDLE_MS - 1_000);
-      assert.ok(world.held() > 0);
-      await world.rest();
-      world.events.length = 0;
-      await world.clock.advance(600_000);
-      assert.deepEqual(world.events, []);
-      assert.equal(await world.get("k"), value);
-      assert.deepEqual(world.events.filter(({ type }) => type === "retry" || type === "warning"), []);
+      await fixture.put("k", value);
+      await fixture.clock.advance(IDLE_MS - 1_000);
+      assert.ok(fixture.held() > 0);
+      await fixture.becomeIdle();
+      fixture.events.length = 0;
+      await fixture.clock.advance(600_000);
+      assert.deepEqual(fixture.events, []);
+      assert.equal(await fixture.get("k"), value);
+      assert.deepEqual(fixture.events.filter(({ type }) => type === "retry" || type === "warning"), []);
     }
   });
 }
 
 test("a raw client, a client that was never used and a PD client become idle", async () => {
-  await using world = await start({}, { dataMode: "raw" });
-  await world.rest();
-  await world.clock.run(world.client.raw.put("k", "v"));
-  const pd = await world.clock.run(Pd.connect(world.cluster.pdAddresses, world.options));
-  const before = await world.clock.run(pd.timestamp());
-  await world.rest();
-  assert.ok(await world.clock.run(pd.timestamp()) > before);
-  assert.equal((await world.clock.run(world.client.raw.get("k")))?.length, 1);
-  await world.clock.run(pd.close());
+  await using fixture = await start({}, { dataMode: "raw" });
+  await fixture.becomeIdle();
+  await fixture.clock.run(fixture.client.raw.put("k", "v"));
+  const pd = await fixture.clock.run(Pd.connect(fixture.cluster.pdAddresses, fixture.options));
+  const before = await fixture.clock.run(pd.timestamp());
+  await fixture.becomeIdle();
+  assert.ok(await fixture.clock.run(pd.timestamp()) > before);
+  assert.equal((await fixture.clock.run(fixture.client.raw.get("k")))?.length, 1);
+  await fixture.clock.run(pd.close());
 });
 
 test("a call that starts just before, as or just after the client becomes idle succeeds without a retry", async () => {
-  await using world = await start();
+  await using fixture = await start();
   for (const offsetMs of [-2, -1, -0.1, 0, 0.1, 1, 2]) {
-    await world.get("k");
-    await world.clock.advance(IDLE_MS + offsetMs);
-    await world.put("k", `${offsetMs}`);
-    assert.equal(await world.get("k"), `${offsetMs}`);
+    await fixture.get("k");
+    await fixture.clock.advance(IDLE_MS + offsetMs);
+    await fixture.put("k", `${offsetMs}`);
+    assert.equal(await fixture.get("k"), `${offsetMs}`);
   }
-  assert.deepEqual(world.events.filter(({ type }) => type === "retry" || type === "warning"), []);
+  assert.deepEqual(fixture.events.filter(({ type }) => type === "retry" || type === "warning"), []);
 });
 
 test("the first call after regions, stores and the PD leader have changed reads current data", async () => {
-  await using world = await start();
-  const { clock, cluster } = world;
-  await world.put("z", "old");
-  await world.rest();
+  await using fixture = await start();
+  const { clock, cluster } = fixture;
+  await fixture.put("z", "old");
+  await fixture.becomeIdle();
   await clock.run(cluster.split("m"));
   await clock.run(cluster.moveLeader("z"));
   for (const { id } of cluster.stores()) await clock.run(cluster.readdressStore(id));
@@ -137,37 +137,37 @@ test("the first call after regions, stores and the PD leader have changed reads 
   const other = await clock.run(connect(cluster));
   await clock.run(other.transaction((txn) => txn.put("z", "new")));
   await clock.run(other.close());
-  assert.equal(await world.get("z"), "new");
+  assert.equal(await fixture.get("z"), "new");
 });
 
 test("a region whose TTL expired while the client was idle is loaded again before it is used", async () => {
-  await using world = await start({ regionCacheTtlMs: 60_000 }, { dataMode: "raw" });
-  await world.clock.run(world.client.raw.put("k", "v"));
-  await world.clock.advance(120_000);
-  await world.clock.run(world.cluster.moveLeader("k"));
-  await world.clock.run(world.client.raw.get("k"));
-  assert.deepEqual(world.events.filter(({ type }) => type === "retry"), []);
+  await using fixture = await start({ regionCacheTtlMs: 60_000 }, { dataMode: "raw" });
+  await fixture.clock.run(fixture.client.raw.put("k", "v"));
+  await fixture.clock.advance(120_000);
+  await fixture.clock.run(fixture.cluster.moveLeader("k"));
+  await fixture.clock.run(fixture.client.raw.get("k"));
+  assert.deepEqual(fixture.events.filter(({ type }) => type === "retry"), []);
 });
 
 test("a client becomes idle while a store is down, and reconnects after the store restarts", async () => {
-  await using world = await start({}, { stores: 1 });
-  const { clock, cluster, client } = world;
-  await world.put("k", "v");
+  await using fixture = await start({}, { stores: 1 });
+  const { clock, cluster, client } = fixture;
+  await fixture.put("k", "v");
   const { id } = cluster.stores()[0] ?? assert.fail();
   await clock.run(cluster.stopStore(id));
   await assert.rejects(clock.run(client.transaction((txn) => txn.get("k"), { timeoutMs: 3_000 })));
-  await world.rest();
+  await fixture.becomeIdle();
   await clock.run(cluster.startStore(id));
-  assert.equal(await world.get("k"), "v");
+  assert.equal(await fixture.get("k"), "v");
 });
 
 test("a snapshot is rejected if the GC safe point passed it while the client was idle", async () => {
-  await using world = await start();
-  const { clock, cluster, client } = world;
-  await world.put("k", "v");
+  await using fixture = await start();
+  const { clock, cluster, client } = fixture;
+  await fixture.put("k", "v");
   const snapshot = await clock.run(client.snapshot());
   await clock.run(snapshot.get("k"));
-  await world.rest();
+  await fixture.becomeIdle();
   const other = await clock.run(connect(cluster));
   await clock.run(other.gc(await clock.run(other.pd.timestamp())));
   await clock.run(other.close());
@@ -175,43 +175,43 @@ test("a snapshot is rejected if the GC safe point passed it while the client was
 });
 
 test("an open transaction keeps the client awake and its locks alive", async () => {
-  await using world = await start();
-  const { clock, client } = world;
+  await using fixture = await start();
+  const { clock, client } = fixture;
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const txn = await clock.run(client.begin({ mode }));
     if (mode === "pessimistic") await clock.run(txn.getForUpdate("k"));
     await clock.advance(3 * IDLE_MS);
-    assert.ok(world.held() > 0);
+    assert.ok(fixture.held() > 0);
     if (mode === "pessimistic") {
       const blocked = client.transaction((other) => other.getForUpdate("k"), { mode, timeoutMs: 1_000 });
       await assert.rejects(clock.run(blocked));
     }
     txn.put("k", mode);
     await clock.run(txn.commit());
-    await world.rest();
-    assert.equal(await world.get("k"), mode);
+    await fixture.becomeIdle();
+    assert.equal(await fixture.get("k"), mode);
   }
 });
 
 test("a background commit that takes longer than idleCloseMs completes", async () => {
-  await using world = await start({ idleCloseMs: 100 }, { stores: 1 });
-  const { clock, cluster, client } = world;
+  await using fixture = await start({ idleCloseMs: 100 }, { stores: 1 });
+  const { clock, cluster, client } = fixture;
   await clock.run(cluster.split("m"));
   const { id } = cluster.stores()[0] ?? assert.fail();
   const txn = await clock.run(client.begin({ onBackground: () => void cluster.stopStore(id) }));
   for (const key of ["a", "z"]) txn.put(key, "v");
   await clock.run(txn.commit());
   await clock.advance(3_000);
-  const outcomes = (): unknown[] => world.events.flatMap((e) => e.type === "background" ? [e.isError] : []);
+  const outcomes = (): unknown[] => fixture.events.flatMap((e) => e.type === "background" ? [e.isError] : []);
   assert.deepEqual(outcomes(), []);
   await clock.run(cluster.startStore(id));
-  await world.rest();
+  await fixture.becomeIdle();
   assert.deepEqual(outcomes(), [false]);
 });
 
 test("a change feed and a PD watch keep the client awake until they are closed", async () => {
-  await using world = await start();
-  const { clock, client } = world;
+  await using fixture = await start();
+  const { clock, client } = fixture;
   const watches = [
     (signal: AbortSignal) => client.watch({ prefix: "k" }, { signal }),
     (signal: AbortSignal) => client.pd.storage.watch({ prefix: "/idle/" }, { signal }),
@@ -220,50 +220,50 @@ test("a change feed and a PD watch keep the client awake until they are closed",
     const stop = new AbortController();
     const ended = Array.fromAsync<unknown>(watch(stop.signal)).catch(() => {});
     await clock.advance(3 * IDLE_MS);
-    world.events.length = 0;
+    fixture.events.length = 0;
     await clock.advance(61_000);
-    assert.ok(world.events.some((event) => event.type === "rpc" && event.method === "GetMembers"));
+    assert.ok(fixture.events.some((event) => event.type === "rpc" && event.method === "GetMembers"));
     stop.abort();
     await clock.run(ended);
     await clock.advance(IDLE_MS);
-    await world.rest();
+    await fixture.becomeIdle();
   }
 });
 
 test("a client of a resource group becomes idle, and acquires tokens again afterwards", async () => {
-  await using world = await start({ resourceControl: true, resourceGroup: "default" });
-  await world.put("k", "v");
-  await world.rest();
-  await world.clock.advance(600_000);
-  world.events.length = 0;
-  await world.put("k", "w");
-  await world.clock.advance(6_000);
-  assert.ok(world.events.some((event) => event.type === "rpc" && event.method === "AcquireTokenBuckets"));
+  await using fixture = await start({ resourceControl: true, resourceGroup: "default" });
+  await fixture.put("k", "v");
+  await fixture.becomeIdle();
+  await fixture.clock.advance(600_000);
+  fixture.events.length = 0;
+  await fixture.put("k", "w");
+  await fixture.clock.advance(6_000);
+  assert.ok(fixture.events.some((event) => event.type === "rpc" && event.method === "AcquireTokenBuckets"));
 });
 
 test("periodic region refresh or GC keeps the client awake", async () => {
   for (
     const options of [{ regionsRefreshMs: 100_000 }, { gc: { keepMs: 600_000 } }]
   ) {
-    await using world = await start(options);
-    await world.put("k", "v");
-    await world.clock.advance(3 * IDLE_MS);
-    world.events.length = 0;
-    await world.clock.advance(61_000);
-    assert.ok(world.events.some((event) => event.type === "rpc" && event.method === "GetMembers"));
+    await using fixture = await start(options);
+    await fixture.put("k", "v");
+    await fixture.clock.advance(3 * IDLE_MS);
+    fixture.events.length = 0;
+    await fixture.clock.advance(61_000);
+    assert.ok(fixture.events.some((event) => event.type === "rpc" && event.method === "GetMembers"));
   }
 });
 
 test("holdHistory() keeps the client awake, so that barrier renewals follow PD membership changes", async () => {
-  await using world = await start();
-  const { clock, client } = world;
+  await using fixture = await start();
+  const { clock, client } = fixture;
   for (const end of ["release", "detach"] as const) {
     const held = await clock.run(client.holdHistory({ name: end }));
     await clock.advance(3 * IDLE_MS);
-    world.events.length = 0;
+    fixture.events.length = 0;
     await clock.advance(61_000);
-    assert.ok(world.events.some((event) => event.type === "rpc" && event.method === "GetMembers"));
+    assert.ok(fixture.events.some((event) => event.type === "rpc" && event.method === "GetMembers"));
     await clock.run(held[end]());
-    await world.rest();
+    await fixture.becomeIdle();
   }
 });

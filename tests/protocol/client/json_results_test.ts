@@ -15,7 +15,7 @@ import {
 } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 
-function sent(value: unknown): unknown {
+function viaJson(value: unknown): unknown {
   return JSON.parse(JSON.stringify(value));
 }
 
@@ -25,7 +25,7 @@ test("JSON.stringify() serializes health, stores, members, regions and their nes
   const health = await client.health();
   const [store] = health.stores;
   assert.equal(typeof store?.id, "bigint");
-  assert.deepEqual(sent({ health }), {
+  assert.deepEqual(viaJson({ health }), {
     health: {
       pd: { isReachable: true, leader: health.pd.leader, members: 1 },
       stores: health.stores.map((one) => ({ ...one, id: String(one.id) })),
@@ -33,18 +33,18 @@ test("JSON.stringify() serializes health, stores, members, regions and their nes
       cachedRegionBytes: health.cachedRegionBytes,
     },
   });
-  assert.deepEqual(sent(health.stores.slice(0, 1)), [{ ...store, id: String(store?.id) }]);
+  assert.deepEqual(viaJson(health.stores.slice(0, 1)), [{ ...store, id: String(store?.id) }]);
   const [first] = await client.pd.stores();
-  assert.deepEqual(sent(first), { ...first, id: String(first?.id), labels: { host: "store-1" } });
+  assert.deepEqual(viaJson(first), { ...first, id: String(first?.id), labels: { host: "store-1" } });
   const members = await client.pd.members();
-  assert.deepEqual(sent(members), members.map((member) => ({ ...member, id: String(member.id) })));
+  assert.deepEqual(viaJson(members), members.map((member) => ({ ...member, id: String(member.id) })));
   await client.raw.get("a");
   await client.pd.splitRegions(["m"]);
   const region = await client.pd.region("a");
-  const { end, peers, id } = sent(region) as Record<string, unknown>;
+  const { end, peers, id } = viaJson(region) as Record<string, unknown>;
   assert.deepEqual([end, id], ["6d", String(region?.id)]);
-  assert.deepEqual(peers, sent(region?.peers));
-  assert.deepEqual(sent(region?.leader), {
+  assert.deepEqual(peers, viaJson(region?.peers));
+  assert.deepEqual(viaJson(region?.leader), {
     ...region?.leader,
     id: String(region?.leader?.id),
     storeId: String(region?.leader?.storeId),
@@ -57,11 +57,14 @@ test("JSON.stringify() serializes batch read results as arrays of entries", asyn
   const codecs = { key: codec.utf8, value: codec.json<{ age: number }>() };
   await client.transaction((txn) => txn.sub("user/", codecs).put("ada", { age: 36 }));
   const snapshot = await client.snapshot();
-  assert.deepEqual(sent(await snapshot.sub("user/", codecs).batchGet(["ada", "bob"])), [["ada", {
+  assert.deepEqual(viaJson(await snapshot.sub("user/", codecs).batchGet(["ada", "bob"])), [["ada", {
     age: 36,
   }]]);
-  assert.deepEqual(sent(await snapshot.sub("user/").batchGet(["ada"])), [["616461", "7b22616765223a33367d"]]);
-  assert.deepEqual(sent(new KeySet(["a"])), ["61"]);
+  assert.deepEqual(viaJson(await snapshot.sub("user/").batchGet(["ada"])), [[
+    "616461",
+    "7b22616765223a33367d",
+  ]]);
+  assert.deepEqual(viaJson(new KeySet(["a"])), ["61"]);
 });
 
 test("toJSON is not enumerable and does not affect equality or structuredClone()", async () => {
@@ -84,20 +87,20 @@ test("JSON.stringify() serializes the results of transactions, snapshots, locks 
   txn.put("a", "1");
   const result = await txn.commit();
   const commitTs = String(result.commitTs);
-  assert.deepEqual(sent(result), { commitTs, path: result.path });
-  assert.deepEqual([(sent(infos) as CommitInfo[])[0]?.commitTs], [commitTs]);
-  const fate = await client.locks.outcome({ startTs: txn.startTs, primary: "a" });
-  assert.deepEqual(sent(fate), { state: "committed", commitTs });
+  assert.deepEqual(viaJson(result), { commitTs, path: result.path });
+  assert.deepEqual([(viaJson(infos) as CommitInfo[])[0]?.commitTs], [commitTs]);
+  const outcome = await client.locks.outcome({ startTs: txn.startTs, primary: "a" });
+  assert.deepEqual(viaJson(outcome), { state: "committed", commitTs });
   const collected = await client.gc({ keepMs: 0 }, { waitMs: 0 });
   const safePoint = String(collected.safePoint);
-  assert.deepEqual(sent(collected), { safePoint, locks: 0, regions: 1 });
+  assert.deepEqual(viaJson(collected), { safePoint, locks: 0, regions: 1 });
   const state = { txnSafePoint: safePoint, gcSafePoint: safePoint, barriers: [] };
-  assert.deepEqual(sent(await client.pd.safePoints.state()), state);
+  assert.deepEqual(viaJson(await client.pd.safePoints.state()), state);
   const reads = new ReadDetails();
   const snapshot = await client.snapshot({ details: reads });
-  assert.deepEqual(sent(await snapshot.getVersioned("a")), { value: "31", commitTs });
-  assert.deepEqual((sent(reads) as ReadDetails).requests, sent(Object.fromEntries(reads.requests)));
-  const { requests, attempts, reads: ofTxn } = sent(details) as Record<string, Record<string, unknown>>;
+  assert.deepEqual(viaJson(await snapshot.getVersioned("a")), { value: "31", commitTs });
+  assert.deepEqual((viaJson(reads) as ReadDetails).requests, viaJson(Object.fromEntries(reads.requests)));
+  const { requests, attempts, reads: ofTxn } = viaJson(details) as Record<string, Record<string, unknown>>;
   assert.equal(attempts, 1);
   assert.deepEqual(Object.keys(requests ?? {}), ["KvPrewrite"]);
   assert.deepEqual(ofTxn?.["scan"], {

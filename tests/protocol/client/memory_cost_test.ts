@@ -12,22 +12,10 @@ import { freeHeap } from "../../helpers/heap.ts";
 const ROWS = 20_000;
 const NAMES: readonly string[] = Array.from({ length: ROWS }, (_, i) => `key-${String(i).padStart(8, "0")}`);
 
-interface Scene extends AsyncDisposable {
-  readonly client: Client;
-}
-
-async function start(): Promise<Scene> {
-  const cluster = await Playground.start();
+async function connectAndFill(cluster: Playground): Promise<Client> {
   const client = await connect(cluster, { dataMode: "mixed" });
-  const value = "v".repeat(40);
-  await client.raw.batchPut(NAMES.map((name) => [name, value]));
-  return {
-    client,
-    async [Symbol.asyncDispose](): Promise<void> {
-      await client.close();
-      await cluster.close();
-    },
-  };
+  await client.raw.batchPut(NAMES.map((name) => [name, "v".repeat(40)]));
+  return client;
 }
 
 /** Returns the heap size after a full garbage collection. */
@@ -40,8 +28,9 @@ async function usedBytes(): Promise<number> {
 }
 
 test("a scanned row retains only its entry object and two byte arrays", async () => {
-  await using scene = await start();
-  const scan = (): Promise<unknown[]> => scene.client.raw.scan({}).toArray();
+  await using cluster = await Playground.start();
+  await using client = await connectAndFill(cluster);
+  const scan = (): Promise<unknown[]> => client.raw.scan({}).toArray();
   // Warm up lazily allocated state, and keep the result so that it is not collected during the measurement.
   const first = await scan();
   const before = await usedBytes();
@@ -53,8 +42,9 @@ test("a scanned row retains only its entry object and two byte arrays", async ()
 });
 
 test("completed calls retain no memory", async () => {
-  await using scene = await start();
-  const { raw } = scene.client;
+  await using cluster = await Playground.start();
+  await using client = await connectAndFill(cluster);
+  const { raw } = client;
   const calls = async (): Promise<void> => {
     for (let round = 0; round < 100; round++) {
       const gets = Array.from({ length: 25 }, () => raw.get("none"));

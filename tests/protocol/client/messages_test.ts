@@ -3,33 +3,19 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect } from "../../../mod.ts";
-import { Playground } from "../../../src/playground/playground.ts";
-import { ManualClock } from "../../../src/testing/manual_clock.ts";
+import { type VirtualCluster, withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
-interface Scene {
-  readonly cluster: Playground;
-  readonly client: Client;
-  readonly log: readonly string[];
-}
-
-async function inScene(body: (scene: Scene) => Promise<void>): Promise<void> {
-  const clock = new ManualClock();
+function withLog(
+  body: (fixture: VirtualCluster & { log: readonly string[] }) => Promise<void>,
+): Promise<void> {
   const log: string[] = [];
   const write = (line: string): number => log.push(line);
   const logger = { debug: write, info: write, warn: write, error: write };
-  const cluster = await Playground.start({ clock, stores: 1 });
-  const client = await clock.run(connect(cluster, { logger }));
-  try {
-    await clock.run(body({ cluster, client, log }));
-  } finally {
-    await clock.run(client.close());
-    await clock.run(cluster.close());
-  }
+  return withVirtualCluster((fixture) => body({ ...fixture, log }), { stores: 1 }, { logger });
 }
 
 test("a write conflict names both timestamps and redacts the key", () =>
-  inScene(async ({ client }) => {
+  withLog(async ({ client }) => {
     const loser = await client.begin();
     await loser.get("a");
     await client.transaction((txn) => txn.put("a", "1"));
@@ -43,7 +29,7 @@ test("a write conflict names both timestamps and redacts the key", () =>
   }));
 
 test("a deadlock names the other transaction", () =>
-  inScene(async ({ client }) => {
+  withLog(async ({ client }) => {
     const first = await client.begin({ mode: "pessimistic" });
     const second = await client.begin({ mode: "pessimistic" });
     await first.getForUpdate("a");
@@ -59,7 +45,7 @@ test("a deadlock names the other transaction", () =>
   }));
 
 test("the error and the log name an unreachable store", () =>
-  inScene(async ({ cluster, client, log }) => {
+  withLog(async ({ cluster, client, log }) => {
     await client.raw.get("a");
     const id = cluster.regionOf("a").leader?.storeId ?? 0n;
     await cluster.stopStore(id);
@@ -70,7 +56,7 @@ test("the error and the log name an unreachable store", () =>
   }));
 
 test('a scan at "latest" fails because it needs a fixed timestamp', () =>
-  inScene(async ({ client }) => {
+  withLog(async ({ client }) => {
     const snapshot = await client.snapshot({ ts: "latest" });
     await assert.rejects(async () => await snapshot.scan({}).toArray(), {
       kind: "misuse",

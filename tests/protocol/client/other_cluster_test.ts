@@ -12,21 +12,21 @@ import { rejectsKind } from "../../helpers/error_kind.ts";
 import { ScriptedStore } from "../../helpers/scripted_store.ts";
 
 /** A client whose transport routes some store addresses to a second cluster. */
-class World implements AsyncDisposable {
+class Fixture implements AsyncDisposable {
   readonly clock = new ManualClock();
   /** The addresses that are routed to the second cluster. */
   readonly foreign = new Set<string>();
   readonly #clusters: Playground[] = [];
   #client: Client | undefined;
 
-  static async start(): Promise<World> {
-    const world = new World();
-    const { clock } = world;
+  static async start(): Promise<Fixture> {
+    const fixture = new Fixture();
+    const { clock } = fixture;
     for (const clusterId of [7n, 8n]) {
-      world.#clusters.push(await Playground.start({ clock, clusterId, seed: 1, stores: 2 }));
+      fixture.#clusters.push(await Playground.start({ clock, clusterId, seed: 1, stores: 2 }));
     }
-    const [own, other] = world.#clusters.map((cluster) => cluster.connectOptions().transport);
-    const to = (address: string): Transport => (world.foreign.has(address) ? other : own) as Transport;
+    const [own, other] = fixture.#clusters.map((cluster) => cluster.connectOptions().transport);
+    const to = (address: string): Transport => (fixture.foreign.has(address) ? other : own) as Transport;
     const transport: Transport = {
       unary: (endpoint, ...rest) => to(endpoint.address).unary(endpoint, ...rest),
       stream: (endpoint, ...rest) => to(endpoint.address).stream(endpoint, ...rest),
@@ -40,8 +40,8 @@ class World implements AsyncDisposable {
         await other?.close();
       },
     };
-    world.#client = await clock.run(connect(world.cluster, { transport }));
-    return world;
+    fixture.#client = await clock.run(connect(fixture.cluster, { transport }));
+    return fixture;
   }
 
   get cluster(): Playground {
@@ -63,10 +63,10 @@ class World implements AsyncDisposable {
 }
 
 test("batched and unary calls to a store of another cluster fail immediately with cluster-mismatch, not undetermined", async () => {
-  await using world = await World.start();
-  const { client, cluster } = world;
-  for (const { address } of cluster.stores()) world.foreign.add(address);
-  const before = world.clock.now();
+  await using fixture = await Fixture.start();
+  const { client, cluster } = fixture;
+  for (const { address } of cluster.stores()) fixture.foreign.add(address);
+  const before = fixture.clock.now();
   const calls: readonly Promise<unknown>[] = [
     client.raw.get("k"),
     client.raw.put("k", "v"),
@@ -75,21 +75,21 @@ test("batched and unary calls to a store of another cluster fail immediately wit
     client.raw.batchPut([["a", "1"], ["z", "2"]]),
   ];
   for (const call of calls) call.catch(() => {});
-  for (const call of calls) await rejectsKind(world.run(call), "cluster-mismatch");
-  assert.ok(world.clock.now() - before < 100, `it took ${world.clock.now() - before} ms`);
+  for (const call of calls) await rejectsKind(fixture.run(call), "cluster-mismatch");
+  assert.ok(fixture.clock.now() - before < 100, `it took ${fixture.clock.now() - before} ms`);
 });
 
 test("a store is found at its new address after another cluster takes over the old one", async () => {
-  await using world = await World.start();
-  const { client, cluster } = world;
-  await world.run(client.raw.put("k", "1"));
+  await using fixture = await Fixture.start();
+  const { client, cluster } = fixture;
+  await fixture.run(client.raw.put("k", "1"));
   const { leader } = cluster.regionOf("k");
   const storeId = leader?.storeId ?? assert.fail("there is no leader");
   const address = cluster.stores().find(({ id }) => id === storeId)?.address ?? "";
   await cluster.readdressStore(storeId);
-  world.foreign.add(address);
-  await world.run(client.raw.put("k", "2", { timeoutMs: 2_000 }));
-  assert.notEqual(await world.run(client.raw.get("k")), undefined);
+  fixture.foreign.add(address);
+  await fixture.run(client.raw.put("k", "2", { timeoutMs: 2_000 }));
+  assert.notEqual(await fixture.run(client.raw.get("k")), undefined);
 });
 
 for (const status of [{ code: GRPC.CANCELLED, message: "" }, { code: GRPC.INVALID_ARGUMENT, message: "x" }]) {

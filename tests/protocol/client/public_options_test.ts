@@ -22,7 +22,7 @@ import {
 import { createMetrics } from "../../../src/metrics/mod.ts";
 import { fault, ManualClock, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
 
-interface Scene extends AsyncDisposable {
+interface Fixture extends AsyncDisposable {
   readonly clock: ManualClock;
   readonly cluster: Playground;
   readonly client: Client;
@@ -32,11 +32,11 @@ interface Scene extends AsyncDisposable {
   readonly metric: (name: string, labels?: string) => number;
 }
 
-async function start(options: ConnectOptions = {}, ofCluster: PlaygroundOptions = {}): Promise<Scene> {
+async function start(options: ConnectOptions = {}, clusterOptions: PlaygroundOptions = {}): Promise<Fixture> {
   const clock = new ManualClock();
-  const cluster = await Playground.start({ clock, ...ofCluster });
+  const cluster = await Playground.start({ clock, ...clusterOptions });
   const metrics = createMetrics({ prefix: "" });
-  const wire: Scene["wire"][number][] = [];
+  const wire: Fixture["wire"][number][] = [];
   const inner = cluster.connectOptions().transport;
   const transport = new Proxy(inner, {
     get(_, name: keyof Transport): unknown {
@@ -66,12 +66,12 @@ async function start(options: ConnectOptions = {}, ofCluster: PlaygroundOptions 
   };
 }
 
-function getMany({ clock, client }: Scene, length: number): Promise<unknown> {
+function getMany({ clock, client }: Fixture, length: number): Promise<unknown> {
   return clock.run(Promise.all(Array.from({ length }, (_, index) => client.raw.get(`k${index}`))));
 }
 
 /** Decodes the prewrite requests. Requires `maxBatchSize: 0`. */
-function prewritesOf({ wire }: Scene): PrewriteRequest[] {
+function prewritesOf({ wire }: Fixture): PrewriteRequest[] {
   return wire.filter(({ path }) => path.endsWith("/KvPrewrite"))
     .map(({ body }) => fromBinary(PrewriteRequestSchema, body as Uint8Array));
 }
@@ -82,29 +82,29 @@ function text(bytes: Uint8Array | undefined): string {
 
 test("[CFG-009] [RPC-009] [RPC-014] maxBatchSize limits the commands of a batch, and 0 sends unary calls", async () => {
   for (const [maxBatchSize, batches, unary] of [[128, 1, 0], [4, 3, 0], [0, 0, 12]] as const) {
-    await using scene = await start({ maxBatchSize });
-    await getMany(scene, 1);
-    const [before, from] = [scene.metric("batch_requests_count"), scene.wire.length];
-    await getMany(scene, 12);
-    assert.equal(scene.metric("batch_requests_count") - before, batches);
-    assert.equal(scene.wire.slice(from).filter(({ path }) => path.endsWith("/RawGet")).length, unary);
+    await using fixture = await start({ maxBatchSize });
+    await getMany(fixture, 1);
+    const [before, from] = [fixture.metric("batch_requests_count"), fixture.wire.length];
+    await getMany(fixture, 12);
+    assert.equal(fixture.metric("batch_requests_count") - before, batches);
+    assert.equal(fixture.wire.slice(from).filter(({ path }) => path.endsWith("/RawGet")).length, unary);
   }
 });
 
 test("[CFG-001] [RPC-002] a busy client uses up to connectionsPerStore connections", async () => {
   for (const connectionsPerStore of [1, 3]) {
-    await using scene = await start({ connectionsPerStore });
-    scene.cluster.faults.add({ method: "RawGet" }, fault.delay(5));
+    await using fixture = await start({ connectionsPerStore });
+    fixture.cluster.faults.add({ method: "RawGet" }, fault.delay(5));
     // A connection is full with 1,024 requests.
-    await getMany(scene, 2_100);
-    const lanes = scene.wire.filter(({ path }) => path.endsWith("/BatchCommands")).map(({ lane }) => lane);
+    await getMany(fixture, 2_100);
+    const lanes = fixture.wire.filter(({ path }) => path.endsWith("/BatchCommands")).map(({ lane }) => lane);
     assert.equal(new Set(lanes).size, connectionsPerStore);
   }
 });
 
 test("[CFG-022] a PD request is retried after pdTimeoutMs", async () => {
-  await using scene = await start({ pdTimeoutMs: 700 });
-  const { clock, cluster, client } = scene;
+  await using fixture = await start({ pdTimeoutMs: 700 });
+  const { clock, cluster, client } = fixture;
   cluster.calls.clear();
   cluster.faults.add({ method: "GetRegion", times: 1 }, fault.dropRequest());
   const region = client.pd.region("k");
@@ -116,37 +116,37 @@ test("[CFG-022] a PD request is retried after pdTimeoutMs", async () => {
 });
 
 test("[CFG-012] [REG-001] [REG-005] a cached region is reloaded after it has been idle for regionCacheTtlMs", async () => {
-  await using scene = await start({ regionCacheTtlMs: 10_000 });
+  await using fixture = await start({ regionCacheTtlMs: 10_000 });
   const lookUpsAfter = async (idleMs: number): Promise<number> => {
-    await scene.clock.advance(idleMs);
-    await getMany(scene, 1);
-    return scene.metric("load_region_cache_seconds_count");
+    await fixture.clock.advance(idleMs);
+    await getMany(fixture, 1);
+    return fixture.metric("load_region_cache_seconds_count");
   };
   assert.deepEqual([await lookUpsAfter(0), await lookUpsAfter(5_000), await lookUpsAfter(60_000)], [1, 1, 2]);
 });
 
 test("[CFG-014] [REG-034] the health check of an unresponsive store times out after storeLivenessTimeoutMs", async () => {
-  await using scene = await start({ storeLivenessTimeoutMs: 250, attemptTimeoutMs: 100 });
-  const { clock, cluster, client, metric } = scene;
-  await getMany(scene, 1);
+  await using fixture = await start({ storeLivenessTimeoutMs: 250, attemptTimeoutMs: 100 });
+  const { clock, cluster, client, metric } = fixture;
+  await getMany(fixture, 1);
   cluster.network.setLink(cluster.stores()[0]?.address ?? "", "silent");
   await assert.rejects(clock.run(client.raw.get("k", { timeoutMs: 500 })));
   assert.equal(metric("kv_status_api_duration_sum") / metric("kv_status_api_duration_count"), 0.25);
 });
 
 test("[RPC-029] [KS-004] [TXN-017] [TXN-020] [OBS-053] [OBS-067] [OBS-068] [RC-015] [REG-053] client and call options are set in the request's Context", async () => {
-  await using scene = await start({
+  await using fixture = await start({
     maxBatchSize: 0,
     attemptTimeoutMs: 700,
     resourceControl: true,
     requestTrace: { id: "0a0b", log: ["writes"] },
   }, { apiVersion: 2 });
-  const { clock, client } = scene;
+  const { clock, client } = fixture;
   await clock.run(client.pd.resourceGroups.add("reports", { unitsPerSecond: 1_000, priority: 3 }));
   const options = { requestSource: "nightly", resourceGroup: "reports", resourceGroupTag: Uint8Array.of(7) };
   // The first request loads the resource group and its priority.
   for (const key of "ab") await clock.run(client.transaction((txn) => txn.put(key, "v"), options));
-  const context = prewritesOf(scene)[1]?.context ?? assert.fail("no prewrite");
+  const context = prewritesOf(fixture)[1]?.context ?? assert.fail("no prewrite");
   assert.deepEqual([context.apiVersion, context.keyspaceName], [2, "DEFAULT"]);
   assert.equal(context.maxExecutionDurationMs, 700n);
   assert.deepEqual([[...context.traceId], context.traceControlFlags], [[10, 11], 4n]);
@@ -156,11 +156,11 @@ test("[RPC-029] [KS-004] [TXN-017] [TXN-020] [OBS-053] [OBS-067] [OBS-068] [RC-0
 });
 
 test("[TXN-035] [TXN-074] [TXN-097] an async prewrite names the first key as primary, and lists the others once", async () => {
-  await using scene = await start({ maxBatchSize: 0, dataMode: "txn" }, { splitKeys: ["m"] });
-  const txn = await scene.clock.run(scene.client.begin());
+  await using fixture = await start({ maxBatchSize: 0, dataMode: "txn" }, { splitKeys: ["m"] });
+  const txn = await fixture.clock.run(fixture.client.begin());
   for (const key of ["z", "a", "b"]) txn.put(key, "v");
-  await scene.clock.run(txn.commit());
-  const sent = prewritesOf(scene).map(({ mutations, primaryLock, secondaries, startVersion }) => [
+  await fixture.clock.run(txn.commit());
+  const sent = prewritesOf(fixture).map(({ mutations, primaryLock, secondaries, startVersion }) => [
     mutations.map(({ key }) => text(key)),
     text(primaryLock),
     secondaries.map(text),
@@ -178,15 +178,17 @@ test("[CFG-031] [OBS-043] [TXN-021] [TXN-040] [TXN-072] 1PC, async commit and 2P
   for (const [commit, keys, requests, tasks] of rows) {
     const [sent, paths, kinds, done]: [string[], string[], string[], Promise<void>[]] = [[], [], [], []];
     const record: Interceptor = (call, next) => (sent.push(call.method), next(call));
-    await using scene = await start({ interceptors: [record], dataMode: "txn" }, { splitKeys: ["m"] });
-    await scene.clock.run(scene.client.transaction((txn) => [...keys].forEach((key) => txn.put(key, "v")), {
-      commit,
-      onCommit: ({ path }) => paths.push(path),
-      onBackground: (task) => (kinds.push(task.kind), done.push(task.done)),
-    }));
-    await scene.clock.run(Promise.all(done));
+    await using fixture = await start({ interceptors: [record], dataMode: "txn" }, { splitKeys: ["m"] });
+    await fixture.clock.run(
+      fixture.client.transaction((txn) => [...keys].forEach((key) => txn.put(key, "v")), {
+        commit,
+        onCommit: ({ path }) => paths.push(path),
+        onBackground: (task) => (kinds.push(task.kind), done.push(task.done)),
+      }),
+    );
+    await fixture.clock.run(Promise.all(done));
     assert.deepEqual([sent, paths, kinds], [requests, [commit], tasks]);
-    assert.equal(scene.cluster.calls.get("Tso"), 2);
+    assert.equal(fixture.cluster.calls.get("Tso"), 2);
   }
 });
 
@@ -198,29 +200,29 @@ test("[RPC-020] the first interceptor is the outermost", async () => {
     steps.push(`${name} out`);
     return reply;
   };
-  await using scene = await start({ interceptors: [named("a"), named("b")] });
-  await getMany(scene, 1);
+  await using fixture = await start({ interceptors: [named("a"), named("b")] });
+  await getMany(fixture, 1);
   assert.deepEqual(steps, ["a in", "b in", "b out", "a out"]);
 });
 
 test("[OBS-076] [CFG-028] the logger receives a line for a retry, and the tracer a span for the call", async () => {
   const [lines, spans]: [string[], string[]] = [[], []];
   const log = (line: string): number => lines.push(line);
-  await using scene = await start({
+  await using fixture = await start({
     logger: { debug: log, info: log, warn: log, error: log },
     tracer: {
       startSpan: (name) => ({ setAttribute: () => {}, end: () => void spans.push(name) }),
     },
   });
-  scene.cluster.faults.add({ method: "RawGet", times: 1 }, fault.serverIsBusy());
-  await getMany(scene, 1);
+  fixture.cluster.faults.add({ method: "RawGet", times: 1 }, fault.serverIsBusy());
+  await getMany(fixture, 1);
   assert.ok(lines.some((line) => /raw\.get.*tikvServerBusy/.test(line)), lines.join("\n"));
   assert.deepEqual(spans.filter((name) => name === "raw.get"), ["raw.get"]);
 });
 
 test("[OBS-002] [OBS-004] [OBS-007] [OBS-019] [OBS-033] [OBS-038] [RPC-027] [RPC-035] [REG-020] a read with retries updates the backoff, RPC, batch and region metrics", async () => {
-  await using scene = await start({ zone: "a" });
-  const { clock, cluster, client, metric } = scene;
+  await using fixture = await start({ zone: "a" });
+  const { clock, cluster, client, metric } = fixture;
   for (const { id } of cluster.stores()) {
     cluster.labelStore(id, { zone: "a" });
     cluster.setSlowScore(id, 100);
@@ -258,18 +260,18 @@ test("[OBS-005] network latency is recorded if the store reports its processing 
 });
 
 test("[OBS-061] [OBS-064] [OBS-065] [RPC-025] ReadDetails records a snapshot's requests and TiKV's scan details", async () => {
-  await using scene = await start();
-  await scene.clock.run(scene.client.transaction((txn) => txn.put("a", "v")));
+  await using fixture = await start();
+  await fixture.clock.run(fixture.client.transaction((txn) => txn.put("a", "v")));
   const details = new ReadDetails();
-  const snapshot = await scene.clock.run(scene.client.snapshot({ details }));
-  scene.cluster.faults.add({ method: "KvGet" }, fault.delay(25));
-  for (const key of ["a", "b"]) await scene.clock.run(snapshot.get(key));
+  const snapshot = await fixture.clock.run(fixture.client.snapshot({ details }));
+  fixture.cluster.faults.add({ method: "KvGet" }, fault.delay(25));
+  for (const key of ["a", "b"]) await fixture.clock.run(snapshot.get(key));
   assert.match(String(details), /^requests: 2 KvGet in 50 ms;.* versions: 1 of 1;/);
 });
 
 test("[TXN-169] [TXN-171] client.locks lists a lock and its waiter", async () => {
-  await using scene = await start();
-  const { clock, client } = scene;
+  await using fixture = await start();
+  const { clock, client } = fixture;
   const holder = await clock.run(client.begin({ mode: "pessimistic" }));
   const waiter = await clock.run(client.begin({ mode: "pessimistic" }));
   await clock.run(holder.lock(["k"]));
@@ -287,8 +289,8 @@ test("[TXN-169] [TXN-171] client.locks lists a lock and its waiter", async () =>
 
 test("[TXN-133] [TXN-136] a pipelined transaction is throttled by writeThrottleRatio and sends BroadcastTxnStatus", async () => {
   const virtualMs = async (writeThrottleRatio: number): Promise<number> => {
-    await using scene = await start();
-    const { clock, cluster, client } = scene;
+    await using fixture = await start();
+    const { clock, cluster, client } = fixture;
     cluster.faults.add({ method: "KvFlush" }, fault.delay(100));
     await clock.run(client.transaction(async (txn) => {
       for (const key of "abc") {
@@ -305,15 +307,15 @@ test("[TXN-133] [TXN-136] a pipelined transaction is throttled by writeThrottleR
 });
 
 test("[TXN-006] [TXN-156] [TXN-060] the exported key and timestamp helpers work with the client's values", async () => {
-  await using scene = await start();
-  const txn = await scene.clock.run(scene.client.begin());
+  await using fixture = await start();
+  const txn = await fixture.clock.run(fixture.client.begin());
   assert.equal(timestampOf(BigInt(physicalMsOf(txn.startTs)), BigInt(logicalOf(txn.startTs))), txn.startTs);
   assert.equal(txn.isReadOnly, true);
   for (const key of ["b", "a", "a\0", "ab"]) txn.put(key, "v");
   assert.equal(txn.isReadOnly, false);
   const a = Uint8Array.of(0x61);
-  const keys = await scene.clock.run(txn.scanKeys({ start: keyAfter(a), end: prefixEnd(a) }).toArray());
+  const keys = await fixture.clock.run(txn.scanKeys({ start: keyAfter(a), end: prefixEnd(a) }).toArray());
   assert.deepEqual(keys.map(text), ["a\0", "ab"]);
   assert.deepEqual(keys.toReversed().sort(compareBytes), keys);
-  await scene.clock.run(txn.rollback());
+  await fixture.clock.run(txn.rollback());
 });

@@ -63,11 +63,11 @@ const FAULTS = {
 } as const;
 
 /** Runs the call from a function named `loadOrders` and returns the stack of its error. */
-async function stackOf(scene: CallScene, call: Call): Promise<string> {
+async function stackOf(fixture: CallScene, call: Call): Promise<string> {
   async function loadOrders(): Promise<void> {
-    await call(scene.client);
+    await call(fixture.client);
   }
-  const error = await scene.run(
+  const error = await fixture.run(
     loadOrders().then(() => assert.fail("it worked"), (reason) => reason as unknown),
   );
   assert.ok(TikvError.is(error), `${error}`);
@@ -76,11 +76,11 @@ async function stackOf(scene: CallScene, call: Call): Promise<string> {
 
 for (const [what, injected] of Object.entries(FAULTS)) {
   test(`the stack of an error names the caller's function: ${what}`, async () => {
-    await using scene = await startScene({ dataMode: "mixed" }, { stores: 1, dataMode: undefined });
-    scene.cluster.faults.add({ storeId: 1n }, injected);
+    await using fixture = await startScene({ dataMode: "mixed" }, { stores: 1, dataMode: undefined });
+    fixture.cluster.faults.add({ storeId: 1n }, injected);
     const missing: string[] = [];
     for (const [name, call] of Object.entries(CALLS)) {
-      const stack = await stackOf(scene, call);
+      const stack = await stackOf(fixture, call);
       if (!stack.includes("loadOrders")) missing.push(name);
     }
     assert.deepEqual(missing, []);
@@ -88,8 +88,8 @@ for (const [what, injected] of Object.entries(FAULTS)) {
 }
 
 test("the stacks of write-conflict, key-exists and undetermined errors name the caller's function", async () => {
-  await using scene = await startScene();
-  const { client, cluster, run } = scene;
+  await using fixture = await startScene();
+  const { client, cluster, run } = fixture;
   await run(client.transaction((txn) => txn.put("k", "v")));
   const conflict: Call = async () => {
     const txn = await client.begin();
@@ -98,27 +98,27 @@ test("the stacks of write-conflict, key-exists and undetermined errors name the 
     await txn.commit();
   };
   const insert: Call = () => client.transaction((txn) => txn.insert("k", "v"));
-  for (const call of [conflict, insert]) assert.match(await stackOf(scene, call), /loadOrders/);
+  for (const call of [conflict, insert]) assert.match(await stackOf(fixture, call), /loadOrders/);
   cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
   const lost: Call = () => client.transaction((txn) => txn.put("k", "v"), SHORT);
-  assert.match(await stackOf(scene, lost), /^UndeterminedError: [^]*loadOrders/);
+  assert.match(await stackOf(fixture, lost), /^UndeterminedError: [^]*loadOrders/);
 });
 
 test("the stack of a DecodeError names the caller's function", async () => {
-  await using scene = await startScene({ dataMode: "raw" }, { dataMode: "raw" });
-  await scene.run(scene.client.raw.put("k", "no json"));
-  const view = scene.client.raw.sub("", { value: codec.json() });
+  await using fixture = await startScene({ dataMode: "raw" }, { dataMode: "raw" });
+  await fixture.run(fixture.client.raw.put("k", "no json"));
+  const view = fixture.client.raw.sub("", { value: codec.json() });
   const calls: readonly Call[] = [
     () => view.get("k"),
     () => each(view.scan({})),
     () => view.scan({}).toArray(),
   ];
-  for (const call of calls) assert.match(await stackOf(scene, call), /^DecodeError: [^]*loadOrders/);
+  for (const call of calls) assert.match(await stackOf(fixture, call), /^DecodeError: [^]*loadOrders/);
 });
 
 test("calls cancelled by close() get separate errors and stacks", async () => {
-  await using scene = await startScene({ dataMode: "raw" }, { dataMode: "raw" });
-  const { client, cluster, run } = scene;
+  await using fixture = await startScene({ dataMode: "raw" }, { dataMode: "raw" });
+  const { client, cluster, run } = fixture;
   cluster.faults.add({ method: ["RawGet", "RawPut"] }, fault.serverIsBusy());
   async function readOne(): Promise<void> {
     await client.raw.get("a");
@@ -127,7 +127,7 @@ test("calls cancelled by close() get separate errors and stacks", async () => {
     await client.raw.put("b", "1");
   }
   const ending = Promise.allSettled([readOne(), writeOne()]);
-  await scene.clock.advance(100);
+  await fixture.clock.advance(100);
   await run(client.close());
   const [read, written] = (await run(ending)).map((one) =>
     (one as PromiseRejectedResult).reason as TikvError
@@ -140,12 +140,12 @@ test("calls cancelled by close() get separate errors and stacks", async () => {
 });
 
 test("an abort reason is rethrown unchanged, including its stack", async () => {
-  await using scene = await startScene();
+  await using fixture = await startScene();
   const own = new TikvError("server", "the caller's own");
   const { stack } = own;
   const controller = new AbortController();
   controller.abort(own);
-  const { client, cluster, run } = scene;
+  const { client, cluster, run } = fixture;
   await assert.rejects(
     run(client.transaction(() => {}, { signal: controller.signal })),
     (error) => error === own,
@@ -153,7 +153,7 @@ test("an abort reason is rethrown unchanged, including its stack", async () => {
   const late = new AbortController();
   cluster.faults.add({ method: "KvGet" }, fault.dropReply());
   const reading = client.snapshot().then((snapshot) => snapshot.get("k", { signal: late.signal }));
-  await scene.clock.advance(10);
+  await fixture.clock.advance(10);
   late.abort(own);
   await assert.rejects(run(reading), (error) => error === own);
   assert.equal(own.stack, stack);

@@ -3,49 +3,39 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, type ClientEvent, connect, type ConnectOptions, TikvError } from "../../../mod.ts";
+import { type ClientEvent, type ConnectOptions, TikvError } from "../../../mod.ts";
 import { Pd } from "../../../src/pd/mod.ts";
-import { fault, Playground } from "../../../src/playground/mod.ts";
+import { fault } from "../../../src/playground/mod.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
+import { startVirtualCluster, type VirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 type EventOf<T extends ClientEvent["type"]> = Extract<ClientEvent, { type: T }>;
 
-interface Scene extends AsyncDisposable {
-  readonly clock: ManualClock;
-  readonly cluster: Playground;
-  readonly client: Client;
-  told<T extends ClientEvent["type"]>(type: T): EventOf<T>[];
+interface Fixture extends VirtualCluster {
+  eventsOf<T extends ClientEvent["type"]>(type: T): EventOf<T>[];
 }
 
-async function scene(options: ConnectOptions = {}): Promise<Scene> {
+async function start(options: ConnectOptions = {}): Promise<Fixture> {
   const clock = new ManualClock(1_700_000_000_000);
-  const cluster = await Playground.start({ stores: 3, clock });
   const events: ClientEvent[] = [];
-  const client = await clock.run(connect(cluster, { observe: (event) => events.push(event), ...options }));
   return {
-    clock,
-    cluster,
-    client,
-    told: <T extends ClientEvent["type"]>(type: T) =>
+    ...await startVirtualCluster({ clock }, { observe: (event) => events.push(event), ...options }),
+    eventsOf: <T extends ClientEvent["type"]>(type: T) =>
       events.filter((event): event is EventOf<T> => event.type === type),
-    async [Symbol.asyncDispose](): Promise<void> {
-      await clock.run(client.close());
-      await cluster.close();
-    },
   };
 }
 
 test("[REG-059] a slow successful call emits slow-call with a latency breakdown and no keys", async () => {
-  await using world = await scene({ slowCallMs: 300 });
-  const { clock, cluster, client, told } = world;
+  await using fixture = await start({ slowCallMs: 300 });
+  const { clock, cluster, client, eventsOf } = fixture;
   await clock.run(client.raw.put("secret", "1"));
-  assert.deepEqual(told("slow-call"), []);
+  assert.deepEqual(eventsOf("slow-call"), []);
 
   using _slow = cluster.faults.add({ method: "RawGet", times: 1 }, fault.delay(400));
   using _busy = cluster.faults.add({ method: "RawGet", times: 1 }, fault.notLeader());
   assert.ok(await clock.run(client.raw.get("secret")));
 
-  const [slow, ...more] = told("slow-call");
+  const [slow, ...more] = eventsOf("slow-call");
   assert.deepEqual(more, []);
   assert.ok(slow !== undefined && slow.durationMs >= 400);
   assert.equal(slow.operation, "raw.get");
@@ -60,8 +50,8 @@ test("[REG-059] a slow successful call emits slow-call with a latency breakdown 
 });
 
 test("[REG-059] [OBS-066] a slow transaction emits one slow-call that covers its requests and TSO waits", async () => {
-  await using world = await scene({ slowCallMs: 300 });
-  const { clock, cluster, client, told } = world;
+  await using fixture = await start({ slowCallMs: 300 });
+  const { clock, cluster, client, eventsOf } = fixture;
   await clock.run(client.transaction((txn) => txn.put("k", "0")));
   using _slow = cluster.faults.add({ method: "KvGet" }, fault.delay(100));
   cluster.stallTso(50);
@@ -69,24 +59,24 @@ test("[REG-059] [OBS-066] a slow transaction emits one slow-call that covers its
     for (const key of ["a", "b", "c"]) await txn.get(key);
     txn.put("k", "1");
   }));
-  const [slow] = told("slow-call");
+  const [slow] = eventsOf("slow-call");
   assert.equal(slow?.operation, "transaction");
   assert.deepEqual(slow.requests.map(({ method, totalMs }) => [method, totalMs >= 300])[0], ["KvGet", true]);
   assert.ok((slow.steps.timestamp ?? 0) >= 50);
-  assert.equal(told("slow-call").length, 1, "none of its calls was slow");
+  assert.equal(eventsOf("slow-call").length, 1, "none of its calls was slow");
 });
 
 test("[REG-059] [OBS-008] each scan page emits a call event, and an abandoned prefetch is not reported as a failure", async () => {
-  await using world = await scene({ slowCallMs: 300 });
-  const { clock, cluster, client, told } = world;
+  await using fixture = await start({ slowCallMs: 300 });
+  const { clock, cluster, client, eventsOf } = fixture;
   await clock.run(Promise.all([1, 2, 3, 4].map((key) => client.raw.put(`k${key}`, "1"))));
   const calls = (): unknown[] =>
-    told("call").flatMap(({ operation, error }) => operation === "raw.scan" ? [error] : []);
+    eventsOf("call").flatMap(({ operation, error }) => operation === "raw.scan" ? [error] : []);
   using _slow = cluster.faults.add({ method: "RawScan", times: 1 }, fault.delay(400));
   const range = { start: "k1", end: "k5" };
   assert.equal((await clock.run(client.raw.scan(range, { batchSize: 2, limit: 4 }).toArray())).length, 4);
   assert.deepEqual(calls(), [undefined, undefined]);
-  assert.deepEqual(told("slow-call").map(({ operation, requests }) => [operation, requests[0]?.method]), [
+  assert.deepEqual(eventsOf("slow-call").map(({ operation, requests }) => [operation, requests[0]?.method]), [
     ["raw.scan", "RawScan"],
   ]);
   using _lost = cluster.faults.add({ method: "RawScan", times: 1 }, fault.dropRequest());
@@ -100,60 +90,60 @@ test("[REG-059] [OBS-008] each scan page emits a call event, and an abandoned pr
 });
 
 test("[RPC-034] hung-request is emitted while a request hangs, and again each time its wait doubles", async () => {
-  await using world = await scene({ hungRequestMs: 1_000, attemptTimeoutMs: 60_000, timeoutMs: 10_000 });
-  const { clock, cluster, client, told } = world;
+  await using fixture = await start({ hungRequestMs: 1_000, attemptTimeoutMs: 60_000, timeoutMs: 10_000 });
+  const { clock, cluster, client, eventsOf } = fixture;
   await clock.run(client.raw.put("k", "1"));
   using _lost = cluster.faults.add({ method: "RawGet" }, fault.dropRequest());
   const reads = Promise.allSettled([client.raw.get("k"), client.raw.get("k")]);
   await clock.advance(1_600);
-  const [hung, ...more] = told("hung-request");
+  const [hung, ...more] = eventsOf("hung-request");
   assert.deepEqual(more, []);
   assert.ok(hung !== undefined && hung.waitedMs >= 1_000);
   const { method, requests, operation } = hung;
   assert.deepEqual({ method, requests, operation }, { method: "RawGet", requests: 2, operation: "raw.get" });
   assert.equal(typeof hung.storeId, "bigint");
   await clock.run(reads);
-  const waits = told("hung-request").map(({ waitedMs }) => waitedMs);
+  const waits = eventsOf("hung-request").map(({ waitedMs }) => waitedMs);
   assert.ok(waits.length >= 3 && waits.length <= 4, `${waits}`);
 });
 
 test("[ORA-012] [PD-082] TSO batches report their latency, and slow-timestamp is emitted at most once a minute", async () => {
-  await using world = await scene();
-  const { clock, cluster, client, told } = world;
+  await using fixture = await start();
+  const { clock, cluster, client, eventsOf } = fixture;
   await clock.run(client.pd.timestamp());
-  assert.deepEqual(told("slow-timestamp"), []);
+  assert.deepEqual(eventsOf("slow-timestamp"), []);
   for (let round = 0; round < 3; round++) {
     cluster.stallTso(45);
     await clock.run(Promise.all([client.pd.timestamp(), client.pd.timestamp()]));
   }
-  assert.deepEqual(told("slow-timestamp").map(({ requests }) => requests), [1]);
-  const last = told("timestamps").at(-1);
+  assert.deepEqual(eventsOf("slow-timestamp").map(({ requests }) => requests), [1]);
+  const last = eventsOf("timestamps").at(-1);
   assert.equal(last?.waitsMs.length, 2);
   assert.ok(last.durationMs >= 45 && last.waitsMs.every((ms) => ms >= 45));
   await clock.advance(60_000);
   cluster.stallTso(45);
   await clock.run(client.pd.timestamp());
-  assert.deepEqual(told("slow-timestamp").map(({ requests }) => requests), [1, 3]);
+  assert.deepEqual(eventsOf("slow-timestamp").map(({ requests }) => requests), [1, 3]);
 });
 
 test("[REG-059] with slowCallMs, an error's context includes successful requests, even without an observer", async () => {
-  await using world = await scene({ observe: undefined, slowCallMs: 60_000, timeoutMs: 3_000 });
-  const { clock, cluster, client } = world;
+  await using fixture = await start({ observe: undefined, slowCallMs: 60_000, timeoutMs: 3_000 });
+  const { clock, cluster, client } = fixture;
   await clock.run(client.transaction((txn) => txn.put("k", "1")));
   using _slow = cluster.faults.add({ method: "KvGet" }, fault.delay(50));
-  const refused = client.transaction(async (txn) => {
+  const failing = client.transaction(async (txn) => {
     await txn.get("k");
     txn.insert("k", "2");
   });
-  const error = await clock.run(refused.then(() => undefined, (error: unknown) => error));
+  const error = await clock.run(failing.then(() => undefined, (error: unknown) => error));
   assert.ok(TikvError.is(error) && error.kind === "key-exists");
-  const answered = error.context.requests?.find(({ method }) => method === "KvGet");
-  assert.ok(answered !== undefined && answered.errors === 0 && answered.totalMs >= 50);
+  const get = error.context.requests?.find(({ method }) => method === "KvGet");
+  assert.ok(get !== undefined && get.errors === 0 && get.totalMs >= 50);
 });
 
 test("[REG-059] a timeout error lists the failed requests and their durations, even without an observer", async () => {
-  await using world = await scene({ observe: undefined, timeoutMs: 3_000, attemptTimeoutMs: 1_000 });
-  const { clock, cluster, client } = world;
+  await using fixture = await start({ observe: undefined, timeoutMs: 3_000, attemptTimeoutMs: 1_000 });
+  const { clock, cluster, client } = fixture;
   await clock.run(client.raw.put("k", "1"));
   using _lost = cluster.faults.add({ method: "RawGet" }, fault.dropRequest());
   const error = await clock.run(client.raw.get("k").then(() => undefined, (error: unknown) => error));
@@ -165,10 +155,10 @@ test("[REG-059] a timeout error lists the failed requests and their durations, e
 });
 
 test("a PD call emits call, and slow-call if it exceeds slowCallMs", async () => {
-  await using world = await scene({ slowCallMs: 50 });
-  const { clock, cluster, client, told } = world;
+  await using fixture = await start({ slowCallMs: 50 });
+  const { clock, cluster, client, eventsOf } = fixture;
   await clock.run(client.pd.timestamp());
-  assert.deepEqual(told("slow-call"), []);
+  assert.deepEqual(eventsOf("slow-call"), []);
   using _slow = cluster.faults.add({ method: "GetAllStores" }, fault.delay(252));
   await clock.run(client.pd.stores());
   await assert.rejects(clock.run(client.pd.stores({ timeoutMs: 100 })), { kind: "timeout" });
@@ -179,15 +169,15 @@ test("a PD call emits call, and slow-call if it exceeds slowCallMs", async () =>
     Math.round(durationMs),
     error,
   ];
-  assert.deepEqual(told("call").map(summary), [["pd.timestamp", 0, undefined], ...calls]);
-  assert.deepEqual(told("slow-call").map(summary), calls);
-  const requests = told("slow-call")[0]?.requests.map(({ method, totalMs }) => [method, totalMs]);
+  assert.deepEqual(eventsOf("call").map(summary), [["pd.timestamp", 0, undefined], ...calls]);
+  assert.deepEqual(eventsOf("slow-call").map(summary), calls);
+  const requests = eventsOf("slow-call")[0]?.requests.map(({ method, totalMs }) => [method, totalMs]);
   assert.deepEqual(requests, [["GetAllStores", 252]]);
 });
 
 test("Pd.connect() accepts slowCallMs", async () => {
-  await using world = await scene();
-  const { clock, cluster } = world;
+  await using fixture = await start();
+  const { clock, cluster } = fixture;
   const { pd: endpoints, ...options } = cluster.connectOptions();
   const slow: string[] = [];
   const observe = (event: ClientEvent) => void (event.type === "slow-call" && slow.push(event.operation));

@@ -10,11 +10,11 @@ import { build } from "rolldown";
 import { type Client, connect, TikvError } from "../../../mod.ts";
 import { systemClock } from "../../../src/async/time/clock.ts";
 import { ManualClock, Playground } from "../../../src/playground/mod.ts";
-import { Caller, type Habit } from "./caller.ts";
+import { type BufferUsage, Caller } from "./caller.ts";
 import * as table from "./calls.ts";
 
-const CAREFUL: Habit = { input: "Uint8Array", after: "keep" };
-const HABITS: readonly Habit[] = [
+const NO_REUSE: BufferUsage = { input: "Uint8Array", after: "keep" };
+const USAGES: readonly BufferUsage[] = [
   { input: "Buffer", after: "overwrite" },
   { input: "Uint8Array", after: "transfer" },
   { input: "pooled Buffer", after: "overwrite" },
@@ -45,7 +45,7 @@ function coldTable(): typeof table {
 
 async function reset(client: Client, mode: "raw" | "txn", size: number): Promise<void> {
   // Transactions reject empty values.
-  const c = new Caller(CAREFUL, mode === "txn" ? Math.max(size, 1) : size);
+  const c = new Caller(NO_REUSE, mode === "txn" ? Math.max(size, 1) : size);
   const entries = Array.from("abcde", (letter) => [c.key(letter), c.value(letter.toUpperCase())] as const);
   if (mode === "raw") {
     await client.raw.batchDelete(await client.raw.scanKeys({}).toArray());
@@ -71,16 +71,16 @@ for (const [mode, group] of [["raw", "RAW_CALLS"], ["txn", "TXN_CALLS"]] as cons
       });
       await using warm = await connect(cluster);
 
-      const observe = async (habit: Habit, size: number, library = table): Promise<unknown[]> => {
+      const observe = async (usage: BufferUsage, size: number, library = table): Promise<unknown[]> => {
         await reset(warm, mode, size);
         await using cold = library === table ? undefined : await library.connect(cluster);
-        const c = new Caller(habit, size);
+        const c = new Caller(usage, size);
         try {
           await c.read(library[group][name]?.(c, cold ?? warm));
         } catch (error) {
           // Some calls reject empty input; they must do so for every caller.
           if (size > 0) {
-            throw new Error(`${JSON.stringify(habit)}, ${size} bytes: ${error}`, { cause: error });
+            throw new Error(`${JSON.stringify(usage)}, ${size} bytes: ${error}`, { cause: error });
           }
           c.log.push((error as Error).name);
         }
@@ -88,24 +88,24 @@ for (const [mode, group] of [["raw", "RAW_CALLS"], ["txn", "TXN_CALLS"]] as cons
         await c.read((mode === "raw" ? warm.raw : await warm.snapshot()).scan({ end: "z" }));
         return c.log;
       };
-      const compare = async (size: number, habits: readonly Habit[]): Promise<void> => {
-        const expected = await clock.run(observe(CAREFUL, size));
-        for (const habit of habits) {
-          const actual = await clock.run(observe(habit, size));
-          assert.deepEqual({ habit, size, log: actual }, { habit, size, log: expected });
+      const compare = async (size: number, usages: readonly BufferUsage[]): Promise<void> => {
+        const expected = await clock.run(observe(NO_REUSE, size));
+        for (const usage of usages) {
+          const actual = await clock.run(observe(usage, size));
+          assert.deepEqual({ usage, size, log: actual }, { usage, size, log: expected });
         }
       };
 
-      await compare(3, HABITS);
+      await compare(3, USAGES);
       const hasFastPaths = HAS_FAST_PATHS.test(name);
-      await compare(0, hasFastPaths ? HABITS : HABITS.slice(1, 2));
+      await compare(0, hasFastPaths ? USAGES : USAGES.slice(1, 2));
       for (const size of hasFastPaths ? THRESHOLDS.flatMap((last) => [last, last + 1]) : []) {
-        await compare(size, HABITS.slice(0, 2));
+        await compare(size, USAGES.slice(0, 2));
       }
       // Repeat as the first call of a process, with an empty key and value.
       for (const input of hasFastPaths ? ["string", "Buffer"] as const : ["Buffer"] as const) {
-        const habit: Habit = { input, after: "keep" };
-        assert.deepEqual(await clock.run(observe(habit, 0, coldTable())), await clock.run(observe(habit, 0)));
+        const usage: BufferUsage = { input, after: "keep" };
+        assert.deepEqual(await clock.run(observe(usage, 0, coldTable())), await clock.run(observe(usage, 0)));
       }
     });
   }

@@ -14,7 +14,7 @@ const ALLOCATORS = {
   "other realm": (length: number) => new ForeignBytes(length),
 };
 
-export interface Habit {
+export interface BufferUsage {
   readonly input: keyof typeof ALLOCATORS | "string";
   /** What happens to an argument once the call has returned, and to a result once it has been read. */
   readonly after: "keep" | "overwrite" | "transfer";
@@ -23,12 +23,12 @@ export interface Habit {
 /** A caller that reuses every buffer as early as the ownership rule allows, and logs what it reads. */
 export class Caller {
   readonly log: unknown[] = [];
-  readonly #habit: Habit;
+  readonly #usage: BufferUsage;
   readonly #size: number;
   readonly #passed: Uint8Array[] = [];
 
-  constructor(habit: Habit, size: number) {
-    this.#habit = habit;
+  constructor(usage: BufferUsage, size: number) {
+    this.#usage = usage;
     this.#size = size;
   }
 
@@ -50,7 +50,7 @@ export class Caller {
   }
 
   bytes(content: string | Uint8Array): Uint8Array {
-    const { input } = this.#habit;
+    const { input } = this.#usage;
     if (input === "string") return content as Uint8Array;
     const bytes = ALLOCATORS[input](content.length);
     bytes.set(typeof content === "string" ? Buffer.from(content, "latin1") : content);
@@ -88,8 +88,8 @@ export class Caller {
   }
 
   #reuse(bytes: Uint8Array): void {
-    if (this.#habit.after === "overwrite") bytes.fill(0x21);
-    if (this.#habit.after !== "transfer") return;
+    if (this.#usage.after === "overwrite") bytes.fill(0x21);
+    if (this.#usage.after !== "transfer") return;
     const buffer = bytes.buffer as ArrayBuffer;
     try {
       structuredClone(buffer, { transfer: [buffer] });

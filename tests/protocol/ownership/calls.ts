@@ -217,8 +217,8 @@ export const TXN_CALLS: Calls = {
     c.take((await resolving).waitMs > 0);
     txn.put(c.key("b"), "X");
     const { commitTs } = await txn.commit();
-    const fate = await c.call(client.locks.outcome({ startTs: txn.startTs, primary: c.key("b") }));
-    return Object.values(fate).includes(commitTs);
+    const outcome = await c.call(client.locks.outcome({ startTs: txn.startTs, primary: c.key("b") }));
+    return Object.values(outcome).includes(commitTs);
   },
   "ranges.run": thrice((c, { ranges }) =>
     ranges.run({ start: c.key("a") }, ({ range }) => c.take(range), { concurrency: 1 })

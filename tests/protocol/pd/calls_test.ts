@@ -73,10 +73,10 @@ test("[PD-082] [OBS-011] [OBS-039] each PD RPC emits an event with its address, 
   events.length = 0;
   await clock.run(pd.stores());
   await assert.rejects(clock.run(pd.region("k", { timeoutMs: 50 })));
-  const told = events.flatMap((event) =>
+  const rpcs = events.flatMap((event) =>
     event.type === "rpc" ? [[event.method, event.address, event.durationMs, event.isError]] : []
   );
-  assert.deepEqual(told, [
+  assert.deepEqual(rpcs, [
     ["GetAllStores", "pd-1:2379", 0, false],
     ["GetRegion", "pd-1:2379", 50, true],
   ]);
@@ -104,16 +104,16 @@ test("[PD-013] each PD error maps to the expected error kind and retry behavior"
     [{ grpc: GRPC.PERMISSION_DENIED }, "server", 1],
   ];
   const { clock, cluster, pd } = await pdSetup();
-  for (const [answer, kind, least] of rows) {
+  for (const [response, kind, minCalls] of rows) {
     cluster.calls.length = 0;
-    cluster.on["GetAllStores"] = () => answer;
+    cluster.on["GetAllStores"] = () => response;
     const before = clock.now();
     const pending = pd.stores({ timeoutMs: 2_000 });
     const error = await clock.run(pending.then(() => undefined, (error) => error));
-    const label = JSON.stringify(answer);
+    const label = JSON.stringify(response);
     assert.equal(error?.kind, kind, `${label}: ${error}`);
     const calls = cluster.callsOf("GetAllStores").length;
-    assert.ok(least === 1 ? calls === 1 : calls >= 2, `${label}: ${calls} calls`);
+    assert.ok(minCalls === 1 ? calls === 1 : calls >= 2, `${label}: ${calls} calls`);
     assert.ok(clock.now() - before <= 2_000);
   }
   await pd.close();
@@ -283,9 +283,9 @@ test("[PD-004] each request header has the cluster ID and caller ID", async () =
 test("controlTransport replaces the transport for unary calls and TSO", async () => {
   const { clock, network, cluster, options, pd: unused } = await pdSetup({ addresses: TWO });
   await unused.close();
-  const asked: string[] = [];
+  const addresses: string[] = [];
   const { Pd } = await import("../../../src/pd/client.ts");
-  const seam = network.transport();
+  const delegate = network.transport();
   const pd = await clock.run(Pd.connect("pd-1:2379", {
     ...options,
     transport: {
@@ -296,8 +296,8 @@ test("controlTransport replaces the transport for unary calls and TSO", async ()
       stream: () => assert.fail("stream past the control transport"),
     },
     controlTransport: (address) => {
-      asked.push(address);
-      return createConnectTransport(seam, () => ({ address, kind: "pd" }), { clock });
+      addresses.push(address);
+      return createConnectTransport(delegate, () => ({ address, kind: "pd" }), { clock });
     },
   }));
   const [a, b] = await clock.run(Promise.all([pd.timestamp(), pd.timestamp()]));
@@ -306,7 +306,7 @@ test("controlTransport replaces the transport for unary calls and TSO", async ()
   cluster.leader = "pd-2:2379";
   await clock.run(pd.stores());
   assert.ok(await clock.run(pd.timestamp()) > b);
-  assert.deepEqual([...new Set(asked)].sort(), TWO);
+  assert.deepEqual([...new Set(addresses)].sort(), TWO);
   await pd.close();
   await clock.advance(0);
   assert.equal(network.openCalls("pd-1:2379") + network.openCalls("pd-2:2379"), 0);
@@ -316,15 +316,15 @@ test("a control transport receives the descriptors of the proto entry point", as
   const { clock, options, network } = await pdSetup();
   const { Pd } = await import("../../../src/pd/client.ts");
   const { pdpb } = await import("../../../gen/mod.ts");
-  const seam = createConnectTransport(network.transport(), () => ({ address: "pd-1:2379", kind: "pd" }), {
+  const delegate = createConnectTransport(network.transport(), () => ({ address: "pd-1:2379", kind: "pd" }), {
     clock,
   });
   const methods = new Set<unknown>();
   const pd = await clock.run(Pd.connect("pd-1:2379", {
     ...options,
     controlTransport: {
-      unary: (method, ...rest) => (methods.add(method), seam.unary(method, ...rest)),
-      stream: (method, ...rest) => (methods.add(method), seam.stream(method, ...rest)),
+      unary: (method, ...rest) => (methods.add(method), delegate.unary(method, ...rest)),
+      stream: (method, ...rest) => (methods.add(method), delegate.stream(method, ...rest)),
     },
   }));
   await clock.run(pd.timestamp());
@@ -335,16 +335,16 @@ test("a control transport receives the descriptors of the proto entry point", as
 test("a ConnectError from a custom control transport is mapped to a TikvError", async () => {
   const { clock, options, network } = await pdSetup();
   const { Pd } = await import("../../../src/pd/client.ts");
-  const seam = createConnectTransport(network.transport(), () => ({ address: "pd-1:2379", kind: "pd" }), {
+  const delegate = createConnectTransport(network.transport(), () => ({ address: "pd-1:2379", kind: "pd" }), {
     clock,
   });
   let code: number | undefined;
   const pd = await clock.run(Pd.connect("pd-1:2379", {
     ...options,
     controlTransport: {
-      ...seam,
+      ...delegate,
       unary: (method, ...rest) => {
-        if (code === undefined || method.name !== "GetAllStores") return seam.unary(method, ...rest);
+        if (code === undefined || method.name !== "GetAllStores") return delegate.unary(method, ...rest);
         return Promise.reject(new ConnectError("scripted", code));
       },
     },

@@ -101,11 +101,11 @@ test("connect() fails immediately if every address refuses the connection, and r
 
 test("calls wait for a cluster that is being bootstrapped", async () => {
   const { clock, cluster, pd } = await pdSetup();
-  let answers = 0;
-  cluster.on["GetAllStores"] = () => ++answers < 4 ? { refuse: "NOT_BOOTSTRAPPED" } : undefined;
+  let responses = 0;
+  cluster.on["GetAllStores"] = () => ++responses < 4 ? { refuse: "NOT_BOOTSTRAPPED" } : undefined;
   assert.deepEqual(await clock.run(pd.stores()), []);
-  assert.equal(answers, 4);
-  answers = -1_000;
+  assert.equal(responses, 4);
+  responses = -1_000;
   const error = await rejectsKind(clock.run(pd.stores({ timeoutMs: 4_000 })), "connection");
   assert.match(error.message, /NOT_BOOTSTRAPPED/);
   await pd.close();
@@ -165,20 +165,20 @@ test("[KV-015] [PD-001] connect() rejects TLS options combined with http:// addr
 
 test("[PD-006] [PD-008] members are refreshed every minute, and concurrent members() calls share one refresh", async () => {
   const { clock, cluster, pd, events } = await pdSetup({ addresses: THREE });
-  const asked = () => cluster.callsOf("GetMembers").length;
-  const before = asked();
+  const memberRequests = () => cluster.callsOf("GetMembers").length;
+  const before = memberRequests();
   cluster.leader = "pd-2:2379";
   await clock.advance(60_000);
-  assert.equal(asked() - before, 3);
+  assert.equal(memberRequests() - before, 3);
   await clock.run(pd.stores());
   assert.equal(cluster.callsOf("GetAllStores").at(-1)?.address, "pd-2:2379");
   assert.deepEqual(events.filter(({ type }) => type === "pd-leader"), [
     { type: "pd-leader", address: "pd-1:2379" },
     { type: "pd-leader", address: "pd-2:2379" },
   ]);
-  const now = asked();
+  const now = memberRequests();
   await clock.run(Promise.all([pd.members(), pd.members(), pd.members()]));
-  assert.equal(asked() - now, 3);
+  assert.equal(memberRequests() - now, 3);
   await pd.close();
   assert.equal(clock.pendingTimers, 0);
 });

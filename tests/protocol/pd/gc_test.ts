@@ -12,14 +12,9 @@ async function withCluster(
   work: (client: Client, cluster: Playground) => Promise<void>,
   options: PlaygroundOptions = {},
 ): Promise<void> {
-  const cluster = await Playground.start({ stores: 1, ...options });
-  const client = await connect(cluster, { dataMode: "txn" });
-  try {
-    await work(client, cluster);
-  } finally {
-    await client.close();
-    await cluster.close();
-  }
+  await using cluster = await Playground.start({ stores: 1, ...options });
+  await using client = await connect(cluster, { dataMode: "txn" });
+  await work(client, cluster);
 }
 
 function isTooOld(ts: Timestamp, safePoint: Timestamp): (error: unknown) => true {

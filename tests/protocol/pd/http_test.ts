@@ -15,12 +15,8 @@ async function withCluster(
   { dataMode: mode = "txn", ...options }: PlaygroundOptions = {},
 ): Promise<void> {
   await using cluster = await Playground.start({ stores: 3, dataMode: mode, ...options });
-  const client = await connect(cluster, { dataMode: mode });
-  try {
-    await work(client, cluster);
-  } finally {
-    await client.close();
-  }
+  await using client = await connect(cluster, { dataMode: mode });
+  await work(client, cluster);
 }
 
 const STORES = "/pd/api/v1/stores";

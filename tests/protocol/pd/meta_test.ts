@@ -36,8 +36,8 @@ function region(id: bigint, start: Uint8Array, end: Uint8Array): Readonly<Record
   };
 }
 
-function splitRegions(borders: readonly string[]): Readonly<Record<string, unknown>>[] {
-  const keys = ["", ...borders, ""].map(key);
+function splitRegions(boundaries: readonly string[]): Readonly<Record<string, unknown>>[] {
+  const keys = ["", ...boundaries, ""].map(key);
   return keys.slice(1).map((end, index) => region(BigInt(index + 1) * 10n, keys[index] ?? EMPTY, end));
 }
 
@@ -74,17 +74,17 @@ test("[PD-054] region() with `members` queries only those members, in order", as
     Number(b.isLeader) - Number(a.isLeader)
   );
   assert.ok(leader !== undefined && second !== undefined && third !== undefined);
-  const asked = () => [leader, second, third].map(({ name }) => cluster.calls.get("GetRegion", name));
+  const requests = () => [leader, second, third].map(({ name }) => cluster.calls.get("GetRegion", name));
   const [url = "", other = ""] = [...second.clientUrls, ...third.clientUrls];
   const { id } = cluster.regionOf("k");
   cluster.calls.clear();
   assert.equal((await client.pd.region("k", { members: url }))?.id, id);
-  assert.deepEqual(asked(), [0, 1, 0]);
+  assert.deepEqual(requests(), [0, 1, 0]);
   await cluster.stopPd(second.name);
   assert.equal((await client.pd.region("k", { members: [url, other] }))?.id, id);
-  assert.deepEqual(asked(), [0, 1, 1]);
+  assert.deepEqual(requests(), [0, 1, 1]);
   await rejectsKind(client.pd.region("k", { members: [url] }), "connection");
-  assert.deepEqual(asked(), [0, 1, 1]);
+  assert.deepEqual(requests(), [0, 1, 1]);
   await assert.rejects(client.pd.region("k", { members: [] }), TypeError);
   await assert.rejects(client.pd.region("k", { members: url.replace("http", "https") }), TypeError);
   await client.close();
@@ -92,8 +92,8 @@ test("[PD-054] region() with `members` queries only those members, in order", as
 
 test("[PD-050] [REG-010] a missing region or leader is returned as undefined", async () => {
   const { clock, cluster, pd } = await pdSetup();
-  for (const ask of [() => pd.region("b"), () => pd.previousRegion("b"), () => pd.regionById(3n)]) {
-    assert.equal(await clock.run(ask()), undefined);
+  for (const lookUp of [() => pd.region("b"), () => pd.previousRegion("b"), () => pd.regionById(3n)]) {
+    assert.equal(await clock.run(lookUp()), undefined);
   }
   cluster.on["GetRegionByID"] = ({ request }) => ({ ...region(request.regionId, EMPTY, EMPTY), leader: {} });
   const found = await clock.run(pd.regionById(3n));
@@ -240,20 +240,20 @@ test("[PD-051] regionsByKeys() sends one QueryRegion for all keys, and stops usi
     regionsById: { "10": first, "30": third, "20": {} },
   });
   const keys = ["a", "aa", "e", "c"].map(key);
-  const ask = () => clock.run(pd.meta().regionsByKeys(keys, { deadline: Deadline.after(clock, 5_000) }));
-  assert.deepEqual((await ask()).map(({ id }) => id), [10n, 30n]);
+  const lookUp = () => clock.run(pd.meta().regionsByKeys(keys, { deadline: Deadline.after(clock, 5_000) }));
+  assert.deepEqual((await lookUp()).map(({ id }) => id), [10n, 30n]);
   const [{ request, address } = { request: undefined, address: "" }] = cluster.callsOf("QueryRegion");
   assert.deepEqual([request.keys.length, request.header.clusterId, address], [4, 7n, "pd-1:2379"]);
 
   // No retry: each caller falls back to GetRegion, which also discovers the leader.
   cluster.on["QueryRegion"] = () => ({ grpc: GRPC.UNAVAILABLE, text: "server not started" });
-  await rejectsKind(ask(), "connection");
-  assert.deepEqual(await ask(), []);
+  await rejectsKind(lookUp(), "connection");
+  assert.deepEqual(await lookUp(), []);
   assert.equal(cluster.callsOf("QueryRegion").length, 2);
   await clock.advance(10_000);
 
   cluster.on["QueryRegion"] = () => ({ grpc: GRPC.UNIMPLEMENTED, text: "unknown method QueryRegion" });
-  assert.deepEqual([await ask(), await ask()], [[], []]);
+  assert.deepEqual([await lookUp(), await lookUp()], [[], []]);
   assert.equal(cluster.callsOf("QueryRegion").length, 3);
   await pd.close();
 });
@@ -348,11 +348,11 @@ test("[PD-056] [PD-058] scatterRegions() returns its progress, and operator() th
     failedRegionIds: [3n],
   });
   await clock.run(pd.scatterRegions([2n], { retryLimit: 9, skipStoreLimit: true }));
-  const asked = cluster.callsOf("ScatterRegion").map(({ request }) => {
+  const requests = cluster.callsOf("ScatterRegion").map(({ request }) => {
     const { regionsId, group, retryLimit, skipStoreLimit } = request;
     return { regionsId, group, retryLimit, skipStoreLimit };
   });
-  assert.deepEqual(asked, [
+  assert.deepEqual(requests, [
     { regionsId: [2n, 3n], group: "g", retryLimit: 5n, skipStoreLimit: false },
     { regionsId: [2n], group: "", retryLimit: 9n, skipStoreLimit: true },
   ]);

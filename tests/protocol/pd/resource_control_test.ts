@@ -22,14 +22,14 @@ import { encodeFields } from "../../../src/rpc/commands/context.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 import { unary } from "../../helpers/gen_client.ts";
 
-interface Scene {
+interface Fixture {
   readonly client: Client;
   readonly cluster: Playground;
   readonly clock: ManualClock;
 }
 
 /** Runs `body` in virtual time, on a cluster with the resource group "slow" (100 RU/s). */
-async function inGroup(options: ClientOptions, body: (scene: Scene) => Promise<void>): Promise<void> {
+async function inGroup(options: ClientOptions, body: (fixture: Fixture) => Promise<void>): Promise<void> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ stores: 1, clock });
   const admin = await clock.run(connect(cluster));
@@ -46,7 +46,7 @@ async function inGroup(options: ClientOptions, body: (scene: Scene) => Promise<v
 }
 
 /** Sends sequential 1 KiB writes of 2.7 RU each and returns the elapsed virtual time. */
-async function putMany({ client, clock }: Scene, count: number): Promise<number> {
+async function putMany({ client, clock }: Fixture, count: number): Promise<number> {
   const value = new Uint8Array(1_020);
   const beganAt = clock.now();
   for (let i = 0; i < count; i++) {
@@ -56,17 +56,17 @@ async function putMany({ client, clock }: Scene, count: number): Promise<number>
 }
 
 test("[RC-005] [RC-009] [RC-010] a group that has exhausted its tokens is throttled to its fill rate", async () => {
-  await inGroup({ resourceGroup: "slow" }, async (scene) => {
-    const tookMs = await putMany(scene, 1_000);
+  await inGroup({ resourceGroup: "slow" }, async (fixture) => {
+    const tookMs = await putMany(fixture, 1_000);
     // 2,700 RU at 100 RU/s; the first second's tokens are available immediately.
     assert.ok(tookMs > 15_000 && tookMs < 35_000, `${tookMs} ms`);
   });
 });
 
 test("[RC-001] [KV-018] requests without a resource group are not throttled and acquire no tokens", async () => {
-  await inGroup({}, async (scene) => {
-    assert.equal(await putMany(scene, 500), 0);
-    assert.equal(scene.cluster.calls.get("AcquireTokenBuckets"), 0);
+  await inGroup({}, async (fixture) => {
+    assert.equal(await putMany(fixture, 500), 0);
+    assert.equal(fixture.cluster.calls.get("AcquireTokenBuckets"), 0);
   });
 });
 
@@ -187,12 +187,12 @@ test("[RC-015] the penalty in a request is the group's consumption on other stor
     backgroundJobs: [],
   } as const;
   const budget = new GroupBudget(group, { clock, onLow: () => {} });
-  const told: [bigint, number | undefined][] = [];
+  const penalties: [bigint, number | undefined][] = [];
   const sender = budgetedSender({
     request: () => assert.fail("unexpected request()"),
     send: (region, { penalty }) => {
       const used = penalty === undefined ? undefined : fromBinary(ConsumptionSchema, penalty);
-      told.push([region.leader.storeId, used?.writeBytes]);
+      penalties.push([region.leader.storeId, used?.writeBytes]);
       return Promise.resolve({} as never);
     },
   }, {
@@ -216,7 +216,7 @@ test("[RC-015] the penalty in a request is the group's consumption on other stor
   };
   for (const storeId of [1n, 2n, 1n, 1n, 2n]) await put(storeId);
   // The first request to a store has no penalty, and a store's own consumption is excluded.
-  assert.deepEqual(told, [[1n, undefined], [2n, undefined], [1n, 10], [1n, undefined], [2n, 20]]);
+  assert.deepEqual(penalties, [[1n, undefined], [2n, undefined], [1n, 10], [1n, undefined], [2n, 20]]);
 
   const fields = {
     resourceGroup: "g",
@@ -257,9 +257,9 @@ test("[RC-012] [RC-017] an unknown resource group fails with misuse", async () =
 });
 
 test("[RC-009] [RC-017] a call that cannot get tokens before its deadline fails immediately and is not sent", async () => {
-  await inGroup({ resourceGroup: "slow" }, async (scene) => {
-    const { client, cluster, clock } = scene;
-    await putMany(scene, 500);
+  await inGroup({ resourceGroup: "slow" }, async (fixture) => {
+    const { client, cluster, clock } = fixture;
+    await putMany(fixture, 500);
     // Costs more tokens than the group gets in two seconds.
     await clock.run(client.raw.put("large", new Uint8Array(1_000_000), { timeoutMs: 600_000 }));
     const [before, writes] = [clock.now(), cluster.calls.get("RawPut")];
@@ -269,10 +269,10 @@ test("[RC-009] [RC-017] a call that cannot get tokens before its deadline fails 
 });
 
 test("[RC-011] a group keeps its fill rate while AcquireTokenBuckets times out", async () => {
-  await inGroup({ resourceGroup: "slow" }, async (scene) => {
-    await putMany(scene, 10);
-    const rule = scene.cluster.faults.add({ method: "AcquireTokenBuckets" }, fault.dropRequest());
-    const tookMs = await putMany(scene, 1_000);
+  await inGroup({ resourceGroup: "slow" }, async (fixture) => {
+    await putMany(fixture, 10);
+    const rule = fixture.cluster.faults.add({ method: "AcquireTokenBuckets" }, fault.dropRequest());
+    const tookMs = await putMany(fixture, 1_000);
     assert.ok(tookMs > 15_000 && tookMs < 45_000, `${tookMs} ms`);
     assert.ok(rule.hits > 0);
   });
@@ -296,9 +296,9 @@ test("[RC-002] [RC-014] background jobs and internal requests are neither thrott
 });
 
 test("[RC-005] a request that waits for tokens is cancelled by its signal or by close()", async () => {
-  await inGroup({ resourceGroup: "slow" }, async (scene) => {
-    const { client, clock } = scene;
-    await putMany(scene, 500);
+  await inGroup({ resourceGroup: "slow" }, async (fixture) => {
+    const { client, clock } = fixture;
+    await putMany(fixture, 500);
     await clock.run(client.raw.put("large", new Uint8Array(1_000_000), { timeoutMs: 600_000 }));
     const controller = new AbortController();
     const reason = new Error("enough");
@@ -314,9 +314,9 @@ test("[RC-005] a request that waits for tokens is cancelled by its signal or by 
 });
 
 test("[RC-012] [RC-013] a running client picks up changed RU weights and the deletion of its group", async () => {
-  await inGroup({ resourceGroup: "slow" }, async (scene) => {
-    const { client, cluster, clock } = scene;
-    await putMany(scene, 1);
+  await inGroup({ resourceGroup: "slow" }, async (fixture) => {
+    const { client, cluster, clock } = fixture;
+    await putMany(fixture, 1);
     const { put } = MetaStorage.method;
     const key = new TextEncoder().encode("resource_group/controller");
     const value = new TextEncoder().encode(JSON.stringify({ "request-unit": { "write-cost-per-byte": 0 } }));
@@ -325,7 +325,7 @@ test("[RC-012] [RC-013] a running client picks up changed RU weights and the del
     await clock.advance(60_000);
     const { resourceGroups } = client.pd;
     const before = await clock.run(resourceGroups.get("slow", { consumption: true }));
-    await putMany(scene, 1);
+    await putMany(fixture, 1);
     await clock.advance(60_000);
     const after = await clock.run(resourceGroups.get("slow", { consumption: true }));
     const units = (after?.consumption?.writeUnits ?? 0) - (before?.consumption?.writeUnits ?? 0);

@@ -11,14 +11,9 @@ import { unary } from "../../helpers/gen_client.ts";
 async function withGroups(
   body: (groups: Pd["resourceGroups"], cluster: Playground) => Promise<void>,
 ): Promise<void> {
-  const cluster = await Playground.start({ stores: 1 });
-  const client = await connect(cluster);
-  try {
-    await body(client.pd.resourceGroups, cluster);
-  } finally {
-    await client.close();
-    await cluster.close();
-  }
+  await using cluster = await Playground.start({ stores: 1 });
+  await using client = await connect(cluster);
+  await body(client.pd.resourceGroups, cluster);
 }
 
 test("[PD-076] delete() returns true if it is retried after a lost response", async () => {

@@ -12,20 +12,20 @@ import { SeededRandom } from "../../../src/testing/mod.ts";
 import type { Timestamp } from "../../../src/types.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 
-interface Scene {
+interface Fixture {
   readonly clock: ManualClock;
   readonly cluster: Playground;
   readonly pd: Pd;
   readonly events: readonly ClientEvent[];
   /** Fetches a timestamp and asserts that it is larger than the previous one. */
-  take(): Promise<Timestamp>;
+  nextTimestamp(): Promise<Timestamp>;
   /** Returns the number of Tso requests per server since the last call. */
-  answers(): Record<string, number>;
+  tsoRequests(): Record<string, number>;
 }
 
 /** Runs `body` against PD in microservice mode, then asserts that no timers leak. */
 async function withServices(
-  body: (scene: Scene) => Promise<void>,
+  body: (fixture: Fixture) => Promise<void>,
   { seed = 1, cluster: more, pd: options }: {
     readonly seed?: number;
     readonly cluster?: PlaygroundOptions;
@@ -45,13 +45,13 @@ async function withServices(
     cluster,
     pd,
     events,
-    take: async () => {
+    nextTimestamp: async () => {
       const timestamp = await clock.run(pd.timestamp());
       assert.ok(timestamp > last, `${timestamp} after ${last}`);
       last = timestamp;
       return timestamp;
     },
-    answers: () => {
+    tsoRequests: () => {
       const names = [...cluster.members(), ...cluster.services.servers()].map(({ name }) => name);
       const counts = names.map((name) => [name, cluster.calls.get("Tso", name)] as const);
       cluster.calls.clear();
@@ -64,163 +64,163 @@ async function withServices(
 }
 
 test("[PD-014] [PD-015] [PD-030] timestamps come directly from the TSO service's primary, also after it changes", () =>
-  withServices(async ({ clock, cluster, pd, take, answers }) => {
+  withServices(async ({ clock, cluster, pd, nextTimestamp, tsoRequests }) => {
     const { serviceModes, tsoUrls } = await clock.run(pd.clusterInfo());
     assert.deepEqual([serviceModes, tsoUrls.length], [["api"], 2]);
     // PD forwards the first requests while the client discovers the primary.
-    for (let i = 0; i < 4; i++) await take();
-    answers();
-    await take();
-    assert.deepEqual(answers(), { "tso-1": 1 });
+    for (let i = 0; i < 4; i++) await nextTimestamp();
+    tsoRequests();
+    await nextTimestamp();
+    assert.deepEqual(tsoRequests(), { "tso-1": 1 });
 
     const before = clock.now();
     await cluster.services.movePrimary();
-    await take();
+    await nextTimestamp();
     await cluster.services.stop("tso-2");
-    await take();
+    await nextTimestamp();
     await cluster.services.start("tso-2");
     cluster.services.cut("tso-1");
-    await take();
+    await nextTimestamp();
     assert.equal(clock.now(), before, "no call was delayed");
-    answers();
-    await take();
-    assert.deepEqual(answers(), { "tso-1": 1 });
+    tsoRequests();
+    await nextTimestamp();
+    assert.deepEqual(tsoRequests(), { "tso-1": 1 });
   }));
 
 test("[PD-015] a timestamp waits for a TSO primary election and is unaffected by the loss of the PD leader", () =>
-  withServices(async ({ clock, cluster, take, answers }) => {
-    for (let i = 0; i < 4; i++) await take();
+  withServices(async ({ clock, cluster, nextTimestamp, tsoRequests }) => {
+    for (let i = 0; i < 4; i++) await nextTimestamp();
     const stopped = cluster.services.stop("tso-1", { electionMs: 3_000 });
     const before = clock.now();
-    await take();
+    await nextTimestamp();
     const waited = clock.now() - before;
     assert.ok(waited >= 3_000 && waited <= 3_500, `${waited} ms`);
     await stopped;
     await clock.advance(10_000);
-    await take();
+    await nextTimestamp();
     await cluster.stopPd(cluster.pdLeader ?? "");
-    answers();
-    for (let i = 0; i < 3; i++) await take();
-    assert.deepEqual(answers(), { "tso-2": 3 });
+    tsoRequests();
+    for (let i = 0; i < 3; i++) await nextTimestamp();
+    assert.deepEqual(tsoRequests(), { "tso-2": 3 });
   }));
 
 test("[PD-015] TSO requests go through PD while the primary is unreachable, then directly again", () =>
-  withServices(async ({ clock, cluster, take, answers }) => {
-    for (let i = 0; i < 4; i++) await take();
+  withServices(async ({ clock, cluster, nextTimestamp, tsoRequests }) => {
+    for (let i = 0; i < 4; i++) await nextTimestamp();
     const address = addressOf(cluster, "tso-1");
     cluster.network.setLink(address, "refusing");
     cluster.services.cut("tso-1");
-    answers();
-    for (let i = 0; i < 3; i++) await take();
-    assert.deepEqual(answers(), { "pd-1": 3 });
+    tsoRequests();
+    for (let i = 0; i < 3; i++) await nextTimestamp();
+    assert.deepEqual(tsoRequests(), { "pd-1": 3 });
     // PD forwards requests until the primary has responded directly.
     await clock.advance(10_000);
-    for (let i = 0; i < 3; i++) await take();
-    assert.deepEqual(answers(), { "pd-1": 3 });
+    for (let i = 0; i < 3; i++) await nextTimestamp();
+    assert.deepEqual(tsoRequests(), { "pd-1": 3 });
     cluster.network.setLink(address, "up");
     await clock.advance(10_000);
-    await take();
-    answers();
-    await take();
-    assert.deepEqual(answers(), { "tso-1": 1 });
+    await nextTimestamp();
+    tsoRequests();
+    await nextTimestamp();
+    assert.deepEqual(tsoRequests(), { "tso-1": 1 });
   }));
 
 test("[PD-015] an unresponsive TSO primary delays only the first call", () =>
-  withServices(async ({ clock, cluster, take, answers }) => {
-    for (let i = 0; i < 4; i++) await take();
+  withServices(async ({ clock, cluster, nextTimestamp, tsoRequests }) => {
+    for (let i = 0; i < 4; i++) await nextTimestamp();
     cluster.network.setLink(addressOf(cluster, "tso-1"), "silent");
     let before = clock.now();
-    await take();
+    await nextTimestamp();
     // One request timeout, plus one attempt to discover another primary.
     assert.equal(clock.now() - before, 4_000);
     await cluster.services.movePrimary();
     before = clock.now();
     for (let i = 0; i < 30; i++) {
       await clock.advance(1_000);
-      await take();
+      await nextTimestamp();
     }
     assert.equal(clock.now() - before, 30_000);
-    answers();
-    await take();
-    assert.deepEqual(answers(), { "tso-2": 1 });
+    tsoRequests();
+    await nextTimestamp();
+    assert.deepEqual(tsoRequests(), { "tso-2": 1 });
   }));
 
 test("[PD-043] timestamps increase and no call fails while TSO switches between PD and the TSO service", () =>
-  withServices(async ({ clock, cluster, pd, take, answers }) => {
+  withServices(async ({ clock, cluster, pd, nextTimestamp, tsoRequests }) => {
     const { services } = cluster;
     const rounds: Record<string, number>[] = [];
     for (let round = 0; round < 3; round++) {
       for (const name of ["tso-1", "tso-2"]) await services.stop(name);
       const waiting = Promise.all(Array.from({ length: 50 }, () => pd.timestamp()));
       assert.equal(new Set(await clock.run(waiting)).size, 50);
-      await take();
-      answers();
-      await take();
-      rounds.push(answers());
+      await nextTimestamp();
+      tsoRequests();
+      await nextTimestamp();
+      rounds.push(tsoRequests());
       for (const name of ["tso-1", "tso-2"]) await services.start(name);
       // PD forwards requests until the next GetClusterInfo reports the new mode.
-      await take();
+      await nextTimestamp();
       await clock.advance(60_000);
-      for (let i = 0; i < 3; i++) await take();
-      answers();
-      await take();
-      rounds.push(answers());
+      for (let i = 0; i < 3; i++) await nextTimestamp();
+      tsoRequests();
+      await nextTimestamp();
+      rounds.push(tsoRequests());
     }
     const [own, served] = [{ "pd-1": 1 }, { "tso-1": 1 }];
     assert.deepEqual(rounds, [own, served, own, served, own, served]);
   }));
 
 test("[PD-043] timestamps do not regress if a TSO service with a lagging clock takes over", () =>
-  withServices(async ({ clock, cluster, pd, take }) => {
+  withServices(async ({ clock, cluster, pd, nextTimestamp }) => {
     for (const name of ["tso-1", "tso-2"]) await cluster.services.stop(name);
-    await take();
+    await nextTimestamp();
     cluster.jumpTso(2_000);
-    await take();
+    await nextTimestamp();
     cluster.jumpTso(-2_000);
     for (const name of ["tso-1", "tso-2"]) await cluster.services.start(name);
     await clock.run(pd.clusterInfo());
     await clock.advance(60_000);
-    await take();
+    await nextTimestamp();
   }));
 
 test("[PD-015] a keyspace gets timestamps from its keyspace group across splits, primary changes and merges", () =>
-  withServices(async ({ clock, cluster, pd, answers }) => {
+  withServices(async ({ clock, cluster, pd, tsoRequests }) => {
     const view = pd.with({ keys: v2Codec("txn", cluster.createKeyspace("shop").id) });
     let last = 0n;
-    const take = async (): Promise<void> => {
+    const nextTimestamp = async (): Promise<void> => {
       const timestamp = await clock.run(view.timestamp());
       assert.ok(timestamp > last);
       last = timestamp;
     };
     // PD would forward to the default group, so the client discovers the keyspace group first.
-    await take();
-    assert.deepEqual(answers(), { "tso-1": 1 });
+    await nextTimestamp();
+    assert.deepEqual(tsoRequests(), { "tso-1": 1 });
 
     const groupId = cluster.services.splitGroup(["shop"]);
     const group = cluster.services.groups().find(({ id }) => id === groupId);
     assert.deepEqual([group?.members, group?.primary], [["tso-2", "tso-3"], "tso-2"]);
-    for (let i = 0; i < 3; i++) await take();
-    answers();
-    await take();
-    assert.deepEqual(answers(), { "tso-2": 1 });
+    for (let i = 0; i < 3; i++) await nextTimestamp();
+    tsoRequests();
+    await nextTimestamp();
+    assert.deepEqual(tsoRequests(), { "tso-2": 1 });
 
     // A server outside the group returns the group's members but not its primary.
     await cluster.services.movePrimary(groupId);
-    await take();
+    await nextTimestamp();
     await cluster.services.stop("tso-2");
-    await take();
-    answers();
-    await take();
-    assert.deepEqual(answers(), { "tso-3": 1 });
+    await nextTimestamp();
+    tsoRequests();
+    await nextTimestamp();
+    assert.deepEqual(tsoRequests(), { "tso-3": 1 });
 
     const merged = cluster.services.mergeGroup(groupId, { mergeMs: 2_000 });
     const before = clock.now();
-    await take();
+    await nextTimestamp();
     assert.ok(clock.now() - before >= 2_000);
     await merged;
-    answers();
-    await take();
-    assert.deepEqual(answers(), { "tso-1": 1 });
+    tsoRequests();
+    await nextTimestamp();
+    assert.deepEqual(tsoRequests(), { "tso-1": 1 });
   }, { cluster: { apiVersion: "v2", services: { tso: 3 } } }));
 
 test("[PD-015] a keyspace in a dedicated group does not fall back to PD when its TSO servers are down", () =>
@@ -251,45 +251,45 @@ test("[PD-043] a keyspace that moves to a dedicated group while idle gets no mor
 
 test("[PD-016] region lookups go to the router service and fall back to PD", () =>
   withServices(async ({ clock, cluster, pd }) => {
-    const ask = (leaderOnly: boolean) =>
+    const lookUp = (leaderOnly: boolean) =>
       clock.run(pd.meta().regionByKey(new Uint8Array(1), { deadline: deadlineOf(clock), leaderOnly }));
-    const asked = (): number[] => {
+    const requests = (): number[] => {
       const counts = ["pd-1", "router-1", "router-2"].map((name) => cluster.calls.get("GetRegion", name));
       cluster.calls.clear();
       return counts;
     };
     await clock.run(pd.storage.put(`/ms/${cluster.clusterId}/router/registry/a`, "no JSON"));
     // Routers are discovered in the background.
-    for (let i = 0; i < 3; i++) await ask(false);
-    asked();
-    for (let i = 0; i < 4; i++) assert.equal((await ask(false))?.id, cluster.regions()[0]?.id);
-    assert.deepEqual(asked(), [0, 2, 2]);
-    await ask(true);
+    for (let i = 0; i < 3; i++) await lookUp(false);
+    requests();
+    for (let i = 0; i < 4; i++) assert.equal((await lookUp(false))?.id, cluster.regions()[0]?.id);
+    assert.deepEqual(requests(), [0, 2, 2]);
+    await lookUp(true);
     await clock.run(pd.region("a"));
-    assert.deepEqual(asked(), [2, 0, 0], "leader-only lookups bypass the routers");
+    assert.deepEqual(requests(), [2, 0, 0], "leader-only lookups bypass the routers");
 
     cluster.faults.add({ method: "GetRegion", member: "router-1" }, fault.grpcStatus());
     await cluster.services.stop("router-2");
-    for (let i = 0; i < 4; i++) assert.equal((await ask(false))?.id, cluster.regions()[0]?.id);
-    assert.deepEqual(asked(), [4, 1, 0]);
+    for (let i = 0; i < 4; i++) assert.equal((await lookUp(false))?.id, cluster.regions()[0]?.id);
+    assert.deepEqual(requests(), [4, 1, 0]);
   }, { cluster: { services: { routers: 2 } } }));
 
 test("[PD-016] only one lookup probes an unresponsive router, and it falls back to PD within its deadline", () =>
   withServices(async ({ clock, cluster, pd }) => {
     const keys = [new Uint8Array(1), new Uint8Array(2)];
     /** Runs `count` concurrent lookups and returns their durations. */
-    const ask = (count: number): Promise<number[]> =>
+    const lookUp = (count: number): Promise<number[]> =>
       clock.run(Promise.all(Array.from({ length: count }, async () => {
         const deadline = Deadline.after(clock, 3_000);
         assert.equal((await pd.meta().regionsByKeys(keys, { deadline, leaderOnly: false })).length, 1);
         return deadline.elapsedMs();
       })));
-    for (let i = 0; i < 4; i++) await ask(1);
+    for (let i = 0; i < 4; i++) await lookUp(1);
     cluster.network.setLink(addressOf(cluster, "router-1"), "silent");
-    assert.deepEqual(await ask(1), [1_500]);
-    assert.deepEqual(await ask(3), [0, 0, 0]);
+    assert.deepEqual(await lookUp(1), [1_500]);
+    assert.deepEqual(await lookUp(3), [0, 0, 0]);
     await clock.advance(10_000);
-    assert.deepEqual(await ask(3), [1_500, 0, 0]);
+    assert.deepEqual(await lookUp(3), [1_500, 0, 0]);
   }, { cluster: { services: { routers: 1 } } }));
 
 test("[PD-017] tokens come from the resource manager primary, and group settings from PD", async () => {
@@ -299,7 +299,7 @@ test("[PD-017] tokens come from the resource manager primary, and group settings
   await clock.run(client.pd.resourceGroups.add("slow", { unitsPerSecond: 1_000 }));
   const raw = client.raw.with({ resourceGroup: "slow" });
   /** Uses the group for a minute and returns the servers that received AcquireTokenBuckets. */
-  const asked = async (): Promise<string[]> => {
+  const requests = async (): Promise<string[]> => {
     cluster.calls.clear();
     for (let i = 0; i < 60; i++) {
       await clock.run(raw.put("key", "value"));
@@ -308,11 +308,11 @@ test("[PD-017] tokens come from the resource manager primary, and group settings
     const names = ["pd-1", "resource-manager-1", "resource-manager-2"];
     return names.filter((name) => cluster.calls.get("AcquireTokenBuckets", name) > 0);
   };
-  await asked();
-  assert.deepEqual(await asked(), ["resource-manager-1"]);
+  await requests();
+  assert.deepEqual(await requests(), ["resource-manager-1"]);
   await cluster.services.stop("resource-manager-1");
-  await asked();
-  assert.deepEqual(await asked(), ["resource-manager-2"]);
+  await requests();
+  assert.deepEqual(await requests(), ["resource-manager-2"]);
   const group = await clock.run(client.pd.resourceGroups.get("slow", { consumption: true }));
   assert.ok((group?.consumption?.writes ?? 0) > 200, "both resource managers reported consumption");
   await clock.run(client.close());
@@ -356,8 +356,10 @@ test("[PD-017] tokens come from PD if the resource manager rejects the request",
     await clock.run(raw.put("key", "value"));
     await clock.advance(1_000);
   }
-  const asked = ["resource-manager-1", "pd-1"].map((name) => cluster.calls.get("AcquireTokenBuckets", name));
-  assert.ok(asked.every((count) => count > 4), String(asked));
+  const requests = ["resource-manager-1", "pd-1"].map((name) =>
+    cluster.calls.get("AcquireTokenBuckets", name)
+  );
+  assert.ok(requests.every((count) => count > 4), String(requests));
   await clock.run(client.close());
   await cluster.close();
 });
@@ -368,7 +370,7 @@ test("[PD-043] [PD-015] timestamps increase under random elections, restarts and
     await withServices(async ({ clock, cluster, pd }) => {
       const { services, network } = cluster;
       const got: Timestamp[] = [];
-      const ends: Promise<void>[] = [];
+      const pending: Promise<void>[] = [];
       const names = ["tso-1", "tso-2", "tso-3"];
       const actions = [
         () => services.movePrimary(0, undefined, { electionMs: random.int(2_000) }),
@@ -381,13 +383,13 @@ test("[PD-043] [PD-015] timestamps increase under random elections, restarts and
           network.setLink(`${random.pick(names)}.playground:3379`, random.pick(["silent", "refusing", "up"])),
       ] as const;
       for (let step = 0; step < 40; step++) {
-        ends.push(pd.timestamp({ timeoutMs: 60_000 }).then((timestamp) => void got.push(timestamp)));
+        pending.push(pd.timestamp({ timeoutMs: 60_000 }).then((timestamp) => void got.push(timestamp)));
         // Ignore impossible actions, such as moving the primary while all servers are stopped.
         Promise.resolve().then(random.pick(actions)).catch(() => {});
         await clock.advance(random.int(600));
       }
       for (const name of names) network.setLink(`${name}.playground:3379`, "up");
-      await clock.run(Promise.all(ends));
+      await clock.run(Promise.all(pending));
       got.forEach((timestamp, index) => {
         const before = got[index - 1] ?? 0n;
         assert.ok(timestamp > before, `seed ${seed}: ${timestamp} after ${before}`);

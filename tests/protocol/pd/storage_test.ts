@@ -3,37 +3,16 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect } from "../../../mod.ts";
 import { PdCompactedError } from "../../../src/pd/mod.ts";
-import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
+import { fault } from "../../../src/playground/mod.ts";
 import { hasKind, rejectsKind } from "../../helpers/error_kind.ts";
+import { startVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 const text = (bytes: Uint8Array | undefined): string | undefined =>
   bytes === undefined ? undefined : new TextDecoder().decode(bytes);
 
-interface Setup extends AsyncDisposable {
-  readonly cluster: Playground;
-  readonly clock: ManualClock;
-  readonly client: Client;
-}
-
-async function start(): Promise<Setup> {
-  const clock = new ManualClock();
-  const cluster = await Playground.start({ clock, pdMembers: 3 });
-  const client = await clock.run(connect(cluster));
-  return {
-    cluster,
-    clock,
-    client,
-    [Symbol.asyncDispose]: async () => {
-      await clock.run(client.close());
-      await cluster.close();
-    },
-  };
-}
-
 /** Returns the changes of the next watch event as strings. */
-async function told(
+async function nextChanges(
   iterator: AsyncIterator<{ revision: bigint; changes: readonly { value?: Uint8Array | undefined }[] }>,
 ): Promise<unknown[]> {
   const { value } = await iterator.next();
@@ -43,8 +22,8 @@ async function told(
 }
 
 test("[PD-077] meta storage keys can be read, listed, written and deleted", async () => {
-  await using setup = await start();
-  const { clock, client: { pd: { storage } } } = setup;
+  await using fixture = await startVirtualCluster({ stores: 1, pdMembers: 3 });
+  const { clock, client: { pd: { storage } } } = fixture;
   assert.equal(await clock.run(storage.get("/a")), undefined);
   const first = await clock.run(storage.put("/a", "1", { withPrevious: true }));
   assert.deepEqual(first, { revision: first.revision, previous: undefined });
@@ -73,8 +52,8 @@ test("[PD-077] meta storage keys can be read, listed, written and deleted", asyn
 });
 
 test("[PD-077] compacted or future revisions, unknown leases and invalid arguments fail without a retry", async () => {
-  await using setup = await start();
-  const { clock, cluster, client: { pd: { storage } } } = setup;
+  await using fixture = await startVirtualCluster({ stores: 1, pdMembers: 3 });
+  const { clock, cluster, client: { pd: { storage } } } = fixture;
   const { revision } = await clock.run(storage.put("/a", "1"));
   await clock.run(storage.put("/a", "2"));
   cluster.compactPdStorage();
@@ -93,8 +72,8 @@ test("[PD-077] compacted or future revisions, unknown leases and invalid argumen
 });
 
 test("[PD-077] put() after a lost response is undetermined with withPrevious, and retried without it", async () => {
-  await using setup = await start();
-  const { clock, cluster, client: { pd: { storage } } } = setup;
+  await using fixture = await startVirtualCluster({ stores: 1, pdMembers: 3 });
+  const { clock, cluster, client: { pd: { storage } } } = fixture;
   await clock.run(storage.put("/a", "1"));
   cluster.faults.add({ method: "Put", times: 1 }, fault.dropReply());
   await rejectsKind(clock.run(storage.put("/a", "2", { withPrevious: true })), "undetermined");
@@ -104,16 +83,16 @@ test("[PD-077] put() after a lost response is undetermined with withPrevious, an
 });
 
 test("[PD-077] a watch delivers each change once across PD leader transfers, crashes and elections", async () => {
-  await using setup = await start();
-  const { clock, cluster, client: { pd: { storage } } } = setup;
+  await using fixture = await startVirtualCluster({ stores: 1, pdMembers: 3 });
+  const { clock, cluster, client: { pd: { storage } } } = fixture;
   const { revision } = await clock.run(storage.put("/w/0", "old"));
   await clock.run(storage.put("/w/1", "missed"));
   const changes = storage.watch({ prefix: "/w/" }, { afterRevision: revision, withPrevious: true })
     [Symbol.asyncIterator]();
-  assert.deepEqual(await clock.run(told(changes)), [["/w/1", "missed"]]);
+  assert.deepEqual(await clock.run(nextChanges(changes)), [["/w/1", "missed"]]);
   await clock.run(storage.put("/elsewhere", "x"));
 
-  let next = told(changes);
+  let next = nextChanges(changes);
   await cluster.movePdLeader();
   await clock.run(storage.put("/w/1", "moved"));
   assert.deepEqual(await clock.run(next), [["/w/1", "moved", "missed"]]);
@@ -121,10 +100,10 @@ test("[PD-077] a watch delivers each change once across PD leader transfers, cra
   await cluster.stopPd(cluster.pdLeader ?? "");
   await clock.run(storage.put("/w/1", "stopped"));
   await clock.run(storage.delete("/w/0"));
-  assert.deepEqual(await clock.run(told(changes)), [["/w/1", "stopped", "moved"]]);
-  assert.deepEqual(await clock.run(told(changes)), [["/w/0", undefined, "old"]]);
+  assert.deepEqual(await clock.run(nextChanges(changes)), [["/w/1", "stopped", "moved"]]);
+  assert.deepEqual(await clock.run(nextChanges(changes)), [["/w/0", undefined, "old"]]);
 
-  next = told(changes);
+  next = nextChanges(changes);
   for (const { name } of cluster.members()) cluster.disconnectPd(name);
   await clock.run(cluster.movePdLeader(undefined, { electionMs: 90_000 }));
   await clock.run(storage.put("/w/2", "back"));
@@ -133,7 +112,7 @@ test("[PD-077] a watch delivers each change once across PD leader transfers, cra
 });
 
 test("[PD-077] a watch ends on abort, return or close(), and leaks no timers", async () => {
-  const { clock, cluster, client } = await start();
+  const { clock, cluster, client } = await startVirtualCluster({ stores: 1, pdMembers: 3 });
   const { storage } = client.pd;
   const controller = new AbortController();
   const first = (signal?: AbortSignal) =>
@@ -160,8 +139,8 @@ test("[PD-077] a watch ends on abort, return or close(), and leaks no timers", a
 });
 
 test("[PD-077] a slow consumer receives every change after its buffer overflows", async () => {
-  await using setup = await start();
-  const { clock, cluster, client: { pd: { storage } } } = setup;
+  await using fixture = await startVirtualCluster({ stores: 1, pdMembers: 3 });
+  const { clock, cluster, client: { pd: { storage } } } = fixture;
   const { revision } = await clock.run(storage.put("/w/0", "first"));
   const changes = storage.watch({ prefix: "/w/" }, { afterRevision: revision - 1n })[Symbol.asyncIterator]();
   await clock.run(changes.next());
@@ -178,13 +157,13 @@ test("[PD-077] a slow consumer receives every change after its buffer overflows"
 });
 
 test("[PD-077] a watch from a compacted revision fails, but an idle watch survives compaction", async () => {
-  await using setup = await start();
-  const { clock, cluster, client: { pd: { storage } } } = setup;
+  await using fixture = await startVirtualCluster({ stores: 1, pdMembers: 3 });
+  const { clock, cluster, client: { pd: { storage } } } = fixture;
   const { revision } = await clock.run(storage.put("/w/1", "1"));
   const watch = (afterRevision?: bigint) =>
     storage.watch({ prefix: "/w/" }, { afterRevision })[Symbol.asyncIterator]();
   const quiet = watch(revision);
-  const next = told(quiet);
+  const next = nextChanges(quiet);
   await clock.advance(1_000);
   await clock.run(storage.put("/elsewhere", "1"));
   await clock.run(storage.put("/elsewhere", "2"));
@@ -200,15 +179,15 @@ test("[PD-077] a watch from a compacted revision fails, but an idle watch surviv
 });
 
 test("[PD-078] a global config watch delivers the items of one store() in one event", async () => {
-  await using setup = await start();
-  const { clock, cluster, client: { pd: { config } } } = setup;
+  await using fixture = await startVirtualCluster({ stores: 1, pdMembers: 3 });
+  const { clock, cluster, client: { pd: { config } } } = fixture;
   const value = new TextEncoder().encode("1");
   await clock.run(config.store("/global/config", [{ name: "a", value }]));
   const { revision } = await clock.run(config.load("/global/config"));
   const changes = config.watch("/global/config/", { afterRevision: revision })[Symbol.asyncIterator]();
   await clock.run(config.store("/global/config", [{ name: "b", value }, { name: "a" }]));
-  assert.deepEqual(await clock.run(told(changes)), [["b", "1"], ["a", undefined]]);
-  const next = told(changes);
+  assert.deepEqual(await clock.run(nextChanges(changes)), [["b", "1"], ["a", undefined]]);
+  const next = nextChanges(changes);
   await cluster.stopPd(cluster.pdLeader ?? "");
   await clock.run(config.store("/global/config-of-others", [{ name: "a", value }]));
   await clock.run(config.store("/global/config", [{ name: "c/d", value }]));

@@ -85,8 +85,8 @@ test("[PD-033] [PD-032] after an invalid response, later in-flight requests are 
   const { clock, network, cluster, pd } = await pdSetup({ pd: { tsoConcurrency: 3 } });
   const before = await clock.run(pd.timestamp());
   network.setLink("pd-1:2379", "silent");
-  let answers = 0;
-  cluster.onTso = () => ++answers === 1 ? { count: 7 } : undefined;
+  let responses = 0;
+  cluster.onTso = () => ++responses === 1 ? { count: 7 } : undefined;
   const waiting = [];
   for (let i = 0; i < 3; i++) {
     waiting.push(pd.timestamp());
@@ -114,8 +114,9 @@ test("[PD-003] tsoBatchWaitMs delays a request to batch more callers", async () 
 
 test("[PD-032] a wrong count fails its batch only, with a protocol error", async () => {
   const { clock, cluster, pd } = await pdSetup();
-  let answers = 0;
-  cluster.onTso = () => ++answers === 1 ? { count: 1, timestamp: { physical: 5n, logical: 9n } } : undefined;
+  let responses = 0;
+  cluster.onTso = () =>
+    ++responses === 1 ? { count: 1, timestamp: { physical: 5n, logical: 9n } } : undefined;
   const [a, b] = [pd.timestamp(), pd.timestamp()];
   a.catch(() => {});
   b.catch(() => {});
@@ -147,18 +148,21 @@ test("[PD-039] [TRAP-24] a timestamp that regresses is never returned", async ()
   const { clock, cluster, pd, events } = await pdSetup();
   const first = await clock.run(pd.timestamp());
   const physical = BigInt(physicalMsOf(first));
-  let answers = 0;
-  cluster.onTso = () => ++answers <= 2 ? { timestamp: { physical: physical - 1n, logical: 9n } } : undefined;
+  let responses = 0;
+  cluster.onTso = () =>
+    ++responses <= 2 ? { timestamp: { physical: physical - 1n, logical: 9n } } : undefined;
   const second = await clock.run(pd.timestamp());
   assert.ok(second > first);
-  assert.equal(answers, 3);
+  assert.equal(responses, 3);
   assert.equal(events.filter(({ type }) => type === "warning").length, 2);
   // A batch that starts at the last returned timestamp is rejected too.
-  answers = 0;
+  responses = 0;
   cluster.onTso = (count) =>
-    ++answers === 1 ? { timestamp: { physical, logical: BigInt(logicalOf(second) + count - 1) } } : undefined;
+    ++responses === 1
+      ? { timestamp: { physical, logical: BigInt(logicalOf(second) + count - 1) } }
+      : undefined;
   assertIncreasing([second, ...await clock.run(Promise.all([pd.timestamp(), pd.timestamp()]))]);
-  assert.equal(answers, 2);
+  assert.equal(responses, 2);
   cluster.onTso = () => ({ timestamp: { physical: 1n, logical: 9n } });
   const error = await rejectsKind(clock.run(pd.timestamp()), "protocol");
   assert.match(error.message, /backwards/);
@@ -178,9 +182,9 @@ test("[PD-035] [PD-030] a broken stream is reopened and its pending requests are
   ] as const;
   for (const end of ends) {
     const { clock, network, cluster, pd } = await pdSetup();
-    let answers = 0;
+    let responses = 0;
     cluster.onTso = () => {
-      if (++answers > 2) return undefined;
+      if (++responses > 2) return undefined;
       if (end !== "cut") return end;
       network.cut("pd-1:2379");
       return "silent";
@@ -200,8 +204,8 @@ test("[PD-035] a cluster ID mismatch or a non-retryable status fails immediately
     [{ grpc: GRPC.UNIMPLEMENTED }, "unsupported"],
   ] as const;
   const { clock, cluster, pd } = await pdSetup();
-  for (const [answer, kind] of rows) {
-    cluster.onTso = () => answer;
+  for (const [response, kind] of rows) {
+    cluster.onTso = () => response;
     const before = clock.now();
     await rejectsKind(clock.run(pd.timestamp()), kind);
     assert.equal(clock.now(), before);
@@ -256,14 +260,14 @@ test("[TRAP-25] [PD-042] [ORA-002] one caller's timeout or abort does not affect
   const reason = new Error("enough");
   const short = rejectsKind(pd.timestamp({ timeoutMs: 100 }), "timeout");
   const aborted = assert.rejects(pd.timestamp({ signal: controller.signal }), (error) => error === reason);
-  const patient = pd.timestamp({ timeoutMs: 10_000 });
+  const long = pd.timestamp({ timeoutMs: 10_000 });
   await clock.advance(50);
   controller.abort(reason);
   await aborted;
   await clock.advance(50);
   await short;
   network.setLink("pd-1:2379", "up");
-  assert.ok(await clock.run(patient) > 0n);
+  assert.ok(await clock.run(long) > 0n);
   assert.deepEqual(cluster.tsoCounts, [1, 3], "one request served all three");
   await assert.rejects(pd.timestamp({ signal: AbortSignal.abort(reason) }), (error) => error === reason);
   await pd.close();

@@ -3,30 +3,17 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect } from "../../../mod.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
-import { fault, Playground } from "../../../src/playground/mod.ts";
-import { ManualClock } from "../../../src/testing/manual_clock.ts";
-import { SeededRandom } from "../../../src/testing/seeded_random.ts";
+import { fault } from "../../../src/playground/mod.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
+import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 const NO_TS = "[src/storage/mod.rs:3472]: Fail to get ts: TSO batch(3000) used up";
 const LOST = 'undetermined write result "async write on_applied callback is dropped"';
+const API_V2 = { stores: 1, apiVersion: "v2" } as const;
 
-async function withClient(
-  body: (client: Client, cluster: Playground, clock: ManualClock) => Promise<void>,
-): Promise<void> {
-  const clock = new ManualClock();
-  const environment = { clock, random: new SeededRandom(1) };
-  const cluster = await clock.run(Playground.start({ apiVersion: "v2", environment }));
-  const client = await clock.run(connect(cluster));
-  await clock.run(body(client, cluster, clock));
-  await clock.run(client.close());
-  await clock.run(cluster.close());
-}
-
-test("raw writes are retried while the store cannot get a causal timestamp from PD", async () => {
-  await withClient(async (client, cluster) => {
+test("raw writes are retried while the store cannot get a causal timestamp from PD", () =>
+  withVirtualCluster(async ({ client, cluster }) => {
     const { raw } = client;
     const calls: readonly [method: string, text: string, write: () => Promise<unknown>][] = [
       ["RawPut", NO_TS, () => raw.put("a", "1")],
@@ -48,38 +35,34 @@ test("raw writes are retried while the store cannot get a causal timestamp from 
     }
     const keys = await raw.scanKeys({}).toArray();
     assert.deepEqual(keys, ["a", "b", "e"].map(utf8Encode));
-  });
-});
+  }, API_V2));
 
-test("a raw write fails as retryable if the store never gets a causal timestamp", async () => {
-  await withClient(async (client, cluster) => {
+test("a raw write fails as retryable if the store never gets a causal timestamp", () =>
+  withVirtualCluster(async ({ client, cluster }) => {
     cluster.faults.add({ method: "RawPut" }, fault.requestError(NO_TS));
     const error = await rejectsKind(client.raw.put("a", "1", { timeoutMs: 5_000 }), "connection", "timeout");
     assert.equal(error.retry, "call");
     assert.match(error.message, /Fail to get ts/);
-  });
-});
+  }, API_V2));
 
-test("a raw write is undetermined if the store reports an undetermined result or a stale command", async () => {
-  await withClient(async (client, cluster) => {
+test("a raw write is undetermined if the store reports an undetermined result or a stale command", () =>
+  withVirtualCluster(async ({ client, cluster }) => {
     for (const text of [LOST, 'unknown error "[src/storage/mod.rs:2484]: stale command"']) {
       cluster.faults.add({ method: "RawPut", times: 1 }, fault.requestError(text, { isExecuted: true }));
       await rejectsKind(client.raw.atomic().put("a", "1"), "undetermined");
     }
     assert.deepEqual(await client.raw.get("a"), utf8Encode("1"));
-  });
-});
+  }, API_V2));
 
-test("a raw write stays undetermined if its response is lost and the retry fails", async () => {
-  await withClient(async (client, cluster) => {
+test("a raw write stays undetermined if its response is lost and the retry fails", () =>
+  withVirtualCluster(async ({ client, cluster }) => {
     cluster.faults.add({ method: "RawPut", times: 1 }, fault.cutStream({ isExecuted: true }));
     cluster.faults.add({ method: "RawPut" }, fault.requestError("unknown error"));
     await rejectsKind(client.raw.put("a", "1"), "undetermined");
-  });
-});
+  }, API_V2));
 
-test("a read that times out inside the store is retried", async () => {
-  await withClient(async (client, cluster) => {
+test("a read that times out inside the store is retried", () =>
+  withVirtualCluster(async ({ client, cluster }) => {
     await client.raw.put("a", "1");
     const text = "timeout after 1.999183s";
     cluster.faults.add({ method: "RawGet", times: 1 }, fault.requestError(text));
@@ -89,13 +72,11 @@ test("a read that times out inside the store is retried", async () => {
       fault.requestError("Error(Kv(Error(Timeout(1.9s))))"),
     );
     assert.equal((await client.raw.batchGet(["a", "b"])).size, 1);
-  });
-});
+  }, API_V2));
 
-test("a coprocessor plugin's error string is not classified as a TiKV error", async () => {
-  await withClient(async (client, cluster) => {
+test("a coprocessor plugin's error string is not classified as a TiKV error", () =>
+  withVirtualCluster(async ({ client, cluster }) => {
     cluster.faults.add({ method: "RawCoprocessor" }, fault.requestError("timeout after 3 rows"));
     const request = { version: "*", ranges: [{}], data: new Uint8Array() };
     await rejectsKind(client.raw.coprocessor("count", request), "server");
-  });
-});
+  }, API_V2));

@@ -3,28 +3,18 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect } from "../../../mod.ts";
+import { connect } from "../../../mod.ts";
 import { utf8Decode } from "../../../src/bytes/utf8.ts";
-import { ManualClock, Playground } from "../../../src/playground/mod.ts";
-
-interface Scene {
-  readonly client: Client;
-  readonly cluster: Playground;
-  readonly clock: ManualClock;
-}
+import { startVirtualCluster, type VirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 /** Starts two regions; the first has three buckets. */
-async function withBuckets(mode: "raw" | "txn", work: (scene: Scene) => Promise<void>): Promise<void> {
-  const clock = new ManualClock();
-  const cluster = await Playground.start({ stores: 1, clock, dataMode: mode, splitKeys: ["m"] });
-  await cluster.splitBuckets("a", ["c", "f"]);
-  const client = await clock.run(connect(cluster, { dataMode: mode }));
-  try {
-    await work({ client, cluster, clock });
-  } finally {
-    await clock.run(client.close());
-    await clock.run(cluster.close());
-  }
+async function withBuckets(
+  dataMode: "raw" | "txn",
+  work: (fixture: VirtualCluster) => Promise<void>,
+): Promise<void> {
+  await using fixture = await startVirtualCluster({ stores: 1, dataMode, splitKeys: ["m"] }, { dataMode });
+  await fixture.cluster.splitBuckets("a", ["c", "f"]);
+  await work(fixture);
 }
 
 const KEYS = ["a", "c", "d", "f", "k", "m", "z"];
@@ -32,14 +22,14 @@ const KEYS = ["a", "c", "d", "f", "k", "m", "z"];
 test("[REG-015] a raw checksum sends one request per bucket and equals the checksum without buckets", async () => {
   await withBuckets("raw", async ({ client, cluster, clock }) => {
     await clock.run(client.raw.batchPut(KEYS.map((key) => [key, `of ${key}`] as const)));
-    const cut = await clock.run(client.raw.checksum({ start: "b", end: "n" }));
+    const byBuckets = await clock.run(client.raw.checksum({ start: "b", end: "n" }));
     assert.equal(cluster.calls.get("RawChecksum"), 4);
-    assert.equal(cut.totalKeys, 5n);
+    assert.equal(byBuckets.totalKeys, 5n);
     const other = await clock.run(connect(cluster, { dataMode: "raw" }));
     await cluster.splitBuckets("a", []);
     const whole = await clock.run(other.raw.checksum({ start: "b", end: "n" }));
     assert.equal(cluster.calls.get("RawChecksum"), 6);
-    assert.deepEqual(whole, cut);
+    assert.deepEqual(whole, byBuckets);
     await clock.run(other.close());
   });
 });
@@ -64,21 +54,21 @@ test("[REG-015] [KS-010] ranges.run() with byBuckets runs one task per bucket an
 test("[REG-015] responses refresh a region's cached buckets", async () => {
   await withBuckets("txn", async ({ client, cluster, clock }) => {
     await clock.run(client.transaction((txn) => KEYS.forEach((key) => txn.put(key, "1"))));
-    const asked = async (): Promise<number> => {
+    const countRequests = async (): Promise<number> => {
       const before = cluster.calls.get("Coprocessor");
       assert.equal((await clock.run(client.ranges.checksum({}))).keys, KEYS.length);
       return cluster.calls.get("Coprocessor") - before;
     };
-    assert.equal(await asked(), 4);
+    assert.equal(await countRequests(), 4);
     // The store rejects requests with the old bucket version and returns the new buckets.
     await cluster.splitBuckets("a", ["c"]);
-    assert.ok(await asked() > 3);
-    assert.equal(await asked(), 3);
+    assert.ok(await countRequests() > 3);
+    assert.equal(await countRequests(), 3);
     // A region cached without buckets is not rejected; the client reloads it in the background.
     await cluster.splitBuckets("z", ["p", "r"]);
-    assert.equal(await asked(), 3);
+    assert.equal(await countRequests(), 3);
     await clock.advance(2_000);
-    assert.equal(await asked(), 5);
+    assert.equal(await countRequests(), 5);
   });
 });
 

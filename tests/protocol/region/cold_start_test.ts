@@ -33,14 +33,14 @@ interface Start {
   readonly mode: "raw" | "txn";
   readonly keyspace?: string;
   /** Passes `expectClusterId`. */
-  readonly knowsCluster?: boolean;
+  readonly hasClusterId?: boolean;
   /** Selects the PD addresses to connect to; the first member is the leader. */
   readonly seeds?: (members: readonly string[]) => readonly string[];
   readonly prepare?: (cluster: Playground) => unknown;
   readonly read: (client: Client) => Promise<unknown>;
 }
 
-async function roundTrips({ mode, keyspace, knowsCluster, seeds, prepare, read }: Start): Promise<number> {
+async function roundTrips({ mode, keyspace, hasClusterId, seeds, prepare, read }: Start): Promise<number> {
   const clock = new ManualClock();
   await using cluster = await Playground.start({
     clock,
@@ -57,7 +57,7 @@ async function roundTrips({ mode, keyspace, knowsCluster, seeds, prepare, read }
     environment,
     keyspace,
     dataMode: mode,
-    expectClusterId: knowsCluster ? cluster.clusterId : undefined,
+    expectClusterId: hasClusterId ? cluster.clusterId : undefined,
   };
   const run = async (): Promise<number> => {
     const start = clock.now();
@@ -75,7 +75,7 @@ async function splitInto(cluster: Playground, regions: number): Promise<void> {
 const rawGet: Start["read"] = (client) => client.raw.get("z");
 const txnGet: Start["read"] = (client) => client.transaction((txn) => txn.get("z"));
 
-const KNOWN: Start = { mode: "txn", keyspace: "app", knowsCluster: true, read: txnGet };
+const KNOWN: Start = { mode: "txn", keyspace: "app", hasClusterId: true, read: txnGet };
 
 const STARTS: Readonly<Record<string, readonly [number, Start]>> = {
   "a raw get among 200 regions": [3, {

@@ -4,40 +4,26 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect, TikvError, TimeoutError } from "../../../mod.ts";
-import { fault, type FaultEffect, type FaultMatch, Playground } from "../../../src/playground/mod.ts";
+import { type ConnectOptions, TikvError, TimeoutError } from "../../../mod.ts";
+import { fault, type FaultEffect, type FaultMatch } from "../../../src/playground/mod.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
+import { startVirtualCluster, type VirtualCluster } from "../../helpers/virtual_cluster.ts";
 
-interface Scene extends AsyncDisposable {
-  readonly clock: ManualClock;
-  readonly cluster: Playground;
-  readonly client: Client;
+interface Fixture extends VirtualCluster {
   /** Locks a key from another client. */
   hold(key: string): Promise<{ readonly startTs: bigint; release(): Promise<void> }>;
 }
 
-async function scene(
-  options: { readonly revealKeys?: boolean; readonly seed?: number } = {},
-): Promise<Scene> {
-  const { seed = 1, ...own } = options;
+async function start({ seed = 1, ...options }: ConnectOptions & { seed?: number } = {}): Promise<Fixture> {
   const clock = new ManualClock(1_700_000_000_000);
-  const cluster = await Playground.start({ stores: 3, clock, seed });
-  const client = await clock.run(connect(cluster, { timeoutMs: 4_000, ...own }));
-  const others = await clock.run(connect(cluster));
-  return {
-    clock,
-    cluster,
-    client,
-    async hold(key): Promise<{ readonly startTs: bigint; release(): Promise<void> }> {
-      const txn = await clock.run(others.begin({ mode: "pessimistic" }));
-      await clock.run(txn.getForUpdate(key));
-      return { startTs: txn.startTs, release: () => txn.rollback() };
-    },
-    async [Symbol.asyncDispose](): Promise<void> {
-      await clock.run(Promise.all([client.close(), others.close()]));
-      await cluster.close();
-    },
+  const base = await startVirtualCluster({ clock, seed }, { timeoutMs: 4_000, ...options });
+  const other = await base.open();
+  const hold: Fixture["hold"] = async (key) => {
+    const txn = await clock.run(other.begin({ mode: "pessimistic" }));
+    await clock.run(txn.getForUpdate(key));
+    return { startTs: txn.startTs, release: () => txn.rollback() };
   };
+  return { ...base, hold };
 }
 
 async function failureOf(clock: ManualClock, work: Promise<unknown>): Promise<TikvError> {
@@ -49,9 +35,9 @@ async function failureOf(clock: ManualClock, work: Promise<unknown>): Promise<Ti
 for (const mode of ["optimistic", "pessimistic"] as const) {
   for (let seed = 1; seed <= 5; seed++) {
     test(`[TXN-014] five ${mode} writers commit if the lock is released 3 s into a 4 s timeout (seed ${seed})`, async () => {
-      await using world = await scene({ seed });
-      const { clock, client } = world;
-      const { release } = await world.hold("k");
+      await using fixture = await start({ seed });
+      const { clock, client } = fixture;
+      const { release } = await fixture.hold("k");
       clock.timer(3_000, () => void release());
       const writers = [1, 2, 3, 4, 5].map((writer) =>
         client.transaction(async (txn) => {
@@ -78,8 +64,8 @@ const FAULTS: Readonly<Record<string, readonly [FaultMatch, FaultEffect]>> = {
 
 for (const [name, [match, effect]] of Object.entries(FAULTS)) {
   test(`a write succeeds if ${name} clears 3 s into a 4 s timeout`, async () => {
-    await using world = await scene();
-    const { clock, client, cluster } = world;
+    await using fixture = await start();
+    const { clock, client, cluster } = fixture;
     const rule = cluster.faults.add(match, effect);
     clock.timer(3_000, () => rule.remove());
     await clock.run(client.raw.put("k", "v"));
@@ -88,24 +74,24 @@ for (const [name, [match, effect]] of Object.entries(FAULTS)) {
 }
 
 test("a transaction commits if PD restarts 3 s into a 4 s timeout", async () => {
-  await using world = await scene();
-  const { clock, client, cluster } = world;
+  await using fixture = await start();
+  const { clock, client, cluster } = fixture;
   await cluster.stopPd("pd-1");
   clock.timer(3_000, () => void cluster.startPd("pd-1"));
   await clock.run(client.transaction((txn) => txn.put("k", "v")));
 });
 
 test("a commit timeout names the blocking transaction and its start time", async () => {
-  await using world = await scene();
-  const { clock, client } = world;
-  const { startTs, release } = await world.hold("secret");
+  await using fixture = await start();
+  const { clock, client } = fixture;
+  const { startTs, release } = await fixture.hold("secret");
   const error = await failureOf(clock, client.transaction((txn) => txn.put("secret", "v")));
   assert.ok(error instanceof TimeoutError);
   const since = new Date(Number(startTs >> 18n)).toISOString();
-  const whose = `locked by transaction ${startTs} (${since})`;
+  const lockedBy = `locked by transaction ${startTs} (${since})`;
   assert.ok(
     error.message.endsWith(
-      `Key <redacted> (6 bytes) is ${whose}: the prewrite is blocked [backoff: txnLock]`,
+      `Key <redacted> (6 bytes) is ${lockedBy}: the prewrite is blocked [backoff: txnLock]`,
     ),
     error.message,
   );
@@ -114,9 +100,9 @@ test("a commit timeout names the blocking transaction and its start time", async
 
 test("a transaction timeout names the blocking lock, and shows its key only with revealKeys", async () => {
   for (const [revealKeys, shown] of [[false, "<redacted> (1 byte)"], [true, "6b"]] as const) {
-    await using world = await scene({ revealKeys });
-    const { clock, client } = world;
-    const { startTs, release } = await world.hold("k");
+    await using fixture = await start({ revealKeys });
+    const { clock, client } = fixture;
+    const { startTs, release } = await fixture.hold("k");
     const error = await failureOf(
       clock,
       client.transaction((txn) => txn.getForUpdate("k"), { mode: "pessimistic", timeoutMs: 2_000 }),
@@ -132,8 +118,8 @@ test("a transaction timeout names the blocking lock, and shows its key only with
 });
 
 test("a timeout reports that the callback awaits a nested transaction blocked by its own lock", async () => {
-  await using world = await scene();
-  const { clock, client } = world;
+  await using fixture = await start();
+  const { clock, client } = fixture;
   let inner = 0n;
   const error = await failureOf(
     clock,
@@ -155,8 +141,8 @@ test("a timeout reports that the callback awaits a nested transaction blocked by
 });
 
 test("a nested commit blocked by the outer transaction's lock times out and names that transaction", async () => {
-  await using world = await scene();
-  const { clock, client } = world;
+  await using fixture = await start();
+  const { clock, client } = fixture;
   let outer = 0n;
   const error = await failureOf(
     clock,
@@ -170,8 +156,8 @@ test("a nested commit blocked by the outer transaction's lock times out and name
 });
 
 test("a transaction timeout names the unfinished call or callback", async () => {
-  await using world = await scene();
-  const { clock, client, cluster } = world;
+  await using fixture = await start();
+  const { clock, client, cluster } = fixture;
   cluster.faults.add({ method: "KvGet" }, fault.dropRequest());
   const reading = await failureOf(clock, client.transaction((txn) => txn.get("k"), { timeoutMs: 1_000 }));
   assert.equal(
@@ -186,8 +172,8 @@ test("a transaction timeout names the unfinished call or callback", async () => 
 });
 
 test("[REG-059] [BO-007] a request timeout includes the last retried error", async () => {
-  await using world = await scene();
-  const { clock, client, cluster } = world;
+  await using fixture = await start();
+  const { clock, client, cluster } = fixture;
   cluster.faults.add({ method: "RawGet", times: 2 }, fault.serverIsBusy({ reason: "compaction" }));
   cluster.faults.add({ method: "RawGet" }, fault.dropRequest());
   const error = await failureOf(clock, client.raw.get("k"));

@@ -12,12 +12,12 @@ import { rejectsKind } from "../../helpers/error_kind.ts";
 const key = utf8Encode;
 const EMPTY = new Uint8Array();
 
-interface Scene extends AsyncDisposable {
+interface Fixture extends AsyncDisposable {
   readonly cluster: Playground;
   readonly client: Client;
 }
 
-async function scene(options: PlaygroundOptions = {}, client: ConnectOptions = {}): Promise<Scene> {
+async function start(options: PlaygroundOptions = {}, client: ConnectOptions = {}): Promise<Fixture> {
   const cluster = await Playground.start({ stores: 3, ...options });
   const connected = await connect(cluster, client);
   return {
@@ -31,26 +31,26 @@ async function scene(options: PlaygroundOptions = {}, client: ConnectOptions = {
 }
 
 test("[KV-012] [TXN-182] toStores() includes offline stores and skips TiFlash", async () => {
-  await using stage = await scene({ stores: 4 });
-  const { cluster, client } = stage;
+  await using fixture = await start({ stores: 4 });
+  const { cluster, client } = fixture;
   cluster.retireStore(2n);
   cluster.labelStore(3n, { engine: "tiflash" });
   await client.plan(Rpc.unsafeDestroyRange, { startKey: key("a"), endKey: key("b") }).toStores().run();
-  const asked = [1, 2, 3, 4].filter((id) => cluster.calls.get("UnsafeDestroyRange", `store-${id}`) > 0);
-  assert.deepEqual(asked, [1, 2, 4]);
+  const storeIds = [1, 2, 3, 4].filter((id) => cluster.calls.get("UnsafeDestroyRange", `store-${id}`) > 0);
+  assert.deepEqual(storeIds, [1, 2, 4]);
 });
 
 test("toStores() fails if one store is unreachable", async () => {
-  await using stage = await scene();
-  const { cluster, client } = stage;
+  await using fixture = await start();
+  const { cluster, client } = fixture;
   await cluster.stopStore(2n);
   const plan = client.plan(Rpc.getStoreSafeTS, {}).toStores();
   await rejectsKind(plan.run({ timeoutMs: 1_000 }), "connection", "timeout");
 });
 
 test("[KV-012] UnsafeDestroyRange with an empty bound is rejected, because it crashes TiKV", async () => {
-  await using stage = await scene();
-  const { cluster, client } = stage;
+  await using fixture = await start();
+  const { cluster, client } = fixture;
   for (const range of [{ startKey: key("a"), endKey: EMPTY }, { startKey: EMPTY, endKey: key("b") }, {}]) {
     await rejectsKind(client.plan(Rpc.unsafeDestroyRange, range).toStores().run(), "misuse");
   }
@@ -58,8 +58,8 @@ test("[KV-012] UnsafeDestroyRange with an empty bound is rejected, because it cr
 });
 
 test("a command built from the public properties keeps the guard of its RPC", async () => {
-  await using stage = await scene();
-  const { cluster, client } = stage;
+  await using fixture = await start();
+  const { cluster, client } = fixture;
   const { name, path, batchTag, hasContext, isWrite, isIdempotent, encode, decode } = Rpc.unsafeDestroyRange;
   const own = { name, path, batchTag, hasContext, isWrite, isIdempotent, encode, decode };
   await rejectsKind(client.plan(own, { startKey: key("a") }).toStores().run(), "misuse");
@@ -69,8 +69,8 @@ test("a command built from the public properties keeps the guard of its RPC", as
 });
 
 test("[KV-012] UnsafeDestroyRange is rejected for an API V1 raw range that TiKV would misread", async () => {
-  await using stage = await scene();
-  const { cluster, client } = stage;
+  await using fixture = await start();
+  const { cluster, client } = fixture;
   const destroy = (startKey: string, endKey: string): Promise<unknown> =>
     client.plan(Rpc.unsafeDestroyRange, { startKey: key(startKey), endKey: key(endKey) }).toStores().run();
   await client.raw.put("tenant/42/a", "1");
@@ -78,7 +78,7 @@ test("[KV-012] UnsafeDestroyRange is rejected for an API V1 raw range that TiKV 
   assert.equal(cluster.calls.get("UnsafeDestroyRange"), 0);
   await destroy("t", "u");
 
-  const other = await scene();
+  const other = await start();
   await other.client.transaction((txn) => txn.put("tenant/42/a", "1"));
   const range = { startKey: key("tenant/42/"), endKey: key("tenant/420") };
   await other.client.plan(Rpc.unsafeDestroyRange, range).toStores().run();
@@ -88,8 +88,8 @@ test("[KV-012] UnsafeDestroyRange is rejected for an API V1 raw range that TiKV 
 
 test("RawGetKeyTTL is never sent to API V1 stores without TTL", async () => {
   for (const apiVersion of [1, "v1ttl"] as const) {
-    await using stage = await scene({ apiVersion: "v1" }, { apiVersion });
-    const { cluster, client } = stage;
+    await using fixture = await start({ apiVersion: "v1" }, { apiVersion });
+    const { cluster, client } = fixture;
     await client.raw.put("k", "v");
     const plan = client.plan(Rpc.rawGetKeyTTL, {}).toKeys(["k"], ([first = EMPTY]) => ({ key: first }));
     await rejectsKind(plan.retryRegionErrors().run(), "unsupported");
@@ -99,8 +99,8 @@ test("RawGetKeyTTL is never sent to API V1 stores without TTL", async () => {
 });
 
 test("[KV-012] on API V2, UnsafeDestroyRange affects only the client's data mode", async () => {
-  await using stage = await scene({ apiVersion: "v2" });
-  const { cluster, client } = stage;
+  await using fixture = await start({ apiVersion: "v2" });
+  const { cluster, client } = fixture;
   const other = await connect(cluster);
   await client.transaction((txn) => txn.put("user/1", "Ada"));
   await other.raw.put("user/1", "raw");
@@ -116,8 +116,8 @@ test("[KV-012] on API V2, UnsafeDestroyRange affects only the client's data mode
 });
 
 test("[KS-003] the keyspace with the highest ID supports unbounded scans and deletes", async () => {
-  await using stage = await scene({ apiVersion: "v2" });
-  const { cluster } = stage;
+  await using fixture = await start({ apiVersion: "v2" });
+  const { cluster } = fixture;
   cluster.createKeyspace("last", { id: 0xff_ffff });
   const last = await connect(cluster, { keyspace: "last" });
   await last.raw.batchPut([["a", "1"], ["b", "2"]]);
@@ -131,8 +131,8 @@ test("[KS-003] the keyspace with the highest ID supports unbounded scans and del
 });
 
 test("a plan for an RPC that TiKV has removed fails as unsupported", async () => {
-  await using stage = await scene();
-  const { client } = stage;
+  await using fixture = await start();
+  const { client } = fixture;
   const plans = [
     client.plan(Rpc.kvGC, { safePoint: 1n }).toRegionsOf({}, () => ({})),
     client.plan(Rpc.physicalScanLock, { maxTs: 1n }).toStores(),
@@ -146,8 +146,8 @@ test("a plan for an RPC that TiKV has removed fails as unsupported", async () =>
 });
 
 test("a plan fails if a response has an error string", async () => {
-  await using stage = await scene();
-  const { cluster, client } = stage;
+  await using fixture = await start();
+  const { cluster, client } = fixture;
   cluster.faults.add(
     { method: "UnsafeDestroyRange", storeId: 2n },
     fault.requestError("gc worker is too busy"),
@@ -157,8 +157,8 @@ test("a plan fails if a response has an error string", async () => {
 });
 
 test("a prewrite with an invalid mutation op is not sent", async () => {
-  await using stage = await scene({}, { dataMode: "txn" });
-  const { cluster, client } = stage;
+  await using fixture = await start({}, { dataMode: "txn" });
+  const { cluster, client } = fixture;
   const startVersion = await client.pd.timestamp();
   const plan = client.plan(Rpc.kvPrewrite, { startVersion, primaryLock: key("k") }).toKeys(
     ["k"],

@@ -24,7 +24,7 @@ async function coldReads(clock: ManualClock, cluster: Playground): Promise<Recor
   );
 }
 
-async function filled(clock: ManualClock, pdMembers: 1 | 3): Promise<Playground> {
+async function startWithData(clock: ManualClock, pdMembers: 1 | 3): Promise<Playground> {
   const cluster = await Playground.start({ clock, pdMembers, stores: 3, dataMode: "raw", splitKeys: KEYS });
   const client = await clock.run(connect(cluster));
   await clock.run(client.raw.batchPut(KEYS.map((key) => [key, key] as const)));
@@ -34,14 +34,14 @@ async function filled(clock: ManualClock, pdMembers: 1 | 3): Promise<Playground>
 
 test("[PD-051] concurrent reads with a cold cache load all regions with one GetRegion and one QueryRegion", async () => {
   const clock = new ManualClock();
-  const cluster = await filled(clock, 1);
+  const cluster = await startWithData(clock, 1);
   assert.deepEqual(await coldReads(clock, cluster), { GetRegion: 1, QueryRegion: 1 });
   await cluster.close();
 });
 
 test("[PD-051] [PD-002] lookups fall back to GetRegion if QueryRegion is unimplemented or fails", async () => {
   const clock = new ManualClock();
-  const cluster = await filled(clock, 1);
+  const cluster = await startWithData(clock, 1);
   const faults = [
     [fault.grpcStatus(12, "unknown method QueryRegion for service pdpb.PD"), 1],
     [fault.grpcStatus(), undefined],
@@ -50,11 +50,11 @@ test("[PD-051] [PD-002] lookups fall back to GetRegion if QueryRegion is unimple
     [fault.pdError(2, "cluster is not bootstrapped"), undefined],
     [fault.dropReply(), undefined],
   ] as const;
-  for (const [effect, asked] of faults) {
+  for (const [effect, expectedBatches] of faults) {
     const rule = cluster.faults.add({ method: "QueryRegion" }, effect);
-    const { GetRegion: apart = 0, QueryRegion: together = 0 } = await coldReads(clock, cluster);
-    assert.ok(apart >= KEYS.length, `${effect.type}: ${apart}`);
-    if (asked !== undefined) assert.equal(together, asked, effect.type);
+    const { GetRegion: singleLookups = 0, QueryRegion: batchLookups = 0 } = await coldReads(clock, cluster);
+    assert.ok(singleLookups >= KEYS.length, `${effect.type}: ${singleLookups}`);
+    if (expectedBatches !== undefined) assert.equal(batchLookups, expectedBatches, effect.type);
     rule.remove();
   }
   await cluster.close();
@@ -62,7 +62,7 @@ test("[PD-051] [PD-002] lookups fall back to GetRegion if QueryRegion is unimple
 
 test("[PD-051] reads succeed if a former PD leader returns stale regions", async () => {
   const clock = new ManualClock();
-  const cluster = await filled(clock, 3);
+  const cluster = await startWithData(clock, 3);
   const client = await clock.run(connect(cluster));
   await clock.run(client.raw.get("a"));
   await clock.run(cluster.movePdLeader());
@@ -76,7 +76,7 @@ test("[PD-051] reads succeed if a former PD leader returns stale regions", async
 
 test("[OBS-066] [PD-051] the latency of a shared QueryRegion is attributed to each waiting call", async () => {
   const clock = new ManualClock();
-  const cluster = await filled(clock, 1);
+  const cluster = await startWithData(clock, 1);
   cluster.faults.add({ method: "QueryRegion" }, fault.delay(100));
   const waits: (number | undefined)[] = [];
   const observe = (event: ClientEvent): void =>

@@ -48,9 +48,10 @@ test("[REG-018] [CFG-027] with regionsRefreshMs, reads after splits and leader t
       for (const key of KEYS) await clock.run(cluster.split(key));
       for (const key of KEYS) await clock.run(cluster.moveLeader(key));
       await clock.advance(11_000);
-      const [reads, asked] = await readAll(setup);
-      if (regionsRefreshMs === undefined) assert.ok(reads > KEYS.length || asked > 0, `${reads}, ${asked}`);
-      else assert.deepEqual([reads, asked], [KEYS.length, 0]);
+      const [reads, pdLookups] = await readAll(setup);
+      if (regionsRefreshMs === undefined) {
+        assert.ok(reads > KEYS.length || pdLookups > 0, `${reads}, ${pdLookups}`);
+      } else assert.deepEqual([reads, pdLookups], [KEYS.length, 0]);
     });
   }
 });
@@ -69,11 +70,11 @@ test("[REG-018] refresh starts after the first region is used, and recovers from
     await clock.advance(30_000);
     assert.equal(lookups(cluster), 0);
     await clock.run(client.raw.put("k", "v"));
-    const away = cluster.faults.add({ method: LOOKUPS }, fault.dropReply());
+    const outage = cluster.faults.add({ method: LOOKUPS }, fault.dropReply());
     await clock.advance(30_000);
     assert.ok(warnings.includes("Failed to refresh the region cache"));
     assert.equal((await clock.run(client.raw.get("k")))?.length, 1);
-    away.remove();
+    outage.remove();
     warnings.length = 0;
     await clock.run(cluster.split("k"));
     await clock.advance(30_000);

@@ -13,7 +13,7 @@ import {
 } from "../../../mod.ts";
 import { ManualClock, Playground } from "../../../src/playground/mod.ts";
 
-interface Scene {
+interface Fixture {
   readonly client: Client;
   readonly clock: ManualClock;
   /** Requests to stores. */
@@ -21,20 +21,19 @@ interface Scene {
 }
 
 /** Starts stores in zones `a`, `b` and `c`, with the leader in `a`. */
-async function inZones(options: ClientOptions, body: (scene: Scene) => Promise<void>): Promise<void> {
+async function inZones(options: ClientOptions, body: (fixture: Fixture) => Promise<void>): Promise<void> {
   const clock = new ManualClock();
-  const cluster = await Playground.start({ stores: 3, clock });
+  await using cluster = await Playground.start({ stores: 3, clock });
   for (const [index, { id }] of cluster.stores().entries()) {
     cluster.labelStore(id, { zone: ["a", "b", "c"][index] ?? "" });
   }
-  const sent: Scene["sent"] = [];
+  const sent: Fixture["sent"] = [];
   const observe = (event: ClientEvent) => event.type === "rpc" && event.peer === "store" && sent.push(event);
   const client = await clock.run(connect(cluster, { ...options, observe }));
   try {
     await body({ client, clock, sent });
   } finally {
     await clock.run(client.close());
-    await clock.run(cluster.close());
   }
 }
 

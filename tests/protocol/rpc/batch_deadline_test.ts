@@ -4,12 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RpcError } from "../../../src/rpc/grpc_status.ts";
 import { ADDRESS, ScriptedStore } from "../../helpers/scripted_store.ts";
-
-async function rpcError(promise: Promise<unknown>): Promise<RpcError> {
-  const error: unknown = await promise.then(() => undefined, (error) => error);
-  assert.ok(error instanceof RpcError, `expected an RpcError, got ${error}`);
-  return error;
-}
+import { rpcError } from "../../helpers/error_kind.ts";
 
 const timers = (store: ScriptedStore): number => store.clock.pendingTimers;
 
@@ -22,11 +17,11 @@ test("each command times out at its own deadline, using one shared timer", async
     ended.push([key, store.clock.now() - start]);
     assert.deepEqual([error.kind, error.isMaybeExecuted, error.origin], ["timeout", true, "caller"]);
   });
-  const answered = store.get(9, { timeoutMs: 150 });
+  const completed = store.get(9, { timeoutMs: 150 });
   await store.settle();
   assert.equal(timers(store), 1);
   store.stream(0).answer(store.stream(0).batches.flat().slice(4));
-  assert.equal(await answered, 9);
+  assert.equal(await completed, 9);
   await store.clock.run(Promise.all(calls));
   assert.deepEqual(ended, [[1, 100], [3, 100], [2, 200], [0, 300]]);
   assert.equal(timers(store), 0);

@@ -7,15 +7,10 @@ import { Op, RawGetResponseSchema } from "../../../gen/kvrpcpb_pb.ts";
 import { BatchCommandsResponse_ResponseSchema } from "../../../gen/tikvpb_pb.ts";
 import { Deadline } from "../../../src/async/time/deadline.ts";
 import { COMMANDS } from "../../../src/rpc/commands/table.ts";
-import { GRPC, RpcError } from "../../../src/rpc/grpc_status.ts";
+import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import type { ServerCall } from "../../../src/rpc/server.ts";
 import { ADDRESS, reply, ScriptedStore } from "../../helpers/scripted_store.ts";
-
-async function rpcError(promise: Promise<unknown>): Promise<RpcError> {
-  const error: unknown = await promise.then(() => undefined, (error) => error);
-  assert.ok(error instanceof RpcError, `expected an RpcError, got ${error}`);
-  return error;
-}
+import { rpcError } from "../../helpers/error_kind.ts";
 
 test("[RPC-014] a broken stream immediately fails its commands, and not those of other streams", async () => {
   const store = new ScriptedStore();
@@ -120,18 +115,18 @@ test("a write may have been executed if authentication fails on a stream that ha
 });
 
 test("a malformed batch response fails its stream with a protocol error", async () => {
-  const answers: ((store: ScriptedStore) => void)[] = [
+  const responders: ((store: ScriptedStore) => void)[] = [
     // Garbage, an extra ID, an extra response, and an ID above MAX_SAFE_INTEGER.
     (store) => store.stream(0).call.send(new Uint8Array([0xff, 0xff])),
     (store) => store.stream(0).answer(store.stream(0).batches.flat(), { requestIds: [1n, 2n, 3n] }),
     (store) => store.stream(0).answer(store.stream(0).batches.flat(), { requestIds: [1n] }),
     (store) => store.stream(0).answer(store.stream(0).batches.flat(), { requestIds: [1n, 2n ** 53n + 2n] }),
   ];
-  for (const answer of answers) {
+  for (const respond of responders) {
     const store = new ScriptedStore();
     const calls = [rpcError(store.get(1)), rpcError(store.get(2))];
     await store.settle();
-    answer(store);
+    respond(store);
     for (const error of await Promise.all(calls)) {
       assert.deepEqual([error.kind, error.isMaybeExecuted], ["protocol", true]);
     }

@@ -5,14 +5,8 @@ import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
 import { HealthFeedbackSchema } from "../../../gen/kvrpcpb_pb.ts";
 import { Deadline } from "../../../src/async/time/deadline.ts";
-import { RpcError } from "../../../src/rpc/grpc_status.ts";
 import { ADDRESS, ScriptedStore } from "../../helpers/scripted_store.ts";
-
-async function rpcError(promise: Promise<unknown>): Promise<RpcError> {
-  const error: unknown = await promise.then(() => undefined, (error) => error);
-  assert.ok(error instanceof RpcError, `expected an RpcError, got ${error}`);
-  return error;
-}
+import { rpcError } from "../../helpers/error_kind.ts";
 
 test("[RPC-036] close() fails queued and in-flight commands and rejects new ones", async () => {
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 1, idleCloseMs: 60_000 } });

@@ -2,15 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RpcError } from "../../../src/rpc/grpc_status.ts";
 import type { ScriptedStream } from "../../helpers/scripted_store.ts";
 import { ADDRESS, ScriptedStore } from "../../helpers/scripted_store.ts";
-
-async function rpcError(promise: Promise<unknown>): Promise<RpcError> {
-  const error: unknown = await promise.then(() => undefined, (error) => error);
-  assert.ok(error instanceof RpcError, `expected an RpcError, got ${error}`);
-  return error;
-}
+import { rpcError } from "../../helpers/error_kind.ts";
 
 /** Returns the requested keys of each batch. */
 function keys({ batches }: ScriptedStream): (number | undefined)[][] {

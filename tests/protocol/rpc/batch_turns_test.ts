@@ -12,13 +12,13 @@ import { workEnvironment } from "../../helpers/work_clock.ts";
 const ROWS = 4_000;
 const NAMES: readonly string[] = Array.from({ length: ROWS }, (_, i) => `k${String(i).padStart(5, "0")}`);
 
-interface Scene extends AsyncDisposable {
+interface Fixture extends AsyncDisposable {
   readonly client: Client;
   /** The RPC names, in send order. */
   readonly sent: string[];
 }
 
-async function start(options: ConnectOptions = {}): Promise<Scene> {
+async function start(options: ConnectOptions = {}): Promise<Fixture> {
   const cluster = await Playground.start({ splitKeys: ["k01000", "k02000"] });
   const sent: string[] = [];
   const client = await connect(cluster, {
@@ -44,7 +44,7 @@ async function start(options: ConnectOptions = {}): Promise<Scene> {
 }
 
 /** Runs `large` and asserts that a get started in the next event loop turn is sent before it finishes. */
-async function runWithConcurrentGet<T>({ client, sent }: Scene, large: () => Promise<T>): Promise<T> {
+async function runWithConcurrentGet<T>({ client, sent }: Fixture, large: () => Promise<T>): Promise<T> {
   sent.length = 0;
   const [done] = await Promise.all([large(), nextTurn().then(() => client.raw.get("other"))]);
   const at = sent.indexOf("RawGet");
@@ -53,34 +53,34 @@ async function runWithConcurrentGet<T>({ client, sent }: Scene, large: () => Pro
 }
 
 test("[RAW-005] [RAW-008] [RAW-010] another call is sent during a large raw batch", async () => {
-  await using scene = await start();
-  const { raw } = scene.client;
-  await runWithConcurrentGet(scene, () => raw.batchPut(NAMES.map((name) => [name, name] as const)));
-  const found = await runWithConcurrentGet(scene, () => raw.batchGet(NAMES));
+  await using fixture = await start();
+  const { raw } = fixture.client;
+  await runWithConcurrentGet(fixture, () => raw.batchPut(NAMES.map((name) => [name, name] as const)));
+  const found = await runWithConcurrentGet(fixture, () => raw.batchGet(NAMES));
   assert.equal(found.size, ROWS);
   const texts = Array.from(found.values(), (value) => new TextDecoder().decode(value));
   assert.deepEqual(texts, NAMES);
-  await runWithConcurrentGet(scene, () => raw.batchDelete(NAMES));
+  await runWithConcurrentGet(fixture, () => raw.batchDelete(NAMES));
   assert.equal((await raw.batchGet(NAMES)).size, 0);
 });
 
 test("[TXN-071] [TXN-142] another call is sent during a large commit or batchGet()", async () => {
-  await using scene = await start();
-  const { client } = scene;
+  await using fixture = await start();
+  const { client } = fixture;
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const txn = await client.begin({ mode });
     for (const name of NAMES) txn.put(name, `${mode} ${name}`);
-    await runWithConcurrentGet(scene, () => txn.commit());
+    await runWithConcurrentGet(fixture, () => txn.commit());
     const snapshot = await client.snapshot();
-    const found = await runWithConcurrentGet(scene, () => snapshot.batchGet(NAMES));
+    const found = await runWithConcurrentGet(fixture, () => snapshot.batchGet(NAMES));
     const texts = Array.from(found.values(), (value) => new TextDecoder().decode(value));
     assert.deepEqual(texts, NAMES.map((name) => `${mode} ${name}`));
   }
 });
 
 test("a burst of calls yields to the event loop, and all calls complete", async () => {
-  await using scene = await start();
-  const { client, sent } = scene;
+  await using fixture = await start();
+  const { client, sent } = fixture;
   await client.raw.batchPut(NAMES.map((name) => [name, name] as const));
   sent.length = 0;
   const all = Promise.all(NAMES.map((name) => client.raw.get(name)));
@@ -90,8 +90,8 @@ test("a burst of calls yields to the event loop, and all calls complete", async 
 });
 
 test("[RAW-008] no part of a large batch is sent if its last entry is invalid", async () => {
-  await using scene = await start({ maxEntryBytes: 100 });
-  const { client: { raw }, sent } = scene;
+  await using fixture = await start({ maxEntryBytes: 100 });
+  const { client: { raw }, sent } = fixture;
   await raw.get("warm");
   sent.length = 0;
   const good = NAMES.map((name): [string, string] => [name, "v"]);
@@ -103,8 +103,8 @@ test("[RAW-008] no part of a large batch is sent if its last entry is invalid", 
 });
 
 test("[RAW-008] a large batch is unaffected by later mutation of its input", async () => {
-  await using scene = await start();
-  const raw: Raw = scene.client.raw;
+  await using fixture = await start();
+  const raw: Raw = fixture.client.raw;
   const list = NAMES.map((name) => [name, "list"] as const);
   const map = new Map(NAMES.map((name) => [`map/${name}`, "map"]));
   const writing = [raw.batchPut(list), raw.batchPut(map)];
@@ -127,8 +127,8 @@ test("[RAW-008] a large batch is unaffected by later mutation of its input", asy
 });
 
 test("a large batch stops sending soon after an abort", async () => {
-  await using scene = await start();
-  const { client: { raw }, sent } = scene;
+  await using fixture = await start();
+  const { client: { raw }, sent } = fixture;
   const reason = new Error("enough");
   for (const wait of [0, 3]) {
     sent.length = 0;

@@ -86,17 +86,17 @@ test("[RPC-015] under the adaptive policy a sequential caller never waits", asyn
 test("[RPC-015] [CFG-010] commands wait while the store reports a load above the threshold", async () => {
   const store = new ScriptedStore({ settings: { batchPolicy: "overload", overloadThreshold: 150 } });
   const isHeldAfter = async (transportLayerLoad: bigint): Promise<boolean> => {
-    const answer = async (get: Promise<unknown>): Promise<void> => {
+    const respond = async (get: Promise<unknown>): Promise<void> => {
       await store.clock.advance(1);
       store.stream(0).answer(store.stream(0).batches.at(-1) ?? [], { transportLayerLoad });
       await get;
     };
-    await answer(store.get(1));
+    await respond(store.get(1));
     const before = sizesOf(store).length;
     const get = store.get(2);
     await store.settle();
     const isHeld = sizesOf(store).length === before;
-    await answer(get);
+    await respond(get);
     return isHeld;
   };
   assert.equal(await isHeldAfter(150n), false);

@@ -9,14 +9,14 @@ import { Rpc } from "../../../src/plan/mod.ts";
 import { ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 
-interface Stores extends AsyncDisposable {
+interface Fixture extends AsyncDisposable {
   readonly clock: ManualClock;
   readonly cluster: Playground;
   open(options?: ClientOptions): Promise<Client>;
 }
 
 /** Starts three stores with these versions. Store 1 leads the only region. */
-async function start(versions: readonly string[]): Promise<Stores> {
+async function start(versions: readonly string[]): Promise<Fixture> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ stores: 3, clock, seed: 1 });
   for (const [index, version] of versions.entries()) cluster.setStoreVersion(BigInt(index + 1), version);
@@ -42,10 +42,10 @@ for (const [versions, isRegionWide] of OLD_AND_NEW) {
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const form = isRegionWide ? "for the whole region" : "by key";
     test(`${mode} writers roll back abandoned pessimistic locks ${form} on stores "${versions}"`, async () => {
-      await using world = await start(versions);
-      const { clock, cluster } = world;
+      await using fixture = await start(versions);
+      const { clock, cluster } = fixture;
       let isCrashed = false;
-      const crashing = await world.open({
+      const crashing = await fixture.open({
         interceptors: [(call, next) => isCrashed ? Promise.reject(new Error("crashed")) : next(call)],
       });
       const abandoned = await clock.run(crashing.begin({ mode: "pessimistic" }));
@@ -54,7 +54,7 @@ for (const [versions, isRegionWide] of OLD_AND_NEW) {
       isCrashed = true;
       await clock.advance(60_000);
       const keyCounts: number[] = [];
-      const client = await world.open({
+      const client = await fixture.open({
         interceptors: [(call, next) => {
           if (call.method === "KVPessimisticRollback") {
             keyCounts.push((call.request as { keys: [] }).keys.length);
@@ -71,9 +71,9 @@ for (const [versions, isRegionWide] of OLD_AND_NEW) {
 
 for (const versions of [["8.5.5", "8.5.5", "8.5.5"], ["8.5.7", "8.5.7", "8.5.5"]]) {
   test(`a shared lock is rejected without an RPC on stores "${versions}"`, async () => {
-    await using world = await start(versions);
-    const { clock, cluster } = world;
-    const client = await world.open();
+    await using fixture = await start(versions);
+    const { clock, cluster } = fixture;
+    const client = await fixture.open();
     const txn = await clock.run(client.begin({ mode: "pessimistic" }));
     await clock.run(txn.lock(["a"]));
     const before = cluster.calls.get("KvPessimisticLock");
@@ -86,9 +86,9 @@ for (const versions of [["8.5.5", "8.5.5", "8.5.5"], ["8.5.7", "8.5.7", "8.5.5"]
 }
 
 test("a connected client uses shared locks once the last replica is upgraded", async () => {
-  await using world = await start(["8.5.7", "8.5.7", "8.1.2"]);
-  const { clock, cluster } = world;
-  const client = await world.open();
+  await using fixture = await start(["8.5.7", "8.5.7", "8.1.2"]);
+  const { clock, cluster } = fixture;
+  const client = await fixture.open();
   const share = () =>
     clock.run(client.transaction(async (txn) => {
       await txn.lock(["a"]);
@@ -101,9 +101,9 @@ test("a connected client uses shared locks once the last replica is upgraded", a
 });
 
 test("getVersioned() depends on the version of the store that serves it", async () => {
-  await using world = await start(["8.5.7", "8.5.5", "8.5.5"]);
-  const { clock, cluster } = world;
-  const client = await world.open();
+  await using fixture = await start(["8.5.7", "8.5.5", "8.5.5"]);
+  const { clock, cluster } = fixture;
+  const client = await fixture.open();
   await clock.run(client.transaction((txn) => txn.put("a", "1")));
   const read = async () => await (await client.snapshot()).getVersioned("a");
   const readMany = async () => await (await client.snapshot()).batchGetVersioned(["a", "b"]);
@@ -123,9 +123,9 @@ for (
   ]] as const
 ) {
   test(`a pipelined transaction ${isSupported ? "commits" : "is unsupported"} on stores "${versions}"`, async () => {
-    await using world = await start(versions);
-    const { clock } = world;
-    const client = await world.open();
+    await using fixture = await start(versions);
+    const { clock } = fixture;
+    const client = await fixture.open();
     const writing = clock.run(client.transaction(async (txn) => {
       txn.put("a", "1");
       await txn.ready();
@@ -139,10 +139,10 @@ for (
 }
 
 test("GetHealthFeedback is not sent to a slow store older than 8.2", async () => {
-  await using world = await start(["8.1.2", "8.1.2", "8.1.2"]);
-  const { clock, cluster } = world;
+  await using fixture = await start(["8.1.2", "8.1.2", "8.1.2"]);
+  const { clock, cluster } = fixture;
   const problems: unknown[] = [];
-  const client = await world.open({ observe: (event) => event.type === "warning" && problems.push(event) });
+  const client = await fixture.open({ observe: (event) => event.type === "warning" && problems.push(event) });
   cluster.setSlowScore(1n, 100);
   for (let read = 0; read < 5; read++) {
     const snapshot = await clock.run(client.snapshot({ replicaRead: "prefer-leader" }));
@@ -153,9 +153,9 @@ test("GetHealthFeedback is not sent to a slow store older than 8.2", async () =>
 });
 
 test("low-level requests that an older store would misread or crash on are not sent", async () => {
-  await using world = await start(["7.5.7", "7.5.7", "7.5.7"]);
-  const { clock, cluster } = world;
-  const client = await world.open({ dataMode: "mixed" });
+  await using fixture = await start(["7.5.7", "7.5.7", "7.5.7"]);
+  const { clock, cluster } = fixture;
+  const client = await fixture.open({ dataMode: "mixed" });
   const key = utf8Encode("a");
   await clock.run(client.raw.put(key, "1"));
   const swap = client.plan(Rpc.rawCompareAndSwap, { key, previousValue: utf8Encode("1"), delete: true });

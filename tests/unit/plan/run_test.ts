@@ -11,12 +11,12 @@ import { operationOn, untilAborted } from "../../helpers/fake_regions.ts";
 test("[RAW-021] runShards() runs every shard within the concurrency limit", async () => {
   let running = 0, most = 0;
   const done: number[] = [];
-  await runShards([1, 2, 3, 4, 5, 6, 7], async (part) => {
+  await runShards([1, 2, 3, 4, 5, 6, 7], async (shard) => {
     most = Math.max(most, ++running);
     await Promise.resolve();
     await Promise.resolve();
     running--;
-    done.push(part);
+    done.push(shard);
     return undefined;
   }, { operation: operationOn(), concurrency: 3 });
   assert.equal(most, 3);
@@ -25,21 +25,21 @@ test("[RAW-021] runShards() runs every shard within the concurrency limit", asyn
 
 test("runShards() does not fork the operation for zero or one shard", async () => {
   const operation = operationOn();
-  await runShards([], () => assert.fail("there is no part"), { operation, concurrency: 1 });
+  await runShards([], () => assert.fail("there is no shard"), { operation, concurrency: 1 });
   const seen: unknown[] = [];
-  await runShards(["a"], (part, child) => {
-    seen.push(part, child === operation);
-    return Promise.resolve(part === "a" ? ["b"] : undefined);
+  await runShards(["a"], (shard, child) => {
+    seen.push(shard, child === operation);
+    return Promise.resolve(shard === "a" ? ["b"] : undefined);
   }, { operation, concurrency: 1 });
   assert.deepEqual(seen, ["a", true, "b", true]);
 });
 
 test("[RAW-021] runShards() runs the shards that replace a stale one", async () => {
   const done: string[] = [];
-  await runShards(["a", "b"], (part) => {
-    if (part === "a") return Promise.resolve(["a1", "a2"]);
-    if (part === "a1") return Promise.resolve(["a1x"]);
-    done.push(part);
+  await runShards(["a", "b"], (shard) => {
+    if (shard === "a") return Promise.resolve(["a1", "a2"]);
+    if (shard === "a1") return Promise.resolve(["a1x"]);
+    done.push(shard);
     return Promise.resolve(undefined);
   }, { operation: operationOn(), concurrency: 2 });
   assert.deepEqual(done.sort(), ["a1x", "a2", "b"]);
@@ -49,9 +49,9 @@ test("[RAW-021] runShards() cancels the other shards on the first failure and wa
   const failure = new TikvError("server", "no");
   const started: string[] = [];
   let ended = 0;
-  const work = async (part: string, operation: Operation): Promise<undefined> => {
-    started.push(part);
-    if (part === "bad") throw failure;
+  const work = async (shard: string, operation: Operation): Promise<undefined> => {
+    started.push(shard);
+    if (shard === "bad") throw failure;
     try {
       await untilAborted(operation);
     } finally {
@@ -61,16 +61,16 @@ test("[RAW-021] runShards() cancels the other shards on the first failure and wa
     }
     return undefined;
   };
-  const parts = ["slow1", "slow2", "bad", "never"];
-  await assert.rejects(runShards(parts, work, { operation: operationOn(), concurrency: 3 }), failure);
+  const shards = ["slow1", "slow2", "bad", "never"];
+  await assert.rejects(runShards(shards, work, { operation: operationOn(), concurrency: 3 }), failure);
   assert.deepEqual(started, ["slow1", "slow2", "bad"]);
   assert.equal(ended, 2);
 });
 
 test("runShards() throws the first failure, even if it leaves a cancelled shard undetermined", async () => {
   const operation = operationOn();
-  const work = async (part: string, child: Operation): Promise<undefined> => {
-    if (part === "bad") throw new TikvError("unsupported", "no TTL here");
+  const work = async (shard: string, child: Operation): Promise<undefined> => {
+    if (shard === "bad") throw new TikvError("unsupported", "no TTL here");
     await untilAborted(child).catch((error) => {
       child.markUndetermined("open");
       throw error;
@@ -87,9 +87,9 @@ test("runShards() throws the first failure, even if it leaves a cancelled shard 
 test("runShards() is undetermined if any shard is undetermined at the deadline", async () => {
   const clock = new ManualClock();
   const operation = operationOn(clock, { timeoutMs: 100 });
-  const work = async (part: string, child: Operation): Promise<undefined> => {
+  const work = async (shard: string, child: Operation): Promise<undefined> => {
     await untilAborted(child).catch((error) => {
-      if (part === "written") child.markUndetermined("open");
+      if (shard === "written") child.markUndetermined("open");
       throw error;
     });
     return undefined;
@@ -120,8 +120,8 @@ test("runShards() cancels every shard on abort and rethrows the reason", async (
 test("[BO-006] runShards() backs off per shard and charges the longest total to the operation", async () => {
   const clock = new ManualClock();
   const operation = operationOn(clock);
-  await clock.run(runShards([1, 2, 3], async (part, child) => {
-    for (let i = 0; i < part; i++) await child.backoffs.wait("regionMiss", undefined);
+  await clock.run(runShards([1, 2, 3], async (shard, child) => {
+    for (let i = 0; i < shard; i++) await child.backoffs.wait("regionMiss", undefined);
     return undefined;
   }, { operation, concurrency: 3 }));
   assert.equal(operation.backoffs.totalWaitMs, 2 + 4 + 8);

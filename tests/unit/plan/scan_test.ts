@@ -48,13 +48,13 @@ interface Table {
 
 /** Builds a fake table that is split into regions and records its page requests. */
 function tableOf(
-  { borders = [], keys, valueBytes = 0 }: {
-    readonly borders?: readonly string[];
+  { boundaries = [], keys, valueBytes = 0 }: {
+    readonly boundaries?: readonly string[];
     readonly keys: readonly Uint8Array[];
     readonly valueBytes?: number;
   },
 ): Table {
-  const regions = new FakeRegions(borders, () => undefined);
+  const regions = new FakeRegions(boundaries, () => undefined);
   const requests: { range: string; limit: number }[] = [];
   const value = new Uint8Array(valueBytes);
   const read = ({ range, limit }: PageRequest, isReverse: boolean): Entry[] => {
@@ -99,13 +99,13 @@ async function drain(pages: AsyncIterable<readonly Entry[]>): Promise<string[]> 
 }
 
 test("[RAW-012] a scan crosses regions, including empty ones, and stops at the end of its range", async () => {
-  const table = tableOf({ borders: ["b", "c", "d"], keys: ["a", "a2", "d1", "e"].map(utf8Encode) });
+  const table = tableOf({ boundaries: ["b", "c", "d"], keys: ["a", "a2", "d1", "e"].map(utf8Encode) });
   assert.deepEqual(await drain(table.scan({ range: rangeOf("a", "e") })), ["a", "a2", "d1"]);
   assert.deepEqual(table.requests.map(({ range }) => range), ["a-b", "b-c", "c-d", "d-e"]);
 });
 
 test("[RAW-013] a reverse scan starts at the end of a bounded or unbounded range", async () => {
-  const table = tableOf({ borders: ["b", "d"], keys: ["", "a", "b", "c", "z"].map(utf8Encode) });
+  const table = tableOf({ boundaries: ["b", "d"], keys: ["", "a", "b", "c", "z"].map(utf8Encode) });
   assert.deepEqual(await drain(table.scan({ reverse: true })), ["z", "c", "b", "a", ""]);
   table.requests.length = 0;
   assert.deepEqual(await drain(table.scan({ reverse: true, range: rangeOf("b", "d") })), ["c", "b"]);
@@ -113,7 +113,7 @@ test("[RAW-013] a reverse scan starts at the end of a bounded or unbounded range
 });
 
 test("[RAW-012] a scan requests only the rest of its limit and sends no extra request", async () => {
-  const table = tableOf({ borders: ["k00005"], keys: keysOf(10) });
+  const table = tableOf({ boundaries: ["k00005"], keys: keysOf(10) });
   assert.deepEqual((await drain(table.scan({ limit: 7 }))).length, 7);
   assert.deepEqual(table.requests.map(({ limit }) => limit), [7, 2]);
 });
@@ -158,7 +158,7 @@ test("a single entry that is too large ends the scan with that error", async () 
 });
 
 test("[RAW-012] a scan continues without gaps or duplicates after a region split", async () => {
-  const table = tableOf({ borders: ["k00050"], keys: keysOf(100) });
+  const table = tableOf({ boundaries: ["k00050"], keys: keysOf(100) });
   let isStale = true;
   const load = (page: PageRequest): Promise<Entry[] | typeof STALE> => {
     if (isStale && utf8Decode(page.range.start) === "k00050") {

@@ -37,8 +37,8 @@ test("[RAW-020] batchByBytes() splits before the item that exceeds the limit, an
 
 test("shardRange() splits at region boundaries and leaves the unlocated remainder as one shard", async () => {
   const regions = new FakeRegions(["b", "d", "f"], () => reply);
-  const parts = await shardRange(rangeOf("a", "e"), regions, operationOn());
-  assert.deepEqual(parts.map(({ range }) => shown(range)), ["a-b", "b-d", "d-e"]);
+  const shards = await shardRange(rangeOf("a", "e"), regions, operationOn());
+  assert.deepEqual(shards.map(({ range }) => shown(range)), ["a-b", "b-d", "d-e"]);
   regions.window = 2;
   const first = await shardRange(rangeOf("a", ""), regions, operationOn());
   assert.deepEqual(first.map(({ region, range }) => [region === undefined, shown(range)]), [

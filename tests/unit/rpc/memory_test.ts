@@ -9,6 +9,7 @@ import type { ServerCall, Service } from "../../../src/rpc/server.ts";
 import type { Endpoint, Transport, WireOptions, WireStatus, WireStream } from "../../../src/rpc/transport.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
+import { rpcError } from "../../helpers/error_kind.ts";
 
 const ADDRESS = "store-1:20160";
 const ENDPOINT: Endpoint = { address: ADDRESS, kind: "store" };
@@ -62,12 +63,6 @@ function unary(
   const deadline = Deadline.after(clock, timeoutMs);
   const calling = transport.unary(ENDPOINT, "/test.Test/Echo", new Uint8Array([7]), { deadline, ...more });
   return calling.then(({ message }) => message[0]);
-}
-
-async function rpcError(promise: Promise<unknown>): Promise<RpcError> {
-  const error: unknown = await promise.then(() => undefined, (error) => error);
-  assert.ok(error instanceof RpcError, `expected an RpcError, got ${error}`);
-  return error;
 }
 
 test("messages arrive asynchronously and in order, followed by exactly one status", async () => {
