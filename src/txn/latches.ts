@@ -20,7 +20,7 @@ export interface LatchHold {
 }
 
 /** The transaction that acquires latches. */
-export interface LatchCall {
+export interface LatchOptions {
   readonly startTs: Timestamp;
   readonly deadline: Deadline;
   /** Disables key redaction in error messages. */
@@ -59,12 +59,12 @@ export class Latches {
    * Acquires the latches of `keys`, which must be sorted and distinct so that commits cannot deadlock.
    * Rejects with a {@linkcode WriteConflictError} if a key was committed after startTs.
    */
-  async acquire(keys: readonly Uint8Array[], call: LatchCall): Promise<LatchHold> {
+  async acquire(keys: readonly Uint8Array[], options: LatchOptions): Promise<LatchHold> {
     const held: Latch[] = [];
     try {
-      for (const key of keys) held.push(await this.#take(key, call));
+      for (const key of keys) held.push(await this.#acquireOne(key, options));
     } catch (error) {
-      for (const latch of held) this.#free(latch);
+      for (const latch of held) this.#release(latch);
       throw error;
     }
     let isReleased = false;
@@ -75,38 +75,38 @@ export class Latches {
         for (const latch of held) {
           const isWritten = commitTs !== undefined && unwritten?.has(latch.key) !== true;
           if (isWritten && commitTs > latch.commitTs) latch.commitTs = commitTs;
-          this.#free(latch);
+          this.#release(latch);
         }
         if (commitTs !== undefined) this.#recycleAll(physicalMsOf(commitTs));
       },
     };
   }
 
-  async #take(key: Uint8Array, call: LatchCall): Promise<Latch> {
-    const latch = this.#latchOf(key, call);
-    if (latch.commitTs > call.startTs) throw staleError(latch, call);
+  async #acquireOne(key: Uint8Array, options: LatchOptions): Promise<Latch> {
+    const latch = this.#latchOf(key, options);
+    if (latch.commitTs > options.startTs) throw staleError(latch, options);
     if (!latch.isHeld) {
       latch.isHeld = true;
       return latch;
     }
-    const waiter: Waiter = { ...call, state: "waiting", settle: () => {} };
-    const turn = new Promise<void>((resolve) => waiter.settle = resolve);
+    const waiter: Waiter = { ...options, state: "waiting", settle: () => {} };
+    const settled = new Promise<void>((resolve) => waiter.settle = resolve);
     latch.waiters.push(waiter);
     try {
-      await call.deadline.race(turn, "wait for another commit of this client");
+      await options.deadline.race(settled, "wait for another commit of this client");
     } catch (error) {
-      if (waiter.state === "granted") this.#free(latch);
+      if (waiter.state === "granted") this.#release(latch);
       else latch.waiters = latch.waiters.filter((other) => other !== waiter);
       throw error;
     }
-    if (waiter.state === "stale") throw staleError(latch, call);
+    if (waiter.state === "stale") throw staleError(latch, options);
     return latch;
   }
 
   /**
    * Fails the waiters that started before the last commit, and grants the latch to the first remaining one.
    */
-  #free(latch: Latch): void {
+  #release(latch: Latch): void {
     for (const waiter of latch.waiters) {
       if (latch.commitTs > waiter.startTs) settle(waiter, "stale");
     }
@@ -114,60 +114,60 @@ export class Latches {
     const next = latch.waiters.shift();
     if (next !== undefined) return settle(next, "granted");
     latch.isHeld = false;
-    if (latch.commitTs === 0n) this.#forget(latch);
+    if (latch.commitTs === 0n) this.#retain(latch.slotIndex, (other) => other !== latch);
   }
 
-  #latchOf(key: Uint8Array, { startTs }: LatchCall): Latch {
-    const number = hashOf(key) & this.#mask;
-    const slot = this.#slots.get(number) ?? [];
+  #latchOf(key: Uint8Array, { startTs }: LatchOptions): Latch {
+    const slotIndex = hashOf(key) & this.#mask;
+    const slot = this.#slots.get(slotIndex) ?? [];
     const found = slot.find((latch) => equalBytes(latch.key, key));
     if (found !== undefined) return found;
-    const kept = slot.length < SLOT_LATCHES ? slot : this.#recycle(number, physicalMsOf(startTs));
+    const kept = slot.length < SLOT_LATCHES ? slot : this.#recycle(slotIndex, physicalMsOf(startTs));
     // If the slot is still full, evict its oldest idle latch.
     if (kept.length >= MAX_SLOT_LATCHES) {
       const oldest = kept.findIndex(isIdle);
       if (oldest >= 0) kept.splice(oldest, 1);
     }
-    const latch: Latch = { key: key.slice(), number, commitTs: 0n, isHeld: false, waiters: [] };
+    const latch: Latch = { key: key.slice(), slotIndex, commitTs: 0n, isHeld: false, waiters: [] };
     kept.push(latch);
-    this.#slots.set(number, kept);
+    this.#slots.set(slotIndex, kept);
     return latch;
   }
 
-  #forget(latch: Latch): void {
-    const rest = (this.#slots.get(latch.number) ?? []).filter((other) => other !== latch);
-    if (rest.length === 0) this.#slots.delete(latch.number);
-    else this.#slots.set(latch.number, rest);
+  /** Evicts the latches of a slot that do not match `keeps`, and returns the rest. */
+  #retain(slotIndex: number, keeps: (latch: Latch) => boolean): Latch[] {
+    const rest = (this.#slots.get(slotIndex) ?? []).filter(keeps);
+    if (rest.length === 0) this.#slots.delete(slotIndex);
+    else this.#slots.set(slotIndex, rest);
+    return rest;
   }
 
   /** Evicts a slot's idle latches whose last commit is older than `EXPIRY_MS`. `nowMs` is TSO time. */
-  #recycle(number: number, nowMs: number): Latch[] {
-    const rest = (this.#slots.get(number) ?? []).filter((latch) =>
-      !isIdle(latch) || nowMs - physicalMsOf(latch.commitTs as Timestamp) < REMEMBER_MS
+  #recycle(slotIndex: number, nowMs: number): Latch[] {
+    return this.#retain(
+      slotIndex,
+      (latch) => !isIdle(latch) || nowMs - physicalMsOf(latch.commitTs as Timestamp) < EXPIRY_MS,
     );
-    if (rest.length === 0) this.#slots.delete(number);
-    else this.#slots.set(number, rest);
-    return rest;
   }
 
   #recycleAll(nowMs: number): void {
     if (++this.#releases < RECYCLE_RELEASES && nowMs - this.#recycledMs < RECYCLE_MS) return;
     this.#releases = 0;
     this.#recycledMs = nowMs;
-    for (const number of [...this.#slots.keys()]) this.#recycle(number, nowMs);
+    for (const slotIndex of [...this.#slots.keys()]) this.#recycle(slotIndex, nowMs);
   }
 }
 
 interface Latch {
   readonly key: Uint8Array;
-  readonly number: number;
+  readonly slotIndex: number;
   /** The key's latest known commitTs, or 0. */
   commitTs: bigint;
   isHeld: boolean;
   waiters: Waiter[];
 }
 
-interface Waiter extends LatchCall {
+interface Waiter extends LatchOptions {
   state: "waiting" | "granted" | "stale";
   settle: () => void;
 }
@@ -181,7 +181,7 @@ function isIdle({ isHeld, waiters }: Latch): boolean {
   return !isHeld && waiters.length === 0;
 }
 
-function staleError({ key, commitTs }: Latch, { startTs, revealKeys }: LatchCall): WriteConflictError {
+function staleError({ key, commitTs }: Latch, { startTs, revealKeys }: LatchOptions): WriteConflictError {
   const shown = shortKey(key, revealKeys);
   return new WriteConflictError(
     `Write conflict on key ${shown}: another transaction of this client committed it first`,
@@ -207,6 +207,6 @@ const SLOT_LATCHES = 5;
 /** The maximum slot size, unless all its latches are in use. client-go has no limit. */
 const MAX_SLOT_LATCHES = 16;
 /** How long a commitTs is kept. Transactions that started before it have usually finished by then. */
-const REMEMBER_MS = 120_000;
+const EXPIRY_MS = 120_000;
 const RECYCLE_MS = 60_000;
 const RECYCLE_RELEASES = 50_000;

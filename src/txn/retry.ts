@@ -19,7 +19,7 @@ export interface Attempt<H> {
    */
   readonly isUndone: () => boolean;
   /** Describes the pending work of a callback that timed out. */
-  whyUnfinished(): string;
+  describeUnfinished(): string;
   /** Runs before the callback. */
   prepare(operation: Operation): Promise<void>;
   /** Commits, or rejects if the callback left calls running. */
@@ -34,11 +34,11 @@ export interface AttemptPlan {
   readonly number: number;
   readonly isPessimistic: boolean;
   /** The keys on which earlier attempts conflicted; empty until `pessimisticAfter` is reached. */
-  readonly contested: readonly Uint8Array[];
+  readonly conflictKeys: readonly Uint8Array[];
 }
 
 /** The options of {@linkcode runTransaction}. */
-export interface RunOptions<H> {
+export interface RetryOptions<H> {
   readonly maxAttempts: number;
   /** The number of conflicts after which attempts are pessimistic. */
   readonly pessimisticAfter: number;
@@ -60,17 +60,17 @@ export interface RunOptions<H> {
  */
 export async function runTransaction<H, T>(
   body: (handle: H) => Promise<T> | T,
-  options: RunOptions<H>,
+  options: RetryOptions<H>,
   operation: Operation,
 ): Promise<T> {
   let { isPessimistic } = options;
   let conflicts = 0;
-  const contested = new KeySet();
+  const conflictKeys = new KeySet();
   for (let number = 1;; number++) {
-    const ahead = isPessimistic && conflicts >= options.pessimisticAfter ? [...contested] : [];
-    const result = await tryOnce(body, {
+    const lockedKeys = isPessimistic && conflicts >= options.pessimisticAfter ? [...conflictKeys] : [];
+    const result = await runAttempt(body, {
       ...YOUNG,
-      plan: { number, isPessimistic, contested: ahead },
+      plan: { number, isPessimistic, conflictKeys: lockedKeys },
       options,
       operation,
     });
@@ -81,44 +81,48 @@ export async function runTransaction<H, T>(
     if (reason === undefined) throw withContext(error, { transactionAttempts: number });
     if (number >= options.maxAttempts) throw withContext(error, { transactionAttempts: number });
     const keys = conflictKeysOf(reason);
-    for (const key of keys ?? []) contested.add(key);
+    for (const key of keys ?? []) conflictKeys.add(key);
     if (keys !== undefined && ++conflicts >= options.pessimisticAfter) isPessimistic = true;
     if (options.skipsBackoff?.(reason) === true) options.onRetry(reason, number, 0);
     else await waitBeforeRetry({ ...options, number, reason }, operation);
   }
 }
 
-type Outcome<T> = { readonly value: T } | { readonly error: unknown; readonly isUndone: boolean };
+type AttemptResult<T> = { readonly value: T } | { readonly error: unknown; readonly isUndone: boolean };
 
-async function tryOnce<H, T>(
+async function runAttempt<H, T>(
   body: (handle: H) => Promise<T> | T,
   { plan, options, operation }: {
     readonly plan: AttemptPlan;
-    readonly options: RunOptions<H>;
+    readonly options: RetryOptions<H>;
     readonly operation: Operation;
   },
-): Promise<Outcome<T>> {
+): Promise<AttemptResult<T>> {
   // The commit's error reports an undetermined outcome. That state must not carry over to the next attempt.
-  const part = operation.fork({ isolatesUndetermined: true });
+  const attemptOperation = operation.fork({ isolatesUndetermined: true });
   try {
-    const attempt = await options.begin(plan, part);
+    const attempt = await options.begin(plan, attemptOperation);
     try {
-      await attempt.prepare(part);
-      const value = await runBody(body, { ...YOUNG, attempt, closing: options.closing }, part);
-      await attempt.finish(part);
+      await attempt.prepare(attemptOperation);
+      const value = await runCallback(
+        body,
+        { ...YOUNG, attempt, closing: options.closing },
+        attemptOperation,
+      );
+      await attempt.finish(attemptOperation);
       return { value };
     } catch (error) {
-      await attempt.abandon(error, part);
+      await attempt.abandon(error, attemptOperation);
       return { error, isUndone: attempt.isUndone() };
     }
   } finally {
     options.onEnd?.();
-    operation.join(part);
+    operation.join(attemptOperation);
   }
 }
 
 /** Runs the callback until it settles, the deadline expires, the caller aborts or the client closes. */
-async function runBody<H, T>(
+async function runCallback<H, T>(
   body: (handle: H) => Promise<T> | T,
   { attempt, closing }: { readonly attempt: Attempt<H>; readonly closing: AbortSignal },
   operation: Operation,
@@ -143,22 +147,22 @@ async function runBody<H, T>(
     if (!isRunning || !(error instanceof TimeoutError) || operation.deadline.isAbortReason(error)) {
       throw error;
     }
-    throw new TimeoutError(`${error.message}; ${attempt.whyUnfinished()}`, {
+    throw new TimeoutError(`${error.message}; ${attempt.describeUnfinished()}`, {
       context: { ...error.context, waits: operation.backoffs.causes() },
     });
   }
 }
 
 async function waitBeforeRetry<H>(
-  { number, reason, onRetry, closing }: RunOptions<H> & {
+  { number, reason, onRetry, closing }: RetryOptions<H> & {
     readonly number: number;
     readonly reason: TikvError;
   },
   operation: Operation,
 ): Promise<void> {
   const { random } = operation.environment;
-  const curveMs = nextWaitMs(BETWEEN_ATTEMPTS, { attempts: number - 1, lastMs: 0, random });
-  const waitMs = fittingWaitMs(curveMs, operation.deadline.remainingMs());
+  const backoffMs = nextWaitMs(RETRY_BACKOFF, { attempts: number - 1, lastMs: 0, random });
+  const waitMs = fittingWaitMs(backoffMs, operation.deadline.remainingMs());
   if (waitMs === undefined) {
     const { message, context } = operation.deadline.timeoutError("run the transaction again");
     throw new TimeoutError(`${message}; the last error was: ${reason.message}`, {
@@ -175,10 +179,10 @@ async function waitBeforeRetry<H>(
  * ignored.
  */
 export function retryReasonOf(error: unknown): AnyTikvError | undefined {
-  let at = error;
-  for (let depth = 0; depth < MAX_CAUSES && typeof at === "object" && at !== null; depth++) {
-    if (TikvError.is(at)) return at.retry === "transaction" ? at : undefined;
-    at = (at as { readonly cause?: unknown }).cause;
+  let cause = error;
+  for (let depth = 0; depth < MAX_CAUSES && typeof cause === "object" && cause !== null; depth++) {
+    if (TikvError.is(cause)) return cause.retry === "transaction" ? cause : undefined;
+    cause = (cause as { readonly cause?: unknown }).cause;
   }
   return undefined;
 }
@@ -194,6 +198,6 @@ export function conflictKeysOf(reason: AnyTikvError): Uint8Array[] | undefined {
 }
 
 // Full jitter keeps conflicting transactions from retrying in lockstep.
-const BETWEEN_ATTEMPTS = { baseMs: 10, capMs: 1_000, jitter: "full", exhausted: "timeout" } as const;
+const RETRY_BACKOFF = { baseMs: 10, capMs: 1_000, jitter: "full", exhausted: "timeout" } as const;
 
 const MAX_CAUSES = 16;

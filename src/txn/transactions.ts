@@ -41,22 +41,23 @@ export interface TransactionsParts extends SnapshotDependencies {
 
 /** Implements `client.begin()` and `client.transaction()`. */
 export class Transactions {
-  readonly #parts: TransactionsParts;
+  readonly #dependencies: TransactionsParts;
   readonly #defaults: CallOptions;
   /** The session of running transactions, whose calls are still accepted during a graceful close. */
-  readonly #begun: TxnSession;
+  readonly #admitted: TxnSession;
   readonly #queue: KeyQueue;
 
-  constructor(parts: TransactionsParts, defaults: CallOptions) {
-    this.#parts = parts;
-    this.#begun = admittedSession(parts.session);
+  constructor(dependencies: TransactionsParts, defaults: CallOptions) {
+    this.#dependencies = dependencies;
+    this.#admitted = admittedSession(dependencies.session);
     this.#defaults = defaults;
-    this.#queue = parts.session.keyQueue ?? new KeyQueue(parts.session.settings.environment.clock);
+    this.#queue = dependencies.session.keyQueue ??
+      new KeyQueue(dependencies.session.settings.environment.clock);
   }
 
   /** Begins a transaction that the caller commits or rolls back. */
   async begin(options: BeginOptions = {}): Promise<Transaction> {
-    const { session } = this.#parts;
+    const { session } = this.#dependencies;
     const settings = checkBeginOptions(options, session.settings);
     const { timeoutMs = this.#defaults.timeoutMs } = options;
     // `signal` and `timeoutMs` apply to this call only. Later calls on the transaction use the client's
@@ -73,12 +74,13 @@ export class Transactions {
 
   /** Runs a callback in a transaction, with retries. */
   async run<T>(body: (txn: Transaction) => Promise<T> | T, options: TransactionOptions = {}): Promise<T> {
-    const { session } = this.#parts;
+    const { session } = this.#dependencies;
     if (typeof body !== "function") throw new TypeError("Cannot run the transaction: expected a function");
     const settings = checkTransactionOptions(options, session.settings);
     const staysOptimistic = settings.mode === "optimistic" || session.latches !== undefined ||
       settings.pipelined !== undefined;
-    const { maxAttempts, pessimisticAfter = staysOptimistic ? Infinity : DEFAULT_CONFLICTS } = settings;
+    const { maxAttempts, pessimisticAfter = staysOptimistic ? Infinity : DEFAULT_PESSIMISTIC_AFTER } =
+      settings;
     if (settings.pipelined !== undefined && pessimisticAfter !== Infinity) {
       throw new TypeError(
         'Cannot use "pipelined" together with "pessimisticAfter": ' +
@@ -101,13 +103,13 @@ export class Transactions {
           closing: session.closing,
           skipsBackoff: (error) => contender?.hasSkipped(error) === true,
           onEnd: () => contender?.end(),
-          begin: async (plan, ofAttempt) => {
+          begin: async (plan, attemptOperation) => {
             const { number, isPessimistic } = plan;
             if (number > 1 && contender !== undefined) {
               await measured(
                 { details: settings.details, session },
                 { step: "lock" },
-                () => contender.reserve(plan, ofAttempt.deadline.withSignal(session.closing)),
+                () => contender.reserve(plan, attemptOperation.deadline.withSignal(session.closing)),
               );
             }
             // The deadlock detector does not see a prewrite's lock wait. So the prewrite fails instead, and
@@ -117,25 +119,25 @@ export class Transactions {
             const queueRole = contender?.locksAhead === true ? "holds" : canYield ? "yields" : undefined;
             const core = await this.#open(
               { ...settings, isPessimistic, yieldsToLocks, queueRole },
-              ofAttempt,
+              attemptOperation,
               contender,
             );
             return {
               ...YOUNG,
               handle: createTransactionView(core),
               isUndone: () => core.isUndone,
-              whyUnfinished: () =>
+              describeUnfinished: () =>
                 describeUnfinished({
                   startTs: core.txn.startTs,
-                  waits: this.#parts.locks.waits.list(),
+                  waits: this.#dependencies.locks.waits.list(),
                   calls: core.callNames,
                   revealKeys: session.settings.revealKeys,
                 }),
-              prepare: async (ofPart) => {
-                if (number > 1) await contender?.prepare(core, ofPart);
+              prepare: async (attemptOperation) => {
+                if (number > 1) await contender?.prepare(core, attemptOperation);
               },
-              finish: (ofPart) => core.finish(ofPart),
-              abandon: (reason, ofPart) => core.abandon(reason, ofPart),
+              finish: (attemptOperation) => core.finish(attemptOperation),
+              abandon: (reason, attemptOperation) => core.abandon(reason, attemptOperation),
             };
           },
           onRetry: (error, attempt, waitMs) =>
@@ -151,25 +153,25 @@ export class Transactions {
   }
 
   async #open(settings: TxnSettings, operation: Operation, hooks?: Contender): Promise<TransactionCore> {
-    const { pipelining } = this.#parts;
+    const { pipelining } = this.#dependencies;
     if (settings.pipelined !== undefined && pipelining === undefined) {
       throw new TypeError('Cannot use "pipelined" with connectTxn(): use connect()');
     }
     const { details } = settings;
     // The time spent in the transaction's calls also counts toward the enclosing operation.
     const { times } = operation;
-    const begunSession = times === undefined ? this.#begun : { ...this.#begun, times };
-    const session = details === undefined ? begunSession : measuredSession(begunSession, details);
+    const timedSession = times === undefined ? this.#admitted : { ...this.#admitted, times };
+    const session = details === undefined ? timedSession : measuredSession(timedSession, details);
     const locks = details === undefined
-      ? this.#parts.locks
-      : measuredLocks(this.#parts.locks, { session, details });
+      ? this.#dependencies.locks
+      : measuredLocks(this.#dependencies.locks, { session, details });
     const { clock } = session.settings.environment;
-    const { safePoint } = this.#parts;
+    const { safePoint } = this.#dependencies;
     safePoint.prepare();
     details?.addAttempt();
     // Read the clock before the TSO request, so that the transaction's age is never underestimated.
     const beganAt = clock.now();
-    const begun = new Instant(clock);
+    const startedAt = new Instant(clock);
     // Allocate a new startTs even to read an older snapshot. TiKV identifies a transaction by its startTs,
     // and would confuse the writes and locks of two that share one.
     const startTs = await measured(
@@ -178,12 +180,12 @@ export class Transactions {
       () => session.oracle.timestamp(operation),
     );
     const { startTs: readTs = startTs } = settings;
-    await this.#parts.clock.assertPast(readTs, operation, "begin at");
+    await this.#dependencies.clock.assertPast(readTs, operation, "begin at");
     const reads = { ...transactionReads(settings.context, settings.routes), details: details?.reads };
     // A pipelined transaction must not block on the locks that it has flushed.
     const resolvedLocks = settings.pipelined && [startTs];
     const committedLocks = hooks?.committedLocks(readTs);
-    const ofReads = (resolvedLocks ?? committedLocks)?.length
+    const snapshotSettings = (resolvedLocks ?? committedLocks)?.length
       ? { ...reads, context: { ...reads.context, resolvedLocks, committedLocks } }
       : reads;
     const txn: TxnIdentity = {
@@ -200,13 +202,13 @@ export class Transactions {
         hooks.onBackground(task);
         settings.onBackground?.(task);
       },
-      checkSafePoint: (ofCommit) => {
-        const ageMs = begun.ageMs + physicalMsOf(startTs) - physicalMsOf(readTs);
-        return safePoint.checkCommit(readTs, ageMs, ofCommit);
+      checkSafePoint: (commitOperation) => {
+        const ageMs = startedAt.ageMs + physicalMsOf(startTs) - physicalMsOf(readTs);
+        return safePoint.checkCommit(readTs, ageMs, commitOperation);
       },
       runSeparately: (body) => this.#runSeparately(body),
-      outcome: (primary, options) => this.#askFate({ startTs, primary }, options),
-      abandon: (primary, operation) => this.#settle({ startTs, primary }, operation),
+      outcome: (primary, options) => this.#queryOutcome({ startTs, primary }, options),
+      abandon: (primary, operation) => this.#abandon({ startTs, primary }, operation),
     };
     return new TransactionCore({
       txn,
@@ -215,9 +217,9 @@ export class Transactions {
       readTs,
       pipelining,
       defaults: this.#defaults,
-      snapshotAt: (ts) => new SnapshotReads(this.#parts, ts, ofReads),
+      snapshotAt: (ts) => new SnapshotReads(this.#dependencies, ts, snapshotSettings),
       validationSource: (ts, limitLockWait) =>
-        new SnapshotReads({ ...this.#parts, limitLockWait }, ts, {
+        new SnapshotReads({ ...this.#dependencies, limitLockWait }, ts, {
           ...reads,
           context: { ...reads.context, resolvedLocks: [startTs] },
           routes: undefined,
@@ -230,25 +232,25 @@ export class Transactions {
     // This is part of an accepted transaction, so it runs during a graceful close. It bypasses the caller's
     // options because other transactions may await it too.
     const { timeoutMs } = this.#defaults;
-    return new Transactions({ ...this.#parts, session: this.#begun }, { timeoutMs }).run(body, {
+    return new Transactions({ ...this.#dependencies, session: this.#admitted }, { timeoutMs }).run(body, {
       isolation: "snapshot",
     });
   }
 
-  async #askFate(
+  async #queryOutcome(
     txn: { readonly startTs: bigint; readonly primary: Uint8Array },
     options: CallOptions | undefined,
   ): Promise<WriteOutcome> {
     const start = { name: "resolve", options, defaults: { timeoutMs: this.#defaults.timeoutMs } };
-    return await runOperation(this.#begun, start, (operation) => this.#settle(txn, operation));
+    return await runOperation(this.#admitted, start, (operation) => this.#abandon(txn, operation));
   }
 
-  async #settle(
+  async #abandon(
     txn: { readonly startTs: bigint; readonly primary: Uint8Array },
     operation: Operation,
   ): Promise<WriteOutcome> {
-    return toWriteOutcome(await this.#parts.locks.outcomeOf({ ...txn, isAbandoned: true }, operation));
+    return toWriteOutcome(await this.#dependencies.locks.outcomeOf({ ...txn, isAbandoned: true }, operation));
   }
 }
 
-const DEFAULT_CONFLICTS = 3;
+const DEFAULT_PESSIMISTIC_AFTER = 3;

@@ -170,7 +170,7 @@ export class WriteQueue<W, R> {
     const transaction = { isolation: "snapshot", ...this.#options.transaction } as const;
     const writes = batch.map(({ write }) => write);
     let results: readonly R[] = [];
-    let doubt: UndeterminedError | undefined;
+    let undetermined: UndeterminedError | undefined;
     for (let attempt = 1;; attempt++) {
       try {
         const client = this.#client.isClosed === true ? draining : this.#client;
@@ -183,14 +183,14 @@ export class WriteQueue<W, R> {
           if (attempt < MAX_ATTEMPTS) continue;
           throw notApplied(`${attempt} commits in a row got no response and were rolled back`);
         }
-        if (state === "unknown") doubt = error;
+        if (state === "unknown") undetermined = error;
       }
       break;
     }
     for (const [i, { result }] of batch.entries()) {
       const value = results[i] as R;
-      if (doubt === undefined) result.resolve(value);
-      else if (i >= results.length || isNoOp?.(value) !== true) result.reject(doubt);
+      if (undetermined === undefined) result.resolve(value);
+      else if (i >= results.length || isNoOp?.(value) !== true) result.reject(undetermined);
       else result.reject(notApplied("its result depends on a concurrent write whose outcome is unknown"));
     }
   }

@@ -22,12 +22,12 @@ import { hasYielded } from "../serializable/range_queue.ts";
 import type { TransactionCore } from "../transaction/core.ts";
 import type { AttemptHooks, TransactionData } from "../transaction/data.ts";
 import { type Access, type Footprint, footprintOf, isWrite } from "./footprint.ts";
-import { type KeyQueue, LEASE_MS, type Turn, WAIT_FOR_QUEUE } from "./key_queue.ts";
+import { type KeyQueue, LEASE_MS, type Permit, WAIT_FOR_QUEUE } from "./key_queue.ts";
 
 /** The permit and pessimistic locks of one attempt. */
 interface Reservation {
   readonly keys: KeyMap<Access>;
-  readonly turn: Turn;
+  readonly permit: Permit;
   readonly locks: readonly Uint8Array[];
   /** Background commits and rollbacks that still hold locks on the keys. */
   readonly tasks: Promise<void>[];
@@ -54,7 +54,7 @@ export class Contender implements AttemptHooks {
    * Whether the callback accesses different keys in each attempt, which makes locking the predicted ones
    * useless.
    */
-  #isErratic = false;
+  #isUnpredictable = false;
   /** Grows with the duration of the last attempt, so that a slow callback can finish within its lease. */
   #leaseMs = LEASE_MS;
   #skipped: WriteConflictError | undefined;
@@ -82,26 +82,26 @@ export class Contender implements AttemptHooks {
   }
 
   /** Acquires the permit of a retry and chooses the keys to lock. */
-  async reserve({ number, contested }: AttemptPlan, deadline: Deadline): Promise<void> {
+  async reserve({ number, conflictKeys }: AttemptPlan, deadline: Deadline): Promise<void> {
     this.#attempt = number;
     this.#hasEnded = false;
     const keys = new KeyMap(this.#footprint?.keys);
-    for (const key of [...this.#conflictKeys, ...contested]) keys.add(key, "update");
+    for (const key of [...this.#conflictKeys, ...conflictKeys]) keys.add(key, "update");
     if (keys.size === 0) return;
     const claims = Array.from(keys, ([key, access]) => ({ key, isWrite: isWrite(access) }));
     const isActive = (): boolean => this.#attempt === number && !this.#hasEnded;
-    const turn = await this.#queue.enter(claims, { deadline, isActive, leaseMs: this.#leaseMs });
+    const permit = await this.#queue.acquire(claims, { deadline, isActive, leaseMs: this.#leaseMs });
     const locks = new KeySet([
-      ...contested,
-      ...this.#isErratic ? [] : this.#locksOf(keys, contested.length > 0),
+      ...conflictKeys,
+      ...this.#isUnpredictable ? [] : this.#locksOf(keys, conflictKeys.length > 0),
     ]);
-    this.#reservation = { keys, turn, locks: [...locks], tasks: [] };
+    this.#reservation = { keys, permit, locks: [...locks], tasks: [] };
   }
 
   /** Returns the `committed_locks` of the attempt's reads, so that they do not block on its predecessors. */
   committedLocks(readTs: bigint): bigint[] | undefined {
     // An async commitTs can be ahead of PD if another client has read at a future timestamp.
-    return this.#reservation?.turn.predecessors.flatMap(({ startTs, commitTs }) =>
+    return this.#reservation?.permit.predecessors.flatMap(({ startTs, commitTs }) =>
       commitTs <= readTs ? startTs : []
     );
   }
@@ -110,7 +110,7 @@ export class Contender implements AttemptHooks {
   async prepare(core: TransactionCore, operation: Operation): Promise<void> {
     const reservation = this.#reservation;
     if (reservation === undefined) return;
-    const { keys, turn, locks } = reservation;
+    const { keys, permit, locks } = reservation;
     reservation.core = core;
     if (locks.length > 0) {
       await this.#awaitPredecessors(operation);
@@ -123,12 +123,12 @@ export class Contender implements AttemptHooks {
       }
       for (const key of locks) {
         if (!core.locks.isContended) this.#queue.markFree(key);
-        else if (isRemembered(keys.get(key) ?? "read")) this.#queue.markRemote(key);
+        else if (canBeRemote(keys.get(key) ?? "read")) this.#queue.markRemote(key);
       }
     }
-    const { fetched = [] } = this.#footprint ?? {};
-    if (fetched.length > 1 && (turn.isHot || locks.length > 0)) {
-      await core.reads.snapshot.batchGet(fetched, operation);
+    const { pointReads = [] } = this.#footprint ?? {};
+    if (pointReads.length > 1 && (permit.isHot || locks.length > 0)) {
+      await core.reads.snapshot.batchGet(pointReads, operation);
     }
   }
 
@@ -139,7 +139,7 @@ export class Contender implements AttemptHooks {
   end(): void {
     this.#hasEnded = true;
     if (this.#reservation === undefined) return;
-    const { turn, tasks, lease, locks, core } = this.#reservation;
+    const { permit, tasks, lease, locks, core } = this.#reservation;
     lease?.cancel();
     this.#reservation = undefined;
     // A waiter for pessimistic locks gains nothing from starting before they are released.
@@ -147,9 +147,9 @@ export class Contender implements AttemptHooks {
       core?.state.name === "committed" && core.state.commitTs !== undefined && tasks.length > 0 &&
       locks.length === 0
     ) {
-      turn.handOver(core.txn.startTs, core.state.commitTs);
+      permit.handOver(core.txn.startTs, core.state.commitTs);
     }
-    void Promise.all(tasks).then(turn.release);
+    void Promise.all(tasks).then(permit.release);
   }
 
   onBackground({ done }: BackgroundTask): void {
@@ -206,19 +206,19 @@ export class Contender implements AttemptHooks {
     const unreserved = keys.filter(([key, access]) =>
       !access.startsWith("range") && reserved?.keys.has(key) === false
     );
-    this.#isErratic = 2 * unreserved.length > keys.length;
-    if (this.#isErratic) return;
+    this.#isUnpredictable = 2 * unreserved.length > keys.length;
+    if (this.#isUnpredictable) return;
     if (this.locksAhead) this.#locksAll = true;
-    if (!isRemoteConflict(reason, reserved?.turn)) return;
+    if (!isRemoteConflict(reason, reserved?.permit)) return;
     for (const key of this.#conflictKeys) this.#queue.markRemote(key);
     for (const [key, access] of keys) {
-      if (access === "update" || (this.#locksAll && isRemembered(access))) this.#queue.markRemote(key);
+      if (access === "update" || (this.#locksAll && canBeRemote(access))) this.#queue.markRemote(key);
     }
   }
 
   /** A lock or prewrite request would mistake a predecessor's lock for that of another client. */
   async #awaitPredecessors({ deadline }: Operation): Promise<void> {
-    const pending = this.#reservation?.turn.predecessors ?? [];
+    const pending = this.#reservation?.permit.predecessors ?? [];
     await deadline.race(Promise.all(pending.map(({ done }) => done)), WAIT_FOR_QUEUE);
   }
 
@@ -248,20 +248,21 @@ export class Contender implements AttemptHooks {
  * Whether a conflict indicates sustained contention with other clients. A call that only finds a newer
  * version and has no local waiters retries without locks.
  */
-function isRemoteConflict(reason: AnyTikvError, turn: Turn | undefined): boolean {
+function isRemoteConflict(reason: AnyTikvError, permit: Permit | undefined): boolean {
   if (reason.kind !== "write-conflict" || hasYielded(reason)) return true;
   const hasMetLock = reason.conflictTs > 0n && reason.conflictCommitTs === 0n;
-  return turn !== undefined && (turn.isHot || hasMetLock);
+  return permit !== undefined && (permit.isHot || hasMetLock);
 }
 
 /**
  * Whether a key with this access is marked as contended by other clients. That includes all rows of a range
  * that is written to: overlapping ranges have different queue keys, so only row locks order them.
  */
-function isRemembered(access: Access): boolean {
+function canBeRemote(access: Access): boolean {
   return access !== "read";
 }
 
+/** Whether the access is a write outside of a scanned range. */
 function isDirectWrite(access: Access): boolean {
   return access === "update" || access === "write";
 }

@@ -23,7 +23,7 @@ export type Access = "update" | "write" | "read" | "range-write" | "range-read";
 export interface Footprint {
   readonly keys: KeyMap<Access>;
   /** The keys of point reads at either isolation level; empty if there are too many. */
-  readonly fetched: readonly Uint8Array[];
+  readonly pointReads: readonly Uint8Array[];
 }
 
 /** Whether an access conflicts with every other one. */
@@ -33,14 +33,14 @@ export function isWrite(access: Access): boolean {
 
 /** Returns the footprint of an unfinished transaction. Omits large write sets and read sets. */
 export function footprintOf({ buffer, reads }: TransactionData): Footprint {
-  const fetched = reads.snapshot.cachedKeys?.(MAX_ORDERED_KEYS) ?? [];
+  const pointReads = reads.snapshot.cachedKeys?.(MAX_ORDERED_KEYS) ?? [];
   const keys = new KeyMap<Access>();
-  if (buffer.keyCount > MAX_ORDERED_KEYS) return { keys, fetched };
-  const isFetched = new KeySet(fetched);
+  if (buffer.keyCount > MAX_ORDERED_KEYS) return { keys, pointReads };
+  const wasRead = new KeySet(pointReads);
   for (const { key, flags, write } of buffer.entries(ALL_KEYS, { lockOnly: true })) {
     const isLocked = hasFlag(flags, KEY_FLAG.locked);
     if (write.kind === "lock-only" && !isLocked) continue;
-    keys.set(copyBytes(key), isLocked || isFetched.has(key) ? "update" : "write");
+    keys.set(copyBytes(key), isLocked || wasRead.has(key) ? "update" : "write");
   }
   const read = reads.readSet?.readsUpTo(MAX_ORDERED_KEYS);
   const written = [...keys.keys()];
@@ -53,7 +53,7 @@ export function footprintOf({ buffer, reads }: TransactionData): Footprint {
       for (const key of inside) keys.set(key, "range-write");
       keys.set(queueKeyOf(range), "update");
     }
-    return { keys, fetched };
+    return { keys, pointReads };
   }
   const queues = new KeyMap<Access>();
   const spans = [...read.ranges, ...read.counts.map(({ range }) => ({ range, scan: { range } }))];
@@ -71,5 +71,5 @@ export function footprintOf({ buffer, reads }: TransactionData): Footprint {
     for (const { key } of rows.unpack()) keys.add(copyBytes(key), access);
   }
   for (const [key, access] of queues) keys.set(key, access);
-  return { keys, fetched };
+  return { keys, pointReads };
 }

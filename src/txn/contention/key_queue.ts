@@ -14,7 +14,7 @@ export interface KeyClaim {
 }
 
 /** Permission to run one attempt. */
-export interface Turn {
+export interface Permit {
   /** Whether one of its keys was hot when it was granted. */
   readonly isHot: boolean;
   /** The last commits that were handed over on its keys. */
@@ -34,7 +34,7 @@ export interface PendingCommit {
 }
 
 /** The options of {@linkcode KeyQueue.acquire}. */
-export interface TurnRequest {
+export interface AcquireOptions {
   readonly deadline: Deadline;
   /** Whether the attempt can still commit. It may keep its permit after that, for background cleanup. */
   readonly isActive: () => boolean;
@@ -58,12 +58,12 @@ export const WAIT_FOR_QUEUE = "wait for conflicting transactions of this client"
  */
 export class KeyQueue {
   readonly #clock: Clock;
-  readonly #lines = new KeyMap<Line>();
+  readonly #keys = new KeyMap<KeyState>();
   /**
    * Keys that other clients contend for, with the number of uncontended locks and the time until each is
    * dropped.
    */
-  readonly #remote = new KeyMap<{ readonly turns: number; readonly until: number }>();
+  readonly #remote = new KeyMap<{ readonly locksLeft: number; readonly until: number }>();
   #remoteUntil = 0;
   #sequence = 0;
 
@@ -74,15 +74,15 @@ export class KeyQueue {
   /** Whether no key is claimed or marked as remote. */
   get isIdle(): boolean {
     if (this.#remote.size > 0 && this.#clock.now() >= this.#remoteUntil) this.#remote.clear();
-    return this.#lines.size === 0 && this.#remote.size === 0;
+    return this.#keys.size === 0 && this.#remote.size === 0;
   }
 
   /** Whether a commit with this claim would conflict with attempts that are queued for a hot key. */
   isQueued({ key, isWrite }: KeyClaim): boolean {
-    const line = this.#lines.get(key);
-    if (line === undefined || (!line.isHot && !this.isRemote(key))) return false;
-    if (isWrite && line.waiting.size > 0) return true;
-    for (const holder of line.running) {
+    const state = this.#keys.get(key);
+    if (state === undefined || (!state.isHot && !this.isRemote(key))) return false;
+    if (isWrite && state.waiting.size > 0) return true;
+    for (const holder of state.holders) {
       if (!isWrite && !holder.isWrite) break;
       if (holder.entry.isActive()) return true;
     }
@@ -98,96 +98,100 @@ export class KeyQueue {
   markRemote(key: Uint8Array): void {
     if (this.#remote.size >= MAX_REMOTE_KEYS) this.#remote.clear();
     this.#remoteUntil = this.#clock.now() + REMOTE_MS;
-    this.#remote.set(key, { turns: REMOTE_TURNS, until: this.#remoteUntil });
+    this.#remote.set(key, { locksLeft: REMOTE_LOCKS, until: this.#remoteUntil });
   }
 
   /** Records that a key was locked without contention. */
   markFree(key: Uint8Array): void {
     const known = this.#remote.get(key);
-    if (known !== undefined && known.turns > 1) this.#remote.set(key, { ...known, turns: known.turns - 1 });
-    else this.#remote.delete(key);
+    if (known !== undefined && known.locksLeft > 1) {
+      this.#remote.set(key, { ...known, locksLeft: known.locksLeft - 1 });
+    } else this.#remote.delete(key);
   }
 
   /** Waits for a permit for the claimed keys, which must be distinct. */
-  enter(claims: readonly KeyClaim[], { deadline, isActive, leaseMs = LEASE_MS }: TurnRequest): Promise<Turn> {
+  acquire(
+    keys: readonly KeyClaim[],
+    { deadline, isActive, leaseMs = LEASE_MS }: AcquireOptions,
+  ): Promise<Permit> {
     return new Promise((resolve, reject) => {
       let stopWaiting = (): void => {};
       const entry: Entry = {
         sequence: this.#sequence++,
-        places: [],
+        claims: [],
         deadline,
-        isDeferred: false,
+        isRequeued: false,
         isActive,
         start: () => {
           stopWaiting();
           const startedAt = this.#clock.now();
           const ended = Promise.withResolvers<void>();
-          const end = (turnMs?: number): void => {
+          const end = (heldMs?: number): void => {
             lease.cancel();
             ended.resolve();
-            this.#leave(entry, turnMs);
+            this.#remove(entry, heldMs);
           };
           const lease = this.#clock.timer(leaseMs, () => end(), { background: true });
           const release = (): void => end(this.#clock.now() - startedAt);
           resolve({
-            isHot: entry.places.some(({ line }) => line.isHot),
-            predecessors: entry.places.flatMap(({ line }) => line.lastCommit ?? []),
+            isHot: entry.claims.some(({ state }) => state.isHot),
+            predecessors: entry.claims.flatMap(({ state }) => state.lastCommit ?? []),
             handOver: (startTs, commitTs) => {
-              for (const { line, isWrite } of entry.places) {
-                if (isWrite) line.lastCommit = { startTs, commitTs, done: ended.promise };
+              for (const { state, isWrite } of entry.claims) {
+                if (isWrite) state.lastCommit = { startTs, commitTs, done: ended.promise };
               }
-              this.#leave(entry, this.#clock.now() - startedAt);
+              this.#remove(entry, this.#clock.now() - startedAt);
             },
             release,
           });
         },
       };
-      entry.places = claims.map((claim) => this.#join(entry, claim));
-      if (tryStart(entry)) return;
+      entry.claims = keys.map((claim) => this.#enqueue(entry, claim));
+      if (tryGrant(entry)) return;
       stopWaiting = deadline.onExpired(WAIT_FOR_QUEUE, (reason) => {
-        this.#leave(entry);
+        this.#remove(entry);
         reject(reason);
       });
     });
   }
 
-  #join(entry: Entry, { key, isWrite }: KeyClaim): Place {
-    let line = this.#lines.get(key);
-    if (line === undefined) {
-      line = {
+  #enqueue(entry: Entry, { key, isWrite }: KeyClaim): QueuedClaim {
+    let state = this.#keys.get(key);
+    if (state === undefined) {
+      state = {
         key,
         tickets: 0,
         window: 0,
         waiting: new Set(),
         writers: new Set(),
-        running: new Set(),
+        holders: new Set(),
         isHot: false,
       };
-      this.#lines.set(key, line);
+      this.#keys.set(key, state);
     }
-    line.window = this.isRemote(key) ? 0 : WINDOW;
-    const place = { entry, line, isWrite, ticket: line.tickets++ };
-    line.isHot ||= isTaken(place) || rivalsOf(place).size > 0;
-    line.waiting.add(place);
-    if (isWrite) line.writers.add(place);
-    return place;
+    state.window = this.isRemote(key) ? 0 : WINDOW;
+    const claim = { entry, state, isWrite, ticket: state.tickets++ };
+    state.isHot ||= isHeldAgainst(claim) || conflictingWaiters(claim).size > 0;
+    state.waiting.add(claim);
+    if (isWrite) state.writers.add(claim);
+    return claim;
   }
 
-  #leave(entry: Entry, turnMs = 0): void {
-    const vacated = entry.places.splice(0).flatMap((place) => {
-      const { line } = place;
-      for (const set of [line.waiting, line.writers, line.running]) set.delete(place);
-      if (line.waiting.size + line.running.size === 0) this.#lines.delete(line.key);
-      return [place, ...this.#deferLate(line, 2 * turnMs)];
+  #remove(entry: Entry, heldMs = 0): void {
+    const vacated = entry.claims.splice(0).flatMap((claim) => {
+      const { state } = claim;
+      for (const set of [state.waiting, state.writers, state.holders]) set.delete(claim);
+      if (state.waiting.size + state.holders.size === 0) this.#keys.delete(state.key);
+      return [claim, ...this.#requeueExpiring(state, 2 * heldMs)];
     });
     const candidates = new Set<Entry>();
-    for (const place of vacated) {
-      for (const next of rivalsOf(place)) {
+    for (const claim of vacated) {
+      for (const next of conflictingWaiters(claim)) {
         if (isInWindow(next)) candidates.add(next.entry);
         else break;
       }
     }
-    for (const next of [...candidates].sort((a, b) => a.sequence - b.sequence)) tryStart(next);
+    for (const next of [...candidates].sort((a, b) => a.sequence - b.sequence)) tryGrant(next);
   }
 
   /**
@@ -195,16 +199,16 @@ export class KeyQueue {
    * returns their claims. Otherwise, once the queueing delay reaches the timeout, every permit would go to a
    * call that times out while it holds it.
    */
-  #deferLate({ waiting }: Line, neededMs: number): Place[] {
-    const moved: Place[] = [];
+  #requeueExpiring({ waiting }: KeyState, neededMs: number): QueuedClaim[] {
+    const moved: QueuedClaim[] = [];
     for (const { entry } of waiting) {
-      if (entry.isDeferred || entry.deadline.remainingMs() >= neededMs) break;
-      entry.isDeferred = true;
+      if (entry.isRequeued || entry.deadline.remainingMs() >= neededMs) break;
+      entry.isRequeued = true;
       entry.sequence = this.#sequence++;
-      for (const place of entry.places) {
-        place.ticket = place.line.tickets++;
-        for (const set of [place.line.waiting, place.line.writers]) if (set.delete(place)) set.add(place);
-        moved.push(place);
+      for (const claim of entry.claims) {
+        claim.ticket = claim.state.tickets++;
+        for (const set of [claim.state.waiting, claim.state.writers]) if (set.delete(claim)) set.add(claim);
+        moved.push(claim);
       }
     }
     return moved;
@@ -214,67 +218,67 @@ export class KeyQueue {
 /** A waiting or running attempt. */
 interface Entry {
   sequence: number;
-  places: Place[];
+  claims: QueuedClaim[];
   readonly deadline: Deadline;
-  isDeferred: boolean;
+  isRequeued: boolean;
   readonly isActive: () => boolean;
   readonly start: () => void;
 }
 
 /** An attempt's claim in the queue of one key. */
-interface Place {
+interface QueuedClaim {
   readonly entry: Entry;
-  readonly line: Line;
+  readonly state: KeyState;
   readonly isWrite: boolean;
   ticket: number;
 }
 
 /** The holders and waiters of one key. */
-interface Line {
+interface KeyState {
   readonly key: Uint8Array;
   tickets: number;
   /** The number of waiters that a claim may overtake. */
   window: number;
   /** In order of arrival. */
-  readonly waiting: Set<Place>;
+  readonly waiting: Set<QueuedClaim>;
   /** The exclusive claims in `waiting`. */
-  readonly writers: Set<Place>;
+  readonly writers: Set<QueuedClaim>;
   /** One writer, or any number of readers. */
-  readonly running: Set<Place>;
+  readonly holders: Set<QueuedClaim>;
   /** Whether two claims have conflicted since the key was last unclaimed. */
   isHot: boolean;
   lastCommit?: PendingCommit;
 }
 
-function tryStart(entry: Entry): boolean {
-  if (entry.places.some((place) => isTaken(place) || !isInWindow(place))) return false;
-  for (const place of entry.places) {
-    place.line.waiting.delete(place);
-    place.line.writers.delete(place);
-    place.line.running.add(place);
+function tryGrant(entry: Entry): boolean {
+  if (entry.claims.some((claim) => isHeldAgainst(claim) || !isInWindow(claim))) return false;
+  for (const claim of entry.claims) {
+    claim.state.waiting.delete(claim);
+    claim.state.writers.delete(claim);
+    claim.state.holders.add(claim);
   }
   entry.start();
   return true;
 }
 
-function isTaken({ line, isWrite }: Place): boolean {
-  const [holder] = line.running;
+function isHeldAgainst({ state, isWrite }: QueuedClaim): boolean {
+  const [holder] = state.holders;
   return holder !== undefined && (isWrite || holder.isWrite);
 }
 
 /** Returns the waiting claims that are incompatible with a claim. */
-function rivalsOf({ line, isWrite }: Place): ReadonlySet<Place> {
-  return isWrite ? line.waiting : line.writers;
+function conflictingWaiters({ state, isWrite }: QueuedClaim): ReadonlySet<QueuedClaim> {
+  return isWrite ? state.waiting : state.writers;
 }
 
-function isInWindow(place: Place): boolean {
-  const [oldest = place] = rivalsOf(place);
-  return place.ticket - oldest.ticket <= place.line.window;
+function isInWindow(claim: QueuedClaim): boolean {
+  const [oldest = claim] = conflictingWaiters(claim);
+  return claim.ticket - oldest.ticket <= claim.state.window;
 }
 
 /** Bounds both starvation and the work of a release. */
 const WINDOW = 16;
 /** A key stops being remote after this many uncontended locks, or this long after the last contended one. */
-const REMOTE_TURNS = 3;
+const REMOTE_LOCKS = 3;
 const REMOTE_MS = 2_000;
 const MAX_REMOTE_KEYS = 4_096;

@@ -5,19 +5,19 @@ import { test } from "node:test";
 import { Deadline } from "../../../src/async/time/deadline.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { ManualClock, SeededRandom } from "../../../src/testing/mod.ts";
-import { KeyQueue, LEASE_MS, type Turn } from "../../../src/txn/contention/key_queue.ts";
+import { KeyQueue, LEASE_MS, type Permit } from "../../../src/txn/contention/key_queue.ts";
 
 /** Upper-case letters are writes, and lower-case letters reads of the same keys. */
 function setUp(): {
   clock: ManualClock;
   queue: KeyQueue;
-  enter: (letters: string, timeoutMs?: number) => Promise<Turn>;
+  enter: (letters: string, timeoutMs?: number) => Promise<Permit>;
   sleep: (ms: number) => Promise<void>;
 } {
   const clock = new ManualClock();
   const queue = new KeyQueue(clock);
   const enter = (letters: string, timeoutMs = Infinity) =>
-    queue.enter(
+    queue.acquire(
       Array.from(letters, (letter) => ({ key: utf8Encode(letter.toLowerCase()), isWrite: letter < "a" })),
       { deadline: Deadline.after(clock, timeoutMs), isActive: () => true },
     );

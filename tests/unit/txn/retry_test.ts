@@ -14,7 +14,12 @@ import {
   WriteConflictError,
 } from "../../../src/errors.ts";
 import { ManualClock, SeededRandom } from "../../../src/testing/mod.ts";
-import { type AttemptPlan, retryReasonOf, type RunOptions, runTransaction } from "../../../src/txn/retry.ts";
+import {
+  type AttemptPlan,
+  type RetryOptions,
+  retryReasonOf,
+  runTransaction,
+} from "../../../src/txn/retry.ts";
 import type { Timestamp } from "../../../src/types.ts";
 
 const ZERO = 0n as Timestamp;
@@ -24,7 +29,7 @@ function conflict(key: string): WriteConflictError {
   return new WriteConflictError("conflict", { key: utf8Encode(key), ...facts });
 }
 
-interface OwnOptions extends Partial<RunOptions<number>> {
+interface OwnOptions extends Partial<RetryOptions<number>> {
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
 }
@@ -69,7 +74,7 @@ function scene(
           return Promise.resolve({
             handle: plan.number,
             isUndone: () => isUndone,
-            whyUnfinished: () => `attempt ${plan.number} had not ended`,
+            describeUnfinished: () => `attempt ${plan.number} had not ended`,
             prepare: () => Promise.resolve(void steps.push(`prepare ${plan.number}`)),
             finish: () => {
               steps.push(`finish ${plan.number}`);
@@ -213,7 +218,7 @@ test("the backoff between attempts grows and has jitter", async () => {
   assert.ok(Math.max(...waits.slice(10)) > 500);
 });
 
-test("after pessimisticAfter conflicts, attempts are pessimistic and receive the contested keys", async () => {
+test("after pessimisticAfter conflicts, attempts are pessimistic and receive the conflictKeys keys", async () => {
   const { run, plans } = scene();
   const errors = [
     conflict("a"),
@@ -232,7 +237,9 @@ test("after pessimisticAfter conflicts, attempts are pessimistic and receive the
     if (error !== undefined) throw error;
   }, { pessimisticAfter: 2 });
   assert.deepEqual(
-    plans.map(({ isPessimistic, contested }) => [isPessimistic, contested.map((key) => utf8Decode(key))]),
+    plans.map((
+      { isPessimistic, conflictKeys },
+    ) => [isPessimistic, conflictKeys.map((key) => utf8Decode(key))]),
     [[false, []], [false, []], [false, []], [true, ["a", "b", "c"]], [true, ["a", "b", "c"]]],
   );
 });
@@ -242,7 +249,7 @@ test("an explicitly pessimistic transaction locks no keys up front on retry", as
   await run((attempt) => {
     if (attempt === 1) throw conflict("a");
   }, { isPessimistic: true });
-  assert.deepEqual(plans.map(({ isPessimistic, contested }) => [isPessimistic, contested.length]), [
+  assert.deepEqual(plans.map(({ isPessimistic, conflictKeys }) => [isPessimistic, conflictKeys.length]), [
     [true, 0],
     [true, 0],
   ]);
@@ -299,7 +306,7 @@ test("an attempt whose prepare() fails is abandoned and retried", async () => {
       return Promise.resolve({
         handle: plan.number,
         isUndone: () => true,
-        whyUnfinished: () => "",
+        describeUnfinished: () => "",
         prepare: () => ++prepared === 1 ? Promise.reject(conflict("k")) : Promise.resolve(),
         finish: () => Promise.resolve(),
         abandon: () => Promise.resolve(void steps.push(`abandon ${plan.number}`)),
