@@ -101,7 +101,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
       by: "const waitMs: number | undefined = Math.min(delayMs, options.maxMs ?? Infinity);",
     }],
     caughtBy: {
-      file: "tests/protocol/region/last_wait_test.ts",
+      file: "tests/protocol/region/deadline_test.ts",
       filter: "a write gets through",
       failure: "after 4000 ms",
     },

@@ -188,7 +188,7 @@ export const OWN: readonly KnownBug[] = [
       text: 'startKey.length === 0 || endKey.length === 0 ? "its',
       by: 'startKey.length === 0 && endKey.length === 0 && false ? "its',
     }],
-    caughtBy: { file: "tests/unit/rpc/store_harm_test.ts", failure: "AssertionError: UnsafeDestroyRange" },
+    caughtBy: { file: "tests/unit/rpc/guards_test.ts", failure: "AssertionError: UnsafeDestroyRange" },
   },
   {
     name: "lazy-insert-breaks-lock",
