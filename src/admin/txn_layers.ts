@@ -14,7 +14,7 @@ import type { Settings } from "../config/settings.ts";
 import type { GcBarriers } from "./gc/barriers.ts";
 import type { SafePointQuery } from "./gc/safe_point_query.ts";
 import { KeyQueue } from "../txn/contention/key_queue.ts";
-import { Latches } from "../txn/latches.ts";
+import { Latches } from "../txn/commit/latches.ts";
 import { LockClock } from "../txn/locks/lock_clock.ts";
 import { LockResolver } from "../txn/locks/lock_resolver.ts";
 import { SafePoint } from "../txn/snapshot/safe_point.ts";

@@ -6,7 +6,7 @@ import type { StoreTargets } from "../plan/plan.ts";
 import type { Session } from "../plan/dispatch.ts";
 import type { Timestamp } from "../types.ts";
 import type { KeyQueue } from "./contention/key_queue.ts";
-import type { Latches } from "./latches.ts";
+import type { Latches } from "./commit/latches.ts";
 import type { CommitLimits } from "./commit/limits.ts";
 
 /** A timestamp oracle (TSO). */

@@ -281,7 +281,7 @@ export const EXPLAINED: readonly Explained[] = [
   },
   {
     why: "how often is tidied up",
-    file: "src/txn/latches.ts",
+    file: "src/txn/commit/latches.ts",
     code: "#releases = 0;",
     change: "0 → 1",
   },

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import type { Deadline } from "../async/time/deadline.ts";
-import { equalBytes } from "../bytes/compare.ts";
-import type { KeySet } from "../bytes/key_map.ts";
-import { shortKey } from "../bytes/redact.ts";
-import { WriteConflictError } from "../errors.ts";
-import { physicalMsOf, type Timestamp } from "../types.ts";
+import type { Deadline } from "../../async/time/deadline.ts";
+import { equalBytes } from "../../bytes/compare.ts";
+import type { KeySet } from "../../bytes/key_map.ts";
+import { shortKey } from "../../bytes/redact.ts";
+import { WriteConflictError } from "../../errors.ts";
+import { physicalMsOf, type Timestamp } from "../../types.ts";
 
 /** The latches held by one commit. */
 export interface LatchHold {
