@@ -5,7 +5,7 @@ import type { LocalCluster } from "../../tools/cluster/local_cluster.ts";
 import type { Server } from "../../tools/cluster/server.ts";
 
 /** A signal to some servers, which are resumed or restarted afterwards. */
-export interface Act {
+export interface Fault {
   readonly name: string;
   readonly signal: "SIGKILL" | "SIGTERM" | "SIGSTOP";
   readonly victims: () => readonly Server[] | Promise<readonly Server[]>;
@@ -16,9 +16,9 @@ export interface Act {
 /**
  * Returns the faults that a cluster supports. Unistore keeps its data in memory, so it is never restarted.
  */
-export function actsOn(cluster: LocalCluster): Act[] {
+export function faultsFor(cluster: LocalCluster): Fault[] {
   const leader = async (): Promise<Server[]> => [await cluster.leader()];
-  const onStores = (name: string, signal: Act["signal"], stores: readonly Server[]): Act => (
+  const onStores = (name: string, signal: Fault["signal"], stores: readonly Server[]): Fault => (
     { name, signal, victims: () => stores, losesResponses: true }
   );
   const restarts = [
@@ -37,7 +37,7 @@ export function actsOn(cluster: LocalCluster): Act[] {
 }
 
 /** Injects a fault for as long as the callback runs. */
-export async function during({ signal, victims }: Act, callback: () => Promise<void>): Promise<void> {
+export async function during({ signal, victims }: Fault, callback: () => Promise<void>): Promise<void> {
   const servers = await victims();
   await Promise.all(
     servers.map((server) => signal === "SIGSTOP" ? server.signal(signal) : server.stop(signal)),

@@ -16,23 +16,25 @@ const PAUSE_MS = 20;
 const [addresses = "", name = "", seed = "1", apiVersion] = process.argv.slice(2);
 /** Unistore does not isolate 1PC and async commit from concurrent readers. */
 const COMMITS: readonly ("2pc" | "auto")[] = process.env["TIKV_CHAOS_SPEC"] ? ["2pc", "auto"] : ["2pc"];
-const wrong: string[] = [];
+const violations: string[] = [];
 let isEnded = false;
 
 /** Runs a call and prints its outcome. */
 async function call(kind: CallRecord["kind"], work: () => Promise<void>): Promise<void> {
   const startedAt = Date.now();
   let outcome = "ok";
-  let doubt: string | undefined;
+  let undeterminedError: string | undefined;
   try {
     await work();
   } catch (error) {
     outcome = TikvError.is(error) ? error.kind : "other";
-    if (outcome === "undetermined") doubt = `${error}, caused by ${(error as Error).cause}`;
-    if (outcome === "other") wrong.push(`${kind}: ${error instanceof Error ? error.stack : error}`);
+    if (outcome === "undetermined") undeterminedError = `${error}, caused by ${(error as Error).cause}`;
+    if (outcome === "other") violations.push(`${kind}: ${error instanceof Error ? error.stack : error}`);
   }
   console.log(
-    JSON.stringify({ kind, startedAt, ms: Date.now() - startedAt, outcome, doubt } satisfies CallRecord),
+    JSON.stringify(
+      { kind, startedAt, ms: Date.now() - startedAt, outcome, undeterminedError } satisfies CallRecord,
+    ),
   );
 }
 
@@ -56,7 +58,7 @@ async function countUp(client: Client, id: number): Promise<void> {
     await call("raw read", async () => {
       const value = await counter.get(key) ?? 0;
       if ((value < least && !undetermined.has(value)) || value > last) {
-        wrong.push(`raw ${key} is ${value}, not ${least} to ${last} or one of [${[...undetermined]}]`);
+        violations.push(`raw ${key} is ${value}, not ${least} to ${last} or one of [${[...undetermined]}]`);
       }
       least = value;
     });
@@ -72,7 +74,7 @@ async function transfer(client: Client, random: SeededRandom): Promise<void> {
         const accounts = txn.sub(ACCOUNTS_PREFIX, { key: codec.utf8, value: codec.int64 });
         const balances = await accounts.batchGet(ACCOUNTS);
         const sum = ACCOUNTS.reduce((total, key) => total + (balances.get(key) ?? 0n), 0n);
-        if (sum !== TOTAL) wrong.push(`the accounts hold ${sum}, not ${TOTAL}`);
+        if (sum !== TOTAL) violations.push(`the accounts hold ${sum}, not ${TOTAL}`);
         const from = random.pick(ACCOUNTS);
         const to = random.pick(ACCOUNTS.filter((key) => key !== from));
         accounts.put(from, (balances.get(from) ?? 0n) - 1n);
@@ -88,7 +90,7 @@ async function pause(): Promise<void> {
   await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
 }
 
-process.on("unhandledRejection", (error) => wrong.push(`unhandled rejection: ${error}`));
+process.on("unhandledRejection", (error) => violations.push(`unhandled rejection: ${error}`));
 process.stdin.on("end", () => isEnded = true).resume();
 
 const client = await connect(addresses.split(","), {
@@ -104,4 +106,4 @@ await Promise.all([
   ),
 ]);
 await client.close();
-assert.deepEqual(wrong, []);
+assert.deepEqual(violations, []);

@@ -10,8 +10,8 @@ import { goBinaries } from "../../tools/cluster/binaries.ts";
 import { poll } from "../../tools/cluster/poll.ts";
 import { withCluster } from "../../tools/cluster/local_cluster.ts";
 import { RUNTIMES } from "../../tools/gate/suite.ts";
-import { actsOn, during } from "./acts.ts";
-import { ACCOUNTS, ACCOUNTS_PREFIX, type CallRecord, EACH, TIMEOUT_MS, TOTAL } from "./report.ts";
+import { during, faultsFor } from "./acts.ts";
+import { ACCOUNTS, ACCOUNTS_PREFIX, type CallRecord, INITIAL_BALANCE, TIMEOUT_MS, TOTAL } from "./report.ts";
 import { Worker } from "./worker.ts";
 
 const { binaries = await goBinaries(), apiVersion = "v2" } = JSON.parse(env["TIKV_CHAOS_SPEC"] || "{}");
@@ -39,24 +39,24 @@ async function untilCalls(
 }
 
 /** Fails if a write was undetermined although it neither timed out nor overlapped a loss of responses. */
-function judge({ name, calls }: Worker, losses: readonly { from: number; to: number }[]): void {
+function checkOutcomes({ name, calls }: Worker, losses: readonly { from: number; to: number }[]): void {
   const byOutcome = Map.groupBy(calls, ({ outcome }) => outcome);
   console.log(name, [...byOutcome].map(([outcome, { length }]) => `${outcome}: ${length}`).join(", "));
   // Timers may fire slightly early.
-  const needless = (byOutcome.get("undetermined") ?? []).filter(({ startedAt, ms }) =>
+  const unexpected = (byOutcome.get("undetermined") ?? []).filter(({ startedAt, ms }) =>
     ms < TIMEOUT_MS - 20 && !losses.some(({ from, to }) => startedAt < to && startedAt + ms > from)
   );
-  assert.deepEqual(needless, [], `${name}: undetermined although no response was lost`);
+  assert.deepEqual(unexpected, [], `${name}: undetermined although no response was lost`);
 }
 
 async function openAccounts(client: Client): Promise<void> {
   await client.transaction((txn) => {
     const accounts = txn.sub(ACCOUNTS_PREFIX, { key: codec.utf8, value: codec.int64 });
-    for (const key of ACCOUNTS) accounts.put(key, EACH);
+    for (const key of ACCOUNTS) accounts.put(key, INITIAL_BALANCE);
   });
 }
 
-async function moneyOf(client: Client): Promise<bigint> {
+async function totalBalance(client: Client): Promise<bigint> {
   return await client.transaction(async (txn) => {
     const accounts = txn.sub(ACCOUNTS_PREFIX, { key: codec.utf8, value: codec.int64 });
     const balances = await accounts.batchGet(ACCOUNTS);
@@ -91,23 +91,23 @@ test(
         // Killed clients leave locks for the others to resolve.
         await Promise.all(victims.map((victim) => victim.kill()));
         const losses = [];
-        for (const act of actsOn(cluster)) {
+        for (const fault of faultsFor(cluster)) {
           const from = Date.now();
           // The fault lasts until calls return, so a call that ignored its timeout would fail the test.
-          await during(act, () => untilCalls(workers, "return", `while ${act.name}`));
+          await during(fault, () => untilCalls(workers, "return", `while ${fault.name}`));
           await cluster.ready();
-          await untilCalls(workers, "succeed", `after ${act.name}`);
-          if (act.losesResponses) losses.push({ from, to: Date.now() });
+          await untilCalls(workers, "succeed", `after ${fault.name}`);
+          if (fault.losesResponses) losses.push({ from, to: Date.now() });
         }
         await Promise.all(workers.map((worker) => worker.finish()));
-        for (const worker of workers) judge(worker, losses);
-        const isInDoubt = workers.some(({ calls }) =>
+        for (const worker of workers) checkOutcomes(worker, losses);
+        const hasUndetermined = workers.some(({ calls }) =>
           calls.some(({ outcome }) => outcome === "undetermined")
         );
         // A raw write to a frozen store is always undetermined; a transaction only if the fault hits its
         // commit.
-        assert.ok(isInDoubt || apiVersion !== "v2", "the frozen stores left no write undetermined");
-        assert.equal(await moneyOf(client), TOTAL);
+        assert.ok(hasUndetermined || apiVersion !== "v2", "the frozen stores left no write undetermined");
+        assert.equal(await totalBalance(client), TOTAL);
         assert.deepEqual(cluster.crashes(), []);
       } finally {
         await Promise.all([...workers, ...victims].map((worker) => worker.kill()));

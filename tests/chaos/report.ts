@@ -6,8 +6,8 @@ export const TIMEOUT_MS = 4_000;
 
 export const ACCOUNTS: readonly string[] = ["a", "b", "g", "m", "s", "z"];
 export const ACCOUNTS_PREFIX = "chaos/accounts/";
-export const EACH = 100n;
-export const TOTAL: bigint = EACH * BigInt(ACCOUNTS.length);
+export const INITIAL_BALANCE = 100n;
+export const TOTAL: bigint = INITIAL_BALANCE * BigInt(ACCOUNTS.length);
 
 export interface CallRecord {
   readonly kind: "raw read" | "raw write" | "transaction";
@@ -17,5 +17,5 @@ export interface CallRecord {
   /** `ok`, or the `kind` of the error. */
   readonly outcome: string;
   /** The error and its cause, if the outcome is undetermined. */
-  readonly doubt?: string | undefined;
+  readonly undeterminedError?: string | undefined;
 }

@@ -14,7 +14,7 @@ import type { Server } from "../../tools/cluster/server.ts";
 import { withCluster } from "../../tools/cluster/local_cluster.ts";
 
 /** Requests timestamps continuously and checks that they increase. */
-class Taker {
+class TsoPoller {
   readonly #pd: Pd;
   readonly #done: Promise<void>;
   #isStopped = false;
@@ -28,7 +28,7 @@ class Taker {
   }
 
   /** Waits for 20 more timestamps and returns the highest latency since the last call. */
-  async look(): Promise<number> {
+  async maxLatency(): Promise<number> {
     const wanted = this.#count + 20;
     await Promise.race([
       this.#done,
@@ -84,10 +84,10 @@ test(
       const shop = await admin.pd.http("POST", "/pd/api/v2/keyspaces", { body: { name: "shop" } }) as {
         readonly id: number;
       };
-      const takers = [new Taker(pd), new Taker(pd.with({ keys: v2Codec("txn", shop.id) }))];
-      const act = async (name: string, body: () => Promise<unknown>): Promise<void> => {
+      const pollers = [new TsoPoller(pd), new TsoPoller(pd.with({ keys: v2Codec("txn", shop.id) }))];
+      const step = async (name: string, body: () => Promise<unknown>): Promise<void> => {
         await body();
-        const waits = await Promise.all(takers.map((taker) => taker.look()));
+        const waits = await Promise.all(pollers.map((poller) => poller.maxLatency()));
         console.log(`${name}: ${waits.join(" and ")} ms at most, served by ${address}`);
       };
       // Each keyspace discovers the TSO service separately and uses PD until then.
@@ -97,17 +97,17 @@ test(
           () => Promise.resolve(servers.services.find((server) => server.launch.address === address)),
         );
 
-      await act(
+      await step(
         "steady state",
         () => poll("the service is found", () => Promise.resolve(address !== launch.address || undefined)),
       );
       const first = await primary();
-      await act("the primary shuts down gracefully", () => first.stop("SIGTERM"));
+      await step("the primary shuts down gracefully", () => first.stop("SIGTERM"));
       await first.start();
       const second = await primary();
-      await act("the primary is killed", () => second.stop());
+      await step("the primary is killed", () => second.stop());
       await second.start();
-      await act("a keyspace gets its own group", async () => {
+      await step("a keyspace gets its own group", async () => {
         await poll("both TSO servers are registered", async () => {
           const members = await pd.http("GET", "/pd/api/v2/ms/members/tso") as readonly unknown[];
           return members.length === 2 || undefined;
@@ -117,11 +117,11 @@ test(
         });
       });
       await client.transaction((txn) => txn.put("key", "value"));
-      await act("a TSO server is killed after the split", async () => {
+      await step("a TSO server is killed after the split", async () => {
         await servers.services[1]?.stop();
         await servers.services[1]?.start();
       });
-      await act(
+      await step(
         "the keyspace groups are merged",
         () => pd.http("POST", "/pd/api/v2/tso/keyspace-groups/0/merge", { body: { "merge-list": [1] } }),
       );
@@ -133,17 +133,17 @@ test(
         });
         await servers.leader();
       };
-      await act("PD serves TSO itself", async () => {
+      await step("PD serves TSO itself", async () => {
         await Promise.all(servers.services.map((server) => server.stop()));
         await restartPd(false);
       });
       assert.equal(address, launch.address);
-      await act("PD returns to microservice mode", async () => {
+      await step("PD returns to microservice mode", async () => {
         for (const server of servers.services) await server.start();
         await restartPd(true);
       });
       assert.equal((await client.transaction((txn) => txn.get("key")))?.length, 5);
-      for (const taker of takers) await taker.stop();
+      for (const poller of pollers) await poller.stop();
     });
   },
 );

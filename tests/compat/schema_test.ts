@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { codec } from "../../mod.ts";
 import { parseHex } from "../../src/bytes/hex.ts";
 import { defineCollection } from "../../src/collection/mod.ts";
-import { inWorld } from "../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../helpers/adapter_world.ts";
 import { schemaOf } from "../helpers/function_schema.ts";
 import { RELEASES, replay } from "./954aacd/replay.ts";
 import { USERS } from "./954aacd/samples.ts";
@@ -17,10 +17,10 @@ const ENTRIES: [string, string][] = JSON.parse(
 );
 
 test("schema_1: versioned values are written as in the fixture", () =>
-  inWorld(async ({ client }) => assert.deepEqual(await record(client), ENTRIES)));
+  withAdapterFixture(async ({ client }) => assert.deepEqual(await record(client), ENTRIES)));
 
 test("schema_1: stored values of each version are upgraded and found by their index", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) =>
       ENTRIES.forEach(([key, value]) => txn.put(parseHex(key), parseHex(value)))
     );

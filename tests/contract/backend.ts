@@ -7,7 +7,7 @@ import { test } from "node:test";
 import type { Client, ConnectOptions, KeyInput } from "../../mod.ts";
 import { assertNoTimers, countingEnvironment } from "../helpers/leaks.ts";
 import { sharding } from "../helpers/shard.ts";
-import { commitInTwoPhases } from "../helpers/two_phases.ts";
+import { forceTwoPhaseCommit } from "../helpers/two_phases.ts";
 
 /** Optional cluster capabilities and their meaning. */
 export const CAPABILITIES = {
@@ -73,7 +73,11 @@ export interface ClusterControl {
   readdressStore?(id: bigint): Promise<void>;
   createKeyspace?(name: string, config?: Record<string, string>): Promise<void>;
   /** Injects a fault into calls of a method. The rule lasts until the cluster closes. */
-  fail?(method: string, how: FaultName, options?: { readonly times?: number; readonly skip?: number }): void;
+  fail?(
+    method: string,
+    faultName: FaultName,
+    options?: { readonly times?: number; readonly skip?: number },
+  ): void;
   /** Returns the number of calls of a method. */
   calls?(method: string): number;
 }
@@ -94,7 +98,7 @@ export interface OpenCluster {
   /** Options required to connect. */
   readonly options: ConnectOptions;
   /** Reports calls still open and stores that crashed, after all clients have closed. */
-  leftovers(): readonly string[];
+  leaks(): readonly string[];
   close(): Promise<void>;
 }
 
@@ -114,7 +118,7 @@ export interface Backend {
   open(): Promise<OpenCluster>;
 }
 
-export interface Scene {
+export interface Fixture {
   readonly client: Client;
   readonly control: Required<ClusterControl>;
   /** A unique key prefix that isolates the test on a shared cluster. */
@@ -127,7 +131,7 @@ export interface Scene {
 export interface ContractOptions {
   readonly needs?: readonly Capability[];
   /** The test's transactions contend for keys, so they use 2PC on backends without in-memory locks. */
-  readonly hasRivals?: boolean;
+  readonly hasContention?: boolean;
   readonly client?: ConnectOptions;
 }
 
@@ -143,7 +147,7 @@ export function contract(
   backend: Backend,
   name: string,
   options: ContractOptions,
-  body: (scene: Scene) => Promise<void>,
+  body: (fixture: Fixture) => Promise<void>,
 ): void {
   const missing = (options.needs ?? []).find((capability) => backend.lacks[capability] !== undefined);
   const title = `${name} (${backend.name})`;
@@ -153,7 +157,7 @@ export function contract(
     return;
   }
   applied.add(name);
-  if (isInShard()) test(title, () => playScene(backend, options, body));
+  if (isInShard()) test(title, () => runTest(backend, options, body));
 }
 
 /** Returns the tests that no backend has registered so far, by reason. */
@@ -164,10 +168,10 @@ export function omittedEverywhere(): [reason: string, names: string[]][] {
   });
 }
 
-async function playScene(
+async function runTest(
   backend: Backend,
   options: ContractOptions,
-  body: (scene: Scene) => Promise<void>,
+  body: (fixture: Fixture) => Promise<void>,
 ): Promise<void> {
   const { connect } = await import("../../mod.ts");
   const cluster = await backend.open();
@@ -176,7 +180,9 @@ async function playScene(
   const open = async (extra: ConnectOptions = {}): Promise<Client> => {
     const client = await connect(cluster.target, { ...cluster.options, environment, ...extra });
     clients.push(client);
-    if (options.hasRivals === true && backend.lacks["memory-locks"] !== undefined) commitInTwoPhases(client);
+    if (options.hasContention === true && backend.lacks["memory-locks"] !== undefined) {
+      forceTwoPhaseCommit(client);
+    }
     return client;
   };
   try {
@@ -187,7 +193,7 @@ async function playScene(
     await body({ client, control, prefix, cluster, connect: open });
     await Promise.all(clients.map((each) => each.close()));
     await assertNoTimers(environment);
-    assert.deepEqual(cluster.leftovers(), []);
+    assert.deepEqual(cluster.leaks(), []);
   } finally {
     await Promise.all(clients.map((each) => each.close()));
     await cluster.close();

@@ -9,14 +9,14 @@ import { type Client, connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { interruptLater, temporaryFiles, tikv, tikvOk } from "../helpers/command_line.ts";
 import { until } from "../helpers/until.ts";
-import { type Backend, type Capability, contract, type Scene } from "./backend.ts";
+import { type Backend, type Capability, contract, type Fixture } from "./backend.ts";
 import { writeEmpty } from "./txn_empty_suite.ts";
-import { allOf, splitAt, text, write } from "./txn_scene.ts";
+import { scanAll, splitAt, text, write } from "./txn_scene.ts";
 
 const WAIT_MS = 120_000;
 const DATA = { "café": "thé\r\n", "formula": "=1+1", "path": "C:\\x41\\\\", "phone": "+44 20" };
 
-interface CliScene extends Scene {
+interface CliFixture extends Fixture {
   /** The options that address the cluster and its data mode. */
   readonly at: readonly string[];
   file(name: string): string;
@@ -26,11 +26,11 @@ function cliContract(
   backend: Backend,
   name: string,
   needs: readonly Capability[],
-  body: (scene: CliScene) => Promise<void>,
+  body: (fixture: CliFixture) => Promise<void>,
 ): void {
-  contract(backend, `cli: ${name}`, { needs: ["command-line", ...needs] }, async (scene) => {
+  contract(backend, `cli: ${name}`, { needs: ["command-line", ...needs] }, async (fixture) => {
     await using file = await temporaryFiles();
-    const { target, options: { apiVersion = 1, keyspace, tls } } = scene.cluster;
+    const { target, options: { apiVersion = 1, keyspace, tls } } = fixture.cluster;
     const at = ["--pd", String(target), "--api-version", String(apiVersion), "--timeout-ms", String(WAIT_MS)];
     if (backend.mode === "txn") at.push("--txn");
     if (keyspace !== undefined) at.push("--keyspace", keyspace);
@@ -39,7 +39,7 @@ function cliContract(
       await writeFile(file(part), pem);
       at.push(`--tls-${part}`, file(part));
     }
-    await body({ ...scene, at, file });
+    await body({ ...fixture, at, file });
   });
 }
 
@@ -133,12 +133,12 @@ interface Target extends AsyncDisposable {
 }
 
 /** Another keyspace if the cluster can create one, else a playground. */
-async function targetOf(backend: Backend, scene: CliScene): Promise<Target> {
-  const { prefix, cluster, control } = scene;
-  const copy = [...scene.at, "copy", "--state", scene.file("state"), "--to"];
+async function targetOf(backend: Backend, fixture: CliFixture): Promise<Target> {
+  const { prefix, cluster, control } = fixture;
+  const copy = [...fixture.at, "copy", "--state", fixture.file("state"), "--to"];
   if (backend.lacks.keyspaces === undefined) {
     await control.createKeyspace("cli_copy");
-    const client = await scene.connect({ keyspace: "cli_copy" });
+    const client = await fixture.connect({ keyspace: "cli_copy" });
     copy.push(`tikv://${cluster.target}?keyspaceName=cli_copy`);
     return { client, prefix, copy, [Symbol.asyncDispose]: () => client.close() };
   }
@@ -150,13 +150,13 @@ async function targetOf(backend: Backend, scene: CliScene): Promise<Target> {
   return { client, prefix, copy, [Symbol.asyncDispose]: () => client.close().then(() => other.close()) };
 }
 
-async function barriersOf({ client }: Scene): Promise<string[]> {
+async function barriersOf({ client }: Fixture): Promise<string[]> {
   return (await client.pd.safePoints.state()).barriers.map(({ name }) => name);
 }
 
 /** Runs `work` while the store that led a key is down. */
 async function withoutLeader(
-  { client, control, prefix }: Scene,
+  { client, control, prefix }: Fixture,
   key: string,
   work: () => Promise<unknown>,
 ): Promise<void> {
@@ -189,29 +189,29 @@ export function txnCliSuite(backend: Backend): void {
     }
   });
 
-  cliContract(backend, "dump holds back GC while its consumer is slow", ["gc"], async (scene) => {
-    const { at, client, prefix } = scene;
-    await write(scene, { a: "1" });
-    const [ts, before] = [await client.pd.timestamp(), await barriersOf(scene)];
+  cliContract(backend, "dump holds back GC while its consumer is slow", ["gc"], async (fixture) => {
+    const { at, client, prefix } = fixture;
+    await write(fixture, { a: "1" });
+    const [ts, before] = [await client.pd.timestamp(), await barriersOf(fixture)];
     let isHeld = false;
     const code = await main([...at, "dump", "--prefix", prefix, "--ts", String(ts)], async () => {
       isHeld = (await client.gc(await client.pd.timestamp(), { waitMs: 0 })).safePoint <= ts;
     });
     assert.deepEqual([code, isHeld], [0, true]);
-    assert.deepEqual((await barriersOf(scene)).filter((name) => !before.includes(name)), []);
+    assert.deepEqual((await barriersOf(fixture)).filter((name) => !before.includes(name)), []);
   });
 }
 
 function exportTests(backend: Backend): void {
-  cliContract(backend, "export and import preserve every entry", ["txn-checksum"], async (scene) => {
-    const { at, prefix, file } = scene;
-    await write(scene, DATA);
-    await writeEmpty(scene, ["empty"]);
+  cliContract(backend, "export and import preserve every entry", ["txn-checksum"], async (fixture) => {
+    const { at, prefix, file } = fixture;
+    await write(fixture, DATA);
+    await writeEmpty(fixture, ["empty"]);
     for (const path of ["a.tikv", "a.jsonl", "a.csv"].map(file)) {
       await tikvOk(...at, "txn", "export", path, "--prefix", prefix);
       await tikvOk(...at, "delete", "--prefix", prefix, "--yes");
       await tikvOk(...at, "txn", "import", path);
-      assert.deepEqual(await allOf(scene), { ...DATA, empty: "" });
+      assert.deepEqual(await scanAll(fixture), { ...DATA, empty: "" });
     }
   });
 
@@ -219,12 +219,12 @@ function exportTests(backend: Backend): void {
     backend,
     "import detects changes that cancel out in the checksum",
     ["txn-checksum"],
-    async (scene) => {
-      const { at, prefix } = scene;
-      const path = scene.file("a.jsonl");
-      await write(scene, { ada: "waits", bob: "waits" });
+    async (fixture) => {
+      const { at, prefix } = fixture;
+      const path = fixture.file("a.jsonl");
+      await write(fixture, { ada: "waits", bob: "waits" });
       await tikvOk(...at, "txn", "export", path, "--prefix", prefix);
-      await write(scene, { ada: "other", bob: "other" });
+      await write(fixture, { ada: "other", bob: "other" });
       for (const replace of [[], ["--replace"]]) {
         const { code, err } = await tikv(...at, "txn", "import", path, "--skip-rows", "2", ...replace);
         assert.equal(code, 3, err);
@@ -233,7 +233,7 @@ function exportTests(backend: Backend): void {
       await writeFile(path, (await readFile(path, "utf8")).replaceAll("waits", "WRONG"));
       assert.match((await tikv(...at, "txn", "import", path, "--replace")).err, /SHA-256 mismatch/);
       assert.match((await tikv(...at, "txn", "export", path, "--resume")).err, /SHA-256 mismatch/);
-      assert.deepEqual(await allOf(scene), { ada: "other", bob: "other" });
+      assert.deepEqual(await scanAll(fixture), { ada: "other", bob: "other" });
     },
   );
 
@@ -241,14 +241,14 @@ function exportTests(backend: Backend): void {
     backend,
     "export and import survive a killed store",
     ["stores", "split"],
-    async (scene) => {
-      const { at, prefix } = scene;
-      const path = scene.file("a.tikv");
-      await splitAt(scene, "m");
-      await write(scene, DATA);
+    async (fixture) => {
+      const { at, prefix } = fixture;
+      const path = fixture.file("a.tikv");
+      await splitAt(fixture, "m");
+      await write(fixture, DATA);
       // A prewrite lock keeps the export in the second region until the store is down.
       const [prewritten, killed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-      const writer = await scene.connect({
+      const writer = await fixture.connect({
         interceptors: [async (call, next) => {
           if (call.method === "KvCommit") {
             prewritten.resolve();
@@ -261,14 +261,14 @@ function exportTests(backend: Backend): void {
       await prewritten.promise;
       const exporting = tikv(...at, "txn", "export", path, "--prefix", prefix);
       await until(() => existsSync(path), "the export starts", WAIT_MS);
-      await withoutLeader(scene, "phone", async () => {
+      await withoutLeader(fixture, "phone", async () => {
         killed.resolve();
         const [{ code, err }] = await Promise.all([exporting, writing]);
         assert.equal(code, 0, err);
         await tikvOk(...at, "delete", "--prefix", prefix, "--yes");
         await tikvOk(...at, "txn", "import", path);
       });
-      assert.deepEqual(await allOf(scene), DATA);
+      assert.deepEqual(await scanAll(fixture), DATA);
     },
   );
 }
@@ -279,39 +279,39 @@ function copyTests(backend: Backend): void {
   cliContract(backend, "copy stays in its range, copies empty values and survives GC between runs", [
     ...needs,
     "gc",
-  ], async (scene) => {
-    await using opened = await targetOf(backend, scene);
+  ], async (fixture) => {
+    await using opened = await targetOf(backend, fixture);
     // An unbounded range must not contain the keys of other tests.
-    const prefix = `\u{10ffff}${scene.prefix}`;
-    const [source, target] = [{ ...scene, prefix }, { ...opened, prefix }];
+    const prefix = `\u{10ffff}${fixture.prefix}`;
+    const [source, target] = [{ ...fixture, prefix }, { ...opened, prefix }];
     const copy = [...target.copy, "--start", `${prefix}zone/`, "--once"];
-    const before = await barriersOf(scene);
+    const before = await barriersOf(fixture);
     const added = async (): Promise<string[]> =>
-      (await barriersOf(scene)).filter((name) => !before.includes(name));
+      (await barriersOf(fixture)).filter((name) => !before.includes(name));
     await write(target, { "year/1": "own" });
     await writeEmpty(source, ["zone/1"]);
     await tikvOk(...copy);
     assert.match((await added()).join(), /^tikv-copy-[0-9a-f]+$/);
     await write(source, { "year/1": "foreign", "zone/2": "2" });
     await writeEmpty(source, ["zone/3"]);
-    await scene.client.gc(await scene.client.pd.timestamp(), { waitMs: 0 });
+    await fixture.client.gc(await fixture.client.pd.timestamp(), { waitMs: 0 });
     await tikvOk(...copy, "--keep", "0s");
-    assert.deepEqual(await allOf(target), { "year/1": "own", "zone/1": "", "zone/2": "2", "zone/3": "" });
+    assert.deepEqual(await scanAll(target), { "year/1": "own", "zone/1": "", "zone/2": "2", "zone/3": "" });
     assert.deepEqual(await added(), []);
   });
 
-  cliContract(backend, "copy detects changes that cancel out in the checksum", needs, async (scene) => {
-    await using target = await targetOf(backend, scene);
-    const copy = [...target.copy, "--prefix", scene.prefix, "--once"];
-    await write(scene, { ada: "100", bob: "100" });
+  cliContract(backend, "copy detects changes that cancel out in the checksum", needs, async (fixture) => {
+    await using target = await targetOf(backend, fixture);
+    const copy = [...target.copy, "--prefix", fixture.prefix, "--once"];
+    await write(fixture, { ada: "100", bob: "100" });
     assert.match(await tikvOk(...copy), /^equal/);
     await write(target, { ada: "999", bob: "999" });
     const { code, out, err } = await tikv(...copy);
     assert.equal(code, 1);
     assert.match(err, /resuming does not repair the target/);
     assert.match(out, /^different.* 2 changed \(first: .*ada\)$/);
-    await scene.client.transaction((txn) => txn.delete(`${scene.prefix}ada`));
-    await target.client.transaction((txn) => txn.delete(`${scene.prefix}bob`));
+    await fixture.client.transaction((txn) => txn.delete(`${fixture.prefix}ada`));
+    await target.client.transaction((txn) => txn.delete(`${fixture.prefix}bob`));
     await write(target, { cy: "1" });
     assert.match(
       (await tikv(...copy, "--keep", "0s")).out,
@@ -319,44 +319,44 @@ function copyTests(backend: Backend): void {
     );
   });
 
-  cliContract(backend, "copy survives a killed store and SIGTERM", [...needs, "stores"], async (scene) => {
-    await using target = await targetOf(backend, scene);
-    const copy = [...target.copy, "--prefix", scene.prefix];
+  cliContract(backend, "copy survives a killed store and SIGTERM", [...needs, "stores"], async (fixture) => {
+    await using target = await targetOf(backend, fixture);
+    const copy = [...target.copy, "--prefix", fixture.prefix];
     const arrives = (key: string): Promise<void> =>
-      until(async () => key in await allOf(target), key, WAIT_MS);
-    await write(scene, { a: "1" });
+      until(async () => key in await scanAll(target), key, WAIT_MS);
+    await write(fixture, { a: "1" });
     const terminate = interruptLater("SIGTERM");
     const following = tikv(...copy);
     try {
       await arrives("a");
-      await withoutLeader(scene, "b", () => write(scene, { b: "2" }).then(() => arrives("b")));
+      await withoutLeader(fixture, "b", () => write(fixture, { b: "2" }).then(() => arrives("b")));
     } finally {
       terminate();
     }
     assert.equal((await following).code, 143);
-    await write(scene, { a: "3" });
+    await write(fixture, { a: "3" });
     assert.match(await tikvOk(...copy, "--once", "--keep", "0s"), /^equal/);
-    assert.deepEqual(await allOf(target), { a: "3", b: "2" });
+    assert.deepEqual(await scanAll(target), { a: "3", b: "2" });
   });
 }
 
 function backupTests(backend: Backend): void {
   cliContract(backend, "a backup restores each commit, also to another keyspace or cluster", [
     "change-feed",
-  ], async (scene) => {
-    await using target = await targetOf(backend, scene);
-    const { at, prefix } = scene;
-    const backup = [...at, "backup", scene.file("backup"), "--prefix", prefix, "--once"];
-    await write(scene, DATA);
+  ], async (fixture) => {
+    await using target = await targetOf(backend, fixture);
+    const { at, prefix } = fixture;
+    const backup = [...at, "backup", fixture.file("backup"), "--prefix", prefix, "--once"];
+    await write(fixture, DATA);
     await tikvOk(...backup);
-    const ts = await writeEmpty(scene, ["empty"]);
+    const ts = await writeEmpty(fixture, ["empty"]);
     await tikvOk(...at, "delete", "--prefix", prefix, "--yes");
     await tikvOk(...backup, "--hold-gc", "0s");
-    const restore = [...at, "restore", scene.file("backup"), "--until"];
+    const restore = [...at, "restore", fixture.file("backup"), "--until"];
     await tikvOk(...restore, String(ts - 1n));
-    assert.deepEqual(await allOf(scene), DATA);
+    assert.deepEqual(await scanAll(fixture), DATA);
     const keyspace = backend.lacks.keyspaces === undefined ? ["--keyspace", "cli_copy"] : [];
     await tikvOk(...restore, String(ts), "--pd", target.copy.at(-1) ?? "", ...keyspace);
-    assert.deepEqual(await allOf(target), { ...DATA, empty: "" });
+    assert.deepEqual(await scanAll(target), { ...DATA, empty: "" });
   });
 }

@@ -28,39 +28,43 @@ export function clusterControl(target: readonly string[], options: ConnectOption
     async merge(key): Promise<void> {
       await using client = await connect([...target], options);
       const start = toBytes(key);
-      let refusal: unknown;
+      let lastError: unknown;
       await poll("the regions are merged", async () => {
         const right = await regionOf(client, start);
         if (!equalBytes(right.start, start)) return true;
         for await (const left of client.pd.regions({ start: start.subarray(0, -1), end: start })) {
           if (!equalBytes(left.end, start)) continue;
           // PD rejects the merge while either region has an operator or a pending peer.
-          await client.pd.mergeRegions(right.id, left.id).catch((error) => refusal = error);
+          await client.pd.mergeRegions(right.id, left.id).catch((error) => lastError = error);
         }
         return false;
       }).catch((error) => {
-        throw refusal ?? error;
+        throw lastError ?? error;
       });
     },
     async moveLeader(key): Promise<void> {
       await using client = await connect([...target], options);
       const first = (await regionOf(client, key)).leader?.storeId;
-      let orderedAt = -Infinity;
-      let orders = 0;
+      let submittedAt = -Infinity;
+      let attempts = 0;
       await until(
         async () => {
           const { id, leader, peers } = await regionOf(client, key);
           if (leader?.storeId !== first) return true;
           // PD rejects the operator while another one is running and cancels it if the region splits, so
           // resubmit it.
-          if (performance.now() < orderedAt + ORDER_INTERVAL_MS) return false;
-          orderedAt = performance.now();
+          if (performance.now() < submittedAt + RESUBMIT_INTERVAL_MS) return false;
+          submittedAt = performance.now();
           // Rotate the target: PD does not transfer leaders to a slow store.
           const others = peers.filter(({ storeId }) => storeId !== leader?.storeId);
-          const next = others[orders++ % others.length];
+          const next = others[attempts++ % others.length];
           if (next === undefined) throw new Error(`Region ${id} has no other peer that could lead`);
-          const order = { name: "transfer-leader", region_id: Number(id), to_store_id: Number(next.storeId) };
-          await client.pd.http("POST", "/pd/api/v1/operators", { body: order }).catch(() => {});
+          const operator = {
+            name: "transfer-leader",
+            region_id: Number(id),
+            to_store_id: Number(next.storeId),
+          };
+          await client.pd.http("POST", "/pd/api/v1/operators", { body: operator }).catch(() => {});
           return false;
         },
         "the leader has moved",
@@ -93,5 +97,5 @@ function ignoreTimeouts(error: unknown): void {
 }
 
 const SPLIT_LIMIT_MS = 2_000;
-const ORDER_INTERVAL_MS = 200;
+const RESUBMIT_INTERVAL_MS = 200;
 const MOVE_LIMIT_MS = 60_000;

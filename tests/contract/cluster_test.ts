@@ -13,7 +13,7 @@ import { test } from "node:test";
 import type { ApiVersion, ConnectOptions } from "../../mod.ts";
 import { streamTransport } from "../../src/rpc/edge/mod.ts";
 import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
-import { isOverStreams, socketDialer } from "../helpers/socket_dialer.ts";
+import { socketDialer, usesEdgeTransport } from "../helpers/socket_dialer.ts";
 import {
   type Backend,
   CAPABILITIES,
@@ -84,7 +84,7 @@ function clusterBackend(target: string): Backend {
     keyspace,
     dataMode: mode === "txn" ? mode : undefined,
     tls: tlsOf(),
-    transport: isOverStreams ? streamTransport(socketDialer) : undefined,
+    transport: usesEdgeTransport ? streamTransport(socketDialer) : undefined,
     // The cluster may be loaded or remote.
     timeoutMs: 60_000,
     logger: undefined,
@@ -125,7 +125,7 @@ function clusterBackend(target: string): Backend {
         control: { ...clusterControl(target.split(","), options), ...processes },
         target: target.split(","),
         options,
-        leftovers: () => local?.stores.flatMap((store) => store.panic() ?? []) ?? [],
+        leaks: () => local?.stores.flatMap((store) => store.panic() ?? []) ?? [],
         close: async () => local && await restartStores(local),
       };
     },

@@ -101,7 +101,7 @@ export function collectionSuite(backend: Backend): void {
   contract(
     backend,
     "one of two concurrent inserts of a unique value fails with UniqueIndexError",
-    { hasRivals: true },
+    { hasContention: true },
     async ({ client, prefix, connect }) => {
       const clients = [client, await connect()];
       for (const mode of MODES) {
@@ -170,7 +170,7 @@ export function collectionSuite(backend: Backend): void {
   contract(
     backend,
     "indexes stay consistent while several clients update the same entries",
-    { needs: ["missing-keys"], hasRivals: true },
+    { needs: ["missing-keys"], hasContention: true },
     async ({ client, prefix, connect }) => {
       const clients = [client, await connect()];
       await Promise.all(
@@ -193,7 +193,7 @@ export function collectionSuite(backend: Backend): void {
   contract(
     backend,
     "reindex() backfills existing entries during concurrent writes",
-    { hasRivals: true },
+    { hasContention: true },
     async ({ client, prefix }) => {
       const codecs = { key: codec.utf8, value: codec.json<User>() };
       const names = Array.from({ length: 600 }, (_, i) => `u${String(i).padStart(3, "0")}`);

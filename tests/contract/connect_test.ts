@@ -81,11 +81,11 @@ test("connect() times out if the server accepts but never responds", async () =>
 });
 
 test("connect() fails if the server closes the connection immediately", async () => {
-  const rude = await listen(createServer((socket) => socket.destroy()));
+  const closing = await listen(createServer((socket) => socket.destroy()));
   try {
-    await connectFails(rude.address, ["connection", "timeout", "protocol"]);
+    await connectFails(closing.address, ["connection", "timeout", "protocol"]);
   } finally {
-    await rude.close();
+    await closing.close();
   }
 });
 
@@ -152,7 +152,7 @@ test("an aborted connect() rejects with the abort reason", async () => {
 });
 
 test("connect() rejects invalid addresses and options without echoing a password", async () => {
-  const refused: readonly [unknown, ConnectOptions | undefined, ErrorConstructor][] = [
+  const invalid: readonly [unknown, ConnectOptions | undefined, ErrorConstructor][] = [
     [undefined, undefined, TypeError],
     [5, undefined, TypeError],
     [[5], undefined, TypeError],
@@ -167,7 +167,7 @@ test("connect() rejects invalid addresses and options without echoing a password
     ["pd:2379", null as never, TypeError],
     ["tikv://pd:2379?keyspaceName=x", { apiVersion: 1 }, TypeError],
   ];
-  for (const [pd, options, expected] of refused) {
+  for (const [pd, options, expected] of invalid) {
     await assert.rejects(connect(pd as string, options), expected, String(pd));
   }
   await assert.rejects(connect("tikv://root:secret@pd:2379"), (error) => {

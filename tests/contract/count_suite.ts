@@ -14,7 +14,7 @@ import { defineCollection } from "../../src/collection/mod.ts";
 import { defineExpiring } from "../../src/expiry/mod.ts";
 import { physicalMsOf } from "../../src/types.ts";
 import { until } from "../helpers/until.ts";
-import { type Backend, contract, type Scene } from "./backend.ts";
+import { type Backend, contract, type Fixture } from "./backend.ts";
 
 const LETTERS = [..."abcdefgh"];
 const RANGES: readonly RangeInput[] = [
@@ -39,7 +39,9 @@ async function assertCounts(view: Pick<Reader, "count" | "scanKeys">, all: numbe
 }
 
 /** A client that records the methods of its store requests. */
-async function watched({ connect }: Scene): Promise<{ client: Scene["client"]; methods: string[] }> {
+async function recordingClient(
+  { connect }: Fixture,
+): Promise<{ client: Fixture["client"]; methods: string[] }> {
   const methods: string[] = [];
   const client = await connect({
     interceptors: [(call, next) => {
@@ -52,7 +54,7 @@ async function watched({ connect }: Scene): Promise<{ client: Scene["client"]; m
 
 /** Returns two clients that have cached only the left of two regions that have since merged. */
 async function clientsBeforeMerge(
-  { connect, control, prefix }: Scene,
+  { connect, control, prefix }: Fixture,
   read: (client: Client, key: string) => Promise<unknown>,
 ): Promise<[Client, Client]> {
   const clients = await Promise.all([connect(), connect()]);
@@ -67,20 +69,20 @@ export function rawCountSuite(backend: Backend): void {
     backend,
     "raw count() sums the counts of all regions",
     { needs: ["checksum", "split"] },
-    async (scene) => {
-      const { client, methods } = await watched(scene);
-      const raw = client.raw.sub(scene.prefix);
+    async (fixture) => {
+      const { client, methods } = await recordingClient(fixture);
+      const raw = client.raw.sub(fixture.prefix);
       await raw.batchPut(LETTERS.map((key) => [key, "old"]));
       await raw.put("a", "");
       await raw.delete("b");
       // Split after the client has cached the region.
-      await scene.control.split(`${scene.prefix}d`);
+      await fixture.control.split(`${fixture.prefix}d`);
       methods.length = 0;
       assert.equal(await raw.count({}), 7);
       assert.deepEqual(new Set(methods), new Set(["RawChecksum"]));
       await assertCounts(raw, 7);
       // Other tests own the keys that follow on a shared cluster, so only the lower bound is known.
-      assert.ok(await client.raw.count({ start: scene.prefix }) >= 7);
+      assert.ok(await client.raw.count({ start: fixture.prefix }) >= 7);
       const numbers = raw.sub("n/", { key: codec.uint64 }).atomic();
       await numbers.batchPut([[1n, "x"], [255n, "x"], [256n, "x"]]);
       assert.equal(await numbers.count({ start: 2n }), 2);
@@ -91,13 +93,13 @@ export function rawCountSuite(backend: Backend): void {
     backend,
     "count() and checksum() cover each raw key once after a merge",
     { needs: ["checksum", "split", "merge"] },
-    async (scene) => {
-      const { prefix } = scene;
-      await scene.client.raw.sub(prefix).batchPut(LETTERS.map((key) => [key, "1"]));
-      const expected = await scene.client.raw.checksum({ prefix });
-      const [counter, summer] = await clientsBeforeMerge(scene, (client, key) => client.raw.get(key));
+    async (fixture) => {
+      const { prefix } = fixture;
+      await fixture.client.raw.sub(prefix).batchPut(LETTERS.map((key) => [key, "1"]));
+      const expected = await fixture.client.raw.checksum({ prefix });
+      const [counter, checksummer] = await clientsBeforeMerge(fixture, (client, key) => client.raw.get(key));
       assert.equal(await counter.raw.count({ prefix }), 8);
-      assert.deepEqual({ ...await summer.raw.checksum({ prefix }) }, { ...expected });
+      assert.deepEqual({ ...await checksummer.raw.checksum({ prefix }) }, { ...expected });
     },
   );
 
@@ -130,21 +132,21 @@ export function rawCountSuite(backend: Backend): void {
 
 export function txnCountSuite(backend: Backend): void {
   const needs = ["txn-checksum"] as const;
-  const write = ({ client, prefix }: Scene, body: (txn: Transaction) => unknown): Promise<unknown> =>
+  const write = ({ client, prefix }: Fixture, body: (txn: Transaction) => unknown): Promise<unknown> =>
     client.transaction((txn) => body(txn.sub(prefix)));
-  const fill = (scene: Scene): Promise<unknown> =>
-    write(scene, (txn) => LETTERS.forEach((key) => txn.put(key, "1")));
+  const fill = (fixture: Fixture): Promise<unknown> =>
+    write(fixture, (txn) => LETTERS.forEach((key) => txn.put(key, "1")));
 
   contract(backend, "count() of a snapshot is exact at its timestamp", {
     needs: [...needs, "split"],
-  }, async (scene) => {
-    const { client, methods } = await watched(scene);
-    await fill(scene);
-    const before = (await client.snapshot()).sub(scene.prefix);
+  }, async (fixture) => {
+    const { client, methods } = await recordingClient(fixture);
+    await fill(fixture);
+    const before = (await client.snapshot()).sub(fixture.prefix);
     await assertCounts(before, 8);
-    await scene.control.split(`${scene.prefix}d`);
-    await write(scene, (txn) => ["a", "e"].forEach((key) => txn.delete(key)));
-    await write(scene, (txn) => txn.put("z", "long".repeat(100)));
+    await fixture.control.split(`${fixture.prefix}d`);
+    await write(fixture, (txn) => ["a", "e"].forEach((key) => txn.delete(key)));
+    await write(fixture, (txn) => txn.put("z", "long".repeat(100)));
     methods.length = 0;
     assert.equal(await before.count({}), 8);
     assert.ok(methods.includes("Coprocessor") && !methods.includes("KvScan"), methods.join());
@@ -154,38 +156,38 @@ export function txnCountSuite(backend: Backend): void {
         isolation: "read-committed",
       }] as const
     ) {
-      await assertCounts((await client.snapshot({ ts, ...options })).sub(scene.prefix), 7);
+      await assertCounts((await client.snapshot({ ts, ...options })).sub(fixture.prefix), 7);
     }
     const whole = await client.snapshot();
     assert.equal(
-      await whole.count({ start: scene.prefix }),
-      (await whole.scanKeys({ start: scene.prefix }).toArray()).length,
+      await whole.count({ start: fixture.prefix }),
+      (await whole.scanKeys({ start: fixture.prefix }).toArray()).length,
     );
     const checking = await client.snapshot({ ts: before.ts, isolation: "read-committed-check-ts" });
-    assert.equal(await checking.sub(scene.prefix).count({ start: "f", end: "z" }), 3);
-    await assert.rejects(checking.sub(scene.prefix).count({}), { kind: "write-conflict" });
+    assert.equal(await checking.sub(fixture.prefix).count({ start: "f", end: "z" }), 3);
+    await assert.rejects(checking.sub(fixture.prefix).count({}), { kind: "write-conflict" });
     await assert.rejects((await client.snapshot({ ts: "latest" })).count({}), { kind: "misuse" });
   });
 
   contract(backend, "count() and ranges.checksum() cover each key once after a merge", {
     needs: [...needs, "split", "merge"],
-  }, async (scene) => {
-    const { prefix } = scene;
-    await fill(scene);
+  }, async (fixture) => {
+    const { prefix } = fixture;
+    await fill(fixture);
     const read = async (client: Client, key: string) => (await client.snapshot()).get(key);
-    const [counter, summer] = await clientsBeforeMerge(scene, read);
+    const [counter, checksummer] = await clientsBeforeMerge(fixture, read);
     assert.equal(await (await counter.snapshot()).count({ prefix }), 8);
-    assert.equal((await summer.ranges.checksum({ prefix })).keys, 8);
+    assert.equal((await checksummer.ranges.checksum({ prefix })).keys, 8);
   });
 
   contract(backend, "count() and ranges.checksum() fail during a flashback, as a scan does", {
     needs: [...needs, "split", "change-feed"],
-  }, async (scene) => {
-    const { client, prefix } = scene;
-    await scene.control.split(`${prefix}e`);
-    await fill(scene);
+  }, async (fixture) => {
+    const { client, prefix } = fixture;
+    await fixture.control.split(`${prefix}e`);
+    await fill(fixture);
     const { ts: to } = await client.snapshot();
-    await write(scene, (txn) => LETTERS.forEach((key) => txn.put(`${key}2`, "1")));
+    await write(fixture, (txn) => LETTERS.forEach((key) => txn.put(`${key}2`, "1")));
     const { ts: before } = await client.snapshot();
     const stopped = await client.ranges.flashback({ prefix }, {
       to,
@@ -213,18 +215,18 @@ export function txnCountSuite(backend: Backend): void {
     assert.equal(await during.count({ prefix }), 8);
   });
 
-  contract(backend, "count() of a transaction includes its writes", { needs }, async (scene) => {
-    await fill(scene);
-    await using whole = await scene.client.begin();
-    const txn = whole.sub(scene.prefix);
-    await write(scene, (other) => other.put("later", "1"));
+  contract(backend, "count() of a transaction includes its writes", { needs }, async (fixture) => {
+    await fill(fixture);
+    await using whole = await fixture.client.begin();
+    const txn = whole.sub(fixture.prefix);
+    await write(fixture, (other) => other.put("later", "1"));
     txn.put("a", "overwritten");
     txn.put("ee", "new");
     txn.delete("b");
     txn.delete("c");
     txn.delete("missing");
     await txn.lock(["d", "unwritten"]);
-    whole.put(`${scene.prefix.slice(0, -1)}0`, "outside");
+    whole.put(`${fixture.prefix.slice(0, -1)}0`, "outside");
     await assertCounts(txn, 7);
     const savepoint = txn.savepoint();
     const counting = txn.count({});
@@ -245,11 +247,11 @@ export function txnCountSuite(backend: Backend): void {
     backend,
     "count() sees locked keys and current statements as a scan does",
     { needs },
-    async (scene) => {
-      await fill(scene);
-      await using whole = await scene.client.begin({ mode: "pessimistic" });
-      const txn = whole.sub(scene.prefix);
-      await write(scene, (other) => {
+    async (fixture) => {
+      await fill(fixture);
+      await using whole = await fixture.client.begin({ mode: "pessimistic" });
+      const txn = whole.sub(fixture.prefix);
+      await write(fixture, (other) => {
         other.delete("a");
         for (const key of ["w", "x", "y", "z"]) other.put(key, "1");
       });
@@ -263,23 +265,23 @@ export function txnCountSuite(backend: Backend): void {
     backend,
     "count() includes flushed writes for their transaction only",
     { needs },
-    async (scene) => {
-      await fill(scene);
-      await using whole = await scene.client.begin({ pipelined: { flushBytes: 1 } });
-      const txn = whole.sub(scene.prefix);
+    async (fixture) => {
+      await fill(fixture);
+      await using whole = await fixture.client.begin({ pipelined: { flushBytes: 1 } });
+      const txn = whole.sub(fixture.prefix);
       await assertCounts(txn, 8);
       for (const key of ["w", "x", "y", "z"]) txn.put(key, "1");
       txn.delete("a");
       await txn.ready();
       await until(
-        async () => (await Array.fromAsync(scene.client.locks.scan({ prefix: scene.prefix }))).length > 0,
+        async () => (await Array.fromAsync(fixture.client.locks.scan({ prefix: fixture.prefix }))).length > 0,
         "a flush",
       );
       await assertCounts(txn, 11);
       // This read encounters the locks of a live transaction.
-      assert.equal(await (await scene.client.snapshot()).count({ prefix: scene.prefix }), 8);
+      assert.equal(await (await fixture.client.snapshot()).count({ prefix: fixture.prefix }), 8);
       await txn.commit();
-      assert.equal(await (await scene.client.snapshot()).count({ prefix: scene.prefix }), 11);
+      assert.equal(await (await fixture.client.snapshot()).count({ prefix: fixture.prefix }), 11);
     },
   );
 
@@ -287,16 +289,16 @@ export function txnCountSuite(backend: Backend): void {
     backend,
     "count() in a serializable transaction conflicts with a phantom",
     { needs },
-    async (scene) => {
-      await fill(scene);
+    async (fixture) => {
+      await fill(fixture);
       const countThenWrite = async (
         change: (other: Transaction) => void,
         isExempt = false,
       ): Promise<void> => {
-        await using whole = await scene.client.begin({ isolation: "serializable" });
-        const txn = whole.sub(scene.prefix);
+        await using whole = await fixture.client.begin({ isolation: "serializable" });
+        const txn = whole.sub(fixture.prefix);
         txn.put("total", String(await (isExempt ? txn.unvalidated() : txn).count({ end: "i" })));
-        await write(scene, change);
+        await write(fixture, change);
         await txn.commit();
       };
       const conflict = { kind: "write-conflict", reason: "read-validation" };
@@ -306,25 +308,25 @@ export function txnCountSuite(backend: Backend): void {
       await countThenWrite((other) => other.put("outside", "1"));
       await countThenWrite((other) => other.put("cc", "1"), true);
       assert.deepEqual(
-        await (await scene.client.snapshot()).get(`${scene.prefix}total`),
+        await (await fixture.client.snapshot()).get(`${fixture.prefix}total`),
         codec.utf8.encode("8"),
       );
     },
   );
 
-  contract(backend, "count() works on a collection and its indexes", { needs }, async (scene) => {
+  contract(backend, "count() works on a collection and its indexes", { needs }, async (fixture) => {
     const options = { key: codec.utf8, value: codec.json<{ city: string }>() };
     const users = defineCollection({ ...options, prefix: "user/", indexes: { byCity: ({ city }) => city } });
     const named = defineCollection({ ...options, prefix: "named/", indexes: { count: ({ city }) => city } });
-    await write(scene, async (txn) => {
+    await write(fixture, async (txn) => {
       for (const key of LETTERS) await users.in(txn).put(key, { city: key < "d" ? "Oslo" : "Osloer" });
       await named.in(txn).put("a", { city: "Rome" });
     });
-    const snapshot = (await scene.client.snapshot()).sub(scene.prefix);
+    const snapshot = (await fixture.client.snapshot()).sub(fixture.prefix);
     assert.equal(await users.in(snapshot).count({}), 8);
     assert.equal(await users.in(snapshot).byCity.count({ prefix: ["Oslo"] }), 3);
     assert.deepEqual(await named.in(snapshot).count.scanKeys({}).toArray(), ["a"]);
-    await write(scene, async (txn) => {
+    await write(fixture, async (txn) => {
       await users.in(txn).put("h", { city: "Oslo" });
       await users.in(txn).delete("g");
       assert.equal(await users.in(txn).count({ start: "b" }), 6);
@@ -332,28 +334,28 @@ export function txnCountSuite(backend: Backend): void {
     });
   });
 
-  contract(backend, "count() omits expired entries that are not swept", { needs }, async (scene) => {
+  contract(backend, "count() omits expired entries that are not swept", { needs }, async (fixture) => {
     const codes = defineExpiring({ prefix: "code/", key: codec.uint64, value: codec.utf8 });
-    await write(scene, (txn) => {
+    await write(fixture, (txn) => {
       // Of 400 entries, 100 never expire and 100 expire later. The others expired long ago, or just now.
       const times = [Infinity, physicalMsOf(txn.readTs) + 3_600_000, 1, physicalMsOf(txn.readTs)];
       for (let n = 0; n < 400; n++) codes.in(txn).put(BigInt(n), "", { expiresAtMs: times[n % 4] });
     });
     // These leave stale expiry index keys: for a live entry, a deleted entry, and a duplicate for an expired
     // one.
-    await write(scene, (txn) => {
+    await write(fixture, (txn) => {
       codes.in(txn).put(2n, "revived");
       codes.in(txn).delete(6n);
       codes.in(txn).put(10n, "", { expiresAtMs: 60_000 });
     });
-    const { client, methods } = await watched(scene);
-    const view = codes.in((await client.snapshot()).sub(scene.prefix));
+    const { client, methods } = await recordingClient(fixture);
+    const view = codes.in((await client.snapshot()).sub(fixture.prefix));
     assert.equal(await view.count({}), 201);
     assert.ok(methods.includes("Coprocessor"));
     assert.equal(await view.count({ start: 100n }), 150);
     assert.equal(await view.count({ end: 12n }), 7);
     assert.equal(await view.count({ start: 400n }), 0);
-    await write(scene, async (txn) => {
+    await write(fixture, async (txn) => {
       codes.in(txn).put(0n, "", { ttlMs: 0 });
       codes.in(txn).put(3n, "");
       codes.in(txn).put(400n, "");

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { createMetrics } from "../../src/metrics/mod.ts";
-import { loseStore, startObserved, troubleAll, useAll } from "../helpers/observed_workload.ts";
+import { injectFaults, loseStore, runWorkload, startObserved } from "../helpers/observed_workload.ts";
 
 interface Panel {
   readonly title: string;
@@ -31,7 +31,7 @@ function seriesOf(page: string): Series[] {
 }
 
 /** Asserts that a query selects at least one series, and that it has the labels in `by (…)`. */
-function assertAnswered(series: readonly Series[], { title, expr }: { title: string; expr: string }): void {
+function assertHasSeries(series: readonly Series[], { title, expr }: { title: string; expr: string }): void {
   const groups = [...expr.matchAll(/by \(([^)]*)\)/g)].flatMap(([, names = ""]) => names.split(/, */));
   const selectors = [...expr.matchAll(/(\w+)\{([^}]*)\}/g)];
   assert.ok(selectors.length > 0, `${title}: ${expr}`);
@@ -54,15 +54,15 @@ function assertAnswered(series: readonly Series[], { title, expr }: { title: str
 
 test("every dashboard query matches a series that the client exports", async () => {
   const metrics = createMetrics();
-  await using world = await startObserved(metrics.observe);
-  await useAll(world.client, 1);
-  await troubleAll(world);
-  await loseStore(world, () => metrics.text().includes("store_liveness_state"));
-  await useAll(world.client, 2);
+  await using fixture = await startObserved(metrics.observe);
+  await runWorkload(fixture.client, 1);
+  await injectFaults(fixture);
+  await loseStore(fixture, () => metrics.text().includes("store_liveness_state"));
+  await runWorkload(fixture.client, 2);
   const series = seriesOf(metrics.text());
   const file = new URL("../../docs/grafana/tikv-client.json", import.meta.url);
   const { panels } = JSON.parse(await readFile(file, "utf8")) as { readonly panels: readonly Panel[] };
   const queries = panels.flatMap(({ title, targets = [] }) => targets.map(({ expr }) => ({ title, expr })));
   assert.ok(queries.length > 20);
-  for (const query of queries) assertAnswered(series, query);
+  for (const query of queries) assertHasSeries(series, query);
 });

@@ -25,7 +25,7 @@ import type { OpenCluster } from "./backend.ts";
 const LIMIT_MS = 10_000;
 
 /** A region, its leader and the addresses of its stores. */
-export interface Place {
+export interface RegionLocation {
   readonly region: Region;
   readonly leader: { readonly id: bigint; readonly storeId: bigint };
   readonly addressOf: (storeId: bigint) => string;
@@ -35,7 +35,7 @@ export interface DirectCalls {
   readonly clusterId: bigint;
   readonly pdAddress: string;
   /** Looks up a region in PD. `regionKey` must be encoded as PD expects. */
-  placeOf(regionKey: Uint8Array): Promise<Place>;
+  locate(regionKey: Uint8Array): Promise<RegionLocation>;
   unary<I extends DescMessage, O extends DescMessage>(
     address: string,
     method: DescMethodUnary<I, O>,
@@ -92,7 +92,7 @@ export async function directCalls(cluster: OpenCluster): Promise<DirectCalls> {
     pdAddress: seed,
     unary,
     first,
-    placeOf: async (regionKey) => {
+    locate: async (regionKey) => {
       const found = await unary(seed, PD.method.getRegion, { header: { clusterId }, regionKey });
       const stores = await unary(seed, PD.method.getAllStores, { header: { clusterId } });
       const region = found.region ?? assert.fail("PD has no region for the key");
@@ -143,7 +143,7 @@ function firstMessage<T>(
 }
 
 /** Builds a valid request Context for the region's leader. */
-export function contextOf({ region, leader }: Place): Context {
+export function contextOf({ region, leader }: RegionLocation): Context {
   const { confVer, version } = region.regionEpoch ?? assert.fail("the region has no epoch");
   return create(ContextSchema, {
     regionId: region.id,

@@ -10,7 +10,7 @@ import { type Backend, contract } from "./backend.ts";
 const sessions = defineExpiring({ prefix: "session/", key: codec.utf8, value: codec.utf8 });
 
 /** Counts all keys under a prefix, including the expiry index. */
-async function storedBelow(client: Client, prefix: string): Promise<number> {
+async function countKeys(client: Client, prefix: string): Promise<number> {
   return (await (await client.snapshot()).scanKeys({ prefix }).toArray()).length;
 }
 
@@ -65,7 +65,7 @@ export function expirySuite(backend: Backend): void {
   contract(
     backend,
     "concurrent sweepers delete only expired entries",
-    { hasRivals: true },
+    { hasContention: true },
     async ({ client, prefix }) => {
       const names = Array.from({ length: 600 }, (_, i) => `old${i}`);
       await client.transaction((txn) => {
@@ -79,7 +79,7 @@ export function expirySuite(backend: Backend): void {
       const rest = await sessions.sweep(client, { within: prefix });
       assert.equal([...three, rest].reduce((sum, { removed }) => sum + removed, 0), names.length);
       // Two entries, plus the one index key that is not due yet.
-      assert.equal(await storedBelow(client, prefix), 3);
+      assert.equal(await countKeys(client, prefix), 3);
       const left = await sessions.in((await client.snapshot()).sub(prefix)).scan({}).toArray();
       assert.deepEqual(left.map(({ key }) => key), ["again", "lasting"]);
       assert.deepEqual(await sessions.sweep(client, { within: prefix }), { removed: 0 });
@@ -89,17 +89,17 @@ export function expirySuite(backend: Backend): void {
   contract(
     backend,
     "an entry rewritten during a sweep is kept",
-    { hasRivals: true },
+    { hasContention: true },
     async ({ client, prefix }) => {
       await client.transaction((txn) =>
         sessions.in(txn.sub(prefix)).put("ada", "old", { expiresAtMs: 1_000 })
       );
-      let meetings = 0;
+      let conflicts = 0;
       const late: SweepClient = {
         transaction: (body, options) =>
           client.transaction(async (txn) => {
             const result = await body(txn);
-            if (txn.keyCount > 0 && meetings++ === 0) {
+            if (txn.keyCount > 0 && conflicts++ === 0) {
               await client.transaction((other) =>
                 sessions.in(other.sub(prefix)).put("ada", "new", { ttlMs: 3_600_000 })
               );
@@ -108,7 +108,7 @@ export function expirySuite(backend: Backend): void {
           }, options),
       };
       assert.deepEqual(await sessions.sweep(late, { within: prefix }), { removed: 0 });
-      assert.equal(meetings, 1);
+      assert.equal(conflicts, 1);
       assert.deepEqual(await sessions.sweep(client, { within: prefix }), { removed: 0 });
       assert.equal(await sessions.in((await client.snapshot()).sub(prefix)).get("ada"), "new");
     },
@@ -117,7 +117,7 @@ export function expirySuite(backend: Backend): void {
   contract(
     backend,
     "a contended entry does not block sweeping the others",
-    { hasRivals: true },
+    { hasContention: true },
     async ({ client, prefix }) => {
       // Permutations of a key hash to the same index shard.
       const write = (keys: string[]): Promise<void> =>
@@ -134,7 +134,7 @@ export function expirySuite(backend: Backend): void {
           }, options),
       };
       assert.deepEqual(await sessions.sweep(racing, { within: prefix }), { removed: 3 });
-      assert.equal(await storedBelow(client, prefix), 2);
+      assert.equal(await countKeys(client, prefix), 2);
     },
   );
 }

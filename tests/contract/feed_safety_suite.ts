@@ -11,10 +11,10 @@ import { namesOf, splitAt, text, write } from "./txn_scene.ts";
 const needs = ["change-feed"] as const;
 
 export function feedSafetySuite(backend: Backend): void {
-  contract(backend, "feed: an unbounded range emits no key before its start", { needs }, async (scene) => {
-    const { client } = scene;
+  contract(backend, "feed: an unbounded range emits no key before its start", { needs }, async (fixture) => {
+    const { client } = fixture;
     // The prefix is in the last region, where TiKV ignores both bounds.
-    const prefix = `~${scene.prefix}`;
+    const prefix = `~${fixture.prefix}`;
     const { ts } = await client.snapshot();
     const live = await started(client.changes({ start: `${prefix}z` }));
     await write({ client, prefix }, { y: "1", z: "1" });
@@ -24,16 +24,16 @@ export function feedSafetySuite(backend: Backend): void {
     }
   });
 
-  contract(backend, "feed: a rollback without a record does not stall it", { needs }, async (scene) => {
-    const { client, prefix } = scene;
+  contract(backend, "feed: a rollback without a record does not stall it", { needs }, async (fixture) => {
+    const { client, prefix } = fixture;
     // Keeps the store's lock tracker alive, so that subscribing again does not help.
-    const other = await scene.connect();
+    const other = await fixture.connect();
     const [feed] = await Promise.all([
       started(client.changes({ prefix: `${prefix}s` }).sub(prefix)),
       started(other.changes({ prefix: `${prefix}t` })),
     ]);
     await leaveStaleLock(client, `${prefix}s`);
-    await write(scene, { s2: "2" });
+    await write(fixture, { s2: "2" });
     assert.deepEqual(await changesUpTo(feed, await client.pd.timestamp()), ["s=1", "s2=2"]);
     assert.equal(text(await (await client.snapshot()).get(`${prefix}s`)), "1");
   });
@@ -42,13 +42,13 @@ export function feedSafetySuite(backend: Backend): void {
     backend,
     'feed: the commit of a neighboring "r" key does not stall it',
     { needs },
-    async (scene) => {
-      const { client } = scene;
-      const prefix = `q${scene.prefix}`;
+    async (fixture) => {
+      const { client } = fixture;
+      const prefix = `q${fixture.prefix}`;
       const { ts: since } = await client.snapshot();
-      const readers = [client, await scene.connect()];
+      const readers = [client, await fixture.connect()];
       const feeds: AsyncIterator<ChangeEvent, never>[] = [];
-      const writer = await scene.connect({
+      const writer = await fixture.connect({
         interceptors: [async (call, next) => {
           // The feeds find the lock in their scans. Each keeps the store's lock tracker alive for the other.
           for (const reader of call.method === "KvCommit" ? readers.splice(0) : []) {
@@ -58,7 +58,7 @@ export function feedSafetySuite(backend: Backend): void {
         }],
       });
       // In API V1, TiKV's CDC mistakes a commit record that ends in this byte for raw data.
-      await writer.transaction((txn) => txn.put(`r${scene.prefix}`, Uint8Array.of(0)), { commit: "2pc" });
+      await writer.transaction((txn) => txn.put(`r${fixture.prefix}`, Uint8Array.of(0)), { commit: "2pc" });
       await write({ client, prefix }, { a: "1" });
       const end = await client.pd.timestamp();
       assert.deepEqual(await Promise.all(feeds.map((feed) => changesUpTo(feed, end))), [["a=1"], ["a=1"]]);
@@ -67,17 +67,17 @@ export function feedSafetySuite(backend: Backend): void {
 
   contract(backend, "feed: a slow flashback is delivered to subscribers of a subrange", {
     needs: ["change-feed", "split"],
-  }, async (scene) => {
-    const { client, prefix } = scene;
-    await splitAt(scene, "p", "q");
-    await write(scene, { pa: "1", pz: "1" });
+  }, async (fixture) => {
+    const { client, prefix } = fixture;
+    await splitAt(fixture, "p", "q");
+    await write(fixture, { pa: "1", pz: "1" });
     const { ts: to } = await client.snapshot();
-    await write(scene, { pa: "2", pz: "2" });
+    await write(fixture, { pa: "2", pz: "2" });
     const [feed, watch] = await Promise.all([
       started(client.changes({ prefix: `${prefix}pz` }).sub(prefix)),
       started(client.watch([`${prefix}pz`], { value: codec.utf8 })),
     ]);
-    const slow = await scene.connect({
+    const slow = await fixture.connect({
       interceptors: [async (call, next) => {
         if (call.method === "KvFlashbackToVersion") {
           // Delay until every store has sent a resolved timestamp later than the flashback's commitTs.
@@ -99,30 +99,30 @@ export function feedSafetySuite(backend: Backend): void {
     backend,
     "feed: a backlog above maxResponseBytes and the buffer is delivered in full",
     { needs },
-    async (scene) => {
-      const { prefix } = scene;
-      const client = await scene.connect({ maxResponseBytes: 65_536 });
+    async (fixture) => {
+      const { prefix } = fixture;
+      const client = await fixture.connect({ maxResponseBytes: 65_536 });
       const { ts: since } = await client.snapshot();
       const entries = namesOf(4).reverse().map((key) => [key, key.repeat(40_000)] as const);
-      for (const [key, value] of entries) await write(scene, { [key]: value });
+      for (const [key, value] of entries) await write(fixture, { [key]: value });
       const feed = client.changes({ prefix }, { since, maxBufferedBytes: 10_000, spillDirectory: tmpdir() });
       const seen = await changesUpTo(feed.sub(prefix), await client.pd.timestamp());
       assert.deepEqual(seen, entries.map((entry) => entry.join("=")));
     },
   );
 
-  contract(backend, "feed: an abort discards buffered events", { needs }, async (scene) => {
-    const { client, prefix } = scene;
+  contract(backend, "feed: an abort discards buffered events", { needs }, async (fixture) => {
+    const { client, prefix } = fixture;
     const { ts: since } = await client.snapshot();
-    for (const a of ["1", "2"]) await write(scene, { a });
+    for (const a of ["1", "2"]) await write(fixture, { a });
     const stop = new AbortController();
     const feed = await started(client.changes({ prefix }, { since, signal: stop.signal }));
     stop.abort(new Error("lease lost"));
     await assert.rejects(feed.next(), stop.signal.reason);
   });
 
-  contract(backend, "feed: deleting a missing key is a change without values", { needs }, async (scene) => {
-    const { client, prefix } = scene;
+  contract(backend, "feed: deleting a missing key is a change without values", { needs }, async (fixture) => {
+    const { client, prefix } = fixture;
     const { ts: since } = await client.snapshot();
     await client.transaction((txn) => txn.delete(`${prefix}a`));
     for await (const { changes } of client.changes({ prefix }, { since }).sub(prefix, { key: codec.utf8 })) {
@@ -134,15 +134,15 @@ export function feedSafetySuite(backend: Backend): void {
   contract(backend, "feed: killing each store in turn loses and repeats nothing", {
     needs: ["change-feed", "split", "stores"],
     client: { timeoutMs: 120_000 },
-  }, async (scene) => {
-    const { client, control, prefix } = scene;
-    await splitAt(scene, "m");
+  }, async (fixture) => {
+    const { client, control, prefix } = fixture;
+    await splitAt(fixture, "m");
     const [feed, watch] = await Promise.all([
       started(client.changes({ prefix }).sub(prefix)),
       started(client.watch([`${prefix}z`], { value: codec.utf8 })),
     ]);
     for (const id of control.storeIds()) {
-      await write(scene, { a: "up", z: "up" });
+      await write(fixture, { a: "up", z: "up" });
       await control.stopStore(id);
       try {
         // An async commit would be undetermined if it lost a prewrite and then hit a lock of the previous

@@ -25,11 +25,11 @@ export function gcVersionsSuite(backend: Backend): void {
     backend,
     "[KV-006] [TXN-018] gc: the safe point is published to PD and etcd before the wait",
     { needs },
-    async (scene) => {
-      const { client, prefix } = scene;
-      await write(scene, { k: "1" });
+    async (fixture) => {
+      const { client, prefix } = fixture;
+      await write(fixture, { k: "1" });
       const ts = await client.pd.timestamp();
-      await write(scene, { k: "2" });
+      await write(fixture, { k: "2" });
       const { gcSafePoint } = await client.pd.safePoints.state();
       const wanted = await client.pd.timestamp();
       const stop = new AbortController();
@@ -38,7 +38,7 @@ export function gcVersionsSuite(backend: Backend): void {
       assert.equal(text(await client.pd.storage.get("/tidb/store/gcworker/saved_safe_point")), `${wanted}`);
       const state = await client.pd.safePoints.state();
       assert.deepEqual([state.txnSafePoint, state.gcSafePoint], [wanted, gcSafePoint]);
-      const reader = await scene.connect();
+      const reader = await fixture.connect();
       await rejectsKind((await reader.snapshot({ ts })).get(`${prefix}k`), "snapshot-too-old");
       await rejectsKind(reader.holdHistory({ ts }), "snapshot-too-old");
     },
@@ -48,17 +48,17 @@ export function gcVersionsSuite(backend: Backend): void {
     backend,
     "gc: the target of a blocked run does not affect later calls",
     { needs },
-    async (scene) => {
-      const { client, prefix } = scene;
+    async (fixture) => {
+      const { client, prefix } = fixture;
       const history = await client.holdHistory();
-      await write(scene, { k: "1" });
+      await write(fixture, { k: "1" });
       const ts = await client.pd.timestamp();
-      await write(scene, { k: "2" });
+      await write(fixture, { k: "2" });
       assert.equal((await client.gc(await client.pd.timestamp(), NOW)).safePoint, history.ts);
       await history.release();
 
       assert.equal((await client.gc({ keepMs: 24 * HOUR_MS }, NOW)).safePoint, history.ts);
-      const reader = await scene.connect();
+      const reader = await fixture.connect();
       assert.equal(text(await (await reader.snapshot({ ts })).get(`${prefix}k`)), "1");
       await (await client.holdHistory({ ts })).release();
       assert.equal((await client.gc(ts, NOW)).safePoint, ts);
@@ -131,8 +131,8 @@ export function gcVersionsSuite(backend: Backend): void {
     backend,
     "gc: global barriers are unsupported before PD 9",
     { needs: ["old-pd"] },
-    async (scene) => {
-      const { pd } = scene.client;
+    async (fixture) => {
+      const { pd } = fixture.client;
       const barrier = { name: "backup", ts: await pd.timestamp(), ttlMs: 1_000 };
       for (
         const call of [
@@ -140,7 +140,7 @@ export function gcVersionsSuite(backend: Backend): void {
           () => pd.safePoints.deleteBarrier("backup", { isGlobal: true }),
           () => pd.safePoints.states(),
         ]
-      ) await assertNeedsPd9(call(), scene.client);
+      ) await assertNeedsPd9(call(), fixture.client);
     },
   );
 

@@ -37,7 +37,7 @@ export function kvSuite(backend: Backend): void {
   contract(
     backend,
     "concurrent KV sums add up, with increasing versionstamps",
-    { hasRivals: true },
+    { hasContention: true },
     async ({ client, prefix, connect }) => {
       const databases = [open(client, prefix), open(await connect(), prefix), open(client, prefix)];
       const stamps: string[] = [];
@@ -60,7 +60,7 @@ export function kvSuite(backend: Backend): void {
   contract(
     backend,
     "only one of several KV commits that check the same entry succeeds",
-    { hasRivals: true },
+    { hasContention: true },
     async ({ client, prefix }) => {
       using kv = open(client, prefix);
       const free = { key: ["seat"], versionstamp: null };
@@ -104,7 +104,7 @@ export function kvSuite(backend: Backend): void {
   contract(
     backend,
     "a KV check for a missing key passes once across clients",
-    { hasRivals: true },
+    { hasContention: true },
     async ({ client, prefix, connect }) => {
       using one = open(client, prefix);
       using other = open(await connect(), prefix);
@@ -123,7 +123,7 @@ export function kvSuite(backend: Backend): void {
   contract(
     backend,
     "KV checks prevent write skew between clients",
-    { hasRivals: true },
+    { hasContention: true },
     async ({ client, prefix, connect }) => {
       using one = open(client, prefix);
       using other = open(await connect(), prefix);
@@ -151,7 +151,7 @@ export function kvSuite(backend: Backend): void {
   contract(
     backend,
     "a KV queue message goes to one listener and is redelivered on failure",
-    { hasRivals: true },
+    { hasContention: true },
     async ({ client, prefix }) => {
       const seen: unknown[] = [];
       const databases = [open(client, prefix), open(client, prefix)];

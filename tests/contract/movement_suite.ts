@@ -12,7 +12,7 @@ function namesOf(count: number): string[] {
 }
 
 /** Puts, gets, scans and deletes all keys, and checks each result. */
-async function useAll(raw: Raw, names: readonly string[]): Promise<void> {
+async function runWorkload(raw: Raw, names: readonly string[]): Promise<void> {
   await raw.batchPut(names.map((name): [string, string] => [name, name]));
   const found = await raw.batchGet(names);
   assert.deepEqual(Array.from(found.keys(), (key) => TEXT.decode(key)), names);
@@ -40,13 +40,13 @@ export function movementSuite(backend: Backend): void {
     async ({ client, prefix, control }) => {
       const raw = client.raw.sub(prefix);
       const names = namesOf(300);
-      await useAll(raw, names);
+      await runWorkload(raw, names);
       for (const name of ["k0050", "k0100", "k0200"]) await control.split(prefix + name);
-      await useAll(raw, names);
+      await runWorkload(raw, names);
       for (const name of ["k0000", "k0060", "k0250"]) await control.moveLeader(prefix + name);
-      await useAll(raw, names);
+      await runWorkload(raw, names);
       await control.merge(`${prefix}k0100`);
-      await useAll(raw, names);
+      await runWorkload(raw, names);
     },
   );
 
@@ -70,7 +70,7 @@ export function movementSuite(backend: Backend): void {
       }],
     });
     const views = ["a/", "b/", "c/"].map((name) => client.raw.sub(`${prefix}${name}`));
-    for (let round = 0; round < 3; round++) await Promise.all(views.map((raw) => useAll(raw, names)));
+    for (let round = 0; round < 3; round++) await Promise.all(views.map((raw) => runWorkload(raw, names)));
     assert.ok(changes > 10, `the cluster changed ${changes} times only`);
   });
 
@@ -79,12 +79,12 @@ export function movementSuite(backend: Backend): void {
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix);
     const names = namesOf(120);
-    await useAll(raw, names);
+    await runWorkload(raw, names);
     for (const id of control.storeIds()) {
       await control.stopStore(id);
-      await useAll(raw, names);
+      await runWorkload(raw, names);
       await control.startStore(id);
-      await useAll(raw, names);
+      await runWorkload(raw, names);
     }
   });
 
@@ -93,10 +93,10 @@ export function movementSuite(backend: Backend): void {
   }, async ({ client, prefix, control }) => {
     const raw = client.raw.sub(prefix);
     const names = namesOf(120);
-    await useAll(raw, names);
+    await runWorkload(raw, names);
     for (const id of control.storeIds()) {
       await control.readdressStore(id);
-      await useAll(raw, names);
+      await runWorkload(raw, names);
     }
   });
 

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { codec, type ScanOptions, type ScanPage } from "../../mod.ts";
-import { type Backend, contract, type Scene } from "./backend.ts";
+import { type Backend, contract, type Fixture } from "./backend.ts";
 
 /** A reader over the keys 1 to 9. */
 interface Numbers {
@@ -22,7 +22,7 @@ const CODECS = { key: codec.uint64, value: codec.utf8 };
 
 /** Runs `body` on each kind of reader of the data mode. */
 async function eachReader(
-  { client, prefix }: Scene,
+  { client, prefix }: Fixture,
   isRaw: boolean,
   body: (numbers: Numbers) => Promise<void>,
 ): Promise<void> {
@@ -53,8 +53,8 @@ export function pagingSuite(backend: Backend): void {
     backend,
     "a scan with `after` starts past that key, in its direction and within its range",
     {},
-    async (scene) => {
-      await eachReader(scene, isRaw, async (numbers) => {
+    async (fixture) => {
+      await eachReader(fixture, isRaw, async (numbers) => {
         const keys = (
           range: { start?: bigint; end?: bigint },
           options: ScanOptions<bigint>,
@@ -70,8 +70,8 @@ export function pagingSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "following cursors returns every page exactly once", {}, async (scene) => {
-    await eachReader(scene, isRaw, async (numbers) => {
+  contract(backend, "following cursors returns every page exactly once", {}, async (fixture) => {
+    await eachReader(fixture, isRaw, async (numbers) => {
       for (const reverse of [false, true]) {
         for (const limit of [2, 3, 9, 20]) {
           const pages: bigint[][] = [];
@@ -100,8 +100,8 @@ export function pagingSuite(backend: Backend): void {
     backend,
     "a corrupt cursor, or one from another scan, is rejected",
     {},
-    async (scene) => {
-      await eachReader(scene, isRaw, async (numbers) => {
+    async (fixture) => {
+      await eachReader(fixture, isRaw, async (numbers) => {
         const { cursor = "" } = await numbers.scanKeys({}, { limit: 2 }).toPage();
         const other = { name: "RangeError", message: /with another range or direction/ };
         assert.throws(() => numbers.scanKeys({}, { cursor, reverse: true }), other);

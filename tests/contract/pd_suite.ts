@@ -28,10 +28,10 @@ export function pdSuite(backend: Backend): void {
 
   contract(backend, "[PD-053] regions() lists the regions of several ranges once, in order", {
     needs: ["split"],
-  }, async (scene) => {
-    const { pd } = await scene.connect({ dataMode: backend.mode });
-    const key = (name: string): string => scene.prefix + name;
-    for (const name of "abcdef") await scene.control.split(key(name));
+  }, async (fixture) => {
+    const { pd } = await fixture.connect({ dataMode: backend.mode });
+    const key = (name: string): string => fixture.prefix + name;
+    for (const name of "abcdef") await fixture.control.split(key(name));
     const range = (start: string, end: string) => ({ start: key(start), end: key(end) });
     const ranges = [
       range("e", "e5"),
@@ -50,9 +50,9 @@ export function pdSuite(backend: Backend): void {
     for await (const region of pd.regions([])) assert.fail(`region ${region.id} of no range`);
   });
 
-  contract(backend, "[PD-081] region label rules round-trip their key ranges", {}, async (scene) => {
-    const { labels } = (await scene.connect({ dataMode: backend.mode })).pd;
-    const id = `contract/${scene.prefix}`;
+  contract(backend, "[PD-081] region label rules round-trip their key ranges", {}, async (fixture) => {
+    const { labels } = (await fixture.connect({ dataMode: backend.mode })).pd;
+    const id = `contract/${fixture.prefix}`;
     await labels.set({ id, labels: { use: "test" }, ranges: [{ start: "c", end: "d" }] });
     const found = (await labels.list()).find((rule) => rule.id === id);
     const text = (key?: Uint8Array): string => new TextDecoder().decode(key);
@@ -68,42 +68,47 @@ export function pdSuite(backend: Backend): void {
     }
   });
 
-  contract(backend, "[PD-076] resource groups are added, changed, listed and deleted", {}, async (scene) => {
-    const { resourceGroups } = scene.client.pd;
-    const name = `c-${scene.prefix}`.replaceAll("/", "").slice(0, 32);
-    const missing = "not leader";
-    assert.equal(await resourceGroups.get(name), undefined);
-    await resourceGroups.add(name, { unitsPerSecond: 500, backgroundJobs: ["br"] });
-    const group = { name, unitsPerSecond: 500, burst: 500, priority: 8, backgroundJobs: ["br"] };
-    assert.deepEqual(await resourceGroups.get(name), group);
-    await assert.rejects(resourceGroups.add(name, { unitsPerSecond: 1 }), { kind: "misuse" });
-    await resourceGroups.change(name, { unitsPerSecond: 2_000 });
-    await resourceGroups.change(name, { priority: 16 });
-    const faster = { ...group, unitsPerSecond: 2_000, burst: 2_000, priority: 16 };
-    assert.deepEqual(await resourceGroups.get(name), faster);
-    await resourceGroups.change(name, { burst: "unlimited", backgroundJobs: [] });
-    const changed = { ...faster, burst: "unlimited", backgroundJobs: [] };
-    assert.deepEqual((await resourceGroups.list()).find((one) => one.name === name), changed);
-    const consumption = {
-      readUnits: 0,
-      writeUnits: 0,
-      readBytes: 0,
-      writeBytes: 0,
-      cpuMs: 0,
-      reads: 0,
-      writes: 0,
-      otherZoneBytes: 0,
-      version2Units: 0,
-    };
-    assert.deepEqual(await resourceGroups.get(name, { consumption: true }), { ...changed, consumption });
-    assert.deepEqual([await resourceGroups.delete(name), await resourceGroups.delete(name)], [true, false]);
-    await assert.rejects(resourceGroups.change(missing, { priority: 1 }), { kind: "misuse" });
-    assert.equal((await resourceGroups.get("default"))?.burst, "unlimited");
-  });
-  contract(backend, "[PD-077] meta storage supports revisions and watches", {}, async (scene) => {
-    const { storage } = scene.client.pd;
+  contract(
+    backend,
+    "[PD-076] resource groups are added, changed, listed and deleted",
+    {},
+    async (fixture) => {
+      const { resourceGroups } = fixture.client.pd;
+      const name = `c-${fixture.prefix}`.replaceAll("/", "").slice(0, 32);
+      const missing = "not leader";
+      assert.equal(await resourceGroups.get(name), undefined);
+      await resourceGroups.add(name, { unitsPerSecond: 500, backgroundJobs: ["br"] });
+      const group = { name, unitsPerSecond: 500, burst: 500, priority: 8, backgroundJobs: ["br"] };
+      assert.deepEqual(await resourceGroups.get(name), group);
+      await assert.rejects(resourceGroups.add(name, { unitsPerSecond: 1 }), { kind: "misuse" });
+      await resourceGroups.change(name, { unitsPerSecond: 2_000 });
+      await resourceGroups.change(name, { priority: 16 });
+      const faster = { ...group, unitsPerSecond: 2_000, burst: 2_000, priority: 16 };
+      assert.deepEqual(await resourceGroups.get(name), faster);
+      await resourceGroups.change(name, { burst: "unlimited", backgroundJobs: [] });
+      const changed = { ...faster, burst: "unlimited", backgroundJobs: [] };
+      assert.deepEqual((await resourceGroups.list()).find((one) => one.name === name), changed);
+      const consumption = {
+        readUnits: 0,
+        writeUnits: 0,
+        readBytes: 0,
+        writeBytes: 0,
+        cpuMs: 0,
+        reads: 0,
+        writes: 0,
+        otherZoneBytes: 0,
+        version2Units: 0,
+      };
+      assert.deepEqual(await resourceGroups.get(name, { consumption: true }), { ...changed, consumption });
+      assert.deepEqual([await resourceGroups.delete(name), await resourceGroups.delete(name)], [true, false]);
+      await assert.rejects(resourceGroups.change(missing, { priority: 1 }), { kind: "misuse" });
+      assert.equal((await resourceGroups.get("default"))?.burst, "unlimited");
+    },
+  );
+  contract(backend, "[PD-077] meta storage supports revisions and watches", {}, async (fixture) => {
+    const { storage } = fixture.client.pd;
     const text = (bytes?: Uint8Array): string | undefined => bytes && new TextDecoder().decode(bytes);
-    const prefix = `/contract/${scene.prefix}/`;
+    const prefix = `/contract/${fixture.prefix}/`;
     const key = `${prefix}a`;
     const { revision } = await storage.put(key, "1");
     assert.equal(text((await storage.put(key, "2", { withPrevious: true })).previous), "1");

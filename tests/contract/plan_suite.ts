@@ -21,8 +21,8 @@ export function planSuite(backend: Backend): void {
     assert.deepEqual(replies.map((reply) => reply.totalKvs).sort(), [1n, 2n]);
   });
 
-  contract(backend, "a plan groups keys by region", { needs: ["split"] }, async (scene) => {
-    const { client, prefix, control } = scene;
+  contract(backend, "a plan groups keys by region", { needs: ["split"] }, async (fixture) => {
+    const { client, prefix, control } = fixture;
     const raw = client.raw.sub(prefix);
     await raw.batchPut([["a", "1"], ["m", "2"], ["z", "3"]]);
     await control.split(`${prefix}m`);

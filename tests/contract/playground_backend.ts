@@ -60,7 +60,7 @@ export function playgroundBackend(
           tls: tls?.clients,
           transport: over?.transport,
         },
-        leftovers: () => [...crashesOf(cluster), ...hasPorts ? [] : openCallsOf(cluster)],
+        leaks: () => [...crashesOf(cluster), ...hasPorts ? [] : openCallsOf(cluster)],
         close: () => cluster.close(),
       };
     },
@@ -82,14 +82,14 @@ const NO_FAMILIES = "API version 2 has no column families";
 const NO_PREFIXES = "keys have prefixes in API version 2 only";
 const HAS_TTL = "the stores support TTL";
 
-const TELLS_COMMIT_TS = "reads return the commit timestamp";
+const RETURNS_COMMIT_TS = "reads return the commit timestamp";
 
 const LACKS: Readonly<Record<"v1" | "v1ttl" | "v2", Partial<Record<Capability, string>>>> = {
   "v1": {
     "ttl": "plain API V1 has no TTL support",
     "keyspaces": NO_KEYSPACES,
     "prefixes": NO_PREFIXES,
-    "no-commit-ts": TELLS_COMMIT_TS,
+    "no-commit-ts": RETURNS_COMMIT_TS,
   },
   "v1ttl": {
     "plain-v1": HAS_TTL,
@@ -103,7 +103,7 @@ const LACKS: Readonly<Record<"v1" | "v1ttl" | "v2", Partial<Record<Capability, s
     "no-ttl": HAS_TTL,
     "column-families": NO_FAMILIES,
     "no-prefixes": "keys have prefixes in API version 2",
-    "no-commit-ts": TELLS_COMMIT_TS,
+    "no-commit-ts": RETURNS_COMMIT_TS,
   },
 };
 

@@ -106,8 +106,8 @@ export function rawSuite(backend: Backend): void {
       const raw = client.raw.sub(prefix);
       const names = Array.from({ length: 40 }, (_, i) => `k${String(i).padStart(2, "0")}`);
       for (const [i, name] of names.entries()) await raw.put(name, new Uint8Array(100_000).fill(i));
-      const asked = [...names.toReversed(), "absent", "k00"];
-      const found = await raw.batchGet(asked);
+      const requested = [...names.toReversed(), "absent", "k00"];
+      const found = await raw.batchGet(requested);
       assert.deepEqual(texts(found.keys()), names.toReversed());
       for (const [i, name] of names.entries()) {
         assert.deepEqual(
@@ -137,21 +137,21 @@ export function rawSuite(backend: Backend): void {
     backend,
     "[RAW-005] [RAW-008] [RAW-010] batches write, read and remove many keys",
     {},
-    async (scene) => {
-      const raw = scene.client.raw.sub(scene.prefix);
+    async (fixture) => {
+      const raw = fixture.client.raw.sub(fixture.prefix);
       const names = Array.from({ length: 1200 }, (_, i) => `k${String(i).padStart(4, "0")}`);
       await raw.batchPut(names.map((name): [string, string] => [name, `value of ${name}`]));
-      const asked = ["absent", ...names.toReversed(), "k0000"];
-      const found = await raw.batchGet(asked);
+      const requested = ["absent", ...names.toReversed(), "k0000"];
+      const found = await raw.batchGet(requested);
       assert.deepEqual(texts(found.keys()), names.toReversed());
       assert.ok(names.every((name) => TEXT.decode(found.get(name)) === `value of ${name}`));
       await raw.batchDelete([...names.slice(1), "absent"]);
-      assert.deepEqual(texts((await raw.batchGet(asked)).keys()), ["k0000"]);
+      assert.deepEqual(texts((await raw.batchGet(requested)).keys()), ["k0000"]);
     },
   );
 
-  contract(backend, "[RAW-008] the last duplicate key in batchPut() wins", {}, async (scene) => {
-    const raw = scene.client.raw.sub(scene.prefix);
+  contract(backend, "[RAW-008] the last duplicate key in batchPut() wins", {}, async (fixture) => {
+    const raw = fixture.client.raw.sub(fixture.prefix);
     await raw.batchPut([["k", "1"], ["k", "2"], ["k", "3"]]);
     assert.deepEqual(await raw.get("k"), bytes("3"));
   });
@@ -162,7 +162,7 @@ export function rawSuite(backend: Backend): void {
     const raw = client.raw.sub(prefix);
     const names = Array.from({ length: 60 }, (_, i) => `k${String(i).padStart(2, "0")}`);
     await raw.put("warm", "cache");
-    for (const border of ["k10", "k20", "k30", "k45"]) await control.split(prefix + border);
+    for (const splitKey of ["k10", "k20", "k30", "k45"]) await control.split(prefix + splitKey);
     const value = "x".repeat(3000);
     await raw.batchPut(names.map((name): [string, string] => [name, `${name}${value}`]));
     const found = await raw.batchGet(names);
@@ -178,8 +178,8 @@ export function rawSuite(backend: Backend): void {
     backend,
     "[RAW-007] [RAW-019] ttl() returns the remaining TTL, or Infinity",
     { needs: ["ttl"] },
-    async (scene) => {
-      const raw = scene.client.raw.sub(scene.prefix);
+    async (fixture) => {
+      const raw = fixture.client.raw.sub(fixture.prefix);
       await raw.put("for-ever", "v");
       await raw.put("hour", "v", { ttlSeconds: 3600 });
       await raw.batchPut([["batch", "v"], { key: "own", value: "v", ttlSeconds: 50 }], { ttlSeconds: 7200 });
@@ -198,8 +198,8 @@ export function rawSuite(backend: Backend): void {
     backend,
     "[RAW-019] an entry expires after its TTL",
     { needs: ["ttl"] },
-    async (scene) => {
-      const raw = scene.client.raw.sub(scene.prefix);
+    async (fixture) => {
+      const raw = fixture.client.raw.sub(fixture.prefix);
       await raw.batchPut([{ key: "short", value: "v", ttlSeconds: 1 }, ["long", "v"]]);
       await until(async () => await raw.get("short") === undefined, "the key expires", 10_000);
       assert.equal(await raw.ttl("short"), undefined);
@@ -214,17 +214,17 @@ export function rawSuite(backend: Backend): void {
     needs: ["no-ttl"],
   }, async ({ client, prefix }) => {
     const raw = client.raw.sub(prefix);
-    const saysHow = (error: unknown): boolean =>
+    const hasHint = (error: unknown): boolean =>
       hasKind("unsupported")(error) && /v1ttl/.test((error as Error).message);
-    await assert.rejects(raw.put("k", "v", { ttlSeconds: 5 }), saysHow);
+    await assert.rejects(raw.put("k", "v", { ttlSeconds: 5 }), hasHint);
     const entries = Array.from({ length: 40 }, (_, i): [string, string] => [`k${i}`, "x".repeat(1000)]);
-    await assert.rejects(raw.batchPut(entries, { ttlSeconds: 5 }), saysHow);
+    await assert.rejects(raw.batchPut(entries, { ttlSeconds: 5 }), hasHint);
     await assert.rejects(
       raw.atomic().compareAndSwap("k", { expect: null, value: "v", ttlSeconds: 5 }),
-      saysHow,
+      hasHint,
     );
     await raw.put("k", "v");
-    await assert.rejects(raw.atomic().touch("k", 5), saysHow);
+    await assert.rejects(raw.atomic().touch("k", 5), hasHint);
     assert.deepEqual(await raw.get("k"), bytes("v"));
   });
 
@@ -241,8 +241,8 @@ export function rawSuite(backend: Backend): void {
     backend,
     "[RAW-016] compareAndSwap() swaps only if the value matches",
     { needs: ["atomic"] },
-    async (scene) => {
-      const raw = scene.client.raw.sub(scene.prefix).atomic();
+    async (fixture) => {
+      const raw = fixture.client.raw.sub(fixture.prefix).atomic();
       assert.deepEqual(await raw.compareAndSwap("k", { expect: "x", value: "1" }), {
         swapped: false,
         previous: undefined,
@@ -272,9 +272,10 @@ export function rawSuite(backend: Backend): void {
     backend,
     "[RAW-016] [RAW-017] concurrent CAS loops lose no update",
     { needs: ["atomic"] },
-    async (scene) => {
-      const counters = scene.client.raw.sub(scene.prefix, { key: codec.utf8, value: codec.uint64 }).atomic();
-      let refused = 0;
+    async (fixture) => {
+      const counters = fixture.client.raw.sub(fixture.prefix, { key: codec.utf8, value: codec.uint64 })
+        .atomic();
+      let conflicts = 0;
       const countTo = async (steps: number): Promise<void> => {
         for (let step = 0; step < steps;) {
           const now = await counters.get("n");
@@ -283,12 +284,12 @@ export function rawSuite(backend: Backend): void {
             value: (now ?? 0n) + 1n,
           });
           if (swapped) step++;
-          else refused++;
+          else conflicts++;
         }
       };
       await Promise.all([countTo(20), countTo(20), countTo(20)]);
       assert.equal(await counters.get("n"), 60n);
-      assert.ok(refused > 0, "the writers never conflicted");
+      assert.ok(conflicts > 0, "the writers never conflicted");
     },
   );
 
@@ -308,8 +309,8 @@ export function rawSuite(backend: Backend): void {
     backend,
     "[RAW-018] column families are isolated",
     { needs: ["column-families"] },
-    async (scene) => {
-      const raw = scene.client.raw.sub(scene.prefix);
+    async (fixture) => {
+      const raw = fixture.client.raw.sub(fixture.prefix);
       const write = raw.columnFamily("write");
       await raw.put("k", "default");
       await write.put("k", "write");
@@ -379,35 +380,35 @@ export function rawSuite(backend: Backend): void {
 
   contract(backend, "[RAW-027] an unknown coprocessor plugin is unsupported", {
     needs: ["coprocessor"],
-  }, async (scene) => {
+  }, async (fixture) => {
     // Concurrent requests on the same stream must be unaffected.
-    const raw = scene.client.raw.sub(scene.prefix);
+    const raw = fixture.client.raw.sub(fixture.prefix);
     await raw.put("k", "v");
-    const beside = [raw.put("a", "1"), raw.get("k")];
-    const asked = scene.client.raw.coprocessor("none", {
+    const concurrent = [raw.put("a", "1"), raw.get("k")];
+    const requested = fixture.client.raw.coprocessor("none", {
       version: "*",
-      ranges: [{ prefix: scene.prefix }],
+      ranges: [{ prefix: fixture.prefix }],
       data: bytes(""),
     });
-    await assert.rejects(asked, hasKind("unsupported"));
-    assert.deepEqual((await Promise.all(beside))[1], bytes("v"));
+    await assert.rejects(requested, hasKind("unsupported"));
+    assert.deepEqual((await Promise.all(concurrent))[1], bytes("v"));
   });
 
   contract(
     backend,
     "[RAW-022] [RAW-023] [RPC-010] [TST-004] keyspaces isolate raw data",
     { needs: ["keyspaces"] },
-    async (scene) => {
-      await scene.control.createKeyspace("other");
-      const other = await scene.connect({ keyspace: "other" });
-      await scene.client.raw.put("k", "default");
+    async (fixture) => {
+      await fixture.control.createKeyspace("other");
+      const other = await fixture.connect({ keyspace: "other" });
+      await fixture.client.raw.put("k", "default");
       await other.raw.put("k", "other");
-      assert.deepEqual(await scene.client.raw.get("k"), bytes("default"));
+      assert.deepEqual(await fixture.client.raw.get("k"), bytes("default"));
       assert.deepEqual(await other.raw.get("k"), bytes("other"));
       assert.deepEqual(texts(await other.raw.scanKeys({}, { reverse: true }).toArray()), ["k"]);
       await other.raw.deleteRange({});
-      assert.deepEqual(await scene.client.raw.get("k"), bytes("default"));
-      await assert.rejects(scene.connect({ keyspace: "nowhere" }), hasKind("keyspace-not-found"));
+      assert.deepEqual(await fixture.client.raw.get("k"), bytes("default"));
+      await assert.rejects(fixture.connect({ keyspace: "nowhere" }), hasKind("keyspace-not-found"));
     },
   );
 
@@ -415,8 +416,8 @@ export function rawSuite(backend: Backend): void {
     backend,
     "[RAW-022] a client with the wrong API version gets an error",
     { needs: ["column-families", "strict-api"] },
-    async (scene) => {
-      const mistaken = await scene.connect({ apiVersion: 2 }).catch((error) => error as unknown);
+    async (fixture) => {
+      const mistaken = await fixture.connect({ apiVersion: 2 }).catch((error) => error as unknown);
       // Without keyspaces, PD may reject the connection; otherwise a store rejects the first call.
       const failed = TikvError.is(mistaken)
         ? Promise.reject(mistaken)

@@ -17,7 +17,7 @@ import {
   usersWith,
 } from "../helpers/user_releases.ts";
 import { forEachSeed } from "../simulation/seeds.ts";
-import { type Backend, contract, type Scene } from "./backend.ts";
+import { type Backend, contract, type Fixture } from "./backend.ts";
 
 const PLAIN = usersWith(codec.json<User>());
 const FIRST = usersWith(codec.json(FIRST_SCHEMA));
@@ -30,18 +30,18 @@ export function releaseSuite(backend: Backend): void {
   contract(
     backend,
     "indexes match the records while two releases write and a migration crashes",
-    { needs: ["missing-keys", "lock-records"], hasRivals: true },
-    async (scene) => {
+    { needs: ["missing-keys", "lock-records"], hasContention: true },
+    async (fixture) => {
       const seen = new Set<string>();
-      await forEachSeed(2, (seed) => deploy(scene, seed, seen));
+      await forEachSeed(2, (seed) => deploy(fixture, seed, seen));
       assert.deepEqual([...seen].sort(), ["crash", "duplicate", "invalid", "newer"]);
     },
   );
 }
 
-async function deploy(scene: Scene, seed: number, seen: Set<string>): Promise<void> {
-  const { client } = scene;
-  const within = `${scene.prefix}${seed}/`;
+async function deploy(fixture: Fixture, seed: number, seen: Set<string>): Promise<void> {
+  const { client } = fixture;
+  const within = `${fixture.prefix}${seed}/`;
   const visits = new Map(COUNTERS.map((key) => [key, 0]));
   const snapshot = async (): Promise<Reader> => (await client.snapshot()).sub(within);
 
@@ -90,7 +90,7 @@ async function deploy(scene: Scene, seed: number, seen: Set<string>): Promise<vo
     for (const bound of [4, 12, 24]) {
       // The client sends nothing after the request at which it crashes, not even a rollback.
       let left = 1 + random.int(bound);
-      const crashing = await scene.connect({
+      const crashing = await fixture.connect({
         interceptors: [async (call, next) => {
           const response = left-- > 0 ? await next(call) : undefined;
           if (left <= 0) throw new Error("crashed");

@@ -54,8 +54,8 @@ export function scanSuite(backend: Backend): void {
     backend,
     "[RAW-013] an unbounded reverse scan starts at the last key",
     { needs: ["own-cluster"] },
-    async (scene) => {
-      const { raw } = scene.client;
+    async (fixture) => {
+      const { raw } = fixture.client;
       const last = new Uint8Array(40).fill(0xff);
       await raw.batchPut([["a", "1"], [last, "2"]]);
       const [first] = await raw.scan({}, { reverse: true, limit: 1 }).toArray();
@@ -69,8 +69,8 @@ export function scanSuite(backend: Backend): void {
     const raw = client.raw.sub(prefix);
     const names = namesOf(200);
     await fill(client, prefix, names);
-    for (const border of ["k00050", "k00050a", "k00050b", "k00120", "x"]) {
-      await control.split(prefix + border);
+    for (const splitKey of ["k00050", "k00050a", "k00050b", "k00120", "x"]) {
+      await control.split(prefix + splitKey);
     }
     assert.deepEqual(texts(await raw.scanKeys({}).toArray()), names);
     assert.deepEqual(texts(await raw.scanKeys({}, { reverse: true }).toArray()), names.toReversed());
@@ -103,8 +103,8 @@ export function scanSuite(backend: Backend): void {
 
   contract(backend, "[RAW-012] scan pages shrink to fit maxResponseBytes", {
     client: { maxResponseBytes: 2_000_000 },
-  }, async (scene) => {
-    const raw = scene.client.raw.sub(scene.prefix);
+  }, async (fixture) => {
+    const raw = fixture.client.raw.sub(fixture.prefix);
     const value = new Uint8Array(300_000).fill(7);
     const names = namesOf(20);
     for (const name of names) await raw.put(name, value);
@@ -139,10 +139,10 @@ export function scanSuite(backend: Backend): void {
     backend,
     "[RAW-026] batchScan() returns the first entries of each range",
     { needs: ["split"] },
-    async (scene) => {
-      const raw = scene.client.raw.sub(scene.prefix);
-      await fill(scene.client, scene.prefix, ["a1", "a2", "a3", "b1", "c1", "c2"]);
-      await scene.control.split(`${scene.prefix}a2`);
+    async (fixture) => {
+      const raw = fixture.client.raw.sub(fixture.prefix);
+      await fill(fixture.client, fixture.prefix, ["a1", "a2", "a3", "b1", "c1", "c2"]);
+      await fixture.control.split(`${fixture.prefix}a2`);
       const ranges = [{ prefix: "c" }, { prefix: "a" }, { prefix: "none" }, {}];
       const found = await raw.batchScan(ranges, { eachLimit: 2 });
       assert.deepEqual(found.map((entries) => entries.map(({ key }) => TEXT.decode(key))), [
@@ -160,11 +160,11 @@ export function scanSuite(backend: Backend): void {
     backend,
     "[RAW-011] deleteRange() removes [start, end) across regions",
     { needs: ["split"] },
-    async (scene) => {
-      const { client, prefix, control } = scene;
+    async (fixture) => {
+      const { client, prefix, control } = fixture;
       const raw = client.raw.sub(prefix);
       await fill(client, prefix, namesOf(40));
-      for (const border of ["k00010", "k00020", "k00030"]) await control.split(prefix + border);
+      for (const splitKey of ["k00010", "k00020", "k00030"]) await control.split(prefix + splitKey);
       await raw.deleteRange({ start: "k00005", end: "k00035" });
       assert.deepEqual(texts(await raw.scanKeys({}).toArray()), [...namesOf(5), ...namesOf(40).slice(35)]);
       await raw.deleteRange({ start: "k00000", end: "k00000" });

@@ -8,14 +8,14 @@ import * as codec from "../../src/codec/mod.ts";
 import { defineCollection } from "../../src/collection/mod.ts";
 import { defineExpiring } from "../../src/expiry/mod.ts";
 import { openKv } from "../../src/kv/mod.ts";
-import { type Backend, contract, type Scene } from "./backend.ts";
+import { type Backend, contract, type Fixture } from "./backend.ts";
 
 const ENTRY_BYTES = 8 * 1024 * 1024;
 const TOO_LARGE = { kind: "too-large" };
 const needs = ["size-limits"] as const;
 
 /** The longest transactional key with TiKV's defaults. A keyspace prefix takes four bytes. */
-function longestTxnKeyBytes({ cluster }: Scene): number {
+function longestTxnKeyBytes({ cluster }: Fixture): number {
   return cluster.options.apiVersion === 2 ? 7_275 : 7_279;
 }
 
@@ -24,7 +24,7 @@ function longestTxnKeyBytes({ cluster }: Scene): number {
  * accepts a value that is shorter by the variable part of a Raft entry.
  */
 async function assertEntryLimit(
-  scene: Scene,
+  fixture: Fixture,
   { accepts, write }: {
     readonly accepts: (value: Uint8Array) => Promise<boolean>;
     readonly write: (client: Client, value: Uint8Array) => Promise<unknown>;
@@ -37,9 +37,9 @@ async function assertEntryLimit(
     if (await accepts(bytes.subarray(0, middle))) accepted = middle;
     else rejected = middle;
   }
-  const unchecked = await scene.connect({ maxEntryBytes: 2 * ENTRY_BYTES });
+  const unchecked = await fixture.connect({ maxEntryBytes: 2 * ENTRY_BYTES });
   await assert.rejects(write(unchecked, bytes.subarray(0, rejected)), { message: /raftEntryTooLarge/ });
-  await write(scene.client, bytes.subarray(0, accepted - 40));
+  await write(fixture.client, bytes.subarray(0, accepted - 40));
 }
 
 export function rawSizeLimitsSuite(backend: Backend): void {
@@ -53,27 +53,27 @@ export function rawSizeLimitsSuite(backend: Backend): void {
     assert.equal(await raw.has("a"), true);
   });
 
-  contract(backend, "a raw write rejects an entry when a store would", { needs }, async (scene) => {
-    const key = scene.prefix.padEnd(4_000, "k");
+  contract(backend, "a raw write rejects an entry when a store would", { needs }, async (fixture) => {
+    const key = fixture.prefix.padEnd(4_000, "k");
     const signal = AbortSignal.abort("accepted");
-    await assertEntryLimit(scene, {
+    await assertEntryLimit(fixture, {
       accepts: (value) =>
-        scene.client.raw.put(key, value, { signal }).then(() => true, (e) => e === "accepted"),
+        fixture.client.raw.put(key, value, { signal }).then(() => true, (e) => e === "accepted"),
       write: ({ raw }, value) => raw.put(key, value),
     });
-    await scene.client.raw.delete(key);
-    const entries = [[`${scene.prefix}a`, "1"], [key, new Uint8Array(ENTRY_BYTES - key.length)]] as const;
-    await assert.rejects(scene.client.raw.batchPut(entries), { ...TOO_LARGE, message: /"maxEntryBytes"/ });
-    assert.equal(await scene.client.raw.has(`${scene.prefix}a`), false);
+    await fixture.client.raw.delete(key);
+    const entries = [[`${fixture.prefix}a`, "1"], [key, new Uint8Array(ENTRY_BYTES - key.length)]] as const;
+    await assert.rejects(fixture.client.raw.batchPut(entries), { ...TOO_LARGE, message: /"maxEntryBytes"/ });
+    assert.equal(await fixture.client.raw.has(`${fixture.prefix}a`), false);
   });
 }
 
 export function txnSizeLimitsSuite(backend: Backend): void {
-  contract(backend, "a transaction rejects an entry when a store would", { needs }, async (scene) => {
-    const key = scene.prefix.padEnd(4_000, "k");
-    await assertEntryLimit(scene, {
+  contract(backend, "a transaction rejects an entry when a store would", { needs }, async (fixture) => {
+    const key = fixture.prefix.padEnd(4_000, "k");
+    await assertEntryLimit(fixture, {
       accepts: async (value) => {
-        await using txn = await scene.client.begin();
+        await using txn = await fixture.client.begin();
         try {
           txn.put(key, value);
           return true;
@@ -89,10 +89,10 @@ export function txnSizeLimitsSuite(backend: Backend): void {
     backend,
     "an expiring entry whose index key is too large is not written",
     { needs },
-    async (scene) => {
-      const codes = defineExpiring({ prefix: scene.prefix, key: codec.utf8, value: codec.utf8 });
-      const key = "k".repeat(longestTxnKeyBytes(scene) - scene.prefix.length);
-      await using txn = await scene.client.begin();
+    async (fixture) => {
+      const codes = defineExpiring({ prefix: fixture.prefix, key: codec.utf8, value: codec.utf8 });
+      const key = "k".repeat(longestTxnKeyBytes(fixture) - fixture.prefix.length);
+      await using txn = await fixture.client.begin();
       assert.throws(() => codes.in(txn).put(key, "1", { ttlMs: 60_000 }), TOO_LARGE);
       assert.equal(txn.keyCount, 0);
     },
@@ -102,8 +102,8 @@ export function txnSizeLimitsSuite(backend: Backend): void {
     backend,
     "an adapter and KV reject only the write whose key is too large",
     { needs },
-    async (scene) => {
-      const { client, prefix } = scene;
+    async (fixture) => {
+      const { client, prefix } = fixture;
       const store = createKeyvStore(client, { prefix: `${prefix}keyv/` });
       const [long, short] = await Promise.allSettled([
         store.set("k".repeat(7_500), "1"),
@@ -118,15 +118,15 @@ export function txnSizeLimitsSuite(backend: Backend): void {
     },
   );
 
-  contract(backend, "a transaction rejects a key exactly when a store would", { needs }, async (scene) => {
-    const longest = scene.prefix.padEnd(longestTxnKeyBytes(scene), "k");
+  contract(backend, "a transaction rejects a key exactly when a store would", { needs }, async (fixture) => {
+    const longest = fixture.prefix.padEnd(longestTxnKeyBytes(fixture), "k");
     const longer = `${longest}k`;
-    const unchecked = await scene.connect({ maxKeyBytes: 16_384 });
+    const unchecked = await fixture.connect({ maxKeyBytes: 16_384 });
     for (const options of [{}, { mode: "pessimistic" }, { pipelined: { flushBytes: 1 } }] as const) {
-      await scene.client.transaction((txn) => txn.put(longest, "1"), options);
+      await fixture.client.transaction((txn) => txn.put(longest, "1"), options);
       await assert.rejects(unchecked.transaction((txn) => txn.put(longer, "1"), options), TOO_LARGE);
     }
-    await using txn = await scene.client.begin({ mode: "pessimistic" });
+    await using txn = await fixture.client.begin({ mode: "pessimistic" });
     const rejected = { ...TOO_LARGE, message: new RegExp(`the limit is ${longest.length} .*encod`) };
     assert.throws(() => txn.put(longer, "1"), rejected);
     assert.throws(() => txn.insert(longer, "1"), rejected);
@@ -142,18 +142,18 @@ export function txnSizeLimitsSuite(backend: Backend): void {
     await txn.commit();
   });
 
-  contract(backend, "a collection rejects an index key that a store would", { needs }, async (scene) => {
+  contract(backend, "a collection rejects an index key that a store would", { needs }, async (fixture) => {
     const names = defineCollection({
-      prefix: `${scene.prefix}name/`,
+      prefix: `${fixture.prefix}name/`,
       key: codec.utf8,
       value: codec.utf8,
       indexes: { byName: (name) => name },
     });
-    await scene.client.transaction(async (txn) => {
+    await fixture.client.transaction(async (txn) => {
       await assert.rejects(names.in(txn).put("a", "n".repeat(7_500)), { ...TOO_LARGE, message: /byName/ });
       await names.in(txn).put("b", "n".repeat(7_200));
     });
-    assert.deepEqual(await names.in(await scene.client.snapshot()).byName.scanKeys({}).toArray(), ["b"]);
+    assert.deepEqual(await names.in(await fixture.client.snapshot()).byName.scanKeys({}).toArray(), ["b"]);
   });
 
   const writes = {
@@ -162,19 +162,24 @@ export function txnSizeLimitsSuite(backend: Backend): void {
     pipelined: { pipelined: { flushBytes: 20_000 } },
   } as const;
   for (const [name, options] of Object.entries(writes)) {
-    contract(backend, `many short keys commit with a long primary key: ${name}`, { needs }, async (scene) => {
-      // The prefix lengthens the keys, so larger batches are needed to hold as many of them.
-      const client = await scene.connect({ commitBatchBytes: 64 * 1024 });
-      const keys = Array.from({ length: 2_400 }, (_, n) => `w/${n}`);
-      await client.transaction(async (whole: Transaction) => {
-        const txn = whole.sub(scene.prefix);
-        const primary = "doc/".padEnd(7_000, "p");
-        if (name === "pessimistic") await txn.lock([primary, ...keys]);
-        for (const key of [primary, ...keys]) txn.put(key, "1");
-        await txn.ready();
-      }, { ...options, timeoutMs: 120_000 });
-      const found = await (await client.snapshot()).scanKeys({ prefix: scene.prefix }).toArray();
-      assert.equal(found.length, keys.length + 1);
-    });
+    contract(
+      backend,
+      `many short keys commit with a long primary key: ${name}`,
+      { needs },
+      async (fixture) => {
+        // The prefix lengthens the keys, so larger batches are needed to hold as many of them.
+        const client = await fixture.connect({ commitBatchBytes: 64 * 1024 });
+        const keys = Array.from({ length: 2_400 }, (_, n) => `w/${n}`);
+        await client.transaction(async (whole: Transaction) => {
+          const txn = whole.sub(fixture.prefix);
+          const primary = "doc/".padEnd(7_000, "p");
+          if (name === "pessimistic") await txn.lock([primary, ...keys]);
+          for (const key of [primary, ...keys]) txn.put(key, "1");
+          await txn.ready();
+        }, { ...options, timeoutMs: 120_000 });
+        const found = await (await client.snapshot()).scanKeys({ prefix: fixture.prefix }).toArray();
+        assert.equal(found.length, keys.length + 1);
+      },
+    );
   }
 }

@@ -8,21 +8,27 @@ import { encodeBytes } from "../../src/bytes/memcomparable.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
 import { GRPC, RpcError } from "../../src/rpc/grpc_status.ts";
 import { type Backend, type Capability, contract } from "./backend.ts";
-import { OUTSIDE, type RequestOfKey, REQUESTS } from "./strictness_requests.ts";
-import { LEFT_KEY, RIGHT_KEY, type Stage, stageOf, textOf } from "./strictness_stage.ts";
+import { KEY_NOT_IN_REGION, type KeyRequest, REQUESTS } from "./strictness_requests.ts";
+import {
+  type DirectFixture,
+  directFixture,
+  errorMessageOf,
+  LEFT_KEY,
+  RIGHT_KEY,
+} from "./strictness_stage.ts";
 
 /** TiKV's defaults for `raft-entry-max-size` and `storage.max-key-size`. */
 const MAX_ENTRY_BYTES = 8 * 1024 * 1024;
 const MAX_KEY_BYTES = 8 * 1024;
 
 /** An invalid request that fails with an error message instead of a region error. */
-interface TextRefusal {
+interface InvalidRequest {
   readonly what: string;
   readonly needs: readonly Capability[];
-  readonly holdsFor: (request: RequestOfKey) => boolean;
+  readonly appliesTo: (request: KeyRequest) => boolean;
   /** Context overrides. */
-  readonly context?: (stage: Stage) => object;
-  readonly key: (stage: Stage) => Uint8Array;
+  readonly context?: (direct: DirectFixture) => object;
+  readonly key: (direct: DirectFixture) => Uint8Array;
   /** Matches the short and the long form of TiKV's message. */
   readonly text: RegExp;
 }
@@ -37,18 +43,18 @@ const V3 = 3;
 const RAW_PREFIX = 0x72;
 const TXN_PREFIX = 0x78;
 
-const ROWS: readonly TextRefusal[] = [
+const ROWS: readonly InvalidRequest[] = [
   {
     what: "with an oversized key",
     needs: ["size-limits"],
-    holdsFor: ({ limitsKeys }) => limitsKeys === true,
+    appliesTo: ({ limitsKeys }) => limitsKeys === true,
     key: ({ key }) => key(`${LEFT_KEY}${"k".repeat(MAX_KEY_BYTES)}`),
     text: /max key size exceeded|KeyTooLarge/,
   },
   {
     what: "with a newer API version",
     needs: ["strict-api", "no-prefixes"],
-    holdsFor: ({ isOfVersion }) => isOfVersion === true,
+    appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     context: () => ({ apiVersion: V2 }),
     key: ({ key }) => key(LEFT_KEY),
     text: /Api version in request does not match|ApiVersionNotMatched/,
@@ -56,7 +62,7 @@ const ROWS: readonly TextRefusal[] = [
   {
     what: "with an older API version",
     needs: ["strict-api", "prefixes"],
-    holdsFor: ({ isOfVersion }) => isOfVersion === true,
+    appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     context: () => ({ apiVersion: V1TTL }),
     key: ({ key }) => key(LEFT_KEY),
     text: /Api version in request does not match|ApiVersionNotMatched/,
@@ -64,7 +70,7 @@ const ROWS: readonly TextRefusal[] = [
   {
     what: "with an unsupported API version",
     needs: ["strict-api", "api-v3"],
-    holdsFor: ({ isOfVersion }) => isOfVersion === true,
+    appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     context: () => ({ apiVersion: V3 }),
     key: ({ key }) => key(LEFT_KEY),
     text: /Api version in request does not match|ApiVersionNotMatched/,
@@ -73,7 +79,7 @@ const ROWS: readonly TextRefusal[] = [
     // V2 stores accept V1 requests for TiDB's key prefixes, so the error is about the key.
     what: "with API V1 to a V2 store",
     needs: ["strict-api", "prefixes"],
-    holdsFor: ({ isOfVersion, mode }) => isOfVersion === true && mode === "txn",
+    appliesTo: ({ checksApiVersion, mode }) => checksApiVersion === true && mode === "txn",
     context: () => ({ apiVersion: V1 }),
     key: ({ key }) => key(LEFT_KEY),
     text: KEY_MODE,
@@ -81,14 +87,14 @@ const ROWS: readonly TextRefusal[] = [
   {
     what: "with a key that has no mode prefix",
     needs: ["strict-api", "prefixes"],
-    holdsFor: ({ isOfVersion }) => isOfVersion === true,
+    appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     key: () => utf8Encode("no prefix"),
     text: KEY_MODE,
   },
   {
     what: "with a key of the other mode",
     needs: ["strict-api", "prefixes"],
-    holdsFor: ({ isOfVersion }) => isOfVersion === true,
+    appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     key: ({ key }) => {
       const mine = key(LEFT_KEY);
       const other = mine.slice();
@@ -100,7 +106,7 @@ const ROWS: readonly TextRefusal[] = [
   {
     what: "with the empty key",
     needs: ["strict-api", "prefixes"],
-    holdsFor: ({ isOfVersion }) => isOfVersion === true,
+    appliesTo: ({ checksApiVersion }) => checksApiVersion === true,
     key: () => new Uint8Array(),
     text: KEY_MODE,
   },
@@ -112,15 +118,15 @@ export function strictnessLimitsSuite(backend: Backend): void {
     const ofMode: Capability[] = mode === "raw" ? ["split"] : ["split", "transactions"];
     const kind = mode === "raw" ? "a raw request" : "a transactional request";
 
-    for (const { what, needs, holdsFor, context, key, text } of ROWS) {
-      const held = requests.filter(holdsFor);
-      if (held.length === 0) continue;
-      contract(backend, `${kind} ${what} is rejected`, { needs: [...ofMode, ...needs] }, async (scene) => {
-        await using stage = await stageOf(scene, mode);
-        for (const request of held) {
-          const body = request.body(key(stage), utf8Encode("v"));
-          await stage.send(request, { ...body, context: { ...stage.context, ...context?.(stage) } }, {
-            check: (reply, how) => assert.match(textOf(reply), text, how),
+    for (const { what, needs, appliesTo, context, key, text } of ROWS) {
+      const applicable = requests.filter(appliesTo);
+      if (applicable.length === 0) continue;
+      contract(backend, `${kind} ${what} is rejected`, { needs: [...ofMode, ...needs] }, async (fixture) => {
+        await using direct = await directFixture(fixture, mode);
+        for (const request of applicable) {
+          const body = request.body(key(direct), utf8Encode("v"));
+          await direct.send(request, { ...body, context: { ...direct.context, ...context?.(direct) } }, {
+            check: (reply, label) => assert.match(errorMessageOf(reply), text, label),
           });
         }
       });
@@ -130,16 +136,16 @@ export function strictnessLimitsSuite(backend: Backend): void {
       backend,
       `${kind} above the entry size limit fails with RaftEntryTooLarge`,
       { needs: [...ofMode, "size-limits"] },
-      async (scene) => {
-        await using stage = await stageOf(scene, mode);
-        for (const request of requests.filter(({ isSized }) => isSized === true)) {
-          const body = request.body(stage.key(LEFT_KEY), new Uint8Array(MAX_ENTRY_BYTES));
-          await stage.send(request, { ...body, context: stage.context }, {
-            check: (reply, how) => {
+      async (fixture) => {
+        await using direct = await directFixture(fixture, mode);
+        for (const request of requests.filter(({ hasValue }) => hasValue === true)) {
+          const body = request.body(direct.key(LEFT_KEY), new Uint8Array(MAX_ENTRY_BYTES));
+          await direct.send(request, { ...body, context: direct.context }, {
+            check: (reply, label) => {
               const { regionError } = reply as { regionError?: RegionError };
-              const { regionId, entrySize } = regionError?.raftEntryTooLarge ?? assert.fail(how);
-              assert.equal(regionId, stage.place.region.id, how);
-              assert.ok(entrySize > BigInt(MAX_ENTRY_BYTES), how);
+              const { regionId, entrySize } = regionError?.raftEntryTooLarge ?? assert.fail(label);
+              assert.equal(regionId, direct.left.region.id, label);
+              assert.ok(entrySize > BigInt(MAX_ENTRY_BYTES), label);
             },
           });
         }
@@ -150,27 +156,27 @@ export function strictnessLimitsSuite(backend: Backend): void {
       backend,
       `${kind} with another cluster ID fails the call or the batch stream`,
       { needs: [...ofMode, "cluster-checks"] },
-      async (scene) => {
-        await using stage = await stageOf(scene, mode);
-        const { calls, place, context, key } = stage;
-        const address = place.addressOf(place.leader.storeId);
-        for (const request of requests.filter(({ isOfAnyCluster }) => isOfAnyCluster !== true)) {
+      async (fixture) => {
+        await using direct = await directFixture(fixture, mode);
+        const { calls, left, context, key } = direct;
+        const address = left.addressOf(left.leader.storeId);
+        for (const request of requests.filter(({ ignoresClusterId }) => ignoresClusterId !== true)) {
           const body = { ...request.body(key(LEFT_KEY), utf8Encode("v")) };
           const sent = { ...body, context: { ...context, clusterId: calls.clusterId + 1n } };
-          const isRefusedWith = (...codes: number[]) => (error: unknown): boolean => {
+          const hasCode = (...codes: number[]) => (error: unknown): boolean => {
             assert.ok(error instanceof RpcError, `${request.name}: ${error}`);
             assert.ok(codes.includes(error.code), `${request.name}: ${error}`);
             return true;
           };
           await assert.rejects(
-            stage.alone(request, sent),
-            isRefusedWith(GRPC.INVALID_ARGUMENT),
+            direct.unary(request, sent),
+            hasCode(GRPC.INVALID_ARGUMENT),
             request.name,
           );
           const { batchCase } = request;
           if (batchCase === undefined) continue;
           // On BatchCommands, TiKV's INVALID_ARGUMENT status can be lost and the stream is just cancelled.
-          const isEnded = isRefusedWith(GRPC.INVALID_ARGUMENT, GRPC.CANCELLED);
+          const isEnded = hasCode(GRPC.INVALID_ARGUMENT, GRPC.CANCELLED);
           await assert.rejects(calls.batched(address, batchCase, sent), isEnded, batchCase);
         }
       },
@@ -182,21 +188,21 @@ export function strictnessLimitsSuite(backend: Backend): void {
       backend,
       `a store accepts a ${mode} request for a nonexistent keyspace`,
       { needs: ["prefixes", "split", "transactions"] },
-      async (scene) => {
-        await using stage = await stageOf(scene, mode);
-        const { calls, contextAt, key } = stage;
+      async (fixture) => {
+        await using direct = await directFixture(fixture, mode);
+        const { calls, contextAt, key } = direct;
         const elsewhere = key(LEFT_KEY).slice();
         elsewhere.set([0xab, 0xcd, 0xef], 1);
-        const place = await calls.placeOf(encodeBytes(elsewhere));
+        const place = await calls.locate(encodeBytes(elsewhere));
         const context = { ...contextAt(place), keyspace: { case: "keyspaceId", value: 0xabcdef } };
         for (const request of REQUESTS.filter(({ name }) => name === "RawGet" || name === "KvGet")) {
           if (request.mode !== mode) continue;
           const body = { ...request.body(elsewhere, utf8Encode("")), context };
-          await stage.send(request, body, {
+          await direct.send(request, body, {
             address: place.addressOf(place.leader.storeId),
-            check: (reply, how) => {
+            check: (reply, label) => {
               const { regionError, value } = reply as { regionError?: unknown; value: Uint8Array };
-              assert.deepEqual([regionError, textOf(reply), value.length], [undefined, "", 0], how);
+              assert.deepEqual([regionError, errorMessageOf(reply), value.length], [undefined, "", 0], label);
             },
           });
         }
@@ -208,17 +214,17 @@ export function strictnessLimitsSuite(backend: Backend): void {
     backend,
     "BatchGet reports a key outside the region as a per-key error",
     { needs: ["split", "transactions", "pair-errors"] },
-    async (scene) => {
-      await using stage = await stageOf(scene, "txn");
-      const { context, key } = stage;
+    async (fixture) => {
+      await using direct = await directFixture(fixture, "txn");
+      const { context, key } = direct;
       for (const request of REQUESTS) {
         if (request.name !== "KvBatchGet" && request.name !== "KvBufferBatchGet") continue;
         const body = request.body(key(RIGHT_KEY), utf8Encode(""));
-        await stage.send(request, { ...body, context }, {
-          check: (reply, how) => {
+        await direct.send(request, { ...body, context }, {
+          check: (reply, label) => {
             const { regionError, error } = reply as { regionError?: unknown; error?: unknown };
-            assert.deepEqual([regionError, error], [undefined, undefined], how);
-            assert.match(textOf(reply), OUTSIDE, how);
+            assert.deepEqual([regionError, error], [undefined, undefined], label);
+            assert.match(errorMessageOf(reply), KEY_NOT_IN_REGION, label);
           },
         });
       }
@@ -229,13 +235,13 @@ export function strictnessLimitsSuite(backend: Backend): void {
     backend,
     "SplitRegion rejects an empty key list and the region's start key",
     { needs: ["split"] },
-    async (scene) => {
-      await using stage = await stageOf(scene, "raw");
-      const { context, key } = stage;
+    async (fixture) => {
+      await using direct = await directFixture(fixture, "raw");
+      const { context, key } = direct;
       const split = REQUESTS.find(({ name }) => name === "SplitRegion") ?? assert.fail("no such request");
       // No split key, and the region's start key.
       for (const splitKeys of [[], [key("")]]) {
-        const { regionError } = await stage.alone(split, { context, splitKeys, isRawKv: true }) as {
+        const { regionError } = await direct.unary(split, { context, splitKeys, isRawKv: true }) as {
           regionError?: RegionError;
         };
         const { message, $typeName: _, ...kinds } = regionError ?? assert.fail("no region error");

@@ -14,7 +14,7 @@ import { type DirectCalls, directCalls } from "./direct_calls.ts";
 type Method = DescMethodUnary;
 
 /** The expected result: a gRPC status, an error in the response header, or an empty response. */
-type Refusal =
+type Rejection =
   | { readonly grpc: number; readonly text: RegExp }
   | { readonly type: number; readonly text: RegExp }
   | { readonly reply: Record<string, unknown> };
@@ -24,7 +24,7 @@ interface Row {
   readonly method: Method;
   readonly needs?: readonly Capability[];
   readonly request: object;
-  readonly is: Refusal;
+  readonly expected: Rejection;
 }
 
 const UNKNOWN_ID = 987_654_321n;
@@ -41,153 +41,153 @@ const ROWS: readonly Row[] = [
     what: "GetStore for an unknown store",
     method: pd.getStore,
     request: { storeId: UNKNOWN_ID },
-    is: { type: ErrorType.UNKNOWN, text: /invalid store ID 987654321, not found/ },
+    expected: { type: ErrorType.UNKNOWN, text: /invalid store ID 987654321, not found/ },
   },
   {
     what: "GetRegionByID for an unknown region, with an empty response",
     method: pd.getRegionByID,
     request: { regionId: UNKNOWN_ID },
-    is: { reply: { region: undefined, leader: undefined } },
+    expected: { reply: { region: undefined, leader: undefined } },
   },
   {
     what: "GetPrevRegion for the first region, with an empty response",
     method: pd.getPrevRegion,
     request: { regionKey: EMPTY },
-    is: { reply: { region: undefined, leader: undefined } },
+    expected: { reply: { region: undefined, leader: undefined } },
   },
   {
     what: "SplitRegions without keys",
     method: pd.splitRegions,
     request: { splitKeys: [] },
-    is: { reply: { finishedPercentage: 0n, regionsId: [] } },
+    expected: { reply: { finishedPercentage: 0n, regionsId: [] } },
   },
   {
     what: "SplitAndScatterRegions without keys",
     method: pd.splitAndScatterRegions,
     request: { splitKeys: [] },
-    is: { grpc: GRPC.UNKNOWN, text: /empty region/ },
+    expected: { grpc: GRPC.UNKNOWN, text: /empty region/ },
   },
   {
     what: "ScatterRegion for one unknown region",
     method: pd.scatterRegion,
     request: { regionsId: [UNKNOWN_ID] },
-    is: { grpc: GRPC.UNKNOWN, text: /region (%v )?not found/ },
+    expected: { grpc: GRPC.UNKNOWN, text: /region (%v )?not found/ },
   },
   {
     what: "ScatterRegion for only unknown regions",
     method: pd.scatterRegion,
     request: { regionsId: [UNKNOWN_ID, UNKNOWN_ID + 1n] },
-    is: { grpc: GRPC.UNKNOWN, text: /empty region/ },
+    expected: { grpc: GRPC.UNKNOWN, text: /empty region/ },
   },
   {
     what: "ScatterRegion for an unknown region in the legacy field",
     method: pd.scatterRegion,
     request: { regionId: UNKNOWN_ID },
-    is: { type: ErrorType.REGION_NOT_FOUND, text: /not found/ },
+    expected: { type: ErrorType.REGION_NOT_FOUND, text: /not found/ },
   },
   {
     what: "GetOperator for an unknown region",
     method: pd.getOperator,
     request: { regionId: UNKNOWN_ID },
-    is: { type: ErrorType.REGION_NOT_FOUND, text: /Not Found/ },
+    expected: { type: ErrorType.REGION_NOT_FOUND, text: /Not Found/ },
   },
   {
     what: "an external timestamp in the future",
     method: pd.setExternalTimestamp,
     request: { timestamp: FAR_TS },
-    is: { type: ErrorType.INVALID_VALUE, text: /should not be larger than global ts/ },
+    expected: { type: ErrorType.INVALID_VALUE, text: /should not be larger than global ts/ },
   },
   {
     what: "an external timestamp that does not advance",
     method: pd.setExternalTimestamp,
     request: { timestamp: 0n },
-    is: { type: ErrorType.INVALID_VALUE, text: /should be larger than current external timestamp/ },
+    expected: { type: ErrorType.INVALID_VALUE, text: /should be larger than current external timestamp/ },
   },
   {
     what: "a second Bootstrap",
     method: pd.bootstrap,
     request: { store: { id: 1n, address: "nowhere:1" }, region: { id: 2n } },
-    is: { type: ErrorType.ALREADY_BOOTSTRAPPED, text: /already bootstrapped/ },
+    expected: { type: ErrorType.ALREADY_BOOTSTRAPPED, text: /already bootstrapped/ },
   },
   {
     what: "a service safe point without a service ID",
     method: pd.updateServiceGCSafePoint,
     request: { serviceId: EMPTY, TTL: 100n, safePoint: 1000n },
     // In newer versions the message ends with the empty name.
-    is: { grpc: GRPC.UNKNOWN, text: /empty|invalid argument for barrierID: $/ },
+    expected: { grpc: GRPC.UNKNOWN, text: /empty|invalid argument for barrierID: $/ },
   },
   {
     what: "a finite TTL for the gc_worker safe point",
     method: pd.updateServiceGCSafePoint,
     request: { serviceId: WORKER, TTL: 10n, safePoint: 1000n },
-    is: { grpc: GRPC.UNKNOWN, text: /must be infinity/ },
+    expected: { grpc: GRPC.UNKNOWN, text: /must be infinity/ },
   },
   {
     what: "removing the gc_worker safe point",
     method: pd.updateServiceGCSafePoint,
     request: { serviceId: WORKER, TTL: -1n, safePoint: 1000n },
-    is: { grpc: GRPC.UNKNOWN, text: /gc_worker/ },
+    expected: { grpc: GRPC.UNKNOWN, text: /gc_worker/ },
   },
   {
     what: "LoadKeyspace for an unknown name",
     method: Keyspace.method.loadKeyspace,
     request: { name: "nowhere" },
-    is: { type: ErrorType.ENTRY_NOT_FOUND, text: /keyspace does not exist/ },
+    expected: { type: ErrorType.ENTRY_NOT_FOUND, text: /keyspace does not exist/ },
   },
   {
     what: "LoadKeyspaceByID for an unknown ID",
     method: Keyspace.method.loadKeyspaceByID,
     needs: NEW,
     request: { keyspace: { case: "id", value: 424_242 } },
-    is: { type: ErrorType.ENTRY_NOT_FOUND, text: /keyspace does not exist/ },
+    expected: { type: ErrorType.ENTRY_NOT_FOUND, text: /keyspace does not exist/ },
   },
   {
     what: "a state change of an unknown keyspace",
     method: Keyspace.method.updateKeyspaceState,
     request: { keyspace: { case: "id", value: 424_242 }, state: 1 },
-    is: { type: ErrorType.ENTRY_NOT_FOUND, text: /keyspace does not exist/ },
+    expected: { type: ErrorType.ENTRY_NOT_FOUND, text: /keyspace does not exist/ },
   },
   {
     what: "a state change of the default keyspace",
     method: Keyspace.method.updateKeyspaceState,
     request: { keyspace: { case: "id", value: 0 }, state: 1 },
-    is: { type: ErrorType.UNKNOWN, text: /keyspace/ },
+    expected: { type: ErrorType.UNKNOWN, text: /keyspace/ },
   },
   {
     what: "a meta storage Get without a key",
     method: meta.get,
     request: { key: EMPTY },
-    is: { type: 1, text: /key is not provided/ },
+    expected: { type: 1, text: /key is not provided/ },
   },
   {
     what: "a meta storage Put without a key",
     method: meta.put,
     request: { key: EMPTY, value: EMPTY },
-    is: { type: 1, text: /key is not provided/ },
+    expected: { type: 1, text: /key is not provided/ },
   },
   {
     what: "a meta storage Delete without a key",
     method: meta.delete,
     request: { key: EMPTY },
-    is: { type: 1, text: /key is not provided/ },
+    expected: { type: 1, text: /key is not provided/ },
   },
   {
     what: "a meta storage Put with an unknown lease",
     method: meta.put,
     request: { key: utf8Encode("/strictness"), value: EMPTY, lease: 77n },
-    is: { type: 1, text: /requested lease not found/ },
+    expected: { type: 1, text: /requested lease not found/ },
   },
   {
     what: "a meta storage Get at a future revision",
     method: meta.get,
     request: { key: utf8Encode("/strictness"), revision: 1n << 50n },
-    is: { type: 1, text: /required revision is a future revision/ },
+    expected: { type: 1, text: /required revision is a future revision/ },
   },
   {
     what: "unknown global config items individually",
     method: pd.loadGlobalConfig,
     request: { names: ["nowhere"], configPath: "/global/config/strictness" },
-    is: {
+    expected: {
       reply: {
         revision: 0n,
         items: [{
@@ -208,7 +208,7 @@ const ROWS: readonly Row[] = [
 ];
 
 /** RPCs that validate the cluster ID. */
-const OF_A_CLUSTER: readonly {
+const CHECKS_CLUSTER_ID: readonly {
   readonly methods: readonly Method[];
   readonly needs?: readonly Capability[];
 }[] = [
@@ -257,7 +257,7 @@ const OF_A_CLUSTER: readonly {
 ];
 
 /** RPCs that ignore the cluster ID. */
-const OF_ANY_CLUSTER: readonly Method[] = [
+const IGNORES_CLUSTER_ID: readonly Method[] = [
   pd.getMembers,
   pd.getClusterInfo,
   pd.isSnapshotRecovering,
@@ -266,10 +266,10 @@ const OF_ANY_CLUSTER: readonly Method[] = [
 ];
 
 async function withCalls(
-  scene: { readonly cluster: Parameters<typeof directCalls>[0] },
+  fixture: { readonly cluster: Parameters<typeof directCalls>[0] },
   body: (calls: DirectCalls) => Promise<void>,
 ): Promise<void> {
-  const calls = await directCalls(scene.cluster);
+  const calls = await directCalls(fixture.cluster);
   try {
     await body(calls);
   } finally {
@@ -292,48 +292,50 @@ function wrongIds({ clusterId }: DirectCalls): readonly bigint[] {
 }
 
 export function strictnessPdSuite(backend: Backend): void {
-  for (const { what, method, needs = [], request, is } of ROWS) {
-    contract(backend, `PD rejects ${what}`, { needs }, async (scene) => {
-      await withCalls(scene, async (calls) => {
+  for (const { what, method, needs = [], request, expected } of ROWS) {
+    contract(backend, `PD rejects ${what}`, { needs }, async (fixture) => {
+      await withCalls(fixture, async (calls) => {
         const sent = { header: { clusterId: calls.clusterId }, ...request } as never;
-        const asked = calls.unary(calls.pdAddress, method, sent);
-        if ("grpc" in is) return await assert.rejects(asked, hasCode(is.grpc, is.text, what));
-        const reply = await asked as unknown as Record<string, unknown>;
-        if ("reply" in is) {
-          const seen = Object.fromEntries(Object.keys(is.reply).map((name) => [name, reply[name]]));
-          return assert.deepEqual(seen, is.reply);
+        const pending = calls.unary(calls.pdAddress, method, sent);
+        if ("grpc" in expected) {
+          return await assert.rejects(pending, hasCode(expected.grpc, expected.text, what));
+        }
+        const reply = await pending as unknown as Record<string, unknown>;
+        if ("reply" in expected) {
+          const seen = Object.fromEntries(Object.keys(expected.reply).map((name) => [name, reply[name]]));
+          return assert.deepEqual(seen, expected.reply);
         }
         const { error } = reply["header"] as { error?: { type: number; message: string } };
-        assert.equal(error?.type, is.type);
-        assert.match(error?.message ?? "", is.text);
+        assert.equal(error?.type, expected.type);
+        assert.match(error?.message ?? "", expected.text);
       });
     });
   }
 
-  for (const { methods, needs = [] } of OF_A_CLUSTER) {
+  for (const { methods, needs = [] } of CHECKS_CLUSTER_ID) {
     const name = needs.length === 0
       ? "PD rejects RPCs with a wrong cluster ID"
       : `PD rejects ${needs} RPCs with a wrong cluster ID`;
-    contract(backend, name, { needs }, async (scene) => {
-      await withCalls(scene, async (calls) => {
+    contract(backend, name, { needs }, async (fixture) => {
+      await withCalls(fixture, async (calls) => {
         for (const method of methods) {
           for (const clusterId of wrongIds(calls)) {
             const sent = { header: { clusterId } } as never;
-            const isRefused = hasCode(
+            const isExpected = hasCode(
               GRPC.FAILED_PRECONDITION,
               new RegExp(`mismatch cluster id, need ${calls.clusterId} but got ${clusterId}`),
               method.name,
             );
-            await assert.rejects(calls.unary(calls.pdAddress, method, sent), isRefused);
+            await assert.rejects(calls.unary(calls.pdAddress, method, sent), isExpected);
           }
         }
       });
     });
   }
 
-  contract(backend, "PD serves discovery and global config RPCs with any cluster ID", {}, async (scene) => {
-    await withCalls(scene, async (calls) => {
-      for (const method of OF_ANY_CLUSTER) {
+  contract(backend, "PD serves discovery and global config RPCs with any cluster ID", {}, async (fixture) => {
+    await withCalls(fixture, async (calls) => {
+      for (const method of IGNORES_CLUSTER_ID) {
         for (const clusterId of wrongIds(calls)) {
           await calls.unary(calls.pdAddress, method, { header: { clusterId } } as never);
         }
@@ -345,18 +347,18 @@ export function strictnessPdSuite(backend: Backend): void {
     backend,
     "PD fails a TSO stream with a wrong cluster ID or a zero count",
     {},
-    async (scene) => {
-      await withCalls(scene, async (calls) => {
+    async (fixture) => {
+      await withCalls(fixture, async (calls) => {
         for (const clusterId of wrongIds(calls)) {
-          const isRefused = hasCode(GRPC.FAILED_PRECONDITION, /mismatch cluster id/, "Tso");
+          const isExpected = hasCode(GRPC.FAILED_PRECONDITION, /mismatch cluster id/, "Tso");
           await assert.rejects(
             calls.first(calls.pdAddress, pd.tso, { header: { clusterId }, count: 1 }),
-            isRefused,
+            isExpected,
           );
         }
         const header = { clusterId: calls.clusterId };
-        const isRefused = hasCode(GRPC.UNKNOWN, /tso count should be positive/, "Tso");
-        await assert.rejects(calls.first(calls.pdAddress, pd.tso, { header, count: 0 }), isRefused);
+        const isExpected = hasCode(GRPC.UNKNOWN, /tso count should be positive/, "Tso");
+        await assert.rejects(calls.first(calls.pdAddress, pd.tso, { header, count: 0 }), isExpected);
         assert.equal((await calls.first(calls.pdAddress, pd.tso, { header, count: 3 })).count, 3);
       });
     },
@@ -366,8 +368,8 @@ export function strictnessPdSuite(backend: Backend): void {
     backend,
     "AllocID echoes the requested count",
     { needs: NEW },
-    async (scene) => {
-      await withCalls(scene, async (calls) => {
+    async (fixture) => {
+      await withCalls(fixture, async (calls) => {
         const header = { clusterId: calls.clusterId };
         assert.equal((await calls.unary(calls.pdAddress, pd.allocID, { header })).count, 0);
         assert.equal((await calls.unary(calls.pdAddress, pd.allocID, { header, count: 3 })).count, 3);

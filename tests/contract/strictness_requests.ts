@@ -7,9 +7,9 @@ import { concatBytes } from "../../src/bytes/concat.ts";
 export type RequestMode = "raw" | "txn";
 
 /** Matches the message for a key outside the region, in a region error or a later read error. */
-export const OUTSIDE = /not in region|is out of \[region/;
+export const KEY_NOT_IN_REGION = /not in region|is out of \[region/;
 
-export interface RequestOfKey {
+export interface KeyRequest {
   readonly name: string;
   readonly mode: RequestMode;
   /** The BatchCommands case, or undefined for a unary-only RPC. */
@@ -21,13 +21,13 @@ export interface RequestOfKey {
   /** TiKV does not check the context's store or peer ID. */
   readonly ignoresPeer?: boolean;
   /** TiKV does not check the cluster ID. */
-  readonly isOfAnyCluster?: boolean;
+  readonly ignoresClusterId?: boolean;
   /** In API V2 the stored key has a timestamp suffix. */
-  readonly isTimed?: boolean;
+  readonly hasTsSuffix?: boolean;
   /** The request carries a value. */
-  readonly isSized?: boolean;
+  readonly hasValue?: boolean;
   /** TiKV checks the API version and key mode. */
-  readonly isOfVersion?: boolean;
+  readonly checksApiVersion?: boolean;
   /** TiKV enforces `max-key-size`. */
   readonly limitsKeys?: boolean;
   readonly body: (key: Uint8Array, value: Uint8Array) => object;
@@ -45,22 +45,22 @@ function rangeOf(key: Uint8Array): { readonly startKey: Uint8Array; readonly end
 /** The batch case of a raw request equals its RPC name. */
 function raw(
   name: string,
-  traits: Omit<RequestOfKey, "name" | "mode" | "batchCase" | "body"> & { readonly isAlone?: boolean },
-  body: RequestOfKey["body"],
-): RequestOfKey {
-  const { isAlone = false, ...rest } = traits;
-  const batchCase = isAlone ? {} : { batchCase: name };
-  return { name, mode: "raw", isOfVersion: true, ...rest, ...batchCase, body };
+  traits: Omit<KeyRequest, "name" | "mode" | "batchCase" | "body"> & { readonly isUnaryOnly?: boolean },
+  body: KeyRequest["body"],
+): KeyRequest {
+  const { isUnaryOnly = false, ...rest } = traits;
+  const batchCase = isUnaryOnly ? {} : { batchCase: name };
+  return { name, mode: "raw", checksApiVersion: true, ...rest, ...batchCase, body };
 }
 
 /** The batch case of a transactional request is its RPC name without "Kv". */
 function txn(
   name: string,
-  traits: Omit<RequestOfKey, "name" | "mode" | "batchCase" | "body"> & { readonly isAlone?: boolean },
-  body: RequestOfKey["body"],
-): RequestOfKey {
-  const { isAlone = false, ...rest } = traits;
-  const batchCase = isAlone ? {} : { batchCase: name.slice(2) };
+  traits: Omit<KeyRequest, "name" | "mode" | "batchCase" | "body"> & { readonly isUnaryOnly?: boolean },
+  body: KeyRequest["body"],
+): KeyRequest {
+  const { isUnaryOnly = false, ...rest } = traits;
+  const batchCase = isUnaryOnly ? {} : { batchCase: name.slice(2) };
   // Every transactional request reads the lock CF first.
   return { name, mode: "txn", readsFirst: true, ...rest, ...batchCase, body };
 }
@@ -70,46 +70,46 @@ const POINT = { isBoundToRegion: true } as const;
 const WRITE = { ...POINT, limitsKeys: true } as const;
 const READ = { ...POINT, readsFirst: true } as const;
 
-export const REQUESTS: readonly RequestOfKey[] = [
+export const REQUESTS: readonly KeyRequest[] = [
   raw("RawGet", READ, (key) => ({ key })),
   raw("RawBatchGet", {}, (key) => ({ keys: [key] })),
-  raw("RawPut", { ...WRITE, isSized: true, isTimed: true }, (key, value) => ({ key, value })),
+  raw("RawPut", { ...WRITE, hasValue: true, hasTsSuffix: true }, (key, value) => ({ key, value })),
   raw(
     "RawBatchPut",
-    { ...WRITE, isSized: true, isTimed: true },
+    { ...WRITE, hasValue: true, hasTsSuffix: true },
     (key, value) => ({ pairs: [{ key, value }] }),
   ),
-  raw("RawDelete", { ...WRITE, isTimed: true }, (key) => ({ key })),
-  raw("RawBatchDelete", { ...WRITE, isTimed: true }, (key) => ({ keys: [key] })),
+  raw("RawDelete", { ...WRITE, hasTsSuffix: true }, (key) => ({ key })),
+  raw("RawBatchDelete", { ...WRITE, hasTsSuffix: true }, (key) => ({ keys: [key] })),
   raw("RawDeleteRange", WRITE, rangeOf),
   raw("RawScan", {}, (key) => ({ ...rangeOf(key), limit: 1 })),
   raw("RawBatchScan", {}, (key) => ({ ranges: [rangeOf(key)], eachLimit: 1 })),
-  raw("RawChecksum", { isAlone: true }, (key) => ({ ranges: [rangeOf(key)] })),
+  raw("RawChecksum", { isUnaryOnly: true }, (key) => ({ ranges: [rangeOf(key)] })),
   raw(
     "RawCompareAndSwap",
-    { ...READ, isAlone: true, isSized: true },
+    { ...READ, isUnaryOnly: true, hasValue: true },
     (key, value) => ({ key, value, previousNotExist: true }),
   ),
   raw(
     "SplitRegion",
-    { ...POINT, isAlone: true, isOfVersion: false, ignoresPeer: true, isOfAnyCluster: true },
+    { ...POINT, isUnaryOnly: true, checksApiVersion: false, ignoresPeer: true, ignoresClusterId: true },
     (key) => ({
       splitKeys: [key],
       isRawKv: true,
     }),
   ),
 
-  txn("KvGet", { ...POINT, isOfVersion: true }, (key) => ({ key, version: START_TS })),
-  txn("KvBatchGet", { isOfVersion: true }, (key) => ({ keys: [key], version: START_TS })),
-  txn("KvScan", { isOfVersion: true }, (key) => ({ ...rangeOf(key), limit: 1, version: START_TS })),
+  txn("KvGet", { ...POINT, checksApiVersion: true }, (key) => ({ key, version: START_TS })),
+  txn("KvBatchGet", { checksApiVersion: true }, (key) => ({ keys: [key], version: START_TS })),
+  txn("KvScan", { checksApiVersion: true }, (key) => ({ ...rangeOf(key), limit: 1, version: START_TS })),
   txn("KvScanLock", {}, (key) => ({ ...rangeOf(key), limit: 1, maxVersion: START_TS })),
-  txn("KvPrewrite", { ...WRITE, isOfVersion: true, isSized: true }, (key, value) => ({
+  txn("KvPrewrite", { ...WRITE, checksApiVersion: true, hasValue: true }, (key, value) => ({
     mutations: [{ op: Op.Put, key, value }],
     primaryLock: key,
     startVersion: START_TS,
     lockTtl: 100n,
   })),
-  txn("KvPessimisticLock", { ...WRITE, isOfVersion: true }, (key) => ({
+  txn("KvPessimisticLock", { ...WRITE, checksApiVersion: true }, (key) => ({
     mutations: [{ op: Op.PessimisticLock, key }],
     primaryLock: key,
     startVersion: START_TS,
@@ -131,15 +131,15 @@ export const REQUESTS: readonly RequestOfKey[] = [
   txn("KvCleanup", POINT, (key) => ({ key, startVersion: START_TS })),
   txn("KvBatchRollback", POINT, (key) => ({ keys: [key], startVersion: START_TS })),
   txn("KvResolveLock", POINT, (key) => ({ keys: [key], startVersion: START_TS })),
-  txn("KvFlush", { ...WRITE, isOfVersion: true, isSized: true }, (key, value) => ({
+  txn("KvFlush", { ...WRITE, checksApiVersion: true, hasValue: true }, (key, value) => ({
     mutations: [{ op: Op.Put, key, value }],
     primaryKey: key,
     startTs: START_TS,
     generation: 1n,
     lockTtl: 100n,
   })),
-  txn("KvBufferBatchGet", { isOfVersion: true }, (key) => ({ keys: [key], version: START_TS })),
-  txn("KvDeleteRange", { isOfVersion: true }, rangeOf),
-  txn("MvccGetByKey", { ...POINT, isAlone: true }, (key) => ({ key })),
-  txn("MvccGetByStartTs", { isAlone: true }, () => ({ startTs: START_TS })),
+  txn("KvBufferBatchGet", { checksApiVersion: true }, (key) => ({ keys: [key], version: START_TS })),
+  txn("KvDeleteRange", { checksApiVersion: true }, rangeOf),
+  txn("MvccGetByKey", { ...POINT, isUnaryOnly: true }, (key) => ({ key })),
+  txn("MvccGetByStartTs", { isUnaryOnly: true }, () => ({ startTs: START_TS })),
 ];

@@ -9,33 +9,33 @@ import { concatBytes } from "../../src/bytes/concat.ts";
 import { encodeBytes } from "../../src/bytes/memcomparable.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
 import { until } from "../helpers/until.ts";
-import { keyspaceOf, type Scene } from "./backend.ts";
-import { contextOf, type DirectCalls, directCalls, methodOf, type Place } from "./direct_calls.ts";
-import type { RequestMode, RequestOfKey } from "./strictness_requests.ts";
+import { type Fixture, keyspaceOf } from "./backend.ts";
+import { contextOf, type DirectCalls, directCalls, methodOf, type RegionLocation } from "./direct_calls.ts";
+import type { KeyRequest, RequestMode } from "./strictness_requests.ts";
 
-export interface Stage extends AsyncDisposable {
+export interface DirectFixture extends AsyncDisposable {
   readonly calls: DirectCalls;
   readonly mode: RequestMode;
   /** The left region. `right` is its neighbor. */
-  readonly place: Place;
-  readonly right: Place;
+  readonly left: RegionLocation;
+  readonly right: RegionLocation;
   /** Encodes a test key as sent on the wire. */
   readonly key: (text: string) => Uint8Array;
   /** Encodes a test key as stored, which is the form that errors report. */
   readonly stored: (text: string) => Uint8Array;
   /** Builds a valid context for a region's leader. */
-  readonly contextAt: (place: Place) => Context;
+  readonly contextAt: (place: RegionLocation) => Context;
   /** A valid context for the left region's leader. */
   readonly context: Context;
   /** A follower of the left region. */
   readonly follower: { readonly id: bigint; readonly storeId: bigint } | undefined;
   /** Sends a unary request to the left region's leader. */
-  alone(request: RequestOfKey, body: object): Promise<unknown>;
+  unary(request: KeyRequest, body: object): Promise<unknown>;
   /** Sends a request as a unary call and, if possible, in a batch, and checks each response. */
   send(
-    request: RequestOfKey,
+    request: KeyRequest,
     body: object,
-    options: { readonly address?: string; readonly check: (reply: unknown, how: string) => void },
+    options: { readonly address?: string; readonly check: (reply: unknown, label: string) => void },
   ): Promise<void>;
 }
 
@@ -47,7 +47,10 @@ const SPLIT_KEY = "m";
 const PREFIXES = { raw: 0x72, txn: 0x78 } as const;
 
 /** Splits the test's key range into two regions. */
-export async function stageOf({ client, cluster, prefix }: Scene, mode: RequestMode): Promise<Stage> {
+export async function directFixture(
+  { client, cluster, prefix }: Fixture,
+  mode: RequestMode,
+): Promise<DirectFixture> {
   const calls = await directCalls(cluster);
   const isV2 = cluster.options.apiVersion === 2;
   const keyspaceId = isV2 ? (await client.pd.keyspaces.getEnabled(keyspaceOf(cluster))).id : 0;
@@ -64,16 +67,16 @@ export async function stageOf({ client, cluster, prefix }: Scene, mode: RequestM
     retryLimit: 10n,
   });
   // After a split, PD may still return a stale leader or epoch, so poll until both regions serve reads.
-  const contextAt = (place: Place): Context => {
+  const contextAt = (place: RegionLocation): Context => {
     const context = contextOf(place);
     if (isV2) Object.assign(context, { apiVersion: 2, keyspace: { case: "keyspaceId", value: keyspaceId } });
     return context;
   };
-  let place = await calls.placeOf(stored(LEFT_KEY));
-  let right = await calls.placeOf(stored(RIGHT_KEY));
+  let place = await calls.locate(stored(LEFT_KEY));
+  let right = await calls.locate(stored(RIGHT_KEY));
   await until(async () => {
-    place = await calls.placeOf(stored(LEFT_KEY));
-    right = await calls.placeOf(stored(RIGHT_KEY));
+    place = await calls.locate(stored(LEFT_KEY));
+    right = await calls.locate(stored(RIGHT_KEY));
     const ready = await Promise.all([[place, LEFT_KEY] as const, [right, RIGHT_KEY] as const].map(
       async ([{ leader, addressOf }, text], index) => {
         const name = mode === "raw" ? "RawGet" : "KvGet";
@@ -89,22 +92,22 @@ export async function stageOf({ client, cluster, prefix }: Scene, mode: RequestM
   return {
     calls,
     mode,
-    place,
+    left: place,
     right,
     key,
     stored,
     contextAt,
     context: contextAt(place),
     follower: place.region.peers.find((peer) => peer.id !== place.leader.id),
-    alone: ({ name }, body) =>
+    unary: ({ name }, body) =>
       calls.unary(place.addressOf(place.leader.storeId), methodOf(name), body as never),
     send: async ({ name, batchCase }, body, { address = place.addressOf(place.leader.storeId), check }) => {
-      await checkAnswer(
+      await checkResponse(
         () => calls.unary(address, methodOf(name), body as never),
         (reply) => check(reply, `${name} as a unary call`),
       );
       if (batchCase === undefined) return;
-      await checkAnswer(
+      await checkResponse(
         () => calls.batched(address, batchCase, body),
         (reply) => check(reply, `${name} in a batch`),
       );
@@ -114,10 +117,10 @@ export async function stageOf({ client, cluster, prefix }: Scene, mode: RequestM
 }
 
 /** Sends a request and checks the response. Retries if the check fails on NotLeader during an election. */
-async function checkAnswer(ask: () => Promise<unknown>, check: (reply: unknown) => void): Promise<void> {
+async function checkResponse(send: () => Promise<unknown>, check: (reply: unknown) => void): Promise<void> {
   await until(async () => {
-    const reply = await ask();
-    const { notLeader } = (reply as RefusalPlaces).regionError ?? {};
+    const reply = await send();
+    const { notLeader } = (reply as ErrorFields).regionError ?? {};
     const isElecting = notLeader !== undefined && notLeader.leader === undefined;
     try {
       check(reply);
@@ -134,14 +137,14 @@ export function peerOf(context: Context): NonNullable<Context["peer"]> {
 }
 
 /** Extracts the error message from whichever response field carries it. */
-export function textOf(reply: unknown): string {
-  const { regionError, error, errors, pairs, kvs } = reply as RefusalPlaces;
+export function errorMessageOf(reply: unknown): string {
+  const { regionError, error, errors, pairs, kvs } = reply as ErrorFields;
   if (regionError !== undefined) return `a region error: ${regionError.message}`;
   if (typeof error === "string") return error;
   return error?.abort ?? errors?.[0]?.abort ?? [...pairs ?? [], ...kvs ?? []][0]?.error?.abort ?? "";
 }
 
-interface RefusalPlaces {
+interface ErrorFields {
   readonly regionError?: RegionError;
   readonly error?: string | { readonly abort: string };
   readonly errors?: readonly { readonly abort: string }[];

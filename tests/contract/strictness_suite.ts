@@ -11,33 +11,40 @@ import { equalBytes } from "../../src/bytes/compare.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
 import { plain } from "../helpers/arbitrary_message.ts";
 import { type Backend, type Capability, contract } from "./backend.ts";
-import { methodOf, type Place } from "./direct_calls.ts";
-import { OUTSIDE, type RequestOfKey, REQUESTS } from "./strictness_requests.ts";
-import { LEFT_KEY, peerOf, RIGHT_KEY, type Stage, stageOf, textOf } from "./strictness_stage.ts";
+import { methodOf, type RegionLocation } from "./direct_calls.ts";
+import { KEY_NOT_IN_REGION, type KeyRequest, REQUESTS } from "./strictness_requests.ts";
+import {
+  type DirectFixture,
+  directFixture,
+  errorMessageOf,
+  LEFT_KEY,
+  peerOf,
+  RIGHT_KEY,
+} from "./strictness_stage.ts";
 
 /** An invalid request and the region error that it must cause. */
 interface Row {
   readonly what: string;
   readonly needs?: readonly Capability[];
   /** Selects the RPCs that the row applies to. Default: all. */
-  readonly holdsFor?: (request: RequestOfKey) => boolean;
-  readonly context: (stage: Stage) => Context;
+  readonly appliesTo?: (request: KeyRequest) => boolean;
+  readonly context: (direct: DirectFixture) => Context;
   /** The target store. Default: the left region's leader. */
-  readonly storeId?: (stage: Stage) => bigint;
+  readonly storeId?: (direct: DirectFixture) => bigint;
   /** Default: a key in the left region. */
   readonly key?: string;
   /** The complete expected error. */
-  readonly error: (stage: Stage) => Record<string, unknown>;
+  readonly error: (direct: DirectFixture) => Record<string, unknown>;
 }
 
 const WRONG_ID = 987_654_321n;
 
-const asksPeer = ({ ignoresPeer }: RequestOfKey): boolean => ignoresPeer !== true;
-const isBound = ({ isBoundToRegion }: RequestOfKey): boolean => isBoundToRegion === true;
+const checksPeer = ({ ignoresPeer }: KeyRequest): boolean => ignoresPeer !== true;
+const isBound = ({ isBoundToRegion }: KeyRequest): boolean => isBoundToRegion === true;
 
 function withEpoch(
-  { contextAt, place }: Stage,
-  { at = place, confVer = 0n, version = 0n }: { at?: Place; confVer?: bigint; version?: bigint },
+  { contextAt, left }: DirectFixture,
+  { at = left, confVer = 0n, version = 0n }: { at?: RegionLocation; confVer?: bigint; version?: bigint },
 ): Context {
   const context = contextAt(at);
   const epoch = context.regionEpoch ?? assert.fail("the context has no epoch");
@@ -45,21 +52,24 @@ function withEpoch(
   return { ...context, regionEpoch: create(RegionEpochSchema, changed) };
 }
 
-function withPeer({ context }: Stage, changes: { readonly id?: bigint; readonly storeId?: bigint }): Context {
+function withPeer(
+  { context }: DirectFixture,
+  changes: { readonly id?: bigint; readonly storeId?: bigint },
+): Context {
   return { ...context, peer: { ...peerOf(context), ...changes } };
 }
 
-function boundsOf({ region: { id, startKey, endKey } }: Place): Record<string, unknown> {
+function boundsOf({ region: { id, startKey, endKey } }: RegionLocation): Record<string, unknown> {
   return { regionId: id, startKey, endKey };
 }
 
 const ROWS: readonly Row[] = [
   {
     what: "with a wrong store ID",
-    holdsFor: asksPeer,
-    context: (stage) => withPeer(stage, { storeId: WRONG_ID }),
-    error: ({ place }) => ({
-      storeNotMatch: { requestStoreId: WRONG_ID, actualStoreId: place.leader.storeId },
+    appliesTo: checksPeer,
+    context: (direct) => withPeer(direct, { storeId: WRONG_ID }),
+    error: ({ left }) => ({
+      storeNotMatch: { requestStoreId: WRONG_ID, actualStoreId: left.leader.storeId },
     }),
   },
   {
@@ -70,48 +80,48 @@ const ROWS: readonly Row[] = [
   {
     what: "with a wrong peer ID",
     needs: ["peer-checks"],
-    holdsFor: asksPeer,
-    context: (stage) => withPeer(stage, { id: WRONG_ID }),
-    error: ({ place }) => ({ mismatchPeerId: { requestPeerId: WRONG_ID, storePeerId: place.leader.id } }),
+    appliesTo: checksPeer,
+    context: (direct) => withPeer(direct, { id: WRONG_ID }),
+    error: ({ left }) => ({ mismatchPeerId: { requestPeerId: WRONG_ID, storePeerId: left.leader.id } }),
   },
   {
     what: "to a follower",
     needs: ["followers"],
-    context: (stage) => withPeer(stage, stage.follower ?? {}),
-    storeId: ({ follower, place }) => follower?.storeId ?? place.leader.storeId,
-    error: ({ place }) => ({ notLeader: { regionId: place.region.id, leader: peerIn(place) } }),
+    context: (direct) => withPeer(direct, direct.follower ?? {}),
+    storeId: ({ follower, left }) => follower?.storeId ?? left.leader.storeId,
+    error: ({ left }) => ({ notLeader: { regionId: left.region.id, leader: peerIn(left) } }),
   },
   {
     what: "with a stale epoch",
-    context: (stage) => withEpoch(stage, { at: stage.right, version: -1n }),
+    context: (direct) => withEpoch(direct, { at: direct.right, version: -1n }),
     storeId: ({ right }) => right.leader.storeId,
     key: RIGHT_KEY,
     // The error carries both halves, so the client need not query PD.
-    error: ({ place, right }) => ({ epochNotMatch: { currentRegions: [right.region, place.region] } }),
-    holdsFor: ({ name }) => name !== "SplitRegion",
+    error: ({ left, right }) => ({ epochNotMatch: { currentRegions: [right.region, left.region] } }),
+    appliesTo: ({ name }) => name !== "SplitRegion",
   },
   {
     what: "to split a region with a stale epoch",
-    context: (stage) => withEpoch(stage, { at: stage.right, version: -1n }),
+    context: (direct) => withEpoch(direct, { at: direct.right, version: -1n }),
     storeId: ({ right }) => right.leader.storeId,
     key: RIGHT_KEY,
     error: ({ right }) => ({ epochNotMatch: { currentRegions: [right.region] } }),
-    holdsFor: ({ name }) => name === "SplitRegion",
+    appliesTo: ({ name }) => name === "SplitRegion",
   },
   {
     what: "with a future epoch",
-    context: (stage) => withEpoch(stage, { version: 1n }),
-    error: ({ place }) => ({ epochNotMatch: { currentRegions: [place.region] } }),
+    context: (direct) => withEpoch(direct, { version: 1n }),
+    error: ({ left }) => ({ epochNotMatch: { currentRegions: [left.region] } }),
   },
   {
     what: "with a key outside the region",
     context: ({ context }) => context,
     key: RIGHT_KEY,
-    holdsFor: (request) => isBound(request) && request.name !== "SplitRegion",
+    appliesTo: (request) => isBound(request) && request.name !== "SplitRegion",
     // A later row checks the key's encoding. Check the key here only if both encodings are equal.
-    error: ({ place, key, stored }) => {
+    error: ({ left, key, stored }) => {
       const [sent, kept] = [key(RIGHT_KEY), stored(RIGHT_KEY)];
-      return { keyNotInRegion: { ...boundsOf(place), ...(equalBytes(sent, kept) ? { key: sent } : {}) } };
+      return { keyNotInRegion: { ...boundsOf(left), ...(equalBytes(sent, kept) ? { key: sent } : {}) } };
     },
   },
   {
@@ -119,62 +129,62 @@ const ROWS: readonly Row[] = [
     needs: ["range-checks"],
     context: ({ context }) => context,
     key: RIGHT_KEY,
-    holdsFor: ({ name }) => name === "KvDeleteRange",
-    error: ({ place, stored }) => ({ keyNotInRegion: { ...boundsOf(place), key: stored(RIGHT_KEY) } }),
+    appliesTo: ({ name }) => name === "KvDeleteRange",
+    error: ({ left, stored }) => ({ keyNotInRegion: { ...boundsOf(left), key: stored(RIGHT_KEY) } }),
   },
   {
     what: "to split a region at a key outside of it",
     needs: ["split-checks"],
     context: ({ context }) => context,
     key: RIGHT_KEY,
-    holdsFor: ({ name }) => name === "SplitRegion",
-    error: ({ place, stored }) => ({ keyNotInRegion: { ...boundsOf(place), key: stored(RIGHT_KEY) } }),
+    appliesTo: ({ name }) => name === "SplitRegion",
+    error: ({ left, stored }) => ({ keyNotInRegion: { ...boundsOf(left), key: stored(RIGHT_KEY) } }),
   },
   {
     what: "with a key outside the region (reported as stored)",
     needs: ["stored-keys"],
     context: ({ context }) => context,
     key: RIGHT_KEY,
-    holdsFor: (request) => isBound(request) && request.name !== "SplitRegion",
-    error: ({ place, stored }) => ({ keyNotInRegion: { ...boundsOf(place), key: stored(RIGHT_KEY) } }),
+    appliesTo: (request) => isBound(request) && request.name !== "SplitRegion",
+    error: ({ left, stored }) => ({ keyNotInRegion: { ...boundsOf(left), key: stored(RIGHT_KEY) } }),
   },
   {
     what: "with a stale term",
     needs: ["peer-checks"],
-    holdsFor: asksPeer,
+    appliesTo: checksPeer,
     // A new region starts with a term above 1.
     context: ({ context }) => ({ ...context, term: 1n }),
     error: () => ({ staleCommand: {} }),
   },
 ];
 
-function peerIn({ leader }: Place): Record<string, unknown> {
+function peerIn({ leader }: RegionLocation): Record<string, unknown> {
   return { id: leader.id, storeId: leader.storeId };
 }
 
 /** Returns the response's region error without its message. */
 function errorOf(
   reply: unknown,
-  { wanted, hasTimedKey }: { readonly wanted: Record<string, unknown>; readonly hasTimedKey: boolean },
+  { expected, hasTimedKey }: { readonly expected: Record<string, unknown>; readonly hasTimedKey: boolean },
 ): unknown {
   const { regionError } = reply as { regionError?: RegionError };
   if (regionError === undefined) return `no region error: ${JSON.stringify(plain(reply), bigints)}`;
-  const { message: _, ...error } = plain(regionError) as RefusalFields;
+  const { message: _, ...error } = plain(regionError) as RegionErrorFields;
   const { notLeader, keyNotInRegion, epochNotMatch } = error;
   if (notLeader?.leader !== undefined) {
     const { id, storeId } = notLeader.leader;
     return { ...error, notLeader: { ...notLeader, leader: { id, storeId } } };
   }
   // Compare the key only if the row specifies it.
-  const isKeyWanted = "key" in (wanted["keyNotInRegion"] as object | undefined ?? {});
-  if (keyNotInRegion !== undefined && !isKeyWanted) {
+  const isKeyExpected = "key" in (expected["keyNotInRegion"] as object | undefined ?? {});
+  if (keyNotInRegion !== undefined && !isKeyExpected) {
     const { key: _, ...bounds } = keyNotInRegion;
     return { ...error, keyNotInRegion: bounds };
   }
   if (keyNotInRegion !== undefined && hasTimedKey) {
     return { ...error, keyNotInRegion: { ...keyNotInRegion, key: keyNotInRegion.key.slice(0, -TS_BYTES) } };
   }
-  const regions = (wanted["epochNotMatch"] as RefusalFields["epochNotMatch"])?.currentRegions;
+  const regions = (expected["epochNotMatch"] as RegionErrorFields["epochNotMatch"])?.currentRegions;
   if (epochNotMatch === undefined || regions === undefined) return error;
   // The error may list more neighbors than the two halves of the last split.
   return {
@@ -185,7 +195,7 @@ function errorOf(
 
 const TS_BYTES = 8;
 
-interface RefusalFields {
+interface RegionErrorFields {
   readonly message?: string;
   readonly notLeader?: { readonly leader?: { readonly id: bigint; readonly storeId: bigint } };
   readonly keyNotInRegion?: { readonly key: Uint8Array };
@@ -196,25 +206,26 @@ function bigints(_: string, value: unknown): unknown {
   return typeof value === "bigint" ? String(value) : value;
 }
 
-async function assertRefused(stage: Stage, row: Row): Promise<void> {
-  const { key, mode, place } = stage;
-  const address = place.addressOf(row.storeId?.(stage) ?? place.leader.storeId);
-  const wanted = plain(row.error(stage)) as Record<string, unknown>;
+async function assertRejected(direct: DirectFixture, row: Row): Promise<void> {
+  const { key, mode, left } = direct;
+  const address = left.addressOf(row.storeId?.(direct) ?? left.leader.storeId);
+  const expected = plain(row.error(direct)) as Record<string, unknown>;
   for (const request of REQUESTS) {
-    if (request.mode !== mode || row.holdsFor?.(request) === false) continue;
+    if (request.mode !== mode || row.appliesTo?.(request) === false) continue;
     const body = request.body(key(row.key ?? LEFT_KEY), utf8Encode("v"));
-    const hasTimedKey = request.isTimed === true && stage.context.apiVersion === APIVersion.V2;
-    const check = (reply: unknown, how: string): void => {
-      const isTold = "keyNotInRegion" in wanted && request.readsFirst === true && OUTSIDE.test(textOf(reply));
-      if (!isTold) assert.deepEqual(errorOf(reply, { wanted, hasTimedKey }), wanted, how);
+    const hasTimedKey = request.hasTsSuffix === true && direct.context.apiVersion === APIVersion.V2;
+    const check = (reply: unknown, label: string): void => {
+      const isReportedAsMessage = "keyNotInRegion" in expected && request.readsFirst === true &&
+        KEY_NOT_IN_REGION.test(errorMessageOf(reply));
+      if (!isReportedAsMessage) assert.deepEqual(errorOf(reply, { expected, hasTimedKey }), expected, label);
     };
-    await stage.send(request, { ...body, context: row.context(stage) }, { address, check });
+    await direct.send(request, { ...body, context: row.context(direct) }, { address, check });
   }
 }
 
 /** Asserts that the rejected requests wrote nothing. */
-async function assertUntouched({ mode, calls, place, key, context }: Stage): Promise<void> {
-  const address = place.addressOf(place.leader.storeId);
+async function assertUntouched({ mode, calls, left, key, context }: DirectFixture): Promise<void> {
+  const address = left.addressOf(left.leader.storeId);
   const name = mode === "raw" ? "RawGet" : "KvGet";
   // u64::MAX reads the latest version. Any other timestamp ahead of PD crashes a real store.
   const request = { key: key(LEFT_KEY), version: 2n ** 64n - 1n, context };
@@ -229,13 +240,18 @@ export function strictnessSuite(backend: Backend): void {
     const ofMode: Capability[] = mode === "raw" ? ["split"] : ["split", "transactions"];
     const kind = mode === "raw" ? "a raw request" : "a transactional request";
     for (const row of ROWS) {
-      if (!REQUESTS.some((request) => request.mode === mode && row.holdsFor?.(request) !== false)) continue;
+      if (!REQUESTS.some((request) => request.mode === mode && row.appliesTo?.(request) !== false)) continue;
       const needs = [...ofMode, ...row.needs ?? []];
-      contract(backend, `${kind} ${row.what} returns the expected region error`, { needs }, async (scene) => {
-        await using stage = await stageOf(scene, mode);
-        await assertRefused(stage, row);
-        await assertUntouched(stage);
-      });
+      contract(
+        backend,
+        `${kind} ${row.what} returns the expected region error`,
+        { needs },
+        async (fixture) => {
+          await using direct = await directFixture(fixture, mode);
+          await assertRejected(direct, row);
+          await assertUntouched(direct);
+        },
+      );
     }
 
     // Only admin commands check conf_ver (`NORMAL_REQ_CHECK_CONF_VER` in TiKV's raftstore `util.rs`).
@@ -243,12 +259,12 @@ export function strictnessSuite(backend: Backend): void {
       backend,
       `${kind} with a stale conf_ver succeeds`,
       { needs: [...ofMode, "peer-checks"] },
-      async (scene) => {
-        await using stage = await stageOf(scene, mode);
+      async (fixture) => {
+        await using direct = await directFixture(fixture, mode);
         const read = REQUESTS.find(({ name }) => name === (mode === "raw" ? "RawGet" : "KvGet"));
         assert.ok(read !== undefined);
-        const body = { ...read.body(stage.key(LEFT_KEY), utf8Encode("")) };
-        await stage.send(read, { ...body, context: withEpoch(stage, { confVer: -1n }) }, {
+        const body = { ...read.body(direct.key(LEFT_KEY), utf8Encode("")) };
+        await direct.send(read, { ...body, context: withEpoch(direct, { confVer: -1n }) }, {
           check: (reply) => assert.equal((reply as { regionError?: RegionError }).regionError, undefined),
         });
       },
@@ -258,14 +274,14 @@ export function strictnessSuite(backend: Backend): void {
     backend,
     "a former leader returns NotLeader with the new leader",
     { needs: ["split", "leaders"] },
-    async (scene) => {
-      await using stage = await stageOf(scene, "raw");
-      const { calls, place, stored } = stage;
-      const regionId = place.region.id;
-      await scene.control.moveLeader(`${scene.prefix}${LEFT_KEY}`);
-      const moved = await calls.placeOf(stored(LEFT_KEY));
-      assert.notEqual(moved.leader.id, place.leader.id);
-      await assertRefused(stage, {
+    async (fixture) => {
+      await using direct = await directFixture(fixture, "raw");
+      const { calls, left, stored } = direct;
+      const regionId = left.region.id;
+      await fixture.control.moveLeader(`${fixture.prefix}${LEFT_KEY}`);
+      const moved = await calls.locate(stored(LEFT_KEY));
+      assert.notEqual(moved.leader.id, left.leader.id);
+      await assertRejected(direct, {
         what: "to the old leader",
         context: ({ context }) => context,
         error: () => ({ notLeader: { regionId, leader: peerIn(moved) } }),
@@ -277,11 +293,11 @@ export function strictnessSuite(backend: Backend): void {
     backend,
     "a leaderless region returns NotLeader without a leader",
     { needs: ["split", "leaderless"] },
-    async (scene) => {
-      await using stage = await stageOf(scene, "raw");
-      const regionId = stage.place.region.id;
-      await scene.control.dropLeader(`${scene.prefix}${LEFT_KEY}`);
-      await assertRefused(stage, {
+    async (fixture) => {
+      await using direct = await directFixture(fixture, "raw");
+      const regionId = direct.left.region.id;
+      await fixture.control.dropLeader(`${fixture.prefix}${LEFT_KEY}`);
+      await assertRejected(direct, {
         what: "to a follower",
         context: ({ context }) => context,
         error: () => ({ notLeader: { regionId } }),

@@ -20,9 +20,9 @@ import { rawSizeLimitsSuite, txnSizeLimitsSuite } from "./size_limits_suite.ts";
 import { strictnessLimitsSuite } from "./strictness_limits_suite.ts";
 import { strictnessPdSuite } from "./strictness_pd_suite.ts";
 import { strictnessSuite } from "./strictness_suite.ts";
-import { troubleSuite } from "./trouble_suite.ts";
+import { rawFaultsSuite } from "./trouble_suite.ts";
 import { txnAnomaliesSuite } from "./txn_anomalies_suite.ts";
-import { txnAnswersSuite } from "./txn_answers_suite.ts";
+import { mvccSuite } from "./txn_answers_suite.ts";
 import { txnChangeSuite } from "./txn_change_suite.ts";
 import { txnEmptySuite } from "./txn_empty_suite.ts";
 import { txnLocksSuite } from "./txn_locks_suite.ts";
@@ -37,7 +37,7 @@ import { txnSettingsSuite } from "./txn_settings_suite.ts";
 import { txnSerializableSuite } from "./txn_serializable_suite.ts";
 import { txnStatementsSuite } from "./txn_statements_suite.ts";
 import { txnSuite } from "./txn_suite.ts";
-import { txnTroubleSuite } from "./txn_trouble_suite.ts";
+import { txnFaultsSuite } from "./txn_trouble_suite.ts";
 
 /** Registers every suite for the backend's data mode, in order. */
 export function runSuites(backend: Backend): void {
@@ -54,7 +54,7 @@ const RAW_SUITES: readonly ((backend: Backend) => void)[] = [
   rawSizeLimitsSuite,
   pagingSuite,
   movementSuite,
-  troubleSuite,
+  rawFaultsSuite,
   planSuite,
   rawCliSuite,
   strictnessSuite,
@@ -83,8 +83,8 @@ const TXN_SUITES: readonly ((backend: Backend) => void)[] = [
   txnAnomaliesSuite,
   txnSerializableSuite,
   txnPipelinedSuite,
-  txnTroubleSuite,
-  txnAnswersSuite,
+  txnFaultsSuite,
+  mvccSuite,
   txnCliSuite,
   txnFeedSuite,
   feedSafetySuite,

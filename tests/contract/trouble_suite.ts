@@ -15,7 +15,7 @@ async function stillWorks(raw: Raw): Promise<void> {
   assert.equal(TEXT.decode(await raw.get("still")), "works");
 }
 
-export function troubleSuite(backend: Backend): void {
+export function rawFaultsSuite(backend: Backend): void {
   contract(backend, "[RAW-002] [RPC-036] close() fails in-flight and later calls", {
     needs: ["faults"],
   }, async ({ client, prefix, control, connect }) => {
@@ -289,8 +289,8 @@ export function troubleSuite(backend: Backend): void {
     backend,
     "[RAW-024] health() reports a stopped store",
     { needs: ["stores"] },
-    async (scene) => {
-      const { client, control } = scene;
+    async (fixture) => {
+      const { client, control } = fixture;
       const [id] = control.storeIds();
       assert.ok(id !== undefined);
       await control.stopStore(id);

@@ -5,12 +5,12 @@
 import assert from "node:assert/strict";
 import { codec, type Transaction, WriteConflictError } from "../../mod.ts";
 import { type Backend, contract } from "./backend.ts";
-import { settle, splitAt } from "./txn_scene.ts";
+import { resolveAllLocks, splitAt } from "./txn_scene.ts";
 
 const ROWS = { key: codec.utf8, value: codec.json<number>() };
 type Table = Transaction<typeof ROWS.key, typeof ROWS.value>;
 
-interface Stage {
+interface AnomalyFixture {
   readonly isSerializable: boolean;
   begin(): Promise<Table>;
   /** Returns false after a conflict. */
@@ -20,10 +20,10 @@ interface Stage {
 }
 
 export function txnAnomaliesSuite(backend: Backend): void {
-  for (const [name, play] of Object.entries(CASES)) {
-    contract(backend, `isolation: ${name}`, {}, async (scene) => {
-      const { client, prefix } = scene;
-      await splitAt(scene, "2");
+  for (const [name, run] of Object.entries(CASES)) {
+    contract(backend, `isolation: ${name}`, {}, async (fixture) => {
+      const { client, prefix } = fixture;
+      await splitAt(fixture, "2");
       for (const isolation of ["snapshot", "serializable"] as const) {
         for (const mode of ["optimistic", "pessimistic"] as const) {
           const begin = async (): Promise<Table> =>
@@ -31,7 +31,7 @@ export function txnAnomaliesSuite(backend: Backend): void {
           const commits = async (txn: Table): Promise<boolean> => {
             const error = await txn.commit().then(() => undefined, (error: unknown) => error);
             if (error !== undefined && !(error instanceof WriteConflictError)) throw error;
-            await settle(scene);
+            await resolveAllLocks(fixture);
             return error === undefined;
           };
           const holds = async (rows: Readonly<Record<string, number>>): Promise<void> => {
@@ -43,7 +43,7 @@ export function txnAnomaliesSuite(backend: Backend): void {
           reset.put("1", 10);
           reset.put("2", 20);
           assert.ok(await commits(reset));
-          await play({ isSerializable: isolation === "serializable", begin, commits, holds });
+          await run({ isSerializable: isolation === "serializable", begin, commits, holds });
         }
       }
     });
@@ -55,7 +55,7 @@ async function where(txn: Table, matches: (value: number) => boolean): Promise<R
   return Object.fromEntries(rows.map(({ key, value }) => [key, value]));
 }
 
-const CASES: Readonly<Record<string, (stage: Stage) => Promise<void>>> = {
+const CASES: Readonly<Record<string, (context: AnomalyFixture) => Promise<void>>> = {
   "G0 (write cycle) is prevented": async ({ begin, commits, holds }) => {
     const [t1, t2] = [await begin(), await begin()];
     t1.put("1", 11);
@@ -139,8 +139,8 @@ const CASES: Readonly<Record<string, (stage: Stage) => Promise<void>>> = {
     await holds({ 1: 11, 2: 20 });
   },
 
-  "P4 with a read before a pessimistic lock is prevented only by serializable": async (stage) => {
-    const { isSerializable, begin, commits } = stage;
+  "P4 with a read before a pessimistic lock is prevented only by serializable": async (context) => {
+    const { isSerializable, begin, commits } = context;
     const [t1, t2] = [await begin(), await begin()];
     const before = await t2.get("1") ?? 0;
     await t1.update("1", (value = 0) => value + 1);
@@ -161,8 +161,8 @@ const CASES: Readonly<Record<string, (stage: Stage) => Promise<void>>> = {
     assert.ok(await commits(t1));
   },
 
-  "G-single with a pessimistic locking read is prevented only by serializable": async (stage) => {
-    const { isSerializable, begin, commits } = stage;
+  "G-single with a pessimistic locking read is prevented only by serializable": async (context) => {
+    const { isSerializable, begin, commits } = context;
     const [t1, t2] = [await begin(), await begin()];
     assert.equal(await t1.get("1"), 10);
     t2.put("1", 12);
@@ -205,8 +205,8 @@ const CASES: Readonly<Record<string, (stage: Stage) => Promise<void>>> = {
     await holds({ 1: 11, 2: isSerializable ? 20 : 21 });
   },
 
-  "G2 (predicate write skew) is prevented only by serializable": async (stage) => {
-    const { isSerializable, begin, commits, holds } = stage;
+  "G2 (predicate write skew) is prevented only by serializable": async (context) => {
+    const { isSerializable, begin, commits, holds } = context;
     const [t1, t2] = [await begin(), await begin()];
     for (const txn of [t1, t2]) assert.deepEqual(await where(txn, (value) => value % 3 === 0), {});
     t1.insert("3", 30);
@@ -216,8 +216,8 @@ const CASES: Readonly<Record<string, (stage: Stage) => Promise<void>>> = {
     await holds({ 1: 10, 2: 20, 3: 30, ...isSerializable ? {} : { 4: 42 } });
   },
 
-  "G2 with a read-only transaction is prevented only by serializable": async (stage) => {
-    const { isSerializable, begin, commits, holds } = stage;
+  "G2 with a read-only transaction is prevented only by serializable": async (context) => {
+    const { isSerializable, begin, commits, holds } = context;
     const t1 = await begin();
     assert.deepEqual(await where(t1, () => true), { 1: 10, 2: 20 });
     const t2 = await begin();

@@ -6,7 +6,7 @@ import { utf8Encode } from "../../src/bytes/utf8.ts";
 import type { Capability } from "./backend.ts";
 
 /** A request and its expected response, as summarized by the suite. */
-export type Step = readonly [method: string, body: (play: Play) => object, answer: string];
+export type Step = readonly [method: string, body: (run: Run) => object, answer: string];
 
 /** A sequence of requests to one region. */
 export interface History {
@@ -16,7 +16,7 @@ export interface History {
 }
 
 /** The keys and timestamps of one run. */
-export interface Play {
+export interface Run {
   readonly key: (name: string) => Uint8Array;
   /** The timestamp `ms` (under 10 s) after the start of the run. `Infinity` reads the latest version. */
   readonly at: (ms: number) => bigint;
@@ -29,7 +29,7 @@ function prewrite(
   keys: readonly string[],
   startMs: number,
   { mutation = {}, ...more }: { readonly mutation?: object } & Record<string, unknown> = {},
-): (play: Play) => object {
+): (run: Run) => object {
   return ({ key, at }) => ({
     mutations: keys.map((name) => ({
       op: Op.Put,
@@ -51,7 +51,7 @@ function lock(
   keys: readonly string[],
   startMs: number,
   { mutation = {}, ...more }: { readonly mutation?: object } & Record<string, unknown> = {},
-): (play: Play) => object {
+): (run: Run) => object {
   return ({ key, at }) => ({
     mutations: keys.map((name) => ({ op: Op.PessimisticLock, key: key(name), ...mutation })),
     primaryLock: key(keys[0] ?? ""),
@@ -64,13 +64,13 @@ function lock(
 }
 
 /** Evaluates the fields that are functions. */
-function resolved(fields: Readonly<Record<string, unknown>>, play: Play): object {
+function resolved(fields: Readonly<Record<string, unknown>>, run: Run): object {
   return Object.fromEntries(
-    Object.entries(fields).map(([name, value]) => [name, typeof value === "function" ? value(play) : value]),
+    Object.entries(fields).map(([name, value]) => [name, typeof value === "function" ? value(run) : value]),
   );
 }
 
-function commit(keys: readonly string[], startMs: number, commitMs: number): (play: Play) => object {
+function commit(keys: readonly string[], startMs: number, commitMs: number): (run: Run) => object {
   return ({ key, at }) => ({ keys: keys.map(key), startVersion: at(startMs), commitVersion: at(commitMs) });
 }
 
@@ -79,7 +79,7 @@ function flush(
   startMs: number,
   generation: bigint,
   mutation: object = {},
-): (play: Play) => object {
+): (run: Run) => object {
   return ({ key, at }) => ({
     mutations: keys.map((name) => ({
       op: Op.Put,
@@ -98,23 +98,23 @@ function ofKeys(
   keys: readonly string[],
   startMs: number,
   more: Record<string, unknown> = {},
-): (play: Play) => object {
-  return (play) => ({
-    keys: keys.map(play.key),
-    startVersion: play.at(startMs),
-    ...resolved(more, play),
+): (run: Run) => object {
+  return (run) => ({
+    keys: keys.map(run.key),
+    startVersion: run.at(startMs),
+    ...resolved(more, run),
   });
 }
 
-function get(name: string, ms: number, context: (play: Play) => object = () => ({})): (play: Play) => object {
-  return (play) => ({ key: play.key(name), version: play.at(ms), context: context(play) });
+function get(name: string, ms: number, context: (run: Run) => object = () => ({})): (run: Run) => object {
+  return (run) => ({ key: run.key(name), version: run.at(ms), context: context(run) });
 }
 
-function scan(ms: number, more: object = {}): (play: Play) => object {
+function scan(ms: number, more: object = {}): (run: Run) => object {
   return ({ key, at }) => ({ startKey: key("a"), endKey: key("m"), limit: 10, version: at(ms), ...more });
 }
 
-function scanLock(maxMs: number, [start, end] = ["a", "m"], limit = 10): (play: Play) => object {
+function scanLock(maxMs: number, [start, end] = ["a", "m"], limit = 10): (run: Run) => object {
   return ({ key, at }) => ({
     startKey: key(start ?? ""),
     endKey: key(end ?? ""),
@@ -127,7 +127,7 @@ function status(
   name: string,
   startMs: number,
   { nowMs = 60, callerMs, ...more }: { nowMs?: number; callerMs?: number } & Record<string, unknown> = {},
-): (play: Play) => object {
+): (run: Run) => object {
   return ({ key, at }) => ({
     primaryKey: key(name),
     lockTs: at(startMs),
@@ -170,7 +170,7 @@ export const HISTORIES: readonly History[] = [
   {
     what: "Commit rejects a commitTs below minCommitTs, which readers can push",
     steps: [
-      ["KvPrewrite", prewrite(["a"], 10, { minCommitTs: ({ at }: Play) => at(30) }), "done"],
+      ["KvPrewrite", prewrite(["a"], 10, { minCommitTs: ({ at }: Run) => at(30) }), "done"],
       ["KvCommit", commit(["a"], 10, 20), "too early 20, min 30"],
       ["KvCommit", commit(["a"], 10, 30), "done"],
       ["KvPrewrite", prewrite(["b", "c"], 40), "done"],
@@ -281,7 +281,7 @@ export const HISTORIES: readonly History[] = [
       ["KvPrewrite", prewrite(["c", "d"], 20), "done"],
       ["KvPrewrite", prewrite(["e", "f"], 30), "done"],
       ["KvScanLock", scanLock(100, ["a", "m"], 3), "[a 10 put min=11, b 10 put min=11, c 20 put min=21]"],
-      ["KvResolveLock", ofKeys(["a"], 10, { commitVersion: ({ at }: Play) => at(50) }), "done"],
+      ["KvResolveLock", ofKeys(["a"], 10, { commitVersion: ({ at }: Run) => at(50) }), "done"],
       ["KvScanLock", scanLock(15), "[b 10 put min=11]"],
       ["KvResolveLock", ({ at }) => ({ startVersion: at(10), commitVersion: at(50) }), "done"],
       [
@@ -341,28 +341,28 @@ export const HISTORIES: readonly History[] = [
       ["KvPessimisticLock", lock(["a"], 15), "conflict a 15 with 10..20 (2)"],
       [
         "KvPessimisticLock",
-        lock(["a", "b"], 15, { forUpdateTs: ({ at }: Play) => at(30), returnValues: true }),
+        lock(["a", "b"], 15, { forUpdateTs: ({ at }: Run) => at(30), returnValues: true }),
         "[a!, nothing]",
       ],
       [
         "KvPessimisticLock",
-        lock(["a"], 15, { forUpdateTs: ({ at }: Play) => at(35), returnValues: true }),
+        lock(["a"], 15, { forUpdateTs: ({ at }: Run) => at(35), returnValues: true }),
         "[a!]",
       ],
       ["KvPessimisticLock", lock(["a"], 40), "locked a 15 pessimistic for=35"],
       ["KvGet", get("a", 50), "a!"],
       ["KvPrewrite", prewrite(["b"], 50), "locked b 15 pessimistic for=30"],
-      ["KVPessimisticRollback", ofKeys(["b"], 15, { forUpdateTs: ({ at }: Play) => at(29) }), "done"],
+      ["KVPessimisticRollback", ofKeys(["b"], 15, { forUpdateTs: ({ at }: Run) => at(29) }), "done"],
       ["KvScanLock", scanLock(100), "[a 15 pessimistic for=35, b 15 pessimistic for=30]"],
-      ["KVPessimisticRollback", ofKeys(["b"], 15, { forUpdateTs: ({ at }: Play) => at(30) }), "done"],
+      ["KVPessimisticRollback", ofKeys(["b"], 15, { forUpdateTs: ({ at }: Run) => at(30) }), "done"],
       ["KvScanLock", scanLock(100), "[a 15 pessimistic for=35]"],
       ["KvCheckTxnStatus", status("a", 15), "alive 3000: locked a 15 pessimistic for=35"],
       [
         "KvPrewrite",
-        prewrite(["a", "c"], 15, { forUpdateTs: ({ at }: Play) => at(35), pessimisticActions: [1, 0] }),
+        prewrite(["a", "c"], 15, { forUpdateTs: ({ at }: Run) => at(35), pessimisticActions: [1, 0] }),
         "done",
       ],
-      ["KVPessimisticRollback", ofKeys(["a"], 15, { forUpdateTs: ({ at }: Play) => at(90) }), "done"],
+      ["KVPessimisticRollback", ofKeys(["a"], 15, { forUpdateTs: ({ at }: Run) => at(90) }), "done"],
       ["KvScanLock", scanLock(100), "[a 15 put for=35 min=16, c 15 put for=35 min=16]"],
       ["KvCommit", commit(["a", "c"], 15, 60), "done"],
       ["KvScan", scan(100), "[a=a!, c=c!]"],
@@ -379,7 +379,7 @@ export const HISTORIES: readonly History[] = [
       ["KvPessimisticLock", lock(["d"], 70, { mutation: { assertion: Assertion.NotExist } }), "done"],
       [
         "KvPessimisticLock",
-        lock(["a", "d"], 70, { primaryLock: ({ key }: Play) => key("d"), checkExistence: true }),
+        lock(["a", "d"], 70, { primaryLock: ({ key }: Run) => key("d"), checkExistence: true }),
         "[exists, nothing]",
       ],
       [
@@ -393,7 +393,7 @@ export const HISTORIES: readonly History[] = [
         "rolled back (5)",
       ],
       ["KvCheckTxnStatus", status("d", 70, { nowMs: 9_000, rollbackIfNotExist: true }), "rolled back (2)"],
-      ["KvPessimisticLock", lock(["d"], 70, { forUpdateTs: ({ at }: Play) => at(700) }), "finished"],
+      ["KvPessimisticLock", lock(["d"], 70, { forUpdateTs: ({ at }: Run) => at(700) }), "finished"],
     ],
   },
   {
@@ -402,7 +402,7 @@ export const HISTORIES: readonly History[] = [
       ["KvPrewrite", prewrite(["a"], 10, asyncCommit(["b", "c"])), "async"],
       [
         "KvPrewrite",
-        prewrite(["b"], 10, { ...asyncCommit(), primaryLock: ({ key }: Play) => key("a") }),
+        prewrite(["b"], 10, { ...asyncCommit(), primaryLock: ({ key }: Run) => key("a") }),
         "async",
       ],
       ["KvCheckTxnStatus", status("a", 10, { nowMs: 9_000 }), "alive 3000: locked a 10 put async of b,c"],
@@ -422,7 +422,7 @@ export const HISTORIES: readonly History[] = [
       ["KvCheckSecondaryLocks", ofKeys(["b"], 10), "[] committed 0"],
       [
         "KvPrewrite",
-        prewrite(["b"], 10, { ...asyncCommit(), primaryLock: ({ key }: Play) => key("a") }),
+        prewrite(["b"], 10, { ...asyncCommit(), primaryLock: ({ key }: Run) => key("a") }),
         "finished",
       ],
     ],
@@ -462,18 +462,18 @@ export const HISTORIES: readonly History[] = [
     steps: [
       [
         "KvPrewrite",
-        prewrite(["a", "b"], 10, { tryOnePc: true, maxCommitTs: ({ at }: Play) => at(-60_000) }),
+        prewrite(["a", "b"], 10, { tryOnePc: true, maxCommitTs: ({ at }: Run) => at(-60_000) }),
         "done",
       ],
       [
         "KvPrewrite",
-        prewrite(["c"], 10, { ...asyncCommit([]), maxCommitTs: ({ at }: Play) => at(-60_000) }),
+        prewrite(["c"], 10, { ...asyncCommit([]), maxCommitTs: ({ at }: Run) => at(-60_000) }),
         "done",
       ],
       ["KvScanLock", scanLock(100), "[a 10 put min=11, b 10 put min=11, c 10 put min=11]"],
       [
         "KvPrewrite",
-        prewrite(["d", "e"], -20, { tryOnePc: true, maxCommitTs: ({ at }: Play) => at(60_000) }),
+        prewrite(["d", "e"], -20, { tryOnePc: true, maxCommitTs: ({ at }: Run) => at(60_000) }),
         "1pc",
       ],
       ["KvScanLock", scanLock(100, ["d", "m"]), "[]"],
@@ -486,7 +486,7 @@ export const HISTORIES: readonly History[] = [
 function asyncCommit(secondaries: readonly string[] = []): Record<string, unknown> {
   return {
     useAsyncCommit: true,
-    secondaries: ({ key }: Play) => secondaries.map(key),
-    maxCommitTs: ({ at }: Play) => at(60_000),
+    secondaries: ({ key }: Run) => secondaries.map(key),
+    maxCommitTs: ({ at }: Run) => at(60_000),
   };
 }

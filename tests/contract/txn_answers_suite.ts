@@ -6,11 +6,11 @@ import { type KeyError, type LockInfo, type MvccInfo, Op } from "../../gen/kvrpc
 import { utf8Decode } from "../../src/bytes/utf8.ts";
 import { type Backend, type Capability, contract } from "./backend.ts";
 import { methodOf } from "./direct_calls.ts";
-import { type Stage, stageOf } from "./strictness_stage.ts";
-import { HISTORIES, type History, type Play } from "./txn_answers.ts";
+import { type DirectFixture, directFixture } from "./strictness_stage.ts";
+import { HISTORIES, type History, type Run } from "./txn_answers.ts";
 
 /** Summarizes responses, omitting details that differ between stores: sizes, messages and primary keys. */
-class Teller {
+class Summarizer {
   readonly #prefix: string;
   readonly #base: bigint;
 
@@ -19,7 +19,7 @@ class Teller {
     this.#base = base;
   }
 
-  tell(reply: unknown): string {
+  summarize(reply: unknown): string {
     const {
       regionError,
       info,
@@ -38,7 +38,7 @@ class Teller {
       commitTs,
       onePcCommitTs,
       minCommitTs,
-    } = reply as Answer;
+    } = reply as AnyResponse;
     if (regionError !== undefined) return `a region error: ${regionError.message}`;
     if (typeof error === "string" && error !== "") return error;
     const [first] = error === undefined ? errors ?? [] : [error];
@@ -52,10 +52,10 @@ class Teller {
         ).join(", ")
       }]`;
     }
-    if (info !== undefined) return this.#mvcc(reply as Answer);
+    if (info !== undefined) return this.#mvcc(reply as AnyResponse);
     if (locks !== undefined) {
-      const told = `[${locks.map((lock) => this.#lock(lock)).join(", ")}]`;
-      return commitTs === undefined ? told : `${told} committed ${this.#ms(commitTs)}`;
+      const actual = `[${locks.map((lock) => this.#lock(lock)).join(", ")}]`;
+      return commitTs === undefined ? actual : `${actual} committed ${this.#ms(commitTs)}`;
     }
     if (action !== undefined) {
       if (commitVersion !== undefined && commitVersion > 0n) return `committed ${this.#ms(commitVersion)}`;
@@ -99,16 +99,16 @@ class Teller {
     if (primaryMismatch?.lockInfo !== undefined) {
       return `not the primary: locked ${this.#lock(primaryMismatch.lockInfo)}`;
     }
-    const isOfHeartbeat = error.txnNotFound !== undefined;
-    if (isOfHeartbeat && this.#isAskingStatus) return "not found";
+    const isTxnNotFound = error.txnNotFound !== undefined;
+    if (isTxnNotFound && this.#isCheckTxnStatus) return "not found";
     return "finished";
   }
 
   /** TxnNotFound counts as "finished", except in response to CheckTxnStatus. */
-  #isAskingStatus = false;
+  #isCheckTxnStatus = false;
 
   of(method: string): this {
-    this.#isAskingStatus = method === "KvCheckTxnStatus";
+    this.#isCheckTxnStatus = method === "KvCheckTxnStatus";
     return this;
   }
 
@@ -125,14 +125,14 @@ class Teller {
     return `${this.#key(key)} ${this.#ms(lockVersion)} ${kind}${forUpdate}${least}${how}`;
   }
 
-  #mvcc({ key, info }: Answer): string {
+  #mvcc({ key, info }: AnyResponse): string {
     const { lock, writes = [] } = info ?? {};
     const held = lock === undefined ? "no lock" : `${LOCK_TYPES[lock.type]} ${this.#ms(lock.startTs)}`;
-    const told = writes.map(({ type, startTs, commitTs }) =>
+    const actual = writes.map(({ type, startTs, commitTs }) =>
       `${LOCK_TYPES[type]} ${this.#ms(startTs)}..${this.#ms(commitTs)}`
     );
     const name = key === undefined || key.length === 0 ? "" : `${this.#key(key)}: `;
-    return `${name}${held}, ${told.length === 0 ? "no writes" : `writes ${told.join(", ")}`}`;
+    return `${name}${held}, ${actual.length === 0 ? "no writes" : `writes ${actual.join(", ")}`}`;
   }
 
   #key(key: Uint8Array): string {
@@ -145,7 +145,7 @@ class Teller {
   }
 }
 
-interface Answer {
+interface AnyResponse {
   readonly key?: Uint8Array;
   readonly info?: MvccInfo;
   readonly regionError?: { readonly message: string };
@@ -188,36 +188,36 @@ function text(bytes: Uint8Array | undefined): string {
   return bytes === undefined ? "" : utf8Decode(bytes);
 }
 
-async function playHistory(stage: Stage, { steps }: History, { prefix, base }: {
+async function runHistory(direct: DirectFixture, { steps }: History, { prefix, base }: {
   readonly prefix: string;
   readonly base: bigint;
 }): Promise<void> {
-  const { calls, place, context, key } = stage;
-  const address = place.addressOf(place.leader.storeId);
-  const play: Play = { key, at: (ms) => ms === Infinity ? LATEST : base + (BigInt(ms) << 18n) };
-  const teller = new Teller(prefix, base);
-  const told: string[] = [];
-  const wanted: string[] = [];
-  for (const [index, [method, bodyOf, answer]] of steps.entries()) {
-    const { context: more, ...body } = bodyOf(play) as { context?: object };
+  const { calls, left, context, key } = direct;
+  const address = left.addressOf(left.leader.storeId);
+  const run: Run = { key, at: (ms) => ms === Infinity ? LATEST : base + (BigInt(ms) << 18n) };
+  const summarizer = new Summarizer(prefix, base);
+  const actual: string[] = [];
+  const expected: string[] = [];
+  for (const [index, [method, bodyOf, response]] of steps.entries()) {
+    const { context: more, ...body } = bodyOf(run) as { context?: object };
     const request = { ...body, context: { ...context, ...more } };
     const reply = await calls.unary(address, methodOf(method), request as never);
-    told.push(`${index} ${method}: ${teller.of(method).tell(reply)}`);
-    wanted.push(`${index} ${method}: ${answer}`);
+    actual.push(`${index} ${method}: ${summarizer.of(method).summarize(reply)}`);
+    expected.push(`${index} ${method}: ${response}`);
     // Later steps depend on this one.
-    if (told.at(-1) !== wanted.at(-1)) break;
+    if (actual.at(-1) !== expected.at(-1)) break;
   }
-  assert.deepEqual(told, wanted);
+  assert.deepEqual(actual, expected);
 }
 
-export function txnAnswersSuite(backend: Backend): void {
+export function mvccSuite(backend: Backend): void {
   for (const history of HISTORIES) {
     const needs: Capability[] = ["split", ...history.needs ?? []];
-    contract(backend, `mvcc: ${history.what}`, { needs }, async (scene) => {
-      await using stage = await stageOf(scene, "txn");
+    contract(backend, `mvcc: ${history.what}`, { needs }, async (fixture) => {
+      await using direct = await directFixture(fixture, "txn");
       // Use past timestamps: a store crashes on one that is ahead of PD.
-      const base = await scene.client.pd.timestamp() - (LONGEST_MS << 18n);
-      await playHistory(stage, history, { prefix: scene.prefix, base });
+      const base = await fixture.client.pd.timestamp() - (LONGEST_MS << 18n);
+      await runHistory(direct, history, { prefix: fixture.prefix, base });
     });
   }
 }

@@ -5,11 +5,11 @@ import assert from "node:assert/strict";
 import { codec, type Reader, Rpc, type Timestamp } from "../../mod.ts";
 import { Op } from "../../gen/kvrpcpb_pb.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
-import { type Backend, contract, type Scene } from "./backend.ts";
-import { now, text } from "./txn_scene.ts";
+import { type Backend, contract, type Fixture } from "./backend.ts";
+import { snapshotNow, text } from "./txn_scene.ts";
 
 /** Commits empty values with bare Prewrite and Commit requests. */
-export async function writeEmpty({ client, prefix }: Scene, names: readonly string[]): Promise<Timestamp> {
+export async function writeEmpty({ client, prefix }: Fixture, names: readonly string[]): Promise<Timestamp> {
   const keys = names.map((name) => `${prefix}${name}`);
   const startVersion = await client.pd.timestamp();
   const primaryLock = new TextEncoder().encode(keys[0]);
@@ -28,7 +28,7 @@ export async function writeEmpty({ client, prefix }: Scene, names: readonly stri
 }
 
 /** Reads the keys "empty", "full" and "gone" with every read method. */
-async function findingsOf(reader: Reader): Promise<Record<string, unknown>> {
+async function readAll(reader: Reader): Promise<Record<string, unknown>> {
   const names = ["empty", "full", "gone"];
   const found = await reader.batchGet(names);
   const texts = reader.sub("", { key: codec.utf8, value: codec.utf8 });
@@ -43,7 +43,7 @@ async function findingsOf(reader: Reader): Promise<Record<string, unknown>> {
 }
 
 const ALL = [["empty", ""], ["full", "f"]];
-const FINDINGS = {
+const EXPECTED = {
   get: ["", "f", undefined],
   has: [true, true, false],
   batchGet: ALL,
@@ -57,17 +57,17 @@ export function txnEmptySuite(backend: Backend): void {
     backend,
     "[TXN-141] [TXN-142] [TXN-144] every read method returns an empty value that another client wrote",
     { needs: ["missing-keys"] },
-    async (scene) => {
-      const { client, prefix } = scene;
+    async (fixture) => {
+      const { client, prefix } = fixture;
       await client.transaction((txn) => txn.sub(prefix).put("full", "f"));
-      await writeEmpty(scene, ["empty"]);
-      const snapshot = await now(scene);
-      assert.deepEqual(await findingsOf(snapshot), FINDINGS);
-      assert.deepEqual(await findingsOf(snapshot), FINDINGS, "the cached result differs");
+      await writeEmpty(fixture, ["empty"]);
+      const snapshot = await snapshotNow(fixture);
+      assert.deepEqual(await readAll(snapshot), EXPECTED);
+      assert.deepEqual(await readAll(snapshot), EXPECTED, "the cached result differs");
       const stale = (await client.snapshot({ ts: snapshot.ts, replicaRead: "mixed", cacheBytes: 0 })).sub(
         prefix,
       );
-      assert.deepEqual(await findingsOf(stale), FINDINGS);
+      assert.deepEqual(await readAll(stale), EXPECTED);
       const latest = (await client.snapshot({ ts: "latest" })).sub(prefix);
       assert.deepEqual([text(await latest.get("empty")), await latest.has("empty")], ["", true]);
     },
@@ -77,9 +77,9 @@ export function txnEmptySuite(backend: Backend): void {
     backend,
     "[TXN-145] getVersioned() returns the commitTs of an empty value",
     { needs: ["commit-ts"] },
-    async (scene) => {
-      const commitTs = await writeEmpty(scene, ["empty"]);
-      const snapshot = await now(scene);
+    async (fixture) => {
+      const commitTs = await writeEmpty(fixture, ["empty"]);
+      const snapshot = await snapshotNow(fixture);
       const empty = { value: new Uint8Array(), commitTs };
       assert.deepEqual(await snapshot.getVersioned("empty"), empty);
       assert.deepEqual((await snapshot.batchGetVersioned(["empty", "gone"])).get("empty"), empty);
@@ -91,15 +91,15 @@ export function txnEmptySuite(backend: Backend): void {
       backend,
       `[TXN-030] [TXN-031] a transaction reads and locks an empty value as a value (${mode})`,
       { needs: ["missing-keys"] },
-      async (scene) => {
-        const { client, prefix } = scene;
+      async (fixture) => {
+        const { client, prefix } = fixture;
         await client.transaction((txn) => txn.sub(prefix).put("full", "f"));
-        await writeEmpty(scene, ["empty"]);
+        await writeEmpty(fixture, ["empty"]);
         await client.transaction(async (whole) => {
           const txn = whole.sub(prefix);
           txn.put("new", "n");
           txn.delete("new");
-          assert.deepEqual(await findingsOf(txn), FINDINGS);
+          assert.deepEqual(await readAll(txn), EXPECTED);
           assert.equal(await txn.hasForUpdate("empty"), true);
           assert.equal(text(await txn.getForUpdate("empty")), "");
           const some = await txn.batchGetForUpdate(["full", "empty", "gone"], { onlyIfExists: true });

@@ -3,12 +3,12 @@
 
 import assert from "node:assert/strict";
 import { type ChangeEvent, codec, type Timestamp } from "../../mod.ts";
-import { type Backend, contract, type Scene } from "./backend.ts";
-import { allOf, splitAt, text, write } from "./txn_scene.ts";
+import { type Backend, contract, type Fixture } from "./backend.ts";
+import { scanAll, splitAt, text, write } from "./txn_scene.ts";
 
 /** Applies a feed's changes to a map until `isEnough` returns true. */
 async function follow(
-  { client, prefix }: Pick<Scene, "client" | "prefix">,
+  { client, prefix }: Pick<Fixture, "client" | "prefix">,
   since: Timestamp | string | undefined,
   isEnough: (data: ReadonlyMap<string, string>, event: ChangeEvent<string>) => boolean,
 ): Promise<{ readonly data: Map<string, string>; readonly cursor: string; readonly transactions: number }> {
@@ -34,11 +34,11 @@ export function txnFeedSuite(backend: Backend): void {
     backend,
     "a feed emits changes after `since` in order, with old values",
     { needs },
-    async (scene) => {
-      const { client, prefix } = scene;
+    async (fixture) => {
+      const { client, prefix } = fixture;
       const { ts } = await client.snapshot();
       const long = "x".repeat(5_000);
-      await write(scene, { a: "1", b: long });
+      await write(fixture, { a: "1", b: long });
       await client.transaction((txn) => txn.sub(prefix).delete("a"), { commit: "2pc" });
       const seen: string[] = [];
       for await (const { changes } of client.changes({ prefix }, { since: ts }).sub(prefix)) {
@@ -56,16 +56,16 @@ export function txnFeedSuite(backend: Backend): void {
   for (const commit of ["1pc", "async", "2pc"] as const) {
     contract(backend, `a feed emits a live ${commit} commit and resumes from its cursor`, {
       needs: ["change-feed", "split"],
-    }, async (scene) => {
-      const { client, prefix } = scene;
-      await splitAt(scene, "m");
+    }, async (fixture) => {
+      const { client, prefix } = fixture;
+      await splitAt(fixture, "m");
       const { ts } = await client.snapshot();
       const put = (entries: Readonly<Record<string, string>>): Promise<void> =>
         client.transaction((txn) => {
           for (const [key, value] of Object.entries(entries)) txn.sub(prefix).put(key, value);
         }, { commit });
       let wrote: Promise<void> | undefined;
-      const first = await follow(scene, ts, (data, { kind }) => {
+      const first = await follow(fixture, ts, (data, { kind }) => {
         // The first resolved event shows that all regions are subscribed.
         if (kind === "resolved") wrote ??= put({ a: "1", z: "1" });
         return data.size === 2;
@@ -73,41 +73,41 @@ export function txnFeedSuite(backend: Backend): void {
       await wrote;
       assert.equal(first.transactions, 1);
       await put({ z: "2" });
-      const second = await follow(scene, first.cursor, (data) => data.size > 0);
+      const second = await follow(fixture, first.cursor, (data) => data.size > 0);
       assert.deepEqual([...second.data], [["z", "2"]]);
     });
   }
 
   contract(backend, "splits and leader transfers neither lose nor repeat changes", {
     needs: ["change-feed", "split", "leaders"],
-  }, async (scene) => {
-    const { client, control, prefix } = scene;
+  }, async (fixture) => {
+    const { client, control, prefix } = fixture;
     const { ts } = await client.snapshot();
     const writing = (async () => {
       for (let n = 0; n < 12; n++) {
-        await write(scene, { [`k${n}`]: "1", same: String(n) });
+        await write(fixture, { [`k${n}`]: "1", same: String(n) });
         if (n % 4 === 1) await control.split(`${prefix}k${n}`);
         if (n % 4 === 3) await control.moveLeader(`${prefix}k${n}`);
       }
     })();
     const { data, transactions } = await follow(
-      scene,
+      fixture,
       ts,
       (data) => data.size === 13 && data.get("same") === "11",
     );
     await writing;
     assert.equal(transactions, 12);
-    assert.deepEqual(Object.fromEntries(data), await allOf(scene));
+    assert.deepEqual(Object.fromEntries(data), await scanAll(fixture));
   });
 
-  contract(backend, "a watch emits the latest state of its keys", { needs }, async (scene) => {
-    const { client, prefix } = scene;
-    await write(scene, { a: "1", b: "1" });
+  contract(backend, "a watch emits the latest state of its keys", { needs }, async (fixture) => {
+    const { client, prefix } = fixture;
+    await write(fixture, { a: "1", b: "1" });
     const seen: (string | undefined)[] = [];
     for await (const { entries } of client.watch([`${prefix}a`, `${prefix}c`], { value: codec.utf8 })) {
       seen.push(entries.get(`${prefix}a`), entries.get(`${prefix}c`));
       if (seen.length > 2) break;
-      await write(scene, { b: "2", c: "2" });
+      await write(fixture, { b: "2", c: "2" });
     }
     assert.deepEqual(seen, ["1", undefined, "1", "2"]);
   });

@@ -5,13 +5,13 @@ import assert from "node:assert/strict";
 import { type Client, Rpc, type Transaction } from "../../mod.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 import { until } from "../helpers/until.ts";
-import { type Backend, contract, type Scene } from "./backend.ts";
-import { allOf, text, write } from "./txn_scene.ts";
+import { type Backend, contract, type Fixture } from "./backend.ts";
+import { scanAll, text, write } from "./txn_scene.ts";
 
 const NOW = { waitMs: 0 };
 
 /** Begins a pipelined transaction and flushes two keys. */
-async function flushed({ client, prefix }: Pick<Scene, "client" | "prefix">): Promise<Transaction> {
+async function flushed({ client, prefix }: Pick<Fixture, "client" | "prefix">): Promise<Transaction> {
   const txn = await client.begin({ pipelined: { flushBytes: 1 } });
   txn.put(`${prefix}count`, "1");
   txn.put(`${prefix}row/1`, "x");
@@ -20,7 +20,7 @@ async function flushed({ client, prefix }: Pick<Scene, "client" | "prefix">): Pr
   return txn;
 }
 
-async function connectWithOwnGc({ control, connect }: Scene): Promise<Client> {
+async function connectWithOwnGc({ control, connect }: Fixture): Promise<Client> {
   await control.createKeyspace("own_gc", { gc_management_type: "keyspace_level" });
   return await connect({ keyspace: "own_gc" });
 }
@@ -29,25 +29,25 @@ export function txnGcSuite(backend: Backend): void {
   const needs = ["gc"] as const;
   const withFlush = { needs: ["gc", "flushed-keys"] } as const;
 
-  contract(backend, "gc: a transaction that starts at the safe point commits", withFlush, async (scene) => {
-    const { client } = scene;
-    const txn = await flushed(scene);
+  contract(backend, "gc: a transaction that starts at the safe point commits", withFlush, async (fixture) => {
+    const { client } = fixture;
+    const txn = await flushed(fixture);
     await using _history = await client.holdHistory({ ts: txn.startTs });
     const { safePoint } = await client.gc(await client.pd.timestamp(), NOW);
     assert.equal(safePoint, txn.startTs);
-    txn.put(`${scene.prefix}count`, "2");
-    txn.put(`${scene.prefix}row/2`, "x");
+    txn.put(`${fixture.prefix}count`, "2");
+    txn.put(`${fixture.prefix}row/2`, "x");
     await txn.commit();
-    assert.deepEqual(await allOf(scene), { "count": "2", "row/1": "x", "row/2": "x" });
+    assert.deepEqual(await scanAll(fixture), { "count": "2", "row/1": "x", "row/2": "x" });
   });
 
   contract(
     backend,
     "gc: a transaction rolled back at the safe point stays aborted",
     withFlush,
-    async (scene) => {
-      const { client, prefix } = scene;
-      const txn = await flushed(scene);
+    async (fixture) => {
+      const { client, prefix } = fixture;
+      const txn = await flushed(fixture);
       // Roll back as a reader would after the locks expire. GC may then remove the rollback records.
       await client.plan(Rpc.kvBatchRollback, { startVersion: txn.startTs })
         .toKeys([`${prefix}count`, `${prefix}row/1`], (keys) => ({ keys: [...keys] })).retryRegionErrors()
@@ -60,7 +60,7 @@ export function txnGcSuite(backend: Backend): void {
         })(),
         "txn-aborted",
       );
-      assert.deepEqual(await allOf(scene), {});
+      assert.deepEqual(await scanAll(fixture), {});
     },
   );
 
@@ -78,9 +78,9 @@ export function txnGcSuite(backend: Backend): void {
     assert.deepEqual(await held(), []);
   });
 
-  contract(backend, "gc: the next run takes over a detached barrier", { needs }, async (scene) => {
-    const { client } = scene;
-    const before = await scene.connect();
+  contract(backend, "gc: the next run takes over a detached barrier", { needs }, async (fixture) => {
+    const { client } = fixture;
+    const before = await fixture.connect();
     const history = await before.holdHistory({ name: "nightly-job" });
     const ts = await client.pd.timestamp();
     history.advance(ts);
@@ -124,9 +124,9 @@ export function txnGcSuite(backend: Backend): void {
     backend,
     "gc: a hold in a keyspace with its own GC stops shared GC",
     { needs: [...withFlush.needs, "keyspaces"] },
-    async (scene) => {
-      const { client, prefix } = scene;
-      const own = { prefix, client: await connectWithOwnGc(scene) };
+    async (fixture) => {
+      const { client, prefix } = fixture;
+      const own = { prefix, client: await connectWithOwnGc(fixture) };
       await write(own, { x: "old" });
       const history = await own.client.holdHistory();
       await write(own, { x: "new" });
@@ -152,9 +152,9 @@ export function txnGcSuite(backend: Backend): void {
     backend,
     "gc: a keyspace with its own GC obeys the shared safe point",
     ofKeyspaces,
-    async (scene) => {
-      const { client, prefix } = scene;
-      const own = await connectWithOwnGc(scene);
+    async (fixture) => {
+      const { client, prefix } = fixture;
+      const own = await connectWithOwnGc(fixture);
       const ts = await client.pd.timestamp();
       await client.gc(await client.pd.timestamp(), NOW);
       await rejectsKind((await own.snapshot({ ts })).get(`${prefix}x`), "snapshot-too-old");

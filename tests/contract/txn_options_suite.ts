@@ -3,7 +3,17 @@
 import assert from "node:assert/strict";
 import { physicalMsOf, type Timestamp, timestampOf, type Transaction } from "../../mod.ts";
 import { type Backend, contract } from "./backend.ts";
-import { allOf, lockedKeys, now, settle, splitAt, text, untilUnlocked, vanish, write } from "./txn_scene.ts";
+import {
+  crash,
+  lockedKeys,
+  resolveAllLocks,
+  scanAll,
+  snapshotNow,
+  splitAt,
+  text,
+  untilUnlocked,
+  write,
+} from "./txn_scene.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 
 /** Increments a decimal value with `getForUpdate()`. */
@@ -16,20 +26,25 @@ export function txnOptionsSuite(backend: Backend): void {
     backend,
     "[TXN-038] [TXN-153] [TXN-155] priority, tags and other context options do not change results",
     {},
-    async (scene) => {
+    async (fixture) => {
       const common = {
         resourceGroupTag: new Uint8Array([1, 2]),
         requestSource: "contract",
       };
       for (const priority of ["low", "normal", "high"] as const) {
         for (const mode of ["optimistic", "pessimistic"] as const) {
-          await scene.client.transaction(async (txn) => {
-            const view = txn.sub(scene.prefix);
+          await fixture.client.transaction(async (txn) => {
+            const view = txn.sub(fixture.prefix);
             await view.lock(["locked"]);
             view.put("a", `${priority} ${mode}`);
           }, { ...common, mode, priority, onFullDisk: "write-almost-full", txnSource: 1n, syncLog: true });
-          const snapshot = await scene.client.snapshot({ ...common, priority, fillCache: false, taskId: 7n });
-          const view = snapshot.sub(scene.prefix);
+          const snapshot = await fixture.client.snapshot({
+            ...common,
+            priority,
+            fillCache: false,
+            taskId: 7n,
+          });
+          const view = snapshot.sub(fixture.prefix);
           assert.equal(text(await view.get("a")), `${priority} ${mode}`);
           assert.equal((await view.batchGet(["a", "b"])).size, 1);
           assert.equal((await view.scan({}).toArray()).length, 1);
@@ -42,24 +57,24 @@ export function txnOptionsSuite(backend: Backend): void {
     backend,
     "[TXN-078] commitWait commits after untilTs, or times out if that is too far ahead",
     { needs: ["split"] },
-    async (scene) => {
-      await splitAt(scene, "m");
+    async (fixture) => {
+      await splitAt(fixture, "m");
       for (const [commit, keys] of [["1pc", ["a"]], ["async", ["a", "z"]], ["2pc", ["a", "z"]]] as const) {
-        const present = await scene.client.pd.timestamp();
+        const present = await fixture.client.pd.timestamp();
         const untilTs = timestampOf(BigInt(physicalMsOf(present)) + 200n, 0n);
-        const txn = await scene.client.begin({ commit, commitWait: { untilTs } });
-        for (const key of keys) txn.sub(scene.prefix).put(key, commit);
+        const txn = await fixture.client.begin({ commit, commitWait: { untilTs } });
+        for (const key of keys) txn.sub(fixture.prefix).put(key, commit);
         const { commitTs, path } = await txn.commit();
         assert.equal(path, commit);
         assert.ok(commitTs !== undefined && commitTs > untilTs);
         const ahead = timestampOf(BigInt(physicalMsOf(commitTs)) + 60_000n, 0n);
-        const late = await scene.client.begin({ commit, commitWait: { untilTs: ahead } });
-        for (const key of keys) late.sub(scene.prefix).put(key, "late");
+        const late = await fixture.client.begin({ commit, commitWait: { untilTs: ahead } });
+        for (const key of keys) late.sub(fixture.prefix).put(key, "late");
         await rejectsKind(late.commit(), "timeout");
         assert.equal(late.state, "rolled-back");
       }
-      await settle(scene);
-      assert.deepEqual(await allOf(scene), { a: "2pc", z: "2pc" });
+      await resolveAllLocks(fixture);
+      assert.deepEqual(await scanAll(fixture), { a: "2pc", z: "2pc" });
     },
   );
 
@@ -67,11 +82,11 @@ export function txnOptionsSuite(backend: Backend): void {
     backend,
     "[TXN-092] causalConsistency orders a commit after the writes that it read",
     {},
-    async (scene) => {
+    async (fixture) => {
       let before: Timestamp | undefined;
       for (let round = 0; round < 5; round++) {
-        const txn = await scene.client.begin({ causalConsistency: true });
-        const view = txn.sub(scene.prefix);
+        const txn = await fixture.client.begin({ causalConsistency: true });
+        const view = txn.sub(fixture.prefix);
         const read = Number(text(await view.get("n")) ?? "0");
         assert.equal(read, round);
         view.put("n", String(read + 1));
@@ -87,11 +102,11 @@ export function txnOptionsSuite(backend: Backend): void {
     backend,
     "[TXN-084] [TXN-085] acceptsCommitTs and checkSchema can abort a commit, which is rolled back",
     { needs: ["split"] },
-    async (scene) => {
-      await splitAt(scene, "m");
-      await write(scene, { a: "1", z: "1" });
+    async (fixture) => {
+      await splitAt(fixture, "m");
+      await write(fixture, { a: "1", z: "1" });
       const reason = new Error("the schema has changed");
-      const refusals = [
+      const cases = [
         { acceptsCommitTs: () => false },
         {
           checkSchema: () => {
@@ -99,24 +114,24 @@ export function txnOptionsSuite(backend: Backend): void {
           },
         },
       ];
-      for (const options of refusals) {
-        const asked: Timestamp[] = [];
-        const txn = await scene.client.begin({
+      for (const options of cases) {
+        const checked: Timestamp[] = [];
+        const txn = await fixture.client.begin({
           ...options,
           ...("acceptsCommitTs" in options
-            ? { acceptsCommitTs: (ts: Timestamp) => asked.push(ts) > 1 }
+            ? { acceptsCommitTs: (ts: Timestamp) => checked.push(ts) > 1 }
             : options),
         });
-        for (const key of ["a", "z"]) txn.sub(scene.prefix).put(key, "2");
+        for (const key of ["a", "z"]) txn.sub(fixture.prefix).put(key, "2");
         if ("acceptsCommitTs" in options) {
           await rejectsKind(txn.commit(), "txn-aborted");
-          assert.ok(asked.length === 1 && asked.every((ts) => ts > txn.startTs));
+          assert.ok(checked.length === 1 && checked.every((ts) => ts > txn.startTs));
         } else {
           await assert.rejects(txn.commit(), (error) => error === reason);
         }
         assert.equal(txn.state, "rolled-back");
-        await settle(scene);
-        assert.deepEqual(await allOf(scene), { a: "1", z: "1" });
+        await resolveAllLocks(fixture);
+        assert.deepEqual(await scanAll(fixture), { a: "1", z: "1" });
       }
     },
   );
@@ -125,26 +140,26 @@ export function txnOptionsSuite(backend: Backend): void {
     backend,
     "[TXN-087] onLock: conflict fails a prewrite without resolving the lock",
     {},
-    async (scene) => {
-      await write(scene, { a: "1" });
-      await vanish(scene, { before: { KvCommit: 0 }, ttlMs: 60_000 }, async (client) => {
-        await client.transaction((txn) => txn.sub(scene.prefix).put("a", "2"), { commit: "2pc" });
+    async (fixture) => {
+      await write(fixture, { a: "1" });
+      await crash(fixture, { before: { KvCommit: 0 }, ttlMs: 60_000 }, async (client) => {
+        await client.transaction((txn) => txn.sub(fixture.prefix).put("a", "2"), { commit: "2pc" });
       });
       const methods: string[] = [];
-      const client = await scene.connect({
+      const client = await fixture.connect({
         interceptors: [(call, next) => {
           methods.push(call.method);
           return next(call);
         }],
       });
       const txn = await client.begin({ onLock: "conflict" });
-      txn.sub(scene.prefix).put("a", "3");
+      txn.sub(fixture.prefix).put("a", "3");
       await rejectsKind(txn.commit(), "write-conflict");
       assert.ok(
         methods.includes("KvPrewrite") && !methods.includes("KvCheckTxnStatus"),
         "the lock was waited for",
       );
-      assert.deepEqual(await lockedKeys(scene), ["a"]);
+      assert.deepEqual(await lockedKeys(fixture), ["a"]);
     },
   );
 
@@ -152,15 +167,15 @@ export function txnOptionsSuite(backend: Backend): void {
     backend,
     "[TXN-037] filter drops writes at commit and releases their locks",
     {},
-    async (scene) => {
+    async (fixture) => {
       for (const mode of ["optimistic", "pessimistic"] as const) {
-        await scene.client.transaction(async (txn) => {
-          const view = txn.sub(scene.prefix);
+        await fixture.client.transaction(async (txn) => {
+          const view = txn.sub(fixture.prefix);
           await view.lock(["a", "b"]);
           for (const key of ["a", "b", "c"]) view.put(key, mode);
         }, { mode, filter: ({ key }) => !text(key)?.endsWith("b") });
-        assert.deepEqual(await allOf(scene), { a: mode, c: mode });
-        await untilUnlocked(scene);
+        assert.deepEqual(await scanAll(fixture), { a: mode, c: mode });
+        await untilUnlocked(fixture);
       }
     },
   );
@@ -169,16 +184,16 @@ export function txnOptionsSuite(backend: Backend): void {
     backend,
     "[TXN-051] [T-67] a write that exceeds a transaction limit throws and leaves the buffer intact",
     {},
-    async (scene) => {
-      const txn = await scene.client.begin({ maxKeys: 2, maxEntryBytes: 1_000, maxTotalBytes: 1_500 });
-      const view = txn.sub(scene.prefix);
+    async (fixture) => {
+      const txn = await fixture.client.begin({ maxKeys: 2, maxEntryBytes: 1_000, maxTotalBytes: 1_500 });
+      const view = txn.sub(fixture.prefix);
       view.put("a", "1");
       assert.throws(() => view.put("b", "x".repeat(1_000)));
       view.put("b", "x".repeat(900));
       assert.throws(() => view.put("c", "1"));
       assert.throws(() => view.put("a", "x".repeat(900)));
       await txn.commit();
-      assert.deepEqual(await allOf(scene), { a: "1", b: "x".repeat(900) });
+      assert.deepEqual(await scanAll(fixture), { a: "1", b: "x".repeat(900) });
     },
   );
 
@@ -201,19 +216,19 @@ export function txnOptionsSuite(backend: Backend): void {
       },
     ] as const
   ) {
-    contract(backend, `transaction() switches to pessimistic mode ${title}`, {}, async (scene) => {
-      await write(scene, { n: "0" });
+    contract(backend, `transaction() switches to pessimistic mode ${title}`, {}, async (fixture) => {
+      await write(fixture, { n: "0" });
       const modes: string[] = [];
-      await scene.client.transaction(async (txn) => {
+      await fixture.client.transaction(async (txn) => {
         modes.push(txn.mode);
-        const view = txn.sub(scene.prefix);
+        const view = txn.sub(fixture.prefix);
         const found = text(await view.getForUpdate("n"));
         const isBeaten = txn.mode === "optimistic" && modes.length < 6;
-        if (isBeaten) await write(scene, { n: String(modes.length) });
+        if (isBeaten) await write(fixture, { n: String(modes.length) });
         view.put("n", `${found}!`);
       }, options);
       assert.deepEqual(modes, expected);
-      assert.deepEqual(await allOf(scene), { n: `${expected.length - 1}!` });
+      assert.deepEqual(await scanAll(fixture), { n: `${expected.length - 1}!` });
     });
   }
 
@@ -224,12 +239,12 @@ export function txnOptionsSuite(backend: Backend): void {
         fairLocking ? "with fair locking" : "without fair locking"
       }`,
       {},
-      async (scene) => {
-        await write(scene, { n: "0" });
-        const clients = [scene.client, await scene.connect(), await scene.connect()];
+      async (fixture) => {
+        await write(fixture, { n: "0" });
+        const clients = [fixture.client, await fixture.connect(), await fixture.connect()];
         const ends = clients.map(async (client) => {
           for (let round = 0; round < 5; round++) {
-            await client.transaction((txn) => addOne(txn.sub(scene.prefix), "n"), {
+            await client.transaction((txn) => addOne(txn.sub(fixture.prefix), "n"), {
               mode: "pessimistic",
               fairLocking,
               commit: "2pc",
@@ -237,8 +252,8 @@ export function txnOptionsSuite(backend: Backend): void {
           }
         });
         await Promise.all(ends);
-        assert.deepEqual(await allOf(scene), { n: "15" });
-        await untilUnlocked(scene);
+        assert.deepEqual(await scanAll(fixture), { n: "15" });
+        await untilUnlocked(fixture);
       },
     );
   }
@@ -247,26 +262,26 @@ export function txnOptionsSuite(backend: Backend): void {
     backend,
     "transaction() fails on a missing await and times out a callback that hangs",
     {},
-    async (scene) => {
-      await write(scene, { a: "1" });
-      const forgotten = scene.client.transaction((txn) => {
-        const view = txn.sub(scene.prefix);
+    async (fixture) => {
+      await write(fixture, { a: "1" });
+      const forgotten = fixture.client.transaction((txn) => {
+        const view = txn.sub(fixture.prefix);
         view.put("a", "2");
         view.get("b").catch(() => {});
       });
       await rejectsKind(forgotten, "misuse");
       let kept: Transaction | undefined;
-      const endless = scene.client.transaction(async (txn) => {
+      const endless = fixture.client.transaction(async (txn) => {
         kept = txn;
-        await txn.sub(scene.prefix).lock(["a"]);
+        await txn.sub(fixture.prefix).lock(["a"]);
         await new Promise(() => {});
       }, { mode: "pessimistic", timeoutMs: 200 });
       await rejectsKind(endless, "timeout");
-      await untilUnlocked(scene);
+      await untilUnlocked(fixture);
       assert.ok(kept !== undefined);
       await rejectsKind(kept.get("a"), "misuse");
-      assert.deepEqual(await allOf(scene), { a: "1" });
-      assert.equal(text(await (await now(scene)).get("a")), "1");
+      assert.deepEqual(await scanAll(fixture), { a: "1" });
+      assert.equal(text(await (await snapshotNow(fixture)).get("a")), "1");
     },
   );
 }

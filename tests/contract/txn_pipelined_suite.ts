@@ -5,22 +5,22 @@ import assert from "node:assert/strict";
 import type { Transaction } from "../../mod.ts";
 import { type Backend, contract } from "./backend.ts";
 import {
-  allOf,
+  crash,
   entriesOf,
   lockedKeys,
   namesOf,
-  settle,
+  resolveAllLocks,
+  scanAll,
   splitAt,
   text,
   untilUnlocked,
-  vanish,
   write,
 } from "./txn_scene.ts";
 import { until } from "../helpers/until.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 
 /** Flushes every write at the next await. */
-const EACH = { pipelined: { flushBytes: 1 } } as const;
+const FLUSH_ALWAYS = { pipelined: { flushBytes: 1 } } as const;
 
 /** Runs `work` and waits until its writes are flushed. */
 async function flushed(txn: Transaction, work: () => void): Promise<void> {
@@ -34,11 +34,11 @@ export function txnPipelinedSuite(backend: Backend): void {
     backend,
     "[TXN-131] [TXN-134] [TXN-143] flushed writes are readable by their transaction and commit atomically",
     { needs: ["split"] },
-    async (scene) => {
-      await splitAt(scene, "h", "p");
-      await write(scene, { a: "old", h: "old", m: "old", z: "old" });
-      const txn = await scene.client.begin(EACH);
-      const view = txn.sub(scene.prefix);
+    async (fixture) => {
+      await splitAt(fixture, "h", "p");
+      await write(fixture, { a: "old", h: "old", m: "old", z: "old" });
+      const txn = await fixture.client.begin(FLUSH_ALWAYS);
+      const view = txn.sub(fixture.prefix);
       await flushed(txn, () => {
         view.put("a", "new");
         view.delete("h");
@@ -54,11 +54,11 @@ export function txnPipelinedSuite(backend: Backend): void {
       assert.deepEqual(entriesOf(await view.scan({}, { batchSize: 1 }).toArray()), seen);
       assert.deepEqual(entriesOf(await view.batchGet(["a", "b", "h", "m", "nowhere", "z"])), seen);
       assert.deepEqual([text(await view.get("z")), await view.get("h")], ["newest", undefined]);
-      assert.deepEqual(await lockedKeys(scene), ["a", "b", "h", "z"]);
+      assert.deepEqual(await lockedKeys(fixture), ["a", "b", "h", "z"]);
       const { commitTs, path } = await txn.commit();
       assert.ok(commitTs !== undefined && path === "2pc");
-      assert.deepEqual(await allOf(scene), seen);
-      await untilUnlocked(scene);
+      assert.deepEqual(await scanAll(fixture), seen);
+      await untilUnlocked(fixture);
     },
   );
 
@@ -66,26 +66,26 @@ export function txnPipelinedSuite(backend: Backend): void {
     backend,
     "[TXN-132] a pipelined transaction detects conflicts and can insert a key that it deleted",
     {},
-    async (scene) => {
-      await write(scene, { a: "old", b: "old" });
-      const txn = await scene.client.begin(EACH);
-      const view = txn.sub(scene.prefix);
+    async (fixture) => {
+      await write(fixture, { a: "old", b: "old" });
+      const txn = await fixture.client.begin(FLUSH_ALWAYS);
+      const view = txn.sub(fixture.prefix);
       await flushed(txn, () => view.delete("a"));
       await flushed(txn, () => view.insert("a", "new"));
       await txn.commit();
-      assert.deepEqual(await allOf(scene), { a: "new", b: "old" });
+      assert.deepEqual(await scanAll(fixture), { a: "new", b: "old" });
 
-      const second = await scene.client.begin(EACH);
-      second.sub(scene.prefix).insert("b", "mine");
+      const second = await fixture.client.begin(FLUSH_ALWAYS);
+      second.sub(fixture.prefix).insert("b", "mine");
       await rejectsKind(second.commit(), "key-exists");
 
-      const third = await scene.client.begin(EACH);
-      await flushed(third, () => third.sub(scene.prefix).put("c", "mine"));
-      await write(scene, { b: "other" });
-      third.sub(scene.prefix).put("b", "mine");
+      const third = await fixture.client.begin(FLUSH_ALWAYS);
+      await flushed(third, () => third.sub(fixture.prefix).put("c", "mine"));
+      await write(fixture, { b: "other" });
+      third.sub(fixture.prefix).put("b", "mine");
       await rejectsKind(third.commit(), "write-conflict");
-      await untilUnlocked(scene);
-      assert.deepEqual(await allOf(scene), { a: "new", b: "other" });
+      await untilUnlocked(fixture);
+      assert.deepEqual(await scanAll(fixture), { a: "new", b: "other" });
     },
   );
 
@@ -93,13 +93,13 @@ export function txnPipelinedSuite(backend: Backend): void {
     backend,
     "[TXN-132] an insert fails on a key that its own transaction has flushed",
     { needs: ["flushed-keys"] },
-    async (scene) => {
-      const txn = await scene.client.begin(EACH);
-      await flushed(txn, () => txn.sub(scene.prefix).put("a", "mine"));
-      txn.sub(scene.prefix).insert("a", "again");
+    async (fixture) => {
+      const txn = await fixture.client.begin(FLUSH_ALWAYS);
+      await flushed(txn, () => txn.sub(fixture.prefix).put("a", "mine"));
+      txn.sub(fixture.prefix).insert("a", "again");
       await rejectsKind(txn.commit(), "key-exists");
-      await untilUnlocked(scene);
-      assert.deepEqual(await allOf(scene), {});
+      await untilUnlocked(fixture);
+      assert.deepEqual(await scanAll(fixture), {});
     },
   );
 
@@ -107,16 +107,16 @@ export function txnPipelinedSuite(backend: Backend): void {
     backend,
     "[TXN-135] [T-62] rolling back a small pipelined transaction removes all its locks",
     { needs: ["split"] },
-    async (scene) => {
-      await splitAt(scene, "m");
+    async (fixture) => {
+      await splitAt(fixture, "m");
       for (const keys of [["a"], ["m"], ["a", "m"]]) {
-        const txn = await scene.client.begin(EACH);
-        await flushed(txn, () => keys.forEach((key) => txn.sub(scene.prefix).put(key, "1")));
-        assert.deepEqual(await lockedKeys(scene), keys);
+        const txn = await fixture.client.begin(FLUSH_ALWAYS);
+        await flushed(txn, () => keys.forEach((key) => txn.sub(fixture.prefix).put(key, "1")));
+        assert.deepEqual(await lockedKeys(fixture), keys);
         await txn.rollback();
-        await untilUnlocked(scene);
+        await untilUnlocked(fixture);
       }
-      assert.deepEqual(await allOf(scene), {});
+      assert.deepEqual(await scanAll(fixture), {});
     },
   );
 
@@ -124,17 +124,17 @@ export function txnPipelinedSuite(backend: Backend): void {
     backend,
     "[TXN-131] a pipelined transaction commits 10,000 keys",
     { needs: ["split"] },
-    async (scene) => {
-      await splitAt(scene, "k03000", "k07000");
+    async (fixture) => {
+      await splitAt(fixture, "k03000", "k07000");
       const names = namesOf(10_000);
-      await scene.client.transaction(async (txn) => {
-        const view = txn.sub(scene.prefix);
+      await fixture.client.transaction(async (txn) => {
+        const view = txn.sub(fixture.prefix);
         for (const name of names) {
           view.put(name, name);
           await txn.ready();
         }
       }, { pipelined: { flushBytes: 100_000 } });
-      assert.deepEqual(Object.keys(await allOf(scene)), names);
+      assert.deepEqual(Object.keys(await scanAll(fixture)), names);
     },
   );
 
@@ -142,21 +142,21 @@ export function txnPipelinedSuite(backend: Backend): void {
     backend,
     "[TXN-132] [TXN-134] a pipelined transaction is atomic if its client crashes at any flush",
     { needs: ["split"] },
-    async (scene) => {
-      await splitAt(scene, "m");
+    async (fixture) => {
+      await splitAt(fixture, "m");
       const entries = (value: string) => Object.fromEntries(["a", "b", "m", "z"].map((key) => [key, value]));
-      await write(scene, entries("old"));
+      await write(fixture, entries("old"));
       const before = [0, 1, 2, 3, 4, 5].map((count) => ({ KvFlush: count, KvCommit: 0 }));
       for (const [at, last] of [...before, { KvCommit: 1, KvResolveLock: 0 }].entries()) {
-        await vanish(scene, { before: last }, (client) =>
+        await crash(fixture, { before: last }, (client) =>
           client.transaction(async (txn) => {
             for (const [key, value] of Object.entries(entries(`new${at}`))) {
-              txn.sub(scene.prefix).put(key, value);
+              txn.sub(fixture.prefix).put(key, value);
               await txn.ready();
             }
-          }, EACH));
-        assert.deepEqual(await allOf(scene), entries(at === before.length ? `new${at}` : "old"), `${at}`);
-        await settle(scene);
+          }, FLUSH_ALWAYS));
+        assert.deepEqual(await scanAll(fixture), entries(at === before.length ? `new${at}` : "old"), `${at}`);
+        await resolveAllLocks(fixture);
       }
     },
   );

@@ -6,24 +6,24 @@ import { type Client, connect, type Timestamp, UnfinishedFlashbackError } from "
 import { Pd } from "../../src/pd/mod.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 import { until } from "../helpers/until.ts";
-import { type Backend, contract, type Scene } from "./backend.ts";
-import { allOf, lockedKeys, splitAt, text, write } from "./txn_scene.ts";
+import { type Backend, contract, type Fixture } from "./backend.ts";
+import { lockedKeys, scanAll, splitAt, text, write } from "./txn_scene.ts";
 
 /** An even number of equal changes in each region: they cancel out in TiKV's checksum. */
 const OLD = { a1: "3", a2: "3", m1: "3", m2: "3" };
 const NEW = { a1: "0", a2: "0", m1: "0", m2: "0" };
 
 /** Writes both versions into two regions, and returns a timestamp between them. */
-async function changed(scene: Scene): Promise<Timestamp> {
-  await splitAt(scene, "m");
-  await write(scene, OLD);
-  const { ts } = await scene.client.snapshot();
-  await write(scene, NEW);
+async function changed(fixture: Fixture): Promise<Timestamp> {
+  await splitAt(fixture, "m");
+  await write(fixture, OLD);
+  const { ts } = await fixture.client.snapshot();
+  await write(fixture, NEW);
   return ts;
 }
 
 /** Stops a flashback before it restores the first region, and returns its cursor. */
-async function interrupted({ client, prefix }: Scene, to: Timestamp): Promise<string> {
+async function interrupted({ client, prefix }: Fixture, to: Timestamp): Promise<string> {
   const error = await client.ranges.flashback({ prefix }, {
     to,
     onProgress: ({ step }) => assert.equal(step, "close"),
@@ -40,18 +40,18 @@ async function barriersOf({ pd }: Client): Promise<string[]> {
 
 /** Runs `work` with a client that kills the leader store of "m1" before its first `method` request. */
 async function killingAt(
-  scene: Scene,
+  fixture: Fixture,
   method: string,
   work: (client: Client) => Promise<void>,
 ): Promise<void> {
   let killed: Promise<bigint> | undefined;
   const kill = async (): Promise<bigint> => {
-    const id = (await scene.client.pd.region(`${scene.prefix}m1`))?.leader?.storeId;
+    const id = (await fixture.client.pd.region(`${fixture.prefix}m1`))?.leader?.storeId;
     assert.ok(id !== undefined);
-    await scene.control.stopStore(id);
+    await fixture.control.stopStore(id);
     return id;
   };
-  const client = await scene.connect({
+  const client = await fixture.connect({
     timeoutMs: 90_000,
     interceptors: [async (call, next) => {
       if (call.method === method) await (killed ??= kill());
@@ -62,7 +62,7 @@ async function killingAt(
     await work(client);
     assert.ok(killed !== undefined, `${method} was not sent`);
   } finally {
-    if (killed !== undefined) await scene.control.startStore(await killed);
+    if (killed !== undefined) await fixture.control.startStore(await killed);
   }
 }
 
@@ -77,48 +77,48 @@ const needs = ["split", "change-feed"] as const;
 function flashbackTests(backend: Backend): void {
   contract(backend, "ranges: reopen() removes the locks and the GC barrier", { needs }, async (whole) => {
     // The primary of a flashback's lock has 0xff after the first 8 bytes, so it lies in a later region.
-    const scene = { ...whole, prefix: `fb/order/${whole.prefix}` };
+    const fixture = { ...whole, prefix: `fb/order/${whole.prefix}` };
     const range = { prefix: "fb/" };
-    const { client } = scene;
-    const to = await changed(scene);
+    const { client } = fixture;
+    const to = await changed(fixture);
     const onProgress = ({ step }: { step: string }): void => assert.equal(step, "close");
     await assert.rejects(client.ranges.flashback(range, { to, onProgress }), UnfinishedFlashbackError);
     assert.equal((await barriersOf(client)).length, 1);
     let requests = 0;
-    const other = await scene.connect({
+    const other = await fixture.connect({
       interceptors: [(call, next) => {
         if (call.method === "KvFlashbackToVersion") assert.ok(++requests < 200, "reopen() spins");
         return next(call);
       }],
     });
     assert.ok((await other.ranges.reopen(range, { concurrency: 1 })).regions >= 2);
-    assert.deepEqual(await lockedKeys(scene), []);
-    assert.deepEqual(await allOf(scene), NEW);
+    assert.deepEqual(await lockedKeys(fixture), []);
+    assert.deepEqual(await scanAll(fixture), NEW);
     assert.deepEqual(await barriersOf(client), []);
   });
 
-  contract(backend, "ranges: a flashback cannot resume after reopen()", { needs }, async (scene) => {
-    const { client, prefix } = scene;
-    const to = await changed(scene);
-    const cursor = await interrupted(scene, to);
+  contract(backend, "ranges: a flashback cannot resume after reopen()", { needs }, async (fixture) => {
+    const { client, prefix } = fixture;
+    const to = await changed(fixture);
+    const cursor = await interrupted(fixture, to);
     await client.ranges.reopen({ prefix });
     await assert.rejects(client.ranges.flashback({ prefix }, { to, cursor }), UnfinishedFlashbackError);
-    assert.deepEqual(await allOf(scene), NEW);
+    assert.deepEqual(await scanAll(fixture), NEW);
     assert.deepEqual(await barriersOf(client), []);
     await client.ranges.flashback({ prefix }, { to });
-    assert.deepEqual(await allOf(scene), OLD);
+    assert.deepEqual(await scanAll(fixture), OLD);
   });
 
   contract(
     backend,
     "ranges: resuming after a crashed reopen() does not crash TiKV",
     { needs },
-    async (scene) => {
-      const { client, prefix } = scene;
-      const to = await changed(scene);
-      const cursor = await interrupted(scene, to);
+    async (fixture) => {
+      const { client, prefix } = fixture;
+      const to = await changed(fixture);
+      const cursor = await interrupted(fixture, to);
       let isOpen = false;
-      const crashing = await scene.connect({
+      const crashing = await fixture.connect({
         interceptors: [async (call, next) => {
           if (isOpen) throw new Error("crashed");
           const reply = await next(call);
@@ -131,20 +131,20 @@ function flashbackTests(backend: Backend): void {
       const resumed = client.ranges.flashback({ prefix }, { to, cursor, concurrency: 1 });
       await assert.rejects(resumed, /not closed by this flashback/);
       await client.ranges.reopen({ prefix });
-      assert.deepEqual(await allOf(scene), { ...NEW, a2: "later" });
+      assert.deepEqual(await scanAll(fixture), { ...NEW, a2: "later" });
     },
   );
 
-  contract(backend, "ranges: an old cursor leaves a newer flashback alone", { needs }, async (scene) => {
-    const { client, prefix } = scene;
-    const to = await changed(scene);
-    const old = await interrupted(scene, to);
+  contract(backend, "ranges: an old cursor leaves a newer flashback alone", { needs }, async (fixture) => {
+    const { client, prefix } = fixture;
+    const to = await changed(fixture);
+    const old = await interrupted(fixture, to);
     await client.ranges.reopen({ prefix });
-    const cursor = await interrupted(scene, to);
+    const cursor = await interrupted(fixture, to);
     await assert.rejects(client.ranges.flashback({ prefix }, { to, cursor: old }), UnfinishedFlashbackError);
     // The second call finds every region restored.
     for (let i = 0; i < 2; i++) await client.ranges.flashback({ prefix }, { to, cursor });
-    assert.deepEqual(await allOf(scene), OLD);
+    assert.deepEqual(await scanAll(fixture), OLD);
     assert.deepEqual(await barriersOf(client), []);
   });
 
@@ -152,16 +152,16 @@ function flashbackTests(backend: Backend): void {
     backend,
     "ranges: flashback includes its start and `to`, not its end",
     { needs },
-    async (scene) => {
-      const { client, prefix } = scene;
+    async (fixture) => {
+      const { client, prefix } = fixture;
       const txn = await client.begin({ commit: "2pc" });
       for (const [key, value] of Object.entries(OLD)) txn.put(prefix + key, value);
       const { commitTs: to } = await txn.commit();
       assert.ok(to !== undefined);
-      await write(scene, NEW);
+      await write(fixture, NEW);
       const range = { start: `${prefix}a2`, end: `${prefix}m2` };
       const { beforeTs } = await client.ranges.flashback(range, { to });
-      assert.deepEqual(await allOf(scene), { ...NEW, a2: "3", m1: "3" });
+      assert.deepEqual(await scanAll(fixture), { ...NEW, a2: "3", m1: "3" });
       const at = async (ts: bigint) =>
         text(await (await client.snapshot({ ts: ts as Timestamp })).get(range.start));
       assert.deepEqual([await at(beforeTs), await at(beforeTs + 1n)], ["0", "3"]);
@@ -177,11 +177,11 @@ function splitTests(backend: Backend): void {
     backend,
     "ranges: splitRegions() accepts unsorted, repeated and existing keys",
     { needs },
-    async (scene) => {
-      const keys = ["6", "3", "9", "3", "1"].map((key) => scene.prefix + key);
-      assert.equal((await scene.client.pd.splitRegions(keys)).finishedPercentage, 100);
-      for (const key of keys) await assertBoundary(scene.client, key);
-      assert.equal((await scene.client.pd.splitRegions(keys)).finishedPercentage, 100);
+    async (fixture) => {
+      const keys = ["6", "3", "9", "3", "1"].map((key) => fixture.prefix + key);
+      assert.equal((await fixture.client.pd.splitRegions(keys)).finishedPercentage, 100);
+      for (const key of keys) await assertBoundary(fixture.client, key);
+      assert.equal((await fixture.client.pd.splitRegions(keys)).finishedPercentage, 100);
     },
   );
 
@@ -189,15 +189,15 @@ function splitTests(backend: Backend): void {
     backend,
     "ranges: PD calls with keys fail while the data mode is unknown",
     { needs },
-    async (scene) => {
-      await write(scene, { ada: "1" });
-      const { target, options } = scene.cluster;
+    async (fixture) => {
+      await write(fixture, { ada: "1" });
+      const { target, options } = fixture.cluster;
       const { pd: addresses, ...reach } = typeof target === "object" && "connectOptions" in target
         ? target.connectOptions()
         : { pd: target, transport: options.transport };
       await using client = await connect(addresses, { ...options, ...reach, dataMode: undefined });
       const { pd } = client;
-      const key = `${scene.prefix}m`;
+      const key = `${fixture.prefix}m`;
       const range = { prefix: key };
       await rejectsKind(pd.splitRegions([key]), "misuse");
       await rejectsKind(pd.labels.set({ id: "guess", labels: { a: "b" }, ranges: [range] }), "misuse");
@@ -207,11 +207,11 @@ function splitTests(backend: Backend): void {
       );
       await using alone = await Pd.connect(addresses, { transport: reach.transport, tls: options.tls });
       await rejectsKind(alone.splitRegions([key]), "misuse");
-      assert.deepEqual(await allOf({ ...scene, client }), { ada: "1" });
+      assert.deepEqual(await scanAll({ ...fixture, client }), { ada: "1" });
       // This `pd` handle predates the detection of the data mode.
       await rejectsKind(pd.splitRegions([key]), "misuse");
       await client.pd.splitRegions([key]);
-      await assertBoundary(scene.client, key);
+      await assertBoundary(fixture.client, key);
     },
   );
 
@@ -220,9 +220,9 @@ function splitTests(backend: Backend): void {
     backend,
     "ranges: under-replicated regions can be split",
     { needs: [...needs, "gc"] },
-    async (scene) => {
-      const { client, prefix } = scene;
-      const to = await changed(scene);
+    async (fixture) => {
+      const { client, prefix } = fixture;
+      const to = await changed(fixture);
       const path = "/pd/api/v1/config";
       const { replication } = await client.pd.http("GET", path) as {
         replication: { "max-replicas": number };
@@ -235,7 +235,7 @@ function splitTests(backend: Backend): void {
         await client.pd.http("POST", path, { body: { "max-replicas": replication["max-replicas"] } });
       }
       await assertBoundary(client, `${prefix}x`);
-      assert.deepEqual(await allOf(scene), OLD);
+      assert.deepEqual(await scanAll(fixture), OLD);
     },
   );
 }
@@ -243,23 +243,23 @@ function splitTests(backend: Backend): void {
 function failoverTests(backend: Backend): void {
   const options = { needs: [...needs, "stores", "gc"] } as const;
 
-  contract(backend, "failover: flashback finishes while a store is killed", options, async (scene) => {
-    const to = await changed(scene);
-    await killingAt(scene, "KvFlashbackToVersion", async (client) => {
-      await client.ranges.flashback({ prefix: scene.prefix }, { to });
-      assert.deepEqual(await allOf({ ...scene, client }), OLD);
+  contract(backend, "failover: flashback finishes while a store is killed", options, async (fixture) => {
+    const to = await changed(fixture);
+    await killingAt(fixture, "KvFlashbackToVersion", async (client) => {
+      await client.ranges.flashback({ prefix: fixture.prefix }, { to });
+      assert.deepEqual(await scanAll({ ...fixture, client }), OLD);
     });
   });
 
-  contract(backend, "failover: gc() resolves locks while a store is killed", options, async (scene) => {
-    await changed(scene);
-    const old = await scene.client.begin({ mode: "pessimistic" });
-    await old.sub(scene.prefix).lock(["a1", "m1"]);
-    await killingAt(scene, "KvScanLock", async (client) => {
+  contract(backend, "failover: gc() resolves locks while a store is killed", options, async (fixture) => {
+    await changed(fixture);
+    const old = await fixture.client.begin({ mode: "pessimistic" });
+    await old.sub(fixture.prefix).lock(["a1", "m1"]);
+    await killingAt(fixture, "KvScanLock", async (client) => {
       const wanted = await client.pd.timestamp();
       assert.equal((await client.gc(wanted, { waitMs: 0 })).safePoint, wanted);
-      assert.deepEqual(await lockedKeys({ ...scene, client }), []);
-      assert.deepEqual(await allOf({ ...scene, client }), NEW);
+      assert.deepEqual(await lockedKeys({ ...fixture, client }), []);
+      assert.deepEqual(await scanAll({ ...fixture, client }), NEW);
     });
     await old.rollback();
   });
@@ -268,20 +268,20 @@ function failoverTests(backend: Backend): void {
     backend,
     "failover: a pipelined transaction commits while a store is killed",
     options,
-    async (scene) => {
-      await changed(scene);
-      await killingAt(scene, "KvGet", async (client) => {
+    async (fixture) => {
+      await changed(fixture);
+      await killingAt(fixture, "KvGet", async (client) => {
         const txn = await client.begin({ pipelined: { flushBytes: 1 } });
-        const view = txn.sub(scene.prefix);
+        const view = txn.sub(fixture.prefix);
         view.put("a1", "3");
         view.put("m1", "3");
         await txn.ready();
         await until(() => txn.memoryBytes === 0, "the writes are flushed", 30_000);
-        const reading = (await client.snapshot()).get(`${scene.prefix}z`);
+        const reading = (await client.snapshot()).get(`${fixture.prefix}z`);
         view.put("a2", "3");
         view.put("m2", "3");
         await Promise.all([reading, txn.commit()]);
-        assert.deepEqual(await allOf({ ...scene, client }), OLD);
+        assert.deepEqual(await scanAll({ ...fixture, client }), OLD);
       });
     },
   );

@@ -11,36 +11,43 @@ import {
   type Timestamp,
 } from "../../mod.ts";
 import { until } from "../helpers/until.ts";
-import { type Backend, contract, type Scene } from "./backend.ts";
-import { entriesOf, settle, splitAt, text, vanish, write } from "./txn_scene.ts";
+import { type Backend, contract, type Fixture } from "./backend.ts";
+import { crash, entriesOf, resolveAllLocks, splitAt, text, write } from "./txn_scene.ts";
 
 const READS: ReadonlySet<string> = new Set(["KvGet", "KvBatchGet", "KvScan"]);
-const WAYS: readonly ReplicaRead[] = ["leader", "follower", "mixed", "learner", "prefer-leader", "closest"];
+const REPLICA_READS: readonly ReplicaRead[] = [
+  "leader",
+  "follower",
+  "mixed",
+  "learner",
+  "prefer-leader",
+  "closest",
+];
 
 /** Connects a client that records the target store of each read. */
-async function watched(scene: Scene, options: ConnectOptions = {}): Promise<{
+async function recordingClient(fixture: Fixture, options: ConnectOptions = {}): Promise<{
   readonly client: Client;
   /** Returns the store IDs recorded since the last call. */
   readonly takeStores: () => (bigint | undefined)[];
 }> {
-  const asked: (bigint | undefined)[] = [];
-  const client = await scene.connect({
+  const storeIds: (bigint | undefined)[] = [];
+  const client = await fixture.connect({
     ...options,
     interceptors: [(call, next) => {
-      if (READS.has(call.method)) asked.push(call.store?.id);
+      if (READS.has(call.method)) storeIds.push(call.store?.id);
       return next(call);
     }],
   });
-  return { client, takeStores: () => asked.splice(0) };
+  return { client, takeStores: () => storeIds.splice(0) };
 }
 
 /** Reads the test's keys by get, batchGet and scan, and asserts that they agree. */
 async function seenBy(
   client: Client,
   prefix: string,
-  how: SnapshotOptions,
+  options: SnapshotOptions,
 ): Promise<{ readonly entries: Record<string, string>; readonly ts: Timestamp }> {
-  const snapshot = await client.snapshot({ cacheBytes: 0, ...how });
+  const snapshot = await client.snapshot({ cacheBytes: 0, ...options });
   const view = snapshot.sub(prefix);
   const entries = entriesOf(await view.scan({}).toArray());
   const keys = Object.keys(entries);
@@ -49,7 +56,7 @@ async function seenBy(
   return { entries, ts: snapshot.ts };
 }
 
-async function leaderOf({ client, prefix }: Pick<Scene, "client" | "prefix">): Promise<bigint | undefined> {
+async function leaderOf({ client, prefix }: Pick<Fixture, "client" | "prefix">): Promise<bigint | undefined> {
   for await (const region of client.pd.regions({ prefix })) return region.leader?.storeId;
   return undefined;
 }
@@ -67,13 +74,13 @@ export function txnReplicasSuite(backend: Backend): void {
     backend,
     "[TXN-150] [REG-071] [REG-077] every replicaRead mode sees committed writes in all regions",
     { needs: ["split"], client: { labels: { zone: "elsewhere" } } },
-    async (scene) => {
-      await write(scene, { a: "0", m: "0", z: "0" });
-      await splitAt(scene, "g", "p");
-      for (const [index, replicaRead] of WAYS.entries()) {
+    async (fixture) => {
+      await write(fixture, { a: "0", m: "0", z: "0" });
+      await splitAt(fixture, "g", "p");
+      for (const [index, replicaRead] of REPLICA_READS.entries()) {
         const entries = { a: `${index}`, m: `${index}`, z: `${index}` };
-        await write(scene, entries);
-        const seen = await seenBy(scene.client, scene.prefix, { replicaRead });
+        await write(fixture, entries);
+        const seen = await seenBy(fixture.client, fixture.prefix, { replicaRead });
         assert.deepEqual(seen.entries, entries, replicaRead);
       }
     },
@@ -83,13 +90,13 @@ export function txnReplicasSuite(backend: Backend): void {
     backend,
     "[TXN-150] [TXN-152] reads go to a follower, or to a store in matchStores",
     { needs: ["followers"] },
-    async (scene) => {
-      await write(scene, { a: "1" });
-      const { client, takeStores } = await watched(scene);
-      await seenBy(client, scene.prefix, {});
-      const leader = await leaderOf({ client, prefix: scene.prefix });
+    async (fixture) => {
+      await write(fixture, { a: "1" });
+      const { client, takeStores } = await recordingClient(fixture);
+      await seenBy(client, fixture.prefix, {});
+      const leader = await leaderOf({ client, prefix: fixture.prefix });
       takeStores();
-      await seenBy(client, scene.prefix, { replicaRead: "follower" });
+      await seenBy(client, fixture.prefix, { replicaRead: "follower" });
       const followers = takeStores();
       assert.ok(
         followers.length > 0 && followers.every((id) => id !== leader),
@@ -99,7 +106,7 @@ export function txnReplicasSuite(backend: Backend): void {
       assert.ok(follower !== undefined);
       for (const id of [leader, follower]) {
         if (id === undefined) continue;
-        await seenBy(client, scene.prefix, { replicaRead: "mixed", matchStores: [id] });
+        await seenBy(client, fixture.prefix, { replicaRead: "mixed", matchStores: [id] });
         assert.deepEqual(new Set(takeStores()), new Set([id]));
       }
     },
@@ -109,17 +116,17 @@ export function txnReplicasSuite(backend: Backend): void {
     backend,
     "[TXN-150] a transaction with follower reads sees its own writes and commits",
     { needs: ["followers"] },
-    async (scene) => {
-      await write(scene, { a: "1", b: "1" });
+    async (fixture) => {
+      await write(fixture, { a: "1", b: "1" });
       for (const mode of ["optimistic", "pessimistic"] as const) {
-        await scene.client.transaction(async (txn) => {
-          const view = txn.sub(scene.prefix);
+        await fixture.client.transaction(async (txn) => {
+          const view = txn.sub(fixture.prefix);
           assert.equal(text(await view.get("b")), "1");
           view.put("a", mode);
           if (mode === "pessimistic") assert.equal(text(await view.getForUpdate("b")), "1");
           assert.deepEqual(entriesOf(await view.scan({}).toArray()), { a: mode, b: "1" });
         }, { mode, replicaRead: "follower" });
-        const { entries } = await seenBy(scene.client, scene.prefix, { replicaRead: "follower" });
+        const { entries } = await seenBy(fixture.client, fixture.prefix, { replicaRead: "follower" });
         assert.deepEqual(entries, { a: mode, b: "1" });
       }
     },
@@ -129,18 +136,18 @@ export function txnReplicasSuite(backend: Backend): void {
     backend,
     "[TXN-149] [TXN-150] a follower read retries after resolving a lock",
     { needs: ["followers"] },
-    async (scene) => {
-      await write(scene, { a: "1", b: "1" });
-      await vanish(scene, { before: { KvCommit: 0 } }, async (client) => {
+    async (fixture) => {
+      await write(fixture, { a: "1", b: "1" });
+      await crash(fixture, { before: { KvCommit: 0 } }, async (client) => {
         await client.transaction((txn) => {
-          const view = txn.sub(scene.prefix);
+          const view = txn.sub(fixture.prefix);
           view.put("a", "2");
           view.put("b", "2");
         }, { commit: "2pc" });
       });
-      const { entries } = await seenBy(scene.client, scene.prefix, { replicaRead: "follower" });
+      const { entries } = await seenBy(fixture.client, fixture.prefix, { replicaRead: "follower" });
       assert.deepEqual(entries, { a: "1", b: "1" });
-      await settle(scene);
+      await resolveAllLocks(fixture);
     },
   );
 
@@ -148,14 +155,14 @@ export function txnReplicasSuite(backend: Backend): void {
     backend,
     "[TXN-151] a stale read returns the data at its timestamp from any replica",
     {},
-    async (scene) => {
-      await write(scene, { a: "old", b: "old" });
-      const then = await scene.client.pd.timestamp();
-      await write(scene, { a: "new", c: "new" });
-      await untilPast(scene.client, then, 50);
-      for (const replicaRead of WAYS) {
+    async (fixture) => {
+      await write(fixture, { a: "old", b: "old" });
+      const then = await fixture.client.pd.timestamp();
+      await write(fixture, { a: "new", c: "new" });
+      await untilPast(fixture.client, then, 50);
+      for (const replicaRead of REPLICA_READS) {
         if (replicaRead === "closest") continue;
-        const { entries } = await seenBy(scene.client, scene.prefix, {
+        const { entries } = await seenBy(fixture.client, fixture.prefix, {
           ts: then,
           staleRead: true,
           replicaRead,
@@ -169,16 +176,16 @@ export function txnReplicasSuite(backend: Backend): void {
     backend,
     "[TXN-151] [TXN-009] [ORA-007] staleMs picks a past timestamp whose reads are repeatable",
     {},
-    async (scene) => {
-      await write(scene, { a: "1" });
-      const before = await scene.client.pd.timestamp();
-      await untilPast(scene.client, before, 300);
-      const past = await seenBy(scene.client, scene.prefix, { staleMs: 200 });
-      const after = await scene.client.pd.timestamp();
+    async (fixture) => {
+      await write(fixture, { a: "1" });
+      const before = await fixture.client.pd.timestamp();
+      await untilPast(fixture.client, before, 300);
+      const past = await seenBy(fixture.client, fixture.prefix, { staleMs: 200 });
+      const after = await fixture.client.pd.timestamp();
       // PD advances its physical time in steps of 50 ms.
       assert.ok(physicalMsOf(after) - physicalMsOf(past.ts) >= 100);
-      await write(scene, { a: "2" });
-      const again = await seenBy(scene.client, scene.prefix, { ts: past.ts });
+      await write(fixture, { a: "2" });
+      const again = await seenBy(fixture.client, fixture.prefix, { ts: past.ts });
       assert.deepEqual(again.entries, past.entries);
       assert.deepEqual(past.entries, past.ts > before ? { a: "1" } : again.entries);
     },
@@ -188,16 +195,16 @@ export function txnReplicasSuite(backend: Backend): void {
     backend,
     "[TXN-011] [TXN-151] maxStaleMs picks a timestamp within the bound and never in the future",
     {},
-    async (scene) => {
-      await write(scene, { a: "1" });
+    async (fixture) => {
+      await write(fixture, { a: "1" });
       for (const maxStaleMs of [60_000, 100]) {
-        const first = await scene.client.pd.timestamp();
-        const past = await seenBy(scene.client, scene.prefix, { maxStaleMs });
-        const last = await scene.client.pd.timestamp();
+        const first = await fixture.client.pd.timestamp();
+        const past = await seenBy(fixture.client, fixture.prefix, { maxStaleMs });
+        const last = await fixture.client.pd.timestamp();
         // The lower bound comes from the client's clock, which may be read slightly later than PD's.
         assert.ok(physicalMsOf(past.ts) >= physicalMsOf(first) - maxStaleMs - 1_000, `${past.ts}`);
         assert.ok(past.ts <= last);
-        const again = await seenBy(scene.client, scene.prefix, { ts: past.ts });
+        const again = await seenBy(fixture.client, fixture.prefix, { ts: past.ts });
         assert.deepEqual(again.entries, past.entries);
       }
     },
@@ -207,14 +214,14 @@ export function txnReplicasSuite(backend: Backend): void {
     backend,
     "[T-56] [TXN-151] a stale read does not see an abandoned prewrite",
     {},
-    async (scene) => {
-      await write(scene, { a: "1" });
-      await vanish(scene, { before: { KvCommit: 0 } }, async (client) => {
-        await client.transaction((txn) => txn.sub(scene.prefix).put("a", "2"), { commit: "2pc" });
+    async (fixture) => {
+      await write(fixture, { a: "1" });
+      await crash(fixture, { before: { KvCommit: 0 } }, async (client) => {
+        await client.transaction((txn) => txn.sub(fixture.prefix).put("a", "2"), { commit: "2pc" });
       });
-      const then = await scene.client.pd.timestamp();
-      await untilPast(scene.client, then, 50);
-      const { entries } = await seenBy(scene.client, scene.prefix, { ts: then, staleRead: true });
+      const then = await fixture.client.pd.timestamp();
+      await untilPast(fixture.client, then, 50);
+      const { entries } = await seenBy(fixture.client, fixture.prefix, { ts: then, staleRead: true });
       assert.deepEqual(entries, { a: "1" });
     },
   );
@@ -223,15 +230,15 @@ export function txnReplicasSuite(backend: Backend): void {
     backend,
     "[TXN-150] [TXN-151] replica reads survive leader transfers and splits",
     { needs: ["followers", "split", "leaders"] },
-    async (scene) => {
-      await write(scene, { a: "1", z: "1" });
-      const then = await scene.client.pd.timestamp();
-      await untilPast(scene.client, then, 50);
+    async (fixture) => {
+      await write(fixture, { a: "1", z: "1" });
+      const then = await fixture.client.pd.timestamp();
+      await untilPast(fixture.client, then, 50);
       for (const key of ["g", "m"]) {
-        await splitAt(scene, key);
-        await scene.control.moveLeader(`${scene.prefix}a`);
-        for (const how of [{ replicaRead: "follower" }, { ts: then, staleRead: true }] as const) {
-          const { entries } = await seenBy(scene.client, scene.prefix, how);
+        await splitAt(fixture, key);
+        await fixture.control.moveLeader(`${fixture.prefix}a`);
+        for (const options of [{ replicaRead: "follower" }, { ts: then, staleRead: true }] as const) {
+          const { entries } = await seenBy(fixture.client, fixture.prefix, options);
           assert.deepEqual(entries, { a: "1", z: "1" });
         }
       }

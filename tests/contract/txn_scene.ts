@@ -17,7 +17,7 @@ import { until } from "../helpers/until.ts";
 import { PD } from "../../gen/pdpb_pb.ts";
 import { GRPC, RpcError } from "../../src/rpc/grpc_status.ts";
 import { directCalls } from "./direct_calls.ts";
-import type { ClusterControl, Scene } from "./backend.ts";
+import type { ClusterControl, Fixture } from "./backend.ts";
 
 const TEXT = new TextDecoder();
 const MAX_TS = 0xffff_ffff_ffff_ffffn;
@@ -45,20 +45,20 @@ export function namesOf(count: number, start = "k"): string[] {
 }
 
 /** Scans the test's prefix at a new timestamp. */
-export async function allOf(
-  { client, prefix }: Pick<Scene, "client" | "prefix">,
+export async function scanAll(
+  { client, prefix }: Pick<Fixture, "client" | "prefix">,
 ): Promise<Record<string, string>> {
   return entriesOf(await (await client.snapshot()).sub(prefix).scan({}).toArray());
 }
 
 /** Returns a new snapshot of the test's prefix. */
-export async function now({ client, prefix }: Pick<Scene, "client" | "prefix">): Promise<Snapshot> {
+export async function snapshotNow({ client, prefix }: Pick<Fixture, "client" | "prefix">): Promise<Snapshot> {
   return (await client.snapshot()).sub(prefix);
 }
 
 /** Commits the entries in a separate transaction. */
 export async function write(
-  { client, prefix }: Pick<Scene, "client" | "prefix">,
+  { client, prefix }: Pick<Fixture, "client" | "prefix">,
   entries: Readonly<Record<string, string>>,
 ): Promise<void> {
   await client.transaction((txn) => {
@@ -68,7 +68,7 @@ export async function write(
 }
 
 /** Returns the locked keys under the test's prefix, sorted and with the prefix stripped. */
-export async function lockedKeys({ client, prefix }: Pick<Scene, "client" | "prefix">): Promise<string[]> {
+export async function lockedKeys({ client, prefix }: Pick<Fixture, "client" | "prefix">): Promise<string[]> {
   const replies = await client.plan(Rpc.kvScanLock, { maxVersion: MAX_TS, limit: 10_000 })
     .toRegionsOf({ prefix }, ({ start, end }) => ({ startKey: start, endKey: end }))
     .retryRegionErrors()
@@ -78,19 +78,19 @@ export async function lockedKeys({ client, prefix }: Pick<Scene, "client" | "pre
 }
 
 /** Waits until no key under the test's prefix is locked. */
-export async function untilUnlocked(scene: Pick<Scene, "client" | "prefix">): Promise<void> {
-  await until(async () => (await lockedKeys(scene)).length === 0, "no lock is left");
+export async function untilUnlocked(fixture: Pick<Fixture, "client" | "prefix">): Promise<void> {
+  await until(async () => (await lockedKeys(fixture)).length === 0, "no lock is left");
 }
 
 /**
  * Reads until all locks are resolved. One read may not suffice: a reader can bypass a finished transaction's
  * lock.
  */
-export async function settle(scene: Pick<Scene, "client" | "prefix">): Promise<void> {
+export async function resolveAllLocks(fixture: Pick<Fixture, "client" | "prefix">): Promise<void> {
   await until(
     async () => {
-      await allOf(scene);
-      return (await lockedKeys(scene)).length === 0;
+      await scanAll(fixture);
+      return (await lockedKeys(fixture)).length === 0;
     },
     "readers have resolved every lock",
   );
@@ -104,7 +104,7 @@ export async function splitAt(
   for (const key of keys) await control.split?.(`${prefix}${key}`);
 }
 
-export interface VanishOptions {
+export interface CrashOptions {
   /** The number of requests to allow per method. The client crashes at the first one beyond that. */
   readonly before: Readonly<Record<string, number>>;
   /** The TTL of the client's locks. @default {1} */
@@ -112,68 +112,70 @@ export interface VanishOptions {
   readonly client?: ConnectOptions;
 }
 
-export interface Vanishing {
+export interface CrashingClient {
   readonly client: Client;
   /** Resolves when the client has crashed and its in-flight requests have completed. */
-  readonly gone: Promise<void>;
+  readonly crashed: Promise<void>;
 }
 
 /**
  * Connects a client that simulates a crash at a given request: that request and all later ones hang without
  * being sent. Its locks have a short TTL, so tests need not wait for them.
  */
-export async function vanishing(scene: Scene, options: VanishOptions): Promise<Vanishing> {
+export async function crashingClient(fixture: Fixture, options: CrashOptions): Promise<CrashingClient> {
   const left = new Map(Object.entries(options.before));
-  let isGone = false;
-  let tell = (): void => {};
-  const underWay = new Set<Promise<unknown>>();
-  const gone = new Promise<void>((resolve) => tell = resolve).then(async () => {
-    await Promise.all(underWay);
+  let hasCrashed = false;
+  let onCrash = (): void => {};
+  const inFlight = new Set<Promise<unknown>>();
+  const gone = new Promise<void>((resolve) => onCrash = resolve).then(async () => {
+    await Promise.all(inFlight);
   });
   const take = ({ method }: InterceptedCall): boolean => {
     const rest = left.get(method) ?? 0;
     if (rest > 0) left.set(method, rest - 1);
     return rest > 0;
   };
-  const note = ({ method }: InterceptedCall, reply: unknown): void => {
+  const refund = ({ method }: InterceptedCall, reply: unknown): void => {
     const { regionError } = reply as { readonly regionError?: unknown };
     const rest = left.get(method);
     if (rest !== undefined && regionError !== undefined) left.set(method, rest + 1);
   };
-  const client = await scene.connect({
+  const client = await fixture.connect({
     ...options.client,
     // Speed up timers after the crash, so that close() does not wait out its drain timeout.
-    environment: fasterEnvironment(scene.cluster.options.environment, 50, () => isGone),
+    environment: fasterEnvironment(fixture.cluster.options.environment, 50, () => hasCrashed),
     interceptors: [async (call, next) => {
       // A region error refunds a request's allowance, so the others wait for in-flight responses. An admitted
       // request is registered synchronously, or a concurrent one could trigger the crash first.
-      while (!isGone && left.has(call.method) && !take(call)) {
-        if (underWay.size > 0) await Promise.all(underWay);
-        else isGone = true;
+      while (!hasCrashed && left.has(call.method) && !take(call)) {
+        if (inFlight.size > 0) await Promise.all(inFlight);
+        else hasCrashed = true;
       }
-      if (isGone) tell();
-      if (isGone) return await new Promise<never>(() => {});
-      const answer = next(withTtl(call, options.ttlMs ?? 1));
-      const ended = answer.then((reply) => note(call, reply), () => {}).finally(() => underWay.delete(ended));
-      underWay.add(ended);
-      return await answer;
+      if (hasCrashed) onCrash();
+      if (hasCrashed) return await new Promise<never>(() => {});
+      const response = next(withTtl(call, options.ttlMs ?? 1));
+      const ended = response.then((reply) => refund(call, reply), () => {}).finally(() =>
+        inFlight.delete(ended)
+      );
+      inFlight.add(ended);
+      return await response;
     }],
   });
-  return { client, gone };
+  return { client, crashed: gone };
 }
 
 /** Runs `work` on a new client until that client crashes. */
-export async function vanish(
-  scene: Scene,
-  options: VanishOptions,
+export async function crash(
+  fixture: Fixture,
+  options: CrashOptions,
   work: (client: Client) => Promise<unknown>,
 ): Promise<void> {
-  const { client, gone } = await vanishing(scene, options);
+  const { client, crashed } = await crashingClient(fixture, options);
   // `work` may resolve before its background requests trigger the crash.
   work(client).catch(() => {});
-  let isGone = false;
-  gone.then(() => isGone = true);
-  await until(() => isGone, "the client crashes");
+  let hasCrashed = false;
+  crashed.then(() => hasCrashed = true);
+  await until(() => hasCrashed, "the client crashes");
   await client.close();
 }
 
@@ -195,7 +197,7 @@ export function fasterEnvironment(
 }
 
 /** An interceptor that overrides the lock TTL of every request. */
-export function livingFor(ttlMs: number): Interceptor {
+export function withLockTtl(ttlMs: number): Interceptor {
   return (call, next) => next(withTtl(call, ttlMs));
 }
 
@@ -207,7 +209,7 @@ function withTtl(call: InterceptedCall, ttlMs: number): InterceptedCall {
 
 /** Advances the txn and GC safe points directly in PD, as an external GC worker would. */
 export async function advanceSafePoint(
-  { cluster }: Pick<Scene, "cluster">,
+  { cluster }: Pick<Fixture, "cluster">,
   ts: bigint,
 ): Promise<void> {
   const calls = await directCalls(cluster);

@@ -5,8 +5,8 @@ import assert from "node:assert/strict";
 import { codec, KeyExistsError, type Transaction, WriteConflictError } from "../../mod.ts";
 import { defineCollection } from "../../src/collection/mod.ts";
 import { defineExpiring } from "../../src/expiry/mod.ts";
-import { type Backend, type Capability, contract, type Scene } from "./backend.ts";
-import { allOf, namesOf, settle, splitAt, text, write } from "./txn_scene.ts";
+import { type Backend, type Capability, contract, type Fixture } from "./backend.ts";
+import { namesOf, resolveAllLocks, scanAll, splitAt, text, write } from "./txn_scene.ts";
 
 const SERIALIZABLE = { isolation: "serializable" } as const;
 const MODES = ["optimistic", "pessimistic"] as const;
@@ -135,24 +135,26 @@ export function txnSerializableSuite(backend: Backend): void {
       backend,
       `serializable: ${name} conflicts only with changes to its result`,
       { needs },
-      async (scene) => {
-        await splitAt(scene, "d");
+      async (fixture) => {
+        await splitAt(fixture, "d");
         for (const mode of MODES) {
           for (const change of [...conflicts, ...passes]) {
-            await scene.client.transaction((txn) => {
-              const view = txn.sub(scene.prefix);
+            await fixture.client.transaction((txn) => {
+              const view = txn.sub(fixture.prefix);
               for (const key of [..."acegh", "aa"]) view.delete(key);
               for (const [key, value] of Object.entries(ROWS)) view.put(key, value);
             });
-            const txn = (await scene.client.begin({ ...SERIALIZABLE, mode })).sub(scene.prefix);
+            const txn = (await fixture.client.begin({ ...SERIALIZABLE, mode })).sub(fixture.prefix);
             await read(txn);
             const key = change.slice(1);
-            await scene.client.transaction((other) =>
-              change.startsWith("+") ? other.put(scene.prefix + key, "2") : other.delete(scene.prefix + key)
+            await fixture.client.transaction((other) =>
+              change.startsWith("+")
+                ? other.put(fixture.prefix + key, "2")
+                : other.delete(fixture.prefix + key)
             );
             txn.put("z", "1");
             assert.equal(
-              await conflictOf(scene, txn),
+              await conflictOf(fixture, txn),
               conflicts.includes(change) ? key : undefined,
               `${mode} ${change}`,
             );
@@ -164,7 +166,7 @@ export function txnSerializableSuite(backend: Backend): void {
 
   contract(backend, "serializable: index lookups and expiring entries are validated", {
     needs: ["missing-keys"],
-  }, async (scene) => {
+  }, async (fixture) => {
     const text = { key: codec.utf8, value: codec.utf8 };
     const rooms = defineCollection({ prefix: "booking/", ...text, indexes: { byRoom: (room) => room } });
     const leases = defineExpiring({ prefix: "lease/", ...text });
@@ -178,69 +180,76 @@ export function txnSerializableSuite(backend: Backend): void {
         leases.in(txn).put(name, "held", { ttlMs: 3_600_000 });
       },
     ];
-    const client = await scene.connect(SERIALIZABLE);
+    const client = await fixture.connect(SERIALIZABLE);
     for (const claim of claims) {
       const [first, second] = [
-        (await client.begin()).sub(scene.prefix),
-        (await client.begin()).sub(scene.prefix),
+        (await client.begin()).sub(fixture.prefix),
+        (await client.begin()).sub(fixture.prefix),
       ];
       await claim(first, "ada");
       await claim(second, "bob");
-      assert.equal(await conflictOf(scene, first), undefined);
-      assert.match(await conflictOf(scene, second) ?? "", /ada/);
+      assert.equal(await conflictOf(fixture, first), undefined);
+      assert.match(await conflictOf(fixture, second) ?? "", /ada/);
     }
   });
 
-  contract(backend, "serializable: a caught key-exists is a read", {}, async (scene) => {
-    await write(scene, ROWS);
-    const txn = (await scene.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(scene.prefix);
+  contract(backend, "serializable: a caught key-exists is a read", {}, async (fixture) => {
+    await write(fixture, ROWS);
+    const txn = (await fixture.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(fixture.prefix);
     const savepoint = txn.savepoint();
     txn.insert("b", "2");
     await assert.rejects(txn.lock(["b"]), KeyExistsError);
     txn.rollbackTo(savepoint);
-    await scene.client.transaction((other) => other.delete(scene.prefix + "b"));
+    await fixture.client.transaction((other) => other.delete(fixture.prefix + "b"));
     txn.put("z", "b exists");
-    assert.equal(await conflictOf(scene, txn), "b");
+    assert.equal(await conflictOf(fixture, txn), "b");
   });
 
-  contract(backend, "serializable: locking an insert is a read, also if it is undone", {}, async (scene) => {
-    const begin = async (): Promise<Transaction> =>
-      (await scene.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(scene.prefix);
-    // A failed statement releases its locks, so nothing keeps the key absent.
-    const writer = await begin();
-    const dryRun = writer.statement(async () => {
-      writer.insert("b", "1");
-      await writer.lock(["b"]);
-      throw new RangeError("dry run");
-    }, { current: true });
-    await assert.rejects(dryRun, RangeError);
-    await write(scene, ROWS);
-    writer.put("z", "b is absent");
-    assert.equal(await conflictOf(scene, writer), "b");
+  contract(
+    backend,
+    "serializable: locking an insert is a read, also if it is undone",
+    {},
+    async (fixture) => {
+      const begin = async (): Promise<Transaction> =>
+        (await fixture.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(fixture.prefix);
+      // A failed statement releases its locks, so nothing keeps the key absent.
+      const writer = await begin();
+      const dryRun = writer.statement(async () => {
+        writer.insert("b", "1");
+        await writer.lock(["b"]);
+        throw new RangeError("dry run");
+      }, { current: true });
+      await assert.rejects(dryRun, RangeError);
+      await write(fixture, ROWS);
+      writer.put("z", "b is absent");
+      assert.equal(await conflictOf(fixture, writer), "b");
 
-    // A read-only transaction: no snapshot had "b" absent and "d" present.
-    const reader = await begin();
-    assert.equal(await reader.has("d"), true);
-    await scene.client.transaction((other) => ["b", "d"].forEach((key) => other.delete(scene.prefix + key)));
-    const savepoint = reader.savepoint();
-    reader.insert("b", "1");
-    await reader.lock(["b"]);
-    reader.rollbackTo(savepoint);
-    assert.equal(await conflictOf(scene, reader), "d");
-  });
+      // A read-only transaction: no snapshot had "b" absent and "d" present.
+      const reader = await begin();
+      assert.equal(await reader.has("d"), true);
+      await fixture.client.transaction((other) =>
+        ["b", "d"].forEach((key) => other.delete(fixture.prefix + key))
+      );
+      const savepoint = reader.savepoint();
+      reader.insert("b", "1");
+      await reader.lock(["b"]);
+      reader.rollbackTo(savepoint);
+      assert.equal(await conflictOf(fixture, reader), "d");
+    },
+  );
 
   contract(
     backend,
     "serializable: reads at an earlier startTs are validated at the commit",
     {},
-    async (scene) => {
-      await write(scene, ROWS);
-      const { ts: startTs } = await scene.client.snapshot();
-      await write(scene, { b: "2" });
+    async (fixture) => {
+      await write(fixture, ROWS);
+      const { ts: startTs } = await fixture.client.snapshot();
+      await write(fixture, { b: "2" });
       for (const key of ["b", "d"]) {
-        const txn = (await scene.client.begin({ ...SERIALIZABLE, startTs })).sub(scene.prefix);
+        const txn = (await fixture.client.begin({ ...SERIALIZABLE, startTs })).sub(fixture.prefix);
         txn.put(`z${key}`, await txn.get(key) ?? "none");
-        assert.equal(await conflictOf(scene, txn), key === "b" ? "b" : undefined);
+        assert.equal(await conflictOf(fixture, txn), key === "b" ? "b" : undefined);
       }
     },
   );
@@ -249,20 +258,20 @@ export function txnSerializableSuite(backend: Backend): void {
     backend,
     "serializable: values that a lock or a rerun has superseded cause no conflict",
     {},
-    async (scene) => {
-      await write(scene, ROWS);
-      const txn = (await scene.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(scene.prefix);
-      await write(scene, { b: "2" });
+    async (fixture) => {
+      await write(fixture, ROWS);
+      const txn = (await fixture.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(fixture.prefix);
+      await write(fixture, { b: "2" });
       await txn.update("b", (value) => `${text(value)}+`);
       assert.deepEqual((await txn.scan({ end: "e" }).toArray()).map(({ value }) => text(value)), ["2+", "1"]);
       let runs = 0;
       await txn.statement(async () => {
         const value = text(await txn.get("f"));
-        if (++runs === 1) await write(scene, { f: "2" });
+        if (++runs === 1) await write(fixture, { f: "2" });
         txn.put("f", `${value}+`);
       }, { current: true });
-      assert.equal(await conflictOf(scene, txn), undefined);
-      assert.deepEqual(await allOf(scene), { b: "2+", d: "1", f: "2+" });
+      assert.equal(await conflictOf(fixture, txn), undefined);
+      assert.deepEqual(await scanAll(fixture), { b: "2+", d: "1", f: "2+" });
     },
   );
 
@@ -274,26 +283,28 @@ export function txnSerializableSuite(backend: Backend): void {
       `serializable: ${name} in a rerun statement is validated unless the final run repeats it`,
       // After a deletion, the final run reads an absent key.
       { needs: change.startsWith("-") ? [...needs, "missing-keys"] : needs },
-      async (scene) => {
+      async (fixture) => {
         for (const [first, final] of [[1, 0], [2, 1], [1, 1]] as const) {
-          await scene.client.transaction((txn) =>
-            [..."aceg"].forEach((key) => txn.delete(scene.prefix + key))
+          await fixture.client.transaction((txn) =>
+            [..."aceg"].forEach((key) => txn.delete(fixture.prefix + key))
           );
-          await write(scene, ROWS);
-          const txn = (await scene.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(scene.prefix);
+          await write(fixture, ROWS);
+          const txn = (await fixture.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(
+            fixture.prefix,
+          );
           let runs = 0;
           await txn.statement(async () => {
             await txn.get("z");
             for (let left = ++runs === 1 ? first : final; left > 0; left--) await read(txn);
             txn.put("z", "1");
             if (runs > 1) return;
-            await scene.client.transaction((other) => {
-              other.put(`${scene.prefix}z`, "2");
-              if (change.startsWith("+")) other.put(scene.prefix + change.slice(1), "2");
-              else other.delete(scene.prefix + change.slice(1));
+            await fixture.client.transaction((other) => {
+              other.put(`${fixture.prefix}z`, "2");
+              if (change.startsWith("+")) other.put(fixture.prefix + change.slice(1), "2");
+              else other.delete(fixture.prefix + change.slice(1));
             });
           }, { current: true });
-          const conflict = await conflictOf(scene, txn);
+          const conflict = await conflictOf(fixture, txn);
           assert.deepEqual(
             [runs, conflict !== undefined],
             [2, first > final],
@@ -308,32 +319,32 @@ export function txnSerializableSuite(backend: Backend): void {
     backend,
     "serializable: a read concurrent with a rerun statement is validated",
     {},
-    async (scene) => {
-      await write(scene, { x: "on", y: "on" });
-      const txn = (await scene.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(scene.prefix);
+    async (fixture) => {
+      await write(fixture, { x: "on", y: "on" });
+      const txn = (await fixture.client.begin({ ...SERIALIZABLE, mode: "pessimistic" })).sub(fixture.prefix);
       let runs = 0;
       const increment = async (): Promise<void> => {
         await txn.get("counter");
-        if (++runs === 1) await write(scene, { counter: "1" });
+        if (++runs === 1) await write(fixture, { counter: "1" });
         txn.put("counter", "2");
       };
       const [, y] = await Promise.all([txn.statement(increment, { current: true }), txn.get("y")]);
-      await write(scene, { y: "off" });
+      await write(fixture, { y: "off" });
       txn.put("x", "off");
-      assert.deepEqual([runs, text(y), await conflictOf(scene, txn)], [2, "on", "y"], "write skew");
+      assert.deepEqual([runs, text(y), await conflictOf(fixture, txn)], [2, "on", "y"], "write skew");
     },
   );
 
   contract(
     backend,
     "serializable: 50 writers that each extend one range all finish",
-    { hasRivals: true },
-    async (scene) => {
-      await splitAt(scene, "w3");
+    { hasContention: true },
+    async (fixture) => {
+      await splitAt(fixture, "w3");
       const counts = await Promise.all(
         namesOf(50, "w").map((name) =>
-          scene.client.transaction(async (txn) => {
-            const view = txn.sub(scene.prefix);
+          fixture.client.transaction(async (txn) => {
+            const view = txn.sub(fixture.prefix);
             const { length } = await view.scanKeys({ prefix: "w" }).toArray();
             view.put(name, String(length));
             return length;
@@ -346,10 +357,10 @@ export function txnSerializableSuite(backend: Backend): void {
 }
 
 /** Commits, and returns the key on which validation fails, without the prefix of the test. */
-async function conflictOf(scene: Scene, txn: Transaction): Promise<string | undefined> {
+async function conflictOf(fixture: Fixture, txn: Transaction): Promise<string | undefined> {
   const error = await txn.commit().then(() => undefined, (error: unknown) => error);
-  await settle(scene);
+  await resolveAllLocks(fixture);
   if (error === undefined) return undefined;
   if (!(error instanceof WriteConflictError) || error.reason !== "read-validation") throw error;
-  return text(error.key)?.slice(scene.prefix.length);
+  return text(error.key)?.slice(fixture.prefix.length);
 }

@@ -11,22 +11,31 @@ import {
   physicalMsOf,
 } from "../../mod.ts";
 import { until } from "../helpers/until.ts";
-import { type Backend, contract, type Scene } from "./backend.ts";
-import { allOf, lockedKeys, namesOf, now, settle, untilUnlocked, vanish, write } from "./txn_scene.ts";
+import { type Backend, contract, type Fixture } from "./backend.ts";
+import {
+  crash,
+  lockedKeys,
+  namesOf,
+  resolveAllLocks,
+  scanAll,
+  snapshotNow,
+  untilUnlocked,
+  write,
+} from "./txn_scene.ts";
 
 export function txnSettingsSuite(backend: Backend): void {
   contract(
     backend,
     "[CFG-037] commitBatchBytes sets the prewrite batch size and thus whether 1PC applies",
     {},
-    async (scene) => {
+    async (fixture) => {
       const entries = Object.fromEntries(namesOf(40).map((key) => [key, key.repeat(300)]));
       const rows = [[undefined, 3, "async"], [64 * 1024, 1, "1pc"], [1, 40, "async"]] as const;
       for (const [commitBatchBytes, prewrites, path] of rows) {
-        const { client, sent } = await recording(scene, { commitBatchBytes, asyncCommitWindowMs: 60_000 });
-        const result = await commit({ ...scene, client }, entries);
+        const { client, sent } = await recording(fixture, { commitBatchBytes, asyncCommitWindowMs: 60_000 });
+        const result = await commit({ ...fixture, client }, entries);
         assert.deepEqual([sent("KvPrewrite").length, result.path], [prewrites, path]);
-        assert.deepEqual(await allOf(scene), entries);
+        assert.deepEqual(await scanAll(fixture), entries);
       }
     },
   );
@@ -35,8 +44,8 @@ export function txnSettingsSuite(backend: Backend): void {
     backend,
     "[CFG-007] asyncCommitMaxKeys and asyncCommitMaxKeyBytes limit the use of async commit",
     {},
-    async (scene) => {
-      const keyBytes = scene.prefix.length + 4;
+    async (fixture) => {
+      const keyBytes = fixture.prefix.length + 4;
       const large = { asyncCommitMaxKeys: 300, asyncCommitMaxKeyBytes: 300 * keyBytes };
       const rows = [
         [{}, "2pc"],
@@ -45,10 +54,10 @@ export function txnSettingsSuite(backend: Backend): void {
         [{ ...large, asyncCommitMaxKeyBytes: 300 * keyBytes - 1 }, "2pc"],
       ] as const;
       for (const [index, [options, path]] of rows.entries()) {
-        const client = await scene.connect({ ...options, asyncCommitWindowMs: 60_000 });
+        const client = await fixture.connect({ ...options, asyncCommitWindowMs: 60_000 });
         const entries = Object.fromEntries(namesOf(300).map((key) => [key, `${index}`]));
-        assert.equal((await commit({ ...scene, client }, entries, { commit: "async" })).path, path);
-        assert.deepEqual(await allOf(scene), entries);
+        assert.equal((await commit({ ...fixture, client }, entries, { commit: "async" })).path, path);
+        assert.deepEqual(await scanAll(fixture), entries);
       }
     },
   );
@@ -57,28 +66,28 @@ export function txnSettingsSuite(backend: Backend): void {
     backend,
     "[CFG-007] [TXN-093] [TXN-095] a commit that misses asyncCommitWindowMs falls back to 2PC",
     {},
-    async (scene) => {
+    async (fixture) => {
       for (const [asyncCommitWindowMs, path] of [[60_000, "1pc"], [1, "2pc"]] as const) {
         // Before the prewrite arrives, another client reads the key at least 50 ms later, which advances
         // max_ts.
         const readLater: Interceptor = async (call, next) => {
           if (call.method !== "KvPrewrite") return await next(call);
-          const nowMs = async (): Promise<number> => physicalMsOf(await scene.client.pd.timestamp());
+          const nowMs = async (): Promise<number> => physicalMsOf(await fixture.client.pd.timestamp());
           const sentAtMs = await nowMs();
           await until(async () => await nowMs() > sentAtMs + 50, "the cluster's time has advanced");
-          await (await now(scene)).get("k");
+          await (await snapshotNow(fixture)).get("k");
           return await next(call);
         };
-        const client = await scene.connect({ asyncCommitWindowMs, interceptors: [readLater] });
-        assert.equal((await commit({ ...scene, client }, { k: path })).path, path);
-        assert.deepEqual(await allOf(scene), { k: path });
+        const client = await fixture.connect({ asyncCommitWindowMs, interceptors: [readLater] });
+        assert.equal((await commit({ ...fixture, client }, { k: path })).path, path);
+        assert.deepEqual(await scanAll(fixture), { k: path });
       }
     },
   );
 
-  contract(backend, "[CFG-037] commitBatchBytes sets the size of lock requests", {}, async (scene) => {
-    const { client, sent } = await recording(scene, { commitBatchBytes: 1 });
-    await client.transaction((txn) => txn.sub(scene.prefix).lock(["a", "b", "c"]), { mode: "pessimistic" });
+  contract(backend, "[CFG-037] commitBatchBytes sets the size of lock requests", {}, async (fixture) => {
+    const { client, sent } = await recording(fixture, { commitBatchBytes: 1 });
+    await client.transaction((txn) => txn.sub(fixture.prefix).lock(["a", "b", "c"]), { mode: "pessimistic" });
     assert.equal(sent("KvPessimisticLock").length, 3);
   });
 
@@ -86,10 +95,13 @@ export function txnSettingsSuite(backend: Backend): void {
     backend,
     "[CFG-037] with any commitBatchBytes, a commit request fits into a Raft entry",
     {},
-    async (scene) => {
-      const { client, sent } = await recording(scene, { commitBatchBytes: 1024 * 1024, timeoutMs: 120_000 });
+    async (fixture) => {
+      const { client, sent } = await recording(fixture, {
+        commitBatchBytes: 1024 * 1024,
+        timeoutMs: 120_000,
+      });
       const entries = Object.fromEntries(Array.from({ length: 5_200 }, (_, index) => [`${index}`, "v"]));
-      await commit({ ...scene, client }, entries, { commit: "2pc" });
+      await commit({ ...fixture, client }, entries, { commit: "2pc" });
       const sizes = (): number[] => sent<{ keys: unknown[] }>("KvCommit").map(({ keys }) => keys.length);
       await until(() => sizes().reduce((sum, size) => sum + size) >= 5_200, "all keys are committed");
       // Each write record can contain a value of 255 bytes, which the size of the request does not show.
@@ -101,17 +113,17 @@ export function txnSettingsSuite(backend: Backend): void {
     backend,
     "[CFG-007] async commit is not used where a value leaves no room for the secondaries",
     {},
-    async (scene) => {
+    async (fixture) => {
       const options = {
         asyncCommitMaxKeyBytes: 100_000,
         asyncCommitWindowMs: 60_000,
         maxEntryBytes: 100_000,
       };
-      const client = await scene.connect(options);
+      const client = await fixture.connect(options);
       const secondaries = Object.fromEntries(namesOf(40).map((key) => [key.repeat(300), "v"]));
       for (const [valueBytes, path] of [[40_000, "async"], [70_000, "2pc"]] as const) {
         const entries = { a: "v".repeat(valueBytes), ...secondaries };
-        assert.equal((await commit({ ...scene, client }, entries, { commit: "async" })).path, path);
+        assert.equal((await commit({ ...fixture, client }, entries, { commit: "async" })).path, path);
       }
     },
   );
@@ -120,21 +132,21 @@ export function txnSettingsSuite(backend: Backend): void {
     backend,
     "[TXN-082] a commit that fails on a key that it only checks is not recovered as committed",
     {},
-    async (scene) => {
-      await write(scene, { z: "1" });
-      await untilUnlocked(scene);
+    async (fixture) => {
+      await write(fixture, { z: "1" });
+      await untilUnlocked(fixture);
       // Each key has its own request, in order. The client crashes before it can roll back "a".
       const client = { commitBatchBytes: 1, regionConcurrency: 1, asyncCommitWindowMs: 60_000 };
-      await vanish(scene, { before: { KvBatchRollback: 0 }, client }, async (client) => {
-        const txn = (await client.begin()).sub(scene.prefix);
+      await crash(fixture, { before: { KvBatchRollback: 0 }, client }, async (client) => {
+        const txn = (await client.begin()).sub(fixture.prefix);
         txn.put("a", "1");
         txn.insert("z", "2");
         txn.delete("z");
         await txn.commit();
       });
-      assert.deepEqual(await lockedKeys(scene), ["a"]);
-      assert.deepEqual(await allOf(scene), { z: "1" });
-      await write(scene, { a: "2" });
+      assert.deepEqual(await lockedKeys(fixture), ["a"]);
+      assert.deepEqual(await scanAll(fixture), { z: "1" });
+      await write(fixture, { a: "2" });
     },
   );
 
@@ -144,17 +156,17 @@ export function txnSettingsSuite(backend: Backend): void {
     { needs: ["txn-size"] },
     async (whole) => {
       for (const [resolveLockLiteThreshold, left] of [[5, ["c", "d"]], [4, []]] as const) {
-        const scene = { ...whole, prefix: `${whole.prefix}${resolveLockLiteThreshold}/` };
+        const fixture = { ...whole, prefix: `${whole.prefix}${resolveLockLiteThreshold}/` };
         const entries = { a: "1", b: "1", c: "1", d: "1" };
-        await vanish(
-          scene,
+        await crash(
+          fixture,
           { before: { KvCommit: 0 } },
-          (client) => commit({ ...scene, client }, entries, { commit: "2pc" }),
+          (client) => commit({ ...fixture, client }, entries, { commit: "2pc" }),
         );
-        const client = await scene.connect({ resolveLockLiteThreshold });
-        await write({ ...scene, client }, { b: "2" });
-        assert.deepEqual((await lockedKeys(scene)).filter((key) => key !== "b"), left);
-        await settle(scene);
+        const client = await fixture.connect({ resolveLockLiteThreshold });
+        await write({ ...fixture, client }, { b: "2" });
+        assert.deepEqual((await lockedKeys(fixture)).filter((key) => key !== "b"), left);
+        await resolveAllLocks(fixture);
       }
     },
   );
@@ -162,11 +174,11 @@ export function txnSettingsSuite(backend: Backend): void {
 
 /** Connects a client that records the requests that stores served. */
 async function recording(
-  scene: Scene,
+  fixture: Fixture,
   options: ConnectOptions,
 ): Promise<{ client: Client; sent: <T>(method: string) => T[] }> {
   const calls: { method: string; request: unknown }[] = [];
-  const client = await scene.connect({
+  const client = await fixture.connect({
     ...options,
     interceptors: [async (call, next) => {
       const reply = await next(call);
@@ -181,12 +193,12 @@ async function recording(
 
 /** Commits the entries once no earlier commit has locks on them. */
 async function commit(
-  scene: Scene,
+  fixture: Fixture,
   entries: Readonly<Record<string, string>>,
   options?: BeginOptions,
 ): Promise<CommitResult> {
-  await untilUnlocked(scene);
-  const txn = await scene.client.begin(options);
-  for (const [key, value] of Object.entries(entries)) txn.sub(scene.prefix).put(key, value);
+  await untilUnlocked(fixture);
+  const txn = await fixture.client.begin(options);
+  for (const [key, value] of Object.entries(entries)) txn.sub(fixture.prefix).put(key, value);
   return await txn.commit();
 }

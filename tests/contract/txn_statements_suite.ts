@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { codec, KeyExistsError } from "../../mod.ts";
 import { until } from "../helpers/until.ts";
 import { type Backend, contract } from "./backend.ts";
-import { allOf, lockedKeys, settle, text, untilUnlocked, write } from "./txn_scene.ts";
+import { lockedKeys, resolveAllLocks, scanAll, text, untilUnlocked, write } from "./txn_scene.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 
 const CURRENT = { current: true };
@@ -16,26 +16,26 @@ export function txnStatementsSuite(backend: Backend): void {
     backend,
     "[TXN-121] [TXN-122] a current statement reruns after a concurrent write and loses no update",
     {},
-    async (scene) => {
+    async (fixture) => {
       for (const fairLocking of [true, false]) {
-        await write(scene, { a: "1", b: "1" });
-        const txn = await scene.client.begin({ mode: "pessimistic", fairLocking });
-        const view = txn.sub(scene.prefix);
+        await write(fixture, { a: "1", b: "1" });
+        const txn = await fixture.client.begin({ mode: "pessimistic", fairLocking });
+        const view = txn.sub(fixture.prefix);
         let runs = 0;
         await txn.statement(async () => {
           const [a, b] = [text(await view.get("a")), text(await view.get("b"))];
-          if (++runs === 1) await write(scene, { a: "2", c: "2" });
+          if (++runs === 1) await write(fixture, { a: "2", c: "2" });
           await view.lock(["a"]);
           view.put("a", `${a}+`);
           view.put("b", `${b}+`);
         }, CURRENT);
         assert.equal(runs, 2);
-        assert.deepEqual(await lockedKeys(scene), ["a", "b"]);
+        assert.deepEqual(await lockedKeys(fixture), ["a", "b"]);
         assert.equal((await view.batchGet(["c"])).size, fairLocking ? 0 : 1);
         await txn.commit();
-        await settle(scene);
-        assert.deepEqual(await allOf(scene), { a: "2+", b: "1+", c: "2" });
-        await untilUnlocked(scene);
+        await resolveAllLocks(fixture);
+        assert.deepEqual(await scanAll(fixture), { a: "2+", b: "1+", c: "2" });
+        await untilUnlocked(fixture);
       }
     },
   );
@@ -44,10 +44,10 @@ export function txnStatementsSuite(backend: Backend): void {
     backend,
     "a rerun statement gets locked values that no earlier run has modified",
     {},
-    async (scene) => {
+    async (fixture) => {
       for (const isBatch of [false, true]) {
-        await write(scene, { a: "1", b: "1", c: "1" });
-        const txn = (await scene.client.begin({ mode: "pessimistic" })).sub(scene.prefix);
+        await write(fixture, { a: "1", b: "1", c: "1" });
+        const txn = (await fixture.client.begin({ mode: "pessimistic" })).sub(fixture.prefix);
         let runs = 0;
         await txn.statement(async () => {
           const value = isBatch ? (await txn.batchGetForUpdate(["a"])).get("a") : await txn.getForUpdate("a");
@@ -55,12 +55,12 @@ export function txnStatementsSuite(backend: Backend): void {
           txn.put("a", value.fill((value[0] ?? 0) + 1));
           const key = ++runs === 1 ? "b" : "c";
           await txn.get(key);
-          if (runs <= 2) await write(scene, { [key]: "2" });
+          if (runs <= 2) await write(fixture, { [key]: "2" });
           txn.put(key, "3");
         }, CURRENT);
         await txn.commit();
-        await settle(scene);
-        assert.deepEqual([runs, (await allOf(scene)).a], [3, "2"]);
+        await resolveAllLocks(fixture);
+        assert.deepEqual([runs, (await scanAll(fixture)).a], [3, "2"]);
       }
     },
   );
@@ -69,10 +69,10 @@ export function txnStatementsSuite(backend: Backend): void {
     backend,
     "[TXN-121] [T-41] a statement that fails leaves neither writes nor locks",
     {},
-    async (scene) => {
-      await write(scene, { a: "1" });
-      const txn = await scene.client.begin({ mode: "pessimistic" });
-      const view = txn.sub(scene.prefix);
+    async (fixture) => {
+      await write(fixture, { a: "1" });
+      const txn = await fixture.client.begin({ mode: "pessimistic" });
+      const view = txn.sub(fixture.prefix);
       await view.lock(["kept"]);
       const failing = txn.statement(async () => {
         view.put("b", "1");
@@ -81,15 +81,15 @@ export function txnStatementsSuite(backend: Backend): void {
       }, CURRENT);
       await assert.rejects(failing, (error) => error instanceof KeyExistsError);
       await until(
-        async () => (await lockedKeys(scene)).join() === "kept",
+        async () => (await lockedKeys(fixture)).join() === "kept",
         "the statement's locks are released",
         10_000,
       );
       await txn.statement(() => view.put("a", "3"), CURRENT);
       await txn.commit();
-      await settle(scene);
-      assert.deepEqual(await allOf(scene), { a: "3" });
-      await untilUnlocked(scene);
+      await resolveAllLocks(fixture);
+      assert.deepEqual(await scanAll(fixture), { a: "3" });
+      await untilUnlocked(fixture);
     },
   );
 
@@ -97,15 +97,15 @@ export function txnStatementsSuite(backend: Backend): void {
     backend,
     "[TXN-121] contended increments queue on the lock and need no transaction retry",
     {},
-    async (scene) => {
-      const { client, prefix } = scene;
-      const ways = [true, false].flatMap((fairLocking) =>
+    async (fixture) => {
+      const { client, prefix } = fixture;
+      const variants = [true, false].flatMap((fairLocking) =>
         [true, false].map((isStatement) => ({ fairLocking, isStatement }))
       );
       await client.transaction((txn) => txn.sub(prefix, COUNTS).put("n", 0n));
       let attempts = 0;
       await Promise.all(
-        ways.flatMap(({ fairLocking, isStatement }) =>
+        variants.flatMap(({ fairLocking, isStatement }) =>
           [1, 2, 3].map(() =>
             client.transaction(async (txn) => {
               attempts++;
@@ -121,7 +121,7 @@ export function txnStatementsSuite(backend: Backend): void {
       const total = await client.transaction((txn) => txn.sub(prefix, COUNTS).get("n"));
       assert.equal(total, 12n);
       assert.equal(attempts, 12);
-      await untilUnlocked(scene);
+      await untilUnlocked(fixture);
     },
   );
 
@@ -129,24 +129,24 @@ export function txnStatementsSuite(backend: Backend): void {
     backend,
     "[TXN-125] a lazy insert is checked at commit",
     {},
-    async (scene) => {
-      await write(scene, { old: "1" });
+    async (fixture) => {
+      await write(fixture, { old: "1" });
       const insert = async (key: string): Promise<void> => {
-        const txn = await scene.client.begin({ mode: "pessimistic" });
-        const view = txn.sub(scene.prefix);
+        const txn = await fixture.client.begin({ mode: "pessimistic" });
+        const view = txn.sub(fixture.prefix);
         await view.lock(["own"]);
         view.insert(key, "2", { lazy: true });
-        assert.deepEqual(await lockedKeys(scene), ["own"]);
-        if (key === "late") await write(scene, { late: "1" });
+        assert.deepEqual(await lockedKeys(fixture), ["own"]);
+        if (key === "late") await write(fixture, { late: "1" });
         await txn.commit();
       };
       await insert("new");
       await rejectsKind(insert("old"), "key-exists");
-      await settle(scene);
+      await resolveAllLocks(fixture);
       await rejectsKind(insert("late"), "write-conflict");
-      await settle(scene);
-      assert.deepEqual(await allOf(scene), { late: "1", new: "2", old: "1" });
-      await untilUnlocked(scene);
+      await resolveAllLocks(fixture);
+      assert.deepEqual(await scanAll(fixture), { late: "1", new: "2", old: "1" });
+      await untilUnlocked(fixture);
     },
   );
 }

@@ -13,11 +13,11 @@ import {
 import { hasKind, rejectsKind } from "../helpers/error_kind.ts";
 import { type Backend, contract } from "./backend.ts";
 import {
-  allOf,
   entriesOf,
   lockedKeys,
   namesOf,
-  now,
+  scanAll,
+  snapshotNow,
   splitAt,
   text,
   untilUnlocked,
@@ -30,18 +30,18 @@ export function txnSuite(backend: Backend): void {
       backend,
       `[TXN-070] [TXN-071] an entry near the size limit commits alone or with other keys (${commit})`,
       {},
-      async (scene) => {
+      async (fixture) => {
         const large = new Uint8Array(8 * 1024 * 1024 - 2 * 1024);
-        await scene.client.transaction((txn) => txn.sub(scene.prefix).put("alone", large), { commit });
+        await fixture.client.transaction((txn) => txn.sub(fixture.prefix).put("alone", large), { commit });
         // Few enough keys for async commit, whose primary lock lists all secondaries.
         const names = namesOf(100, "a name of 20 bytes ");
-        await scene.client.transaction((txn) => {
-          const view = txn.sub(scene.prefix);
+        await fixture.client.transaction((txn) => {
+          const view = txn.sub(fixture.prefix);
           for (const key of ["a", "m", "z"]) view.put(key, large);
           for (const name of names) view.put(name, "small");
           view.put("l", large.subarray(0, 8 * 1024));
         }, { commit });
-        const found = await (await now(scene)).batchGet(["a", "l", "m", "z", ...names]);
+        const found = await (await snapshotNow(fixture)).batchGet(["a", "l", "m", "z", ...names]);
         assert.equal(found.size, 4 + names.length);
         for (const key of ["a", "m", "z"]) assert.equal(found.get(key)?.length, large.length);
       },
@@ -52,26 +52,26 @@ export function txnSuite(backend: Backend): void {
     backend,
     "[TXN-004] [TXN-033] [TXN-070] writes become visible to other clients at commit",
     {},
-    async (scene) => {
-      await using txn = await scene.client.begin();
-      const view = txn.sub(scene.prefix);
+    async (fixture) => {
+      await using txn = await fixture.client.begin();
+      const view = txn.sub(fixture.prefix);
       view.put("a", "1");
       view.put("b", new Uint8Array([0, 255, 1]));
       view.delete("absent");
-      assert.deepEqual(await allOf(scene), {});
+      assert.deepEqual(await scanAll(fixture), {});
       const { commitTs, path } = await txn.commit();
       assert.ok(commitTs !== undefined && commitTs > txn.startTs);
       assert.notEqual(path, "none");
-      const other = await scene.connect();
-      const snapshot = await now({ ...scene, client: other });
+      const other = await fixture.connect();
+      const snapshot = await snapshotNow({ ...fixture, client: other });
       assert.equal(text(await snapshot.get("a")), "1");
       assert.deepEqual(await snapshot.get("b"), new Uint8Array([0, 255, 1]));
       assert.equal(await snapshot.has("b"), true);
-      await scene.client.transaction((again) => again.sub(scene.prefix).delete("a"));
-      assert.equal((await (await now(scene)).batchGet(["a", "absent"])).size, 0);
+      await fixture.client.transaction((again) => again.sub(fixture.prefix).delete("a"));
+      assert.equal((await (await snapshotNow(fixture)).batchGet(["a", "absent"])).size, 0);
       await rejectsKind(view.get("a"), "misuse");
       assert.throws(() => view.put("a", "2"), hasKind("misuse"));
-      await using empty = await scene.client.begin();
+      await using empty = await fixture.client.begin();
       assert.throws(() => empty.put("a", ""), RangeError);
     },
   );
@@ -80,10 +80,10 @@ export function txnSuite(backend: Backend): void {
     backend,
     "[TXN-141] get() of a missing key returns undefined, not an empty value",
     { needs: ["missing-keys"] },
-    async (scene) => {
-      await write(scene, { gone: "1" });
-      await scene.client.transaction((txn) => txn.sub(scene.prefix).delete("gone"));
-      const snapshot = await now(scene);
+    async (fixture) => {
+      await write(fixture, { gone: "1" });
+      await fixture.client.transaction((txn) => txn.sub(fixture.prefix).delete("gone"));
+      const snapshot = await snapshotNow(fixture);
       for (const key of ["absent", "gone"]) {
         assert.deepEqual([await snapshot.get(key), await snapshot.has(key)], [undefined, false]);
       }
@@ -94,11 +94,11 @@ export function txnSuite(backend: Backend): void {
     backend,
     "[TXN-030] [TXN-031] [TXN-032] [TXN-050] a transaction sees its own writes over the snapshot, across regions",
     { needs: ["split"] },
-    async (scene) => {
-      await write(scene, { a: "1", b: "2", c: "3", d: "4", e: "5" });
-      await splitAt(scene, "b", "d");
-      await using txn = await scene.client.begin();
-      const view = txn.sub(scene.prefix);
+    async (fixture) => {
+      await write(fixture, { a: "1", b: "2", c: "3", d: "4", e: "5" });
+      await splitAt(fixture, "b", "d");
+      await using txn = await fixture.client.begin();
+      const view = txn.sub(fixture.prefix);
       view.put("b", "own");
       view.delete("c");
       view.put("f", "new");
@@ -124,9 +124,9 @@ export function txnSuite(backend: Backend): void {
         scanned.slice(-2).toReversed(),
       );
       assert.deepEqual((await view.scanKeys({ start: "b", end: "e" }).toArray()).map(text), ["b", "d"]);
-      assert.deepEqual(await allOf(scene), { a: "1", b: "2", c: "3", d: "4", e: "5" });
+      assert.deepEqual(await scanAll(fixture), { a: "1", b: "2", c: "3", d: "4", e: "5" });
       await txn.commit();
-      assert.deepEqual(await allOf(scene), Object.fromEntries(scanned));
+      assert.deepEqual(await scanAll(fixture), Object.fromEntries(scanned));
     },
   );
 
@@ -134,11 +134,11 @@ export function txnSuite(backend: Backend): void {
     backend,
     "[TXN-142] [TXN-146] [TXN-147] snapshots read keys and ranges across many regions",
     { needs: ["split"] },
-    async (scene) => {
+    async (fixture) => {
       const names = namesOf(200);
-      await write(scene, Object.fromEntries(names.map((name) => [name, `${name}!`])));
-      await splitAt(scene, "k050", "k100", "k101", "k150");
-      const snapshot = await now(scene);
+      await write(fixture, Object.fromEntries(names.map((name) => [name, `${name}!`])));
+      await splitAt(fixture, "k050", "k100", "k101", "k150");
+      const snapshot = await snapshotNow(fixture);
       const wanted = ["k199", "k000", "none", "k100", "k050"];
       const found = await snapshot.batchGet(wanted);
       assert.deepEqual(Array.from(found.keys(), text), wanted.filter((name) => name !== "none"));
@@ -174,25 +174,25 @@ export function txnSuite(backend: Backend): void {
     backend,
     "[TXN-140] a snapshot is unaffected by later commits",
     {},
-    async (scene) => {
-      await write(scene, { a: "1", b: "1" });
-      const old = await now(scene);
-      await using reader = await scene.client.begin();
-      await write(scene, { a: "2", c: "2" });
-      await scene.client.transaction((txn) => txn.sub(scene.prefix).delete("b"));
+    async (fixture) => {
+      await write(fixture, { a: "1", b: "1" });
+      const old = await snapshotNow(fixture);
+      await using reader = await fixture.client.begin();
+      await write(fixture, { a: "2", c: "2" });
+      await fixture.client.transaction((txn) => txn.sub(fixture.prefix).delete("b"));
       const was = { a: "1", b: "1" };
       assert.deepEqual(entriesOf(await old.scan({}).toArray()), was);
       assert.deepEqual(entriesOf(await old.batchGet(["a", "b", "c"])), was);
       assert.equal(text(await old.get("a")), "1");
-      assert.deepEqual(entriesOf(await reader.sub(scene.prefix).scan({}).toArray()), was);
-      const again = (await scene.client.snapshot({ ts: old.ts })).sub(scene.prefix);
+      assert.deepEqual(entriesOf(await reader.sub(fixture.prefix).scan({}).toArray()), was);
+      const again = (await fixture.client.snapshot({ ts: old.ts })).sub(fixture.prefix);
       assert.deepEqual(entriesOf(await again.scan({}, { batchSize: 1 }).toArray()), was);
-      const later = await now(scene);
+      const later = await snapshotNow(fixture);
       assert.deepEqual(entriesOf(await later.at(reader.startTs).scan({}).toArray()), was);
       assert.deepEqual(entriesOf(await later.scan({}).toArray()), { a: "2", c: "2" });
-      const latest = (await scene.client.snapshot({ ts: "latest" })).sub(scene.prefix);
+      const latest = (await fixture.client.snapshot({ ts: "latest" })).sub(fixture.prefix);
       assert.equal(text(await latest.get("a")), "2");
-      await write(scene, { a: "3" });
+      await write(fixture, { a: "3" });
       assert.equal(text(await latest.get("a")), "3");
     },
   );
@@ -201,11 +201,11 @@ export function txnSuite(backend: Backend): void {
     backend,
     "[TXN-140] [TXN-146] a reverse snapshot scan is unaffected by later commits",
     { needs: ["reverse-snapshots"] },
-    async (scene) => {
-      await write(scene, { a: "1", b: "1", c: "1" });
-      const old = await now(scene);
-      await write(scene, { b: "2", d: "2" });
-      await scene.client.transaction((txn) => txn.sub(scene.prefix).delete("c"));
+    async (fixture) => {
+      await write(fixture, { a: "1", b: "1", c: "1" });
+      const old = await snapshotNow(fixture);
+      await write(fixture, { b: "2", d: "2" });
+      await fixture.client.transaction((txn) => txn.sub(fixture.prefix).delete("c"));
       const back = await old.scan({}, { reverse: true }).toArray();
       assert.deepEqual(back.map(({ key, value }) => [text(key), text(value)]), [
         ["c", "1"],
@@ -219,28 +219,28 @@ export function txnSuite(backend: Backend): void {
     backend,
     "[TXN-076] [TXN-190] the second writer of a key gets a write conflict and is rolled back",
     { needs: ["split"] },
-    async (scene) => {
-      await write(scene, { a: "0", m: "0" });
-      await splitAt(scene, "m");
+    async (fixture) => {
+      await write(fixture, { a: "0", m: "0" });
+      await splitAt(fixture, "m");
       for (const commit of ["1pc", "async", "2pc"] as const) {
-        const first = await scene.client.begin({ commit });
-        const second = await scene.client.begin({ commit });
+        const first = await fixture.client.begin({ commit });
+        const second = await fixture.client.begin({ commit });
         for (const [txn, value] of [[first, "first"], [second, "second"]] as const) {
-          txn.sub(scene.prefix).put("a", value);
-          txn.sub(scene.prefix).put("m", value);
+          txn.sub(fixture.prefix).put("a", value);
+          txn.sub(fixture.prefix).put("m", value);
         }
         const { commitTs } = await first.commit();
         const error = await rejectsKind(second.commit(), "write-conflict");
         assert.ok(error instanceof WriteConflictError);
-        assert.ok(["a", "m"].includes(text(error.key)?.slice(scene.prefix.length) ?? ""), text(error.key));
+        assert.ok(["a", "m"].includes(text(error.key)?.slice(fixture.prefix.length) ?? ""), text(error.key));
         assert.equal(error.startTs, second.startTs);
         assert.equal(error.conflictTs, first.startTs);
         assert.equal(error.conflictCommitTs, commitTs);
         assert.equal(error.reason, "optimistic");
         assert.equal(error.retry, "transaction");
         assert.equal(second.state, "rolled-back");
-        assert.deepEqual(await allOf(scene), { a: "first", m: "first" });
-        await untilUnlocked(scene);
+        assert.deepEqual(await scanAll(fixture), { a: "first", m: "first" });
+        await untilUnlocked(fixture);
       }
     },
   );
@@ -250,21 +250,21 @@ export function txnSuite(backend: Backend): void {
       backend,
       `[TXN-070] transaction() retries after a conflict and loses no update (${commit})`,
       { needs },
-      async (scene) => {
-        await write(scene, { n: "0" });
+      async (fixture) => {
+        await write(fixture, { n: "0" });
         let runs = 0;
-        const others = [scene.client, await scene.connect(), await scene.connect()];
+        const others = [fixture.client, await fixture.connect(), await fixture.connect()];
         // All clients read before any writes, which guarantees a conflict.
-        const toMeet = new Set(others);
-        const { promise: haveMet, resolve: meet } = Promise.withResolvers<void>();
-        const add = (client: typeof scene.client): Promise<string> =>
+        const pendingReaders = new Set(others);
+        const { promise: allHaveRead, resolve: release } = Promise.withResolvers<void>();
+        const add = (client: typeof fixture.client): Promise<string> =>
           client.transaction(async (txn) => {
             runs++;
-            const view = txn.sub(scene.prefix);
+            const view = txn.sub(fixture.prefix);
             const next = String(Number(text(await view.get("n"))) + 1);
-            toMeet.delete(client);
-            if (toMeet.size === 0) meet();
-            await haveMet;
+            pendingReaders.delete(client);
+            if (pendingReaders.size === 0) release();
+            await allHaveRead;
             view.put("n", next);
             return next;
           }, { commit, maxAttempts: 1_000 });
@@ -272,7 +272,7 @@ export function txnSuite(backend: Backend): void {
         await Promise.all(others.map(async (client) => {
           for (let round = 0; round < 8; round++) results.push(await add(client));
         }));
-        assert.equal(text(await (await now(scene)).get("n")), "24");
+        assert.equal(text(await (await snapshotNow(fixture)).get("n")), "24");
         assert.equal(new Set(results).size, 24, "two transactions read the same value");
         assert.ok(runs > 24, "the writers never conflicted");
       },
@@ -283,30 +283,30 @@ export function txnSuite(backend: Backend): void {
     backend,
     "[TXN-033] [TXN-076] [TXN-166] [OBS-074] insert() of an existing key fails the whole transaction",
     {},
-    async (scene) => {
-      await write(scene, { there: "1" });
+    async (fixture) => {
+      await write(fixture, { there: "1" });
       for (const commit of ["1pc", "async", "2pc"] as const) {
-        const txn = await scene.client.begin({ commit });
-        const view = txn.sub(scene.prefix);
+        const txn = await fixture.client.begin({ commit });
+        const view = txn.sub(fixture.prefix);
         view.put("beside", "x");
         view.insert("there", "2");
         const error = await rejectsKind(txn.commit(), "key-exists");
         assert.ok(error instanceof KeyExistsError);
-        assert.equal(text(error.key), `${scene.prefix}there`);
-        assert.deepEqual(await allOf(scene), { there: "1" });
+        assert.equal(text(error.key), `${fixture.prefix}there`);
+        assert.deepEqual(await scanAll(fixture), { there: "1" });
       }
-      await scene.client.transaction((txn) => {
-        const view = txn.sub(scene.prefix);
+      await fixture.client.transaction((txn) => {
+        const view = txn.sub(fixture.prefix);
         view.insert("new", "2");
         assert.throws(() => view.insert("new", "3"), KeyExistsError);
         view.delete("there");
         view.insert("there", "again");
       });
-      assert.deepEqual(await allOf(scene), { new: "2", there: "again" });
-      await scene.client.transaction((txn) => txn.sub(scene.prefix).delete("new"));
-      await scene.client.transaction((txn) => txn.sub(scene.prefix).insert("new", "3"));
-      assert.deepEqual(await allOf(scene), { new: "3", there: "again" });
-      await untilUnlocked(scene);
+      assert.deepEqual(await scanAll(fixture), { new: "2", there: "again" });
+      await fixture.client.transaction((txn) => txn.sub(fixture.prefix).delete("new"));
+      await fixture.client.transaction((txn) => txn.sub(fixture.prefix).insert("new", "3"));
+      assert.deepEqual(await scanAll(fixture), { new: "3", there: "again" });
+      await untilUnlocked(fixture);
     },
   );
 
@@ -314,19 +314,19 @@ export function txnSuite(backend: Backend): void {
     backend,
     "[TXN-082] an insert followed by a delete still requires the key to be absent",
     {},
-    async (scene) => {
-      await write(scene, { there: "1" });
+    async (fixture) => {
+      await write(fixture, { there: "1" });
       const run = (key: string): Promise<void> =>
-        scene.client.transaction((txn) => {
-          const view = txn.sub(scene.prefix);
+        fixture.client.transaction((txn) => {
+          const view = txn.sub(fixture.prefix);
           view.insert(key, "2");
           view.delete(key);
           view.put("beside", key);
         });
       await rejectsKind(run("there"), "key-exists");
       await run("absent");
-      assert.deepEqual(await allOf(scene), { beside: "absent", there: "1" });
-      await untilUnlocked(scene);
+      assert.deepEqual(await scanAll(fixture), { beside: "absent", there: "1" });
+      await untilUnlocked(fixture);
     },
   );
 
@@ -334,32 +334,32 @@ export function txnSuite(backend: Backend): void {
     backend,
     "[TXN-086] a failed assertion fails the commit and reports the existing version",
     {},
-    async (scene) => {
-      await write(scene, { there: "1" });
-      const written = (await now(scene)).ts;
+    async (fixture) => {
+      await write(fixture, { there: "1" });
+      const written = (await snapshotNow(fixture)).ts;
       const cases = [["there", "assertNotExists"], ["absent", "assertExists"]] as const;
       for (const [key, assertion] of cases) {
-        const txn = await scene.client.begin({ assertions: "strict" });
-        const view = txn.sub(scene.prefix);
+        const txn = await fixture.client.begin({ assertions: "strict" });
+        const view = txn.sub(fixture.prefix);
         view.put(key, "2");
         view[assertion](key);
         const error = await rejectsKind(txn.commit(), "assertion-failed");
         assert.ok(error instanceof AssertionFailedError);
-        assert.equal(text(error.key), `${scene.prefix}${key}`);
+        assert.equal(text(error.key), `${fixture.prefix}${key}`);
         assert.equal(error.startTs, txn.startTs);
         assert.equal(error.assertion, key === "there" ? "not-exists" : "exists");
-        const isThere = error.existingCommitTs > 0n && error.existingCommitTs <= written &&
+        const exists = error.existingCommitTs > 0n && error.existingCommitTs <= written &&
           error.existingStartTs < error.existingCommitTs;
-        assert.equal(isThere, key === "there");
+        assert.equal(exists, key === "there");
       }
-      await scene.client.transaction((txn) => {
-        const view = txn.sub(scene.prefix);
+      await fixture.client.transaction((txn) => {
+        const view = txn.sub(fixture.prefix);
         view.put("there", "2");
         view.assertExists("there");
         view.put("absent", "2");
         view.assertNotExists("absent");
       }, { assertions: "strict" });
-      assert.deepEqual(await allOf(scene), { absent: "2", there: "2" });
+      assert.deepEqual(await scanAll(fixture), { absent: "2", there: "2" });
     },
   );
 
@@ -367,19 +367,19 @@ export function txnSuite(backend: Backend): void {
     backend,
     "[TXN-039] [TXN-090] [TXN-091] [TXN-094] each commit protocol is used when eligible and reported to onCommit",
     { needs: ["split"] },
-    async (scene) => {
-      await splitAt(scene, "m");
+    async (fixture) => {
+      await splitAt(fixture, "m");
       const commitOf = async (
         commit: "auto" | "1pc" | "async" | "2pc",
         keys: readonly string[],
       ): Promise<readonly unknown[]> => {
-        const told: CommitInfo[] = [];
-        const txn = await scene.client.begin({ commit, onCommit: (info) => told.push(info) });
-        const view = txn.sub(scene.prefix);
+        const reported: CommitInfo[] = [];
+        const txn = await fixture.client.begin({ commit, onCommit: (info) => reported.push(info) });
+        const view = txn.sub(fixture.prefix);
         for (const key of keys) view.put(key, `${commit} ${keys.length}`);
         const { commitTs, path } = await txn.commit();
         assert.ok(commitTs !== undefined && commitTs > txn.startTs);
-        const [info, ...more] = told;
+        const [info, ...more] = reported;
         assert.deepEqual(more, []);
         assert.deepEqual([info?.startTs, info?.commitTs, info?.path, info?.error], [
           txn.startTs,
@@ -387,7 +387,7 @@ export function txnSuite(backend: Backend): void {
           path,
           undefined,
         ]);
-        const at = (await scene.client.snapshot({ ts: commitTs })).sub(scene.prefix);
+        const at = (await fixture.client.snapshot({ ts: commitTs })).sub(fixture.prefix);
         assert.equal((await at.batchGet(keys)).size, keys.length);
         for (const [, value] of await at.batchGet(keys)) {
           assert.equal(text(value), `${commit} ${keys.length}`);
@@ -408,7 +408,7 @@ export function txnSuite(backend: Backend): void {
       assert.deepEqual(await commitOf("1pc", two), ["2pc", true, false]);
       assert.deepEqual(await commitOf("async", two), ["async", false, false]);
       assert.deepEqual(await commitOf("2pc", two), ["2pc", false, false]);
-      await untilUnlocked(scene);
+      await untilUnlocked(fixture);
     },
   );
 
@@ -416,27 +416,27 @@ export function txnSuite(backend: Backend): void {
     backend,
     "[TXN-036] a read-only commit is a no-op, and a rollback leaves no writes or locks",
     {},
-    async (scene) => {
-      await write(scene, { a: "1" });
-      const reader = await scene.client.begin();
-      assert.equal(text(await reader.sub(scene.prefix).get("a")), "1");
+    async (fixture) => {
+      await write(fixture, { a: "1" });
+      const reader = await fixture.client.begin();
+      assert.equal(text(await reader.sub(fixture.prefix).get("a")), "1");
       assert.deepEqual(await reader.commit(), { commitTs: undefined, path: "none" });
-      const dropped = await scene.client.begin();
-      dropped.sub(scene.prefix).put("a", "2");
+      const dropped = await fixture.client.begin();
+      dropped.sub(fixture.prefix).put("a", "2");
       await dropped.rollback();
       await rejectsKind(dropped.commit(), "misuse");
       {
-        await using scoped = await scene.client.begin();
-        scoped.sub(scene.prefix).put("a", "3");
+        await using scoped = await fixture.client.begin();
+        scoped.sub(fixture.prefix).put("a", "3");
       }
       const reason = new Error("no");
-      const failing = scene.client.transaction((txn) => {
-        txn.sub(scene.prefix).put("a", "4");
+      const failing = fixture.client.transaction((txn) => {
+        txn.sub(fixture.prefix).put("a", "4");
         throw reason;
       });
       await assert.rejects(failing, (error) => error === reason);
-      assert.deepEqual(await allOf(scene), { a: "1" });
-      assert.deepEqual(await lockedKeys(scene), []);
+      assert.deepEqual(await scanAll(fixture), { a: "1" });
+      assert.deepEqual(await lockedKeys(fixture), []);
     },
   );
 
@@ -444,24 +444,24 @@ export function txnSuite(backend: Backend): void {
     backend,
     "[TXN-071] [TXN-080] a transaction across many regions commits atomically",
     { needs: ["split"] },
-    async (scene) => {
+    async (fixture) => {
       const names = namesOf(1_500);
-      await splitAt(scene, ...[100, 250, 500, 750, 751, 1_000, 1_400].map((i) => names[i] ?? ""));
+      await splitAt(fixture, ...[100, 250, 500, 750, 751, 1_000, 1_400].map((i) => names[i] ?? ""));
       const value = "v".repeat(300);
-      const txn = await scene.client.begin();
-      const view = txn.sub(scene.prefix);
+      const txn = await fixture.client.begin();
+      const view = txn.sub(fixture.prefix);
       for (const name of names) view.put(name, `${name}${value}`);
       assert.equal(txn.keyCount, 1_500);
       assert.equal((await txn.commit()).path, "2pc");
-      const found = await (await now(scene)).scan({}).toArray();
+      const found = await (await snapshotNow(fixture)).scan({}).toArray();
       assert.deepEqual(found.map(({ key }) => text(key)), names);
       assert.ok(found.every(({ key, value: stored }) => text(stored) === `${text(key)}${value}`));
-      await untilUnlocked(scene);
-      await scene.client.transaction((again) => {
-        for (const name of names) again.sub(scene.prefix).delete(name);
+      await untilUnlocked(fixture);
+      await fixture.client.transaction((again) => {
+        for (const name of names) again.sub(fixture.prefix).delete(name);
       });
-      assert.deepEqual(await allOf(scene), {});
-      await untilUnlocked(scene);
+      assert.deepEqual(await scanAll(fixture), {});
+      await untilUnlocked(fixture);
     },
   );
 
@@ -469,10 +469,10 @@ export function txnSuite(backend: Backend): void {
     backend,
     "typed views of transactions and snapshots round-trip keys and values",
     {},
-    async (scene) => {
+    async (fixture) => {
       const codecs = { key: codec.tuple<[string, bigint]>(), value: codec.json<{ n: number }>() };
-      await scene.client.transaction((txn) => {
-        const view = txn.sub(`${scene.prefix}t/`, codecs);
+      await fixture.client.transaction((txn) => {
+        const view = txn.sub(`${fixture.prefix}t/`, codecs);
         for (const n of [1n, 2n, 10n]) view.put(["a", n], { n: Number(n) });
         view.put(["b", 1n], { n: 0 });
       });
@@ -481,15 +481,15 @@ export function txnSuite(backend: Backend): void {
         for await (const { value: { n } } of reader.scan({ prefix: ["a"] })) total += n;
         return total;
       };
-      const snapshot = (await scene.client.snapshot()).sub(`${scene.prefix}t/`, codecs);
+      const snapshot = (await fixture.client.snapshot()).sub(`${fixture.prefix}t/`, codecs);
       assert.equal(await sum(snapshot), 13);
       assert.deepEqual(await snapshot.scanKeys({ prefix: ["a"] }, { reverse: true }).toArray(), [
         ["a", 10n],
         ["a", 2n],
         ["a", 1n],
       ]);
-      const seen = await scene.client.transaction(async (txn) => {
-        const view = txn.sub(`${scene.prefix}t/`, codecs);
+      const seen = await fixture.client.transaction(async (txn) => {
+        const view = txn.sub(`${fixture.prefix}t/`, codecs);
         view.put(["a", 3n], { n: 100 });
         view.delete(["a", 10n]);
         return await sum(view);

@@ -4,19 +4,19 @@
 import assert from "node:assert/strict";
 import { type Client, type InterceptedCall, UndeterminedError } from "../../mod.ts";
 import { until } from "../helpers/until.ts";
-import { type Backend, contract, type FaultName, type Scene } from "./backend.ts";
+import { type Backend, contract, type FaultName, type Fixture } from "./backend.ts";
 import {
-  allOf,
+  crash,
   entriesOf,
-  livingFor,
   lockedKeys,
   namesOf,
-  now,
-  settle,
+  resolveAllLocks,
+  scanAll,
+  snapshotNow,
   splitAt,
   text,
   untilUnlocked,
-  vanish,
+  withLockTtl,
   write,
 } from "./txn_scene.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
@@ -25,7 +25,7 @@ const OLD = { a: "old", n: "old", z: "old" };
 const NEW = { a: "new", n: "new", z: "new" };
 
 /** Overwrites all keys. They span three regions, with the primary in the first. */
-function rewrite({ prefix }: Scene, commit: "2pc" | "async" | "1pc"): (client: Client) => Promise<unknown> {
+function rewrite({ prefix }: Fixture, commit: "2pc" | "async" | "1pc"): (client: Client) => Promise<unknown> {
   return (client) =>
     client.transaction((txn) => {
       const view = txn.sub(prefix);
@@ -34,25 +34,25 @@ function rewrite({ prefix }: Scene, commit: "2pc" | "async" | "1pc"): (client: C
 }
 
 /** The read methods that can encounter an abandoned lock. */
-const READERS: Readonly<Record<string, (scene: Scene) => Promise<Record<string, string>>>> = {
-  "get()": async (scene) => {
-    const snapshot = await now(scene);
+const READERS: Readonly<Record<string, (fixture: Fixture) => Promise<Record<string, string>>>> = {
+  "get()": async (fixture) => {
+    const snapshot = await snapshotNow(fixture);
     const found: [string, string][] = [];
     for (const key of ["z", "n", "a"]) found.unshift([key, text(await snapshot.get(key)) ?? ""]);
     return Object.fromEntries(found);
   },
-  "batchGet()": async (scene) => entriesOf(await (await now(scene)).batchGet(["a", "n", "z"])),
-  "scan()": allOf,
+  "batchGet()": async (fixture) => entriesOf(await (await snapshotNow(fixture)).batchGet(["a", "n", "z"])),
+  "scan()": scanAll,
 };
 
-export function txnTroubleSuite(backend: Backend): void {
+export function txnFaultsSuite(backend: Backend): void {
   for (const [how, read] of Object.entries(READERS)) {
     contract(
       backend,
       `[TXN-163] [TXN-165] ${how} sees all or none of a crashed client's transaction`,
       { needs: ["split"] },
-      async (scene) => {
-        await splitAt(scene, "m", "y");
+      async (fixture) => {
+        await splitAt(fixture, "m", "y");
         const cases = [
           { commit: "2pc", before: { KvPrewrite: 1 }, fate: OLD },
           { commit: "2pc", before: { KvPrewrite: 2 }, fate: OLD },
@@ -65,14 +65,14 @@ export function txnTroubleSuite(backend: Backend): void {
           { commit: "async", before: { KvCommit: 0 }, fate: NEW },
           { commit: "async", before: { KvCommit: 1 }, fate: NEW },
         ] as const;
-        for (const { commit, before, fate } of cases) {
-          await write(scene, OLD);
-          await untilUnlocked(scene);
-          await vanish(scene, { before }, rewrite(scene, commit));
-          assert.notDeepEqual(await lockedKeys(scene), []);
-          assert.deepEqual(await read(scene), fate, `${commit}, ${JSON.stringify(before)}`);
-          assert.deepEqual(await allOf(scene), fate);
-          await settle(scene);
+        for (const { commit, before, fate: outcome } of cases) {
+          await write(fixture, OLD);
+          await untilUnlocked(fixture);
+          await crash(fixture, { before }, rewrite(fixture, commit));
+          assert.notDeepEqual(await lockedKeys(fixture), []);
+          assert.deepEqual(await read(fixture), outcome, `${commit}, ${JSON.stringify(before)}`);
+          assert.deepEqual(await scanAll(fixture), outcome);
+          await resolveAllLocks(fixture);
         }
       },
     );
@@ -82,16 +82,16 @@ export function txnTroubleSuite(backend: Backend): void {
     backend,
     "[TXN-163] a writer resolves a crashed client's locks",
     { needs: ["split"] },
-    async (scene) => {
-      await splitAt(scene, "m", "y");
+    async (fixture) => {
+      await splitAt(fixture, "m", "y");
       for (const mode of ["optimistic", "pessimistic"] as const) {
-        for (const [before, fate] of [[{ KvCommit: 0 }, OLD], [{ KvCommit: 1 }, NEW]] as const) {
-          await write(scene, OLD);
-          await untilUnlocked(scene);
-          await vanish(scene, { before }, rewrite(scene, "2pc"));
-          await scene.client.transaction((txn) => txn.sub(scene.prefix).put("z", mode), { mode });
-          assert.deepEqual(await allOf(scene), { ...fate, z: mode });
-          await settle(scene);
+        for (const [before, outcome] of [[{ KvCommit: 0 }, OLD], [{ KvCommit: 1 }, NEW]] as const) {
+          await write(fixture, OLD);
+          await untilUnlocked(fixture);
+          await crash(fixture, { before }, rewrite(fixture, "2pc"));
+          await fixture.client.transaction((txn) => txn.sub(fixture.prefix).put("z", mode), { mode });
+          assert.deepEqual(await scanAll(fixture), { ...outcome, z: mode });
+          await resolveAllLocks(fixture);
         }
       }
     },
@@ -101,17 +101,17 @@ export function txnTroubleSuite(backend: Backend): void {
     backend,
     "[TXN-075] [T-22] [ORA-006] [TXN-007] a crashed client's locks are not resolved before their TTL expires",
     {},
-    async (scene) => {
-      await write(scene, OLD);
-      const earlier = await scene.client.pd.timestamp();
-      await vanish(scene, { before: { KvCommit: 0 }, ttlMs: 1_500 }, rewrite(scene, "2pc"));
-      await write(scene, { a: "later" });
+    async (fixture) => {
+      await write(fixture, OLD);
+      const earlier = await fixture.client.pd.timestamp();
+      await crash(fixture, { before: { KvCommit: 0 }, ttlMs: 1_500 }, rewrite(fixture, "2pc"));
+      await write(fixture, { a: "later" });
       const expiry = earlier + (1_500n << 18n);
       assert.ok(
-        await scene.client.pd.timestamp() >> 18n >= expiry >> 18n,
+        await fixture.client.pd.timestamp() >> 18n >= expiry >> 18n,
         "the lock was removed before it expired",
       );
-      assert.deepEqual(await allOf(scene), { ...OLD, a: "later" });
+      assert.deepEqual(await scanAll(fixture), { ...OLD, a: "later" });
     },
   );
 
@@ -119,16 +119,16 @@ export function txnTroubleSuite(backend: Backend): void {
     backend,
     "[TXN-081] a failed prewrite is rolled back in every region",
     { needs: ["split"] },
-    async (scene) => {
+    async (fixture) => {
       const names = namesOf(60);
-      await splitAt(scene, ...[10, 20, 30, 40, 50].map((i) => names[i] ?? ""));
+      await splitAt(fixture, ...[10, 20, 30, 40, 50].map((i) => names[i] ?? ""));
       for (const commit of ["2pc", "async"] as const) {
-        const txn = await scene.client.begin({ commit });
-        for (const name of names) txn.sub(scene.prefix).put(name, "loser");
-        await write(scene, { k45: "winner" });
+        const txn = await fixture.client.begin({ commit });
+        for (const name of names) txn.sub(fixture.prefix).put(name, "loser");
+        await write(fixture, { k45: "winner" });
         await rejectsKind(txn.commit(), "write-conflict");
-        await untilUnlocked(scene);
-        assert.deepEqual(await allOf(scene), { k45: "winner" });
+        await untilUnlocked(fixture);
+        assert.deepEqual(await scanAll(fixture), { k45: "winner" });
       }
     },
   );
@@ -137,10 +137,10 @@ export function txnTroubleSuite(backend: Backend): void {
     backend,
     "[TXN-015] a transaction survives splits and leader transfers between its steps",
     { needs: ["split", "leaders"] },
-    async (scene) => {
+    async (fixture) => {
       const names = namesOf(40);
-      const { prefix, control } = scene;
-      await write(scene, Object.fromEntries(names.map((name) => [name, "0"])));
+      const { prefix, control } = fixture;
+      await write(fixture, Object.fromEntries(names.map((name) => [name, "0"])));
       let round = 0;
       for (const mode of ["optimistic", "pessimistic"] as const) {
         for (const commit of ["1pc", "async", "2pc"] as const) {
@@ -153,7 +153,7 @@ export function txnTroubleSuite(backend: Backend): void {
             await control.moveLeader(at(changes * 20));
           };
           const seen = new Set<string>();
-          const client = await scene.connect({
+          const client = await fixture.connect({
             interceptors: [async (call: InterceptedCall, next) => {
               if (STEPS.has(call.method) && !seen.has(call.method)) {
                 seen.add(call.method);
@@ -173,10 +173,10 @@ export function txnTroubleSuite(backend: Backend): void {
           await until(() => changes === seen.size, "the cluster has changed", 20_000);
           assert.ok(changes >= 2, [...seen].join());
           assert.deepEqual(
-            await allOf(scene),
+            await scanAll(fixture),
             Object.fromEntries(names.map((name) => [name, String(round)])),
           );
-          await untilUnlocked(scene);
+          await untilUnlocked(fixture);
         }
       }
     },
@@ -186,23 +186,25 @@ export function txnTroubleSuite(backend: Backend): void {
     backend,
     "[T-06] 1PC falls back to 2PC if its region splits",
     { needs: ["split"] },
-    async (scene) => {
+    async (fixture) => {
       let splits = 0;
-      const client = await scene.connect({
+      const client = await fixture.connect({
         interceptors: [async (call, next) => {
-          if (call.method === "KvPrewrite" && splits++ === 0) await scene.control.split(`${scene.prefix}m`);
+          if (call.method === "KvPrewrite" && splits++ === 0) {
+            await fixture.control.split(`${fixture.prefix}m`);
+          }
           return await next(call);
         }],
       });
-      await client.warmUp({ ranges: [{ prefix: scene.prefix }] });
+      await client.warmUp({ ranges: [{ prefix: fixture.prefix }] });
       const txn = await client.begin({ commit: "1pc" });
-      for (const key of ["a", "z"]) txn.sub(scene.prefix).put(key, "1");
+      for (const key of ["a", "z"]) txn.sub(fixture.prefix).put(key, "1");
       const { path, commitTs } = await txn.commit();
       assert.equal(path, "2pc");
       assert.ok(splits > 1, "the prewrite was not retried");
-      const at = (await scene.client.snapshot({ ts: commitTs })).sub(scene.prefix);
+      const at = (await fixture.client.snapshot({ ts: commitTs })).sub(fixture.prefix);
       assert.deepEqual(entriesOf(await at.scan({}).toArray()), { a: "1", z: "1" });
-      await untilUnlocked(scene);
+      await untilUnlocked(fixture);
     },
   );
 
@@ -210,17 +212,17 @@ export function txnTroubleSuite(backend: Backend): void {
     backend,
     "[TXN-015] a transaction survives a merge between read and commit",
     { needs: ["split", "merge"] },
-    async (scene) => {
+    async (fixture) => {
       for (const commit of ["1pc", "async", "2pc"] as const) {
-        await splitAt(scene, "m");
-        await using txn = await scene.client.begin({ commit });
-        const view = txn.sub(scene.prefix);
+        await splitAt(fixture, "m");
+        await using txn = await fixture.client.begin({ commit });
+        const view = txn.sub(fixture.prefix);
         await view.batchGet(["a", "z"]);
         for (const key of ["a", "z"]) view.put(key, commit);
-        await scene.control.merge(`${scene.prefix}m`);
+        await fixture.control.merge(`${fixture.prefix}m`);
         await txn.commit();
-        assert.deepEqual(await allOf(scene), { a: commit, z: commit });
-        await untilUnlocked(scene);
+        assert.deepEqual(await scanAll(fixture), { a: commit, z: commit });
+        await untilUnlocked(fixture);
       }
     },
   );
@@ -229,13 +231,13 @@ export function txnTroubleSuite(backend: Backend): void {
     backend,
     "[TXN-002] [TXN-080] close() waits for the commit of secondaries",
     { needs: ["split"] },
-    async (scene) => {
-      await splitAt(scene, "m", "y");
+    async (fixture) => {
+      await splitAt(fixture, "m", "y");
       for (const commit of ["2pc", "async"] as const) {
         let commits = 0;
         let close = (): void => {};
         const isClosing = new Promise<void>((resolve) => close = resolve);
-        const client = await scene.connect({
+        const client = await fixture.connect({
           interceptors: [async (call, next) => {
             // Let the primary's Commit through: it is the commit point of 2PC.
             if (call.method === "KvCommit" && (commit === "async" || commits++ > 0)) {
@@ -244,15 +246,15 @@ export function txnTroubleSuite(backend: Backend): void {
             return await next(call);
           }],
         });
-        await rewrite(scene, commit)(client);
+        await rewrite(fixture, commit)(client);
         const closing = client.close();
         close();
         await closing;
-        assert.deepEqual(await lockedKeys(scene), [], commit);
+        assert.deepEqual(await lockedKeys(fixture), [], commit);
         await rejectsKind(client.begin(), "closed");
         await rejectsKind(client.transaction(() => {}), "closed");
       }
-      assert.deepEqual(await allOf(scene), NEW);
+      assert.deepEqual(await scanAll(fixture), NEW);
     },
   );
 
@@ -261,7 +263,7 @@ export function txnTroubleSuite(backend: Backend): void {
       backend,
       `concurrent transfers keep the sum of all accounts, in every snapshot (${commit})`,
       { needs: ["split", ...needs] },
-      (scene) => transferMoney(scene, commit),
+      (fixture) => transferMoney(fixture, commit),
     );
   }
 
@@ -270,9 +272,9 @@ export function txnTroubleSuite(backend: Backend): void {
       backend,
       `[TXN-077] [T-02] [TXN-079] "${how}" during a prewrite or commit is retried successfully`,
       { needs: ["faults", "split"] },
-      async (scene) => {
-        await splitAt(scene, "m", "y");
-        const { control, client } = scene;
+      async (fixture) => {
+        await splitAt(fixture, "m", "y");
+        const { control, client } = fixture;
         for (const commit of ["2pc", "async", "1pc"] as const) {
           for (
             const [method, skip] of [["KvPrewrite", 0], ["KvPrewrite", 2], ["KvCommit", 0], [
@@ -280,12 +282,12 @@ export function txnTroubleSuite(backend: Backend): void {
               2,
             ]] as const
           ) {
-            await write(scene, OLD);
-            await untilUnlocked(scene);
+            await write(fixture, OLD);
+            await untilUnlocked(fixture);
             control.fail(method, how, { times: 1, skip });
-            await rewrite(scene, commit)(client);
-            assert.deepEqual(await allOf(scene), NEW, `${commit}, ${method}`);
-            await untilUnlocked(scene);
+            await rewrite(fixture, commit)(client);
+            assert.deepEqual(await scanAll(fixture), NEW, `${commit}, ${method}`);
+            await untilUnlocked(fixture);
           }
         }
       },
@@ -299,39 +301,39 @@ export function txnTroubleSuite(backend: Backend): void {
         skip + 1
       } (${commit}) is undetermined, and resolve() returns the outcome`,
       { needs: ["faults", "split"] },
-      async (scene) => {
-        if (commit !== "1pc") await splitAt(scene, "m", "y");
-        await write(scene, OLD);
-        await untilUnlocked(scene);
-        const client = await scene.connect({ interceptors: [livingFor(1)] });
+      async (fixture) => {
+        if (commit !== "1pc") await splitAt(fixture, "m", "y");
+        await write(fixture, OLD);
+        await untilUnlocked(fixture);
+        const client = await fixture.connect({ interceptors: [withLockTtl(1)] });
         for (const how of ["drop-request", "drop-reply"] as const) {
-          const { control } = scene;
+          const { control } = fixture;
           control.fail(method, how, { times: 1, skip });
           const before = control.calls(method);
           const stop = new AbortController();
           const reason = new Error("the caller went away");
           const txn = await client.begin({ commit });
-          for (const [key, value] of Object.entries(NEW)) txn.sub(scene.prefix).put(key, value);
+          for (const [key, value] of Object.entries(NEW)) txn.sub(fixture.prefix).put(key, value);
           const committing = rejectsKind(txn.commit({ signal: stop.signal }), "undetermined");
           await until(() => control.calls(method) > before + skip, "the request arrives");
           if (how === "drop-reply") {
             const locks = { "1pc": 0, "async": 3, "2pc": 2 }[commit];
-            await until(async () => (await lockedKeys(scene)).length === locks, "the request is executed");
+            await until(async () => (await lockedKeys(fixture)).length === locks, "the request is executed");
           }
           stop.abort(reason);
           const error = await committing;
           assert.ok(error instanceof UndeterminedError);
           assert.equal(error.cause, reason);
           assert.equal(error.startTs, txn.startTs);
-          assert.equal(text(error.primary), `${scene.prefix}a`);
+          assert.equal(text(error.primary), `${fixture.prefix}a`);
           assert.equal(error.retry, "never");
           assert.equal(txn.state, "undetermined");
-          const fate = await error.resolve({ timeoutMs: 20_000 });
-          const isThere = how === "drop-reply";
-          assert.equal(fate.state, isThere ? "committed" : "rolled-back");
-          assert.deepEqual(await allOf(scene), isThere ? NEW : OLD);
-          if (fate.state === "committed") assert.ok(fate.commitTs > txn.startTs);
-          await settle(scene);
+          const outcome = await error.resolve({ timeoutMs: 20_000 });
+          const isApplied = how === "drop-reply";
+          assert.equal(outcome.state, isApplied ? "committed" : "rolled-back");
+          assert.deepEqual(await scanAll(fixture), isApplied ? NEW : OLD);
+          if (outcome.state === "committed") assert.ok(outcome.commitTs > txn.startTs);
+          await resolveAllLocks(fixture);
         }
       },
     );
@@ -341,14 +343,14 @@ export function txnTroubleSuite(backend: Backend): void {
     backend,
     "a transaction commits if a store stops during 2PC",
     { needs: ["stores", "split"] },
-    async (scene) => {
-      const { control, prefix } = scene;
-      await splitAt(scene, "m", "y");
+    async (fixture) => {
+      const { control, prefix } = fixture;
+      await splitAt(fixture, "m", "y");
       const [id] = control.storeIds();
       assert.ok(id !== undefined);
       for (const method of ["KvPrewrite", "KvCommit"]) {
         let stops = 0;
-        const client = await scene.connect({
+        const client = await fixture.connect({
           interceptors: [async (call, next) => {
             if (call.method === method && stops++ === 0) await control.stopStore(id);
             return await next(call);
@@ -358,8 +360,8 @@ export function txnTroubleSuite(backend: Backend): void {
           for (const key of Object.keys(NEW)) txn.sub(prefix).put(key, method);
         }, { commit: "2pc" });
         await control.startStore(id);
-        assert.deepEqual(await allOf(scene), { a: method, n: method, z: method });
-        await untilUnlocked(scene);
+        assert.deepEqual(await scanAll(fixture), { a: method, n: method, z: method });
+        await untilUnlocked(fixture);
       }
     },
   );
@@ -379,17 +381,17 @@ const UNDETERMINED = [
  * Runs optimistic and pessimistic transfers between six accounts in three regions while a reader checks the
  * total.
  */
-async function transferMoney(scene: Scene, commit: "2pc" | "auto"): Promise<void> {
+async function transferMoney(fixture: Fixture, commit: "2pc" | "auto"): Promise<void> {
   const accounts = namesOf(6, "account");
   const total = accounts.length * 100;
-  await splitAt(scene, "account2", "account4");
-  await write(scene, Object.fromEntries(accounts.map((name) => [name, "100"])));
-  let isOver = false;
+  await splitAt(fixture, "account2", "account4");
+  await write(fixture, Object.fromEntries(accounts.map((name) => [name, "100"])));
+  let isDone = false;
   let reads = 0;
   let runs = 0;
   let transfers = 0;
   const transfer = async (worker: number): Promise<void> => {
-    const client = await scene.connect();
+    const client = await fixture.connect();
     const mode = worker % 2 === 0 ? "optimistic" : "pessimistic";
     // Continue until at least one conflict has occurred.
     for (let round = 0; round < 6 || (runs === transfers && round < 200); round++) {
@@ -398,7 +400,7 @@ async function transferMoney(scene: Scene, commit: "2pc" | "auto"): Promise<void
       transfers++;
       await client.transaction(async (txn) => {
         runs++;
-        const view = txn.sub(scene.prefix);
+        const view = txn.sub(fixture.prefix);
         const read = async (key: string): Promise<number> =>
           Number(text(await (mode === "optimistic" ? view.get(key) : view.getForUpdate(key))));
         const [ofFrom, ofTo] = [await read(from), await read(to)];
@@ -408,9 +410,9 @@ async function transferMoney(scene: Scene, commit: "2pc" | "auto"): Promise<void
     }
   };
   const watch = async (): Promise<void> => {
-    const client = await scene.connect();
-    while (!isOver) {
-      const snapshot = await now({ ...scene, client });
+    const client = await fixture.connect();
+    while (!isDone) {
+      const snapshot = await snapshotNow({ ...fixture, client });
       const found = reads++ % 2 === 0
         ? [...(await snapshot.batchGet(accounts)).values()]
         : (await snapshot.scan({}).toArray()).map(({ value }) => value);
@@ -419,9 +421,9 @@ async function transferMoney(scene: Scene, commit: "2pc" | "auto"): Promise<void
       await new Promise((resolve) => setTimeout(resolve, 1));
     }
   };
-  const all = Promise.all([0, 1, 2, 3].map(transfer)).finally(() => isOver = true);
+  const all = Promise.all([0, 1, 2, 3].map(transfer)).finally(() => isDone = true);
   await Promise.all([watch(), all]);
   assert.ok(reads > 0, "no concurrent read ran");
   assert.ok(runs > transfers, "the writers never conflicted");
-  await settle(scene);
+  await resolveAllLocks(fixture);
 }

@@ -4,12 +4,12 @@ import { type Client, connect, type ConnectOptions } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { ManualClock } from "../../src/testing/mod.ts";
 
-export interface AdapterWorld {
+export interface AdapterFixture {
   readonly cluster: Playground;
   readonly client: Client;
   readonly clock: ManualClock;
   readonly warnings: string[];
-  elapse(ms: number): Promise<void>;
+  sleep(ms: number): Promise<void>;
   /** Counts the TSO and store requests that `work` sends. */
   cost(work: () => Promise<unknown>): Promise<[timestamps: number, storeRequests: number]>;
 }
@@ -18,8 +18,8 @@ export interface AdapterWorld {
  * Runs a test of an adapter or collection in virtual time, which advances whenever the test waits for a
  * timer.
  */
-export async function inWorld(
-  body: (world: AdapterWorld) => Promise<void>,
+export async function withAdapterFixture(
+  body: (fixture: AdapterFixture) => Promise<void>,
   options: ConnectOptions = {},
 ): Promise<void> {
   // Ahead of the real clock; otherwise `get()` would treat every entry as possibly expired.
@@ -41,7 +41,7 @@ export async function inWorld(
       client,
       clock,
       warnings,
-      elapse: (ms) => new Promise((resolve) => clock.timer(ms, resolve)),
+      sleep: (ms) => new Promise((resolve) => clock.timer(ms, resolve)),
       cost: async (work) => {
         [timestamps, requests] = [0, 0];
         await work();

@@ -12,7 +12,7 @@ import { utf8Decode } from "../../src/bytes/utf8.ts";
 import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
 import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
 import { poll } from "../../tools/cluster/poll.ts";
-import { type Ran, temporaryFiles, tikv } from "./command_line.ts";
+import { type CliResult, temporaryFiles, tikv } from "./command_line.ts";
 
 /** A running CLI. Disposing of it kills it. */
 export interface CliProcess extends AsyncDisposable {
@@ -98,18 +98,18 @@ export async function stateOf(client: Client, prefix: string, ts?: Timestamp): P
 }
 
 /** A playground, a client, and a backup of its prefix "a/". */
-export interface World extends AsyncDisposable {
+export interface BackupFixture extends AsyncDisposable {
   readonly cluster: Playground;
   readonly client: Client;
   readonly at: readonly string[];
   readonly directory: string;
   /** Commits puts and deletes, and returns the commit timestamp. */
   write(entries: Record<string, string | undefined>): Promise<Timestamp>;
-  backup(...args: string[]): Promise<Ran>;
-  restore(until: unknown, ...args: string[]): Promise<Ran>;
+  backup(...args: string[]): Promise<CliResult>;
+  restore(until: unknown, ...args: string[]): Promise<CliResult>;
 }
 
-export async function world(options: PlaygroundOptions = {}): Promise<World> {
+export async function startBackupFixture(options: PlaygroundOptions = {}): Promise<BackupFixture> {
   const stack = new AsyncDisposableStack();
   const directory = stack.use(await temporaryFiles())("backup");
   const cluster = stack.use(await Playground.start({ dataMode: "txn", ports: {}, ...options }));
@@ -136,7 +136,7 @@ export async function world(options: PlaygroundOptions = {}): Promise<World> {
 }
 
 /** Asserts the exit code and that the output matches `message`. */
-export function assertRan({ code, out, err }: Ran, expected: number, message: RegExp = /(?:)/): void {
+export function assertExit({ code, out, err }: CliResult, expected: number, message: RegExp = /(?:)/): void {
   assert.equal(code, expected, `${out}\n${err}`);
   assert.match(`${out}\n${err}`, message);
 }

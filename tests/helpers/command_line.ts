@@ -7,14 +7,14 @@ import assert from "node:assert/strict";
 import process from "node:process";
 import { main } from "../../tools/tikv.ts";
 
-export interface Ran {
+export interface CliResult {
   readonly code: number;
   readonly out: string;
   readonly err: string;
 }
 
 /** Runs the CLI in this process and captures its output. */
-export async function tikv(...args: readonly string[]): Promise<Ran> {
+export async function tikv(...args: readonly string[]): Promise<CliResult> {
   const { log, error } = console;
   // The variable points at the test cluster and would supply a default when a test omits `--pd`.
   const { TIKV_PD_ADDRS: addresses } = process.env;

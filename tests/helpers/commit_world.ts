@@ -29,7 +29,7 @@ import type { CommitLimits } from "../../src/txn/commit/limits.ts";
 import type { Transaction } from "../../src/txn/transaction/api.ts";
 import type { Oracle } from "../../src/txn/session.ts";
 import type { CallOptions, Timestamp } from "../../src/types.ts";
-import { SnapshotWorld } from "./snapshot_world.ts";
+import { SnapshotFixture } from "./snapshot_world.ts";
 
 interface Bodies {
   readonly Prewrite: PrewriteRequest;
@@ -46,35 +46,39 @@ interface Bodies {
   readonly BroadcastTxnStatus: BroadcastTxnStatusRequest;
 }
 
-export interface Sent<N extends keyof Bodies = keyof Bodies> {
+export interface SentCommand<N extends keyof Bodies = keyof Bodies> {
   readonly name: N;
   readonly body: Bodies[N];
   /** Send time on the manual clock. */
   readonly at: number;
 }
 
-export interface CommitWorldOptions {
+export interface CommitFixtureOptions {
   readonly cluster?: PlaygroundOptions;
   readonly client?: ClientOptions;
   /** Default transaction options. */
   readonly defaults?: CallOptions;
   readonly limits?: Partial<CommitLimits>;
   /** Connects to this fixture's cluster instead of starting one. */
-  readonly joins?: CommitWorld;
+  readonly joins?: CommitFixture;
 }
 
-export class CommitWorld implements AsyncDisposable {
-  readonly world: SnapshotWorld;
+export class CommitFixture implements AsyncDisposable {
+  readonly base: SnapshotFixture;
   readonly txns: Transactions;
-  readonly #sent: Sent[];
+  readonly #sent: SentCommand[];
   /** Rewrites the timestamps that transactions receive. */
   mapTimestamp: (ts: Timestamp) => Timestamp = (ts) => ts;
   #timestamps = 0;
 
-  private constructor(world: SnapshotWorld, sent: Sent[], { limits, defaults = {} }: CommitWorldOptions) {
-    this.world = world;
+  private constructor(
+    world: SnapshotFixture,
+    sent: SentCommand[],
+    { limits, defaults = {} }: CommitFixtureOptions,
+  ) {
+    this.base = world;
     this.#sent = sent;
-    const parts = world.snapshotParts;
+    const dependencies = world.dependencies;
     const { oracle } = world.session;
     const counting: Oracle = {
       timestamp: async (operation) => {
@@ -86,28 +90,28 @@ export class CommitWorld implements AsyncDisposable {
       },
     };
     const session = { ...world.session, limits, oracle: counting };
-    this.txns = new Transactions({ ...parts, session }, defaults);
+    this.txns = new Transactions({ ...dependencies, session }, defaults);
   }
 
   /** By default the cluster has two regions, split at "m". */
-  static async start(options: CommitWorldOptions = {}): Promise<CommitWorld> {
-    const sent: Sent[] = [];
+  static async start(options: CommitFixtureOptions = {}): Promise<CommitFixture> {
+    const sent: SentCommand[] = [];
     let now = (): number => 0;
-    const world = await SnapshotWorld.start(
-      options.joins?.world ?? { splitKeys: ["m"], ...options.cluster },
+    const world = await SnapshotFixture.start(
+      options.joins?.base ?? { splitKeys: ["m"], ...options.cluster },
       { timeoutMs: 60_000, ...options.client },
       (transport) => tapped(transport, (name, body) => sent.push({ name, body, at: now() })),
     );
     now = () => world.clock.now();
-    return new CommitWorld(world, sent, options);
+    return new CommitFixture(world, sent, options);
   }
 
-  get clock(): SnapshotWorld["clock"] {
-    return this.world.clock;
+  get clock(): SnapshotFixture["clock"] {
+    return this.base.clock;
   }
 
-  get cluster(): SnapshotWorld["cluster"] {
-    return this.world.cluster;
+  get cluster(): SnapshotFixture["cluster"] {
+    return this.base.cluster;
   }
 
   /** Advances the clock until the promise settles. */
@@ -120,12 +124,12 @@ export class CommitWorld implements AsyncDisposable {
   }
 
   /** Begins a transaction, puts each key with itself as the value, and clears the recorded requests. */
-  async writing(keys: readonly string[], options: BeginOptions = {}): Promise<Transaction> {
+  async beginWithWrites(keys: readonly string[], options: BeginOptions = {}): Promise<Transaction> {
     const txn = await this.begin(options);
     for (const key of keys) txn.put(key, key);
     // Warm the region cache and connections, so that only the transaction's requests are recorded.
     for (const key of keys) await this.run(txn.get(`${key}?`));
-    this.forget();
+    this.clearSent();
     return txn;
   }
 
@@ -134,8 +138,8 @@ export class CommitWorld implements AsyncDisposable {
     return this.cluster.faults.add(typeof match === "string" ? { method: match, times: 1 } : match, effect);
   }
 
-  sent<N extends keyof Bodies>(name: N): Sent<N>[] {
-    return this.#sent.filter((one): one is Sent<N> => one.name === name);
+  sent<N extends keyof Bodies>(name: N): SentCommand<N>[] {
+    return this.#sent.filter((one): one is SentCommand<N> => one.name === name);
   }
 
   bodies<N extends keyof Bodies>(name: N): Bodies[N][] {
@@ -162,7 +166,7 @@ export class CommitWorld implements AsyncDisposable {
     return this.#sent.map(({ name }) => name);
   }
 
-  forget(): void {
+  clearSent(): void {
     this.#sent.length = 0;
   }
 
@@ -173,7 +177,7 @@ export class CommitWorld implements AsyncDisposable {
 
   /** Reads keys from a new snapshot, resolving any locks. */
   async read(...keys: readonly string[]): Promise<(string | undefined)[]> {
-    const snapshot = await this.world.snapshot();
+    const snapshot = await this.base.snapshot();
     const values: (string | undefined)[] = [];
     for (const key of keys) {
       const value = await this.run(snapshot.get(key));
@@ -184,12 +188,12 @@ export class CommitWorld implements AsyncDisposable {
 
   /** Returns the locked keys without resolving or waiting for them. */
   async locked(): Promise<string[]> {
-    const keys = await this.world.lockedKeys();
+    const keys = await this.base.lockedKeys();
     return keys;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.world[Symbol.asyncDispose]();
+    await this.base[Symbol.asyncDispose]();
   }
 }
 
@@ -207,7 +211,7 @@ export async function failureOf(promise: Promise<unknown>): Promise<unknown> {
   throw new Error("it did not fail");
 }
 
-const WATCHED: ReadonlySet<string> = new Set<keyof Bodies>([
+const RECORDED: ReadonlySet<string> = new Set<keyof Bodies>([
   "Prewrite",
   "Commit",
   "BatchRollback",
@@ -228,7 +232,7 @@ function tapped(transport: Transport, onSent: (name: keyof Bodies, body: never) 
     unary(endpoint, path, message, options): ReturnType<Transport["unary"]> {
       const method = Tikv.methods.find(({ name }) => path.endsWith(`/${name}`));
       const name = method?.name.replace(/^K[vV]/, "") ?? "";
-      if (method !== undefined && WATCHED.has(name)) {
+      if (method !== undefined && RECORDED.has(name)) {
         onSent(name as keyof Bodies, fromBinary(method.input, message) as never);
       }
       return transport.unary(endpoint, path, message, options);
@@ -243,7 +247,7 @@ function tapped(transport: Transport, onSent: (name: keyof Bodies, body: never) 
         send(message): boolean {
           for (const { cmd } of fromBinary(BatchCommandsRequestSchema, message).requests) {
             const name = cmd.case;
-            if (name !== undefined && WATCHED.has(name)) onSent(name as keyof Bodies, cmd.value as never);
+            if (name !== undefined && RECORDED.has(name)) onSent(name as keyof Bodies, cmd.value as never);
           }
           return stream.send(message);
         },

@@ -3,4 +3,4 @@
 import process from "node:process";
 
 /** Whether the HTTP/2 transport tests use the session manager of `@connectrpc/connect-node`. */
-export const isOverConnectNode: boolean = process.env["TIKV_TRANSPORT"] === "connect-node";
+export const usesConnectNode: boolean = process.env["TIKV_TRANSPORT"] === "connect-node";

@@ -8,11 +8,11 @@ import { Heartbeat } from "../../src/txn/heartbeat.ts";
 import { MinCommitTs } from "../../src/txn/commit/limits.ts";
 import { type HeldLock, PessimisticLocks } from "../../src/txn/pessimistic/pessimistic.ts";
 import type { LockCallOptions, LockedKey } from "../../src/txn/pessimistic/pessimistic_request.ts";
-import { openWatched, text, type Watched } from "./lock_world.ts";
-import type { World } from "./txn_world.ts";
+import { openRecording, type RecordingClient, text } from "./lock_world.ts";
+import type { TxnFixture } from "./txn_world.ts";
 
-export interface FairWorld {
-  readonly client: Watched;
+export interface PessimisticLocksFixture {
+  readonly client: RecordingClient;
   readonly txn: TxnIdentity;
   readonly locks: PessimisticLocks;
   readonly heartbeat: Heartbeat;
@@ -22,21 +22,21 @@ export interface FairWorld {
   operation(timeoutMs?: number): Operation;
   timestamp(): Promise<bigint>;
   /** Locks keys. A `!` prefix asserts that the key does not exist. */
-  lock(keys: readonly string[], wishes?: Partial<LockCallOptions>): Promise<LockedKey[]>;
+  lock(keys: readonly string[], options?: Partial<LockCallOptions>): Promise<LockedKey[]>;
   /** Advances the clock by `ms` and returns the primary key of each TxnHeartBeat sent. */
-  beats(ms: number): Promise<(string | undefined)[]>;
+  heartbeats(ms: number): Promise<(string | undefined)[]>;
 }
 
-export async function openLocks(world: World): Promise<FairWorld> {
-  const { clock } = world;
-  const client = await openWatched(world);
-  const { session, locks: breaker } = client.parts.txn();
+export async function openLocks(fixture: TxnFixture): Promise<PessimisticLocksFixture> {
+  const { clock } = fixture;
+  const client = await openRecording(fixture);
+  const { session, locks: resolver } = client.parts.txn();
   const { environment } = session.settings;
   const operation = (timeoutMs = 10_000): Operation =>
     new Operation("test", { deadline: Deadline.after(clock, timeoutMs), environment });
   const txn: TxnIdentity = {
     session,
-    locks: breaker,
+    locks: resolver,
     startTs: await clock.run(session.oracle.timestamp(operation())),
     beganAt: clock.now(),
     context: undefined,
@@ -47,7 +47,7 @@ export async function openLocks(world: World): Promise<FairWorld> {
   };
   const heartbeat = new Heartbeat(txn);
   const held: string[] = [];
-  const opened: FairWorld = {
+  const opened: PessimisticLocksFixture = {
     client,
     txn,
     heartbeat,
@@ -63,7 +63,7 @@ export async function openLocks(world: World): Promise<FairWorld> {
     }),
     operation,
     timestamp: () => clock.run(session.oracle.timestamp(operation())),
-    lock: async (keys, wishes = {}) => {
+    lock: async (keys, options = {}) => {
       const targets = keys.map((key) => ({
         key: utf8Encode(key.replace("!", "")),
         shouldNotExist: key.startsWith("!"),
@@ -75,10 +75,10 @@ export async function openLocks(world: World): Promise<FairWorld> {
         locksOnlyIfExists: false,
         isShared: false,
         isFair: true,
-        ...wishes,
+        ...options,
       }, operation()));
     },
-    beats: async (ms) => {
+    heartbeats: async (ms) => {
       const before = client.bodies("KvTxnHeartBeat").length;
       await clock.advance(ms);
       return client.bodies("KvTxnHeartBeat").slice(before).map(({ primaryLock }) => text(primaryLock));

@@ -21,26 +21,26 @@ export interface SentRequest {
 }
 
 /** Returns the response to a request, or `STALE` if the region has changed. */
-export type Answer = (request: SentRequest) => unknown;
+export type Responder = (request: SentRequest) => unknown;
 
 export class FakeRegions implements RegionSource, RequestSender {
   readonly sent: SentRequest[] = [];
   #regions: Region[] = [];
   #nextId = 1n;
-  #answer: Answer;
+  #respond: Responder;
   /** Maximum number of regions that `locateRange()` returns. */
   window = Infinity;
   inFlight = 0;
   maxInFlight = 0;
 
-  constructor(borders: readonly string[], answer: Answer) {
-    this.#answer = answer;
-    this.cutAt(borders);
+  constructor(splitKeys: readonly string[], respond: Responder) {
+    this.#respond = respond;
+    this.splitAt(splitKeys);
   }
 
   /** Replaces all regions with new ones split at these keys. */
-  cutAt(borders: readonly string[]): void {
-    const starts = ["", ...borders];
+  splitAt(splitKeys: readonly string[]): void {
+    const starts = ["", ...splitKeys];
     this.#regions = starts.map((start, index) => this.#region(start, starts[index + 1] ?? ""));
   }
 
@@ -97,7 +97,7 @@ export class FakeRegions implements RegionSource, RequestSender {
     this.inFlight++;
     this.maxInFlight = Math.max(this.maxInFlight, this.inFlight);
     try {
-      return await this.#answer(sent) as O | typeof STALE;
+      return await this.#respond(sent) as O | typeof STALE;
     } finally {
       this.inFlight--;
     }

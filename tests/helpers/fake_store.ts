@@ -16,10 +16,10 @@ import { SeededRandom } from "../../src/testing/seeded_random.ts";
 import { FakeRegions, type SentRequest } from "./fake_regions.ts";
 
 export interface FakeStoreOptions {
-  readonly borders?: readonly string[];
+  readonly splitKeys?: readonly string[];
   readonly client?: ClientOptions;
   /** Overrides the store's response unless it returns undefined. */
-  readonly answer?: (request: SentRequest) => unknown;
+  readonly respond?: (request: SentRequest) => unknown;
 }
 
 export interface FakeStore {
@@ -38,8 +38,8 @@ export function fakeStore(options: FakeStoreOptions = {}): FakeStore {
   const clock = new ManualClock();
   const data = new KeyMap<Uint8Array>();
   const regions = new FakeRegions(
-    options.borders ?? [],
-    (request) => options.answer?.(request) ?? answerFrom(data, request),
+    options.splitKeys ?? [],
+    (request) => options.respond?.(request) ?? respondFrom(data, request),
   );
   const closing = new AbortController();
   const session: Session = {
@@ -60,7 +60,7 @@ export function fakeStore(options: FakeStoreOptions = {}): FakeStore {
   };
 }
 
-function answerFrom(data: KeyMap<Uint8Array>, { method, body }: SentRequest): unknown {
+function respondFrom(data: KeyMap<Uint8Array>, { method, body }: SentRequest): unknown {
   const ok = { regionError: undefined, error: "" };
   switch (method) {
     case "RawGet": {

@@ -2,7 +2,7 @@
 // A frame-level HTTP/2 server that tests can script, including protocol violations. It does not decode HPACK.
 
 import net from "node:net";
-import { isOverConnectNode } from "./connect_node.ts";
+import { usesConnectNode } from "./connect_node.ts";
 
 /** Frame types of RFC 9113 6. */
 export const FRAME = {
@@ -32,11 +32,11 @@ export class PeerConnection {
   readonly frames: Frame[] = [];
   isClosed = false;
   /** Whether PING and SETTINGS frames are acknowledged automatically. */
-  isPolite = true;
+  autoAck = true;
   #buffer: Uint8Array = new Uint8Array(0);
   #prefaceLeft = 24;
-  #hasGreeted = false;
-  #owesAck = false;
+  #hasSentSettings = false;
+  #isAckPending = false;
   #wake: (() => void)[] = [];
 
   constructor(socket: net.Socket) {
@@ -79,7 +79,7 @@ export class PeerConnection {
   settings(...pairs: readonly (readonly [number, number])[]): void {
     const payload = pairs.flatMap(([id, value]) => [id >>> 8, id & 0xff, ...uint32(value)]);
     this.send(FRAME.SETTINGS, 0, 0, Uint8Array.from(payload));
-    this.#hasGreeted = true;
+    this.#hasSentSettings = true;
     this.#acknowledge();
   }
 
@@ -119,7 +119,7 @@ export class PeerConnection {
       const view = new DataView(all.buffer, at);
       const length = view.getUint32(0) >>> 8;
       if (all.length - at - 9 < length) break;
-      this.#took({
+      this.#onFrame({
         type: view.getUint8(3),
         flags: view.getUint8(4),
         streamId: view.getUint32(5) & 0x7fffffff,
@@ -130,13 +130,13 @@ export class PeerConnection {
     this.#buffer = all.slice(at);
   }
 
-  #took(frame: Frame): void {
+  #onFrame(frame: Frame): void {
     // connect-node opens each connection with a health check on stream 1, which tests ignore.
-    if (isOverConnectNode && frame.streamId === 1) return;
+    if (usesConnectNode && frame.streamId === 1) return;
     const isAck = (frame.flags & END_OR_ACK) !== 0;
-    if (this.isPolite && !isAck) {
+    if (this.autoAck && !isAck) {
       if (frame.type === FRAME.SETTINGS) {
-        this.#owesAck = true;
+        this.#isAckPending = true;
         this.#acknowledge();
       }
       if (frame.type === FRAME.PING) this.send(FRAME.PING, END_OR_ACK, 0, frame.payload);
@@ -147,8 +147,8 @@ export class PeerConnection {
 
   /** The server's SETTINGS must be its first frame (RFC 9113 3.4). */
   #acknowledge(): void {
-    if (!this.#hasGreeted || !this.#owesAck) return;
-    this.#owesAck = false;
+    if (!this.#hasSentSettings || !this.#isAckPending) return;
+    this.#isAckPending = false;
     this.send(FRAME.SETTINGS, END_OR_ACK, 0);
   }
 
@@ -167,13 +167,13 @@ export interface Peer {
 
 /** Starts a peer. By default it sends empty SETTINGS on each new connection. */
 export async function startPeer(
-  greet: (connection: PeerConnection) => void = (connection) => connection.settings(),
+  onConnection: (connection: PeerConnection) => void = (connection) => connection.settings(),
 ): Promise<Peer> {
   const connections: PeerConnection[] = [];
   const server = net.createServer((socket) => {
     const connection = new PeerConnection(socket);
     connections.push(connection);
-    greet(connection);
+    onConnection(connection);
   });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   return {

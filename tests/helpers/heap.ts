@@ -4,7 +4,7 @@ import v8 from "node:v8";
 import vm from "node:vm";
 
 /** Forces a full garbage collection in Deno, Node or Bun. */
-export function freeHeap(): void {
+export function fullGc(): void {
   const { Bun: bun } = globalThis as { readonly Bun?: { gc(isSync: boolean): void } };
   if (bun !== undefined) return bun.gc(true);
   v8.setFlagsFromString("--expose-gc");
@@ -12,7 +12,7 @@ export function freeHeap(): void {
 }
 
 /** Forces a minor (young generation) garbage collection in V8. */
-export function freeYoung(): void {
+export function minorGc(): void {
   v8.setFlagsFromString("--expose-gc");
   vm.runInNewContext("gc")({ type: "minor" });
 }

@@ -11,10 +11,10 @@ import type { PessimisticLockBody, PrewriteBody } from "../../src/rpc/commands/b
 import { COMMANDS } from "../../src/rpc/commands/table.ts";
 import type { Transactions } from "../../src/txn/transactions.ts";
 import type { Transaction } from "../../src/txn/mod.ts";
-import type { World } from "./txn_world.ts";
+import type { TxnFixture } from "./txn_world.ts";
 
 /** One attempt of a request. */
-export interface Sent {
+export interface SentAttempt {
   readonly method: string;
   readonly body: unknown;
 }
@@ -35,18 +35,21 @@ interface Bodies {
 }
 
 /** A client that records its store requests and events. */
-export interface Watched {
+export interface RecordingClient {
   readonly parts: ClientLayers;
   readonly txns: Transactions;
   readonly events: ClientEvent[];
-  readonly sent: Sent[];
+  readonly sent: SentAttempt[];
   bodies<M extends keyof Bodies>(method: M): Bodies[M][];
 }
 
-export async function openWatched(world: World, options: ClientOptions = {}): Promise<Watched> {
-  const sent: Sent[] = [];
+export async function openRecording(
+  fixture: TxnFixture,
+  options: ClientOptions = {},
+): Promise<RecordingClient> {
+  const sent: SentAttempt[] = [];
   const events: ClientEvent[] = [];
-  const opened = await world.open({
+  const opened = await fixture.open({
     observe: (event) => events.push(event),
     ...options,
     interceptors: [(call, next) => {
@@ -64,8 +67,8 @@ export async function openWatched(world: World, options: ClientOptions = {}): Pr
 
 /** Commits the entries in a separate transaction. */
 export async function seed(
-  { clock }: World,
-  { txns }: Pick<Watched, "txns">,
+  { clock }: TxnFixture,
+  { txns }: Pick<RecordingClient, "txns">,
   entries: Readonly<Record<string, string>>,
 ): Promise<void> {
   await clock.run(txns.run((txn) => {
@@ -76,16 +79,16 @@ export async function seed(
 
 /** Reads a key in a new transaction. */
 export async function valueOf(
-  { clock }: World,
-  { txns }: Pick<Watched, "txns">,
+  { clock }: TxnFixture,
+  { txns }: Pick<RecordingClient, "txns">,
   key: string,
 ): Promise<string | undefined> {
   return text(await clock.run(txns.run((txn) => txn.get(key))));
 }
 
 export function begin(
-  { clock }: World,
-  { txns }: Pick<Watched, "txns">,
+  { clock }: TxnFixture,
+  { txns }: Pick<RecordingClient, "txns">,
   options: Parameters<Transactions["begin"]>[0] = {},
 ): Promise<Transaction> {
   return clock.run(txns.begin({ mode: "pessimistic", ...options }));
@@ -93,8 +96,8 @@ export function begin(
 
 /** Returns the locks in the regions of the given keys as `key@startTs`, one per holder of a shared lock. */
 export async function locksIn(
-  { clock }: World,
-  { parts }: Pick<Watched, "parts">,
+  { clock }: TxnFixture,
+  { parts }: Pick<RecordingClient, "parts">,
   regionsOf: readonly string[] = ["a"],
 ): Promise<string[]> {
   const { session } = parts.txn();

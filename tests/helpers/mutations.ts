@@ -7,11 +7,11 @@ import type { SeededRandom } from "../../src/testing/mod.ts";
 /** Picks a sample and applies one to four mutations. */
 export function mutated(random: SeededRandom, samples: readonly Uint8Array[]): Uint8Array {
   let bytes: Uint8Array = random.pick(samples);
-  for (let i = random.int(4); i >= 0; i--) bytes = changed(random, bytes, random.pick(samples));
+  for (let i = random.int(4); i >= 0; i--) bytes = mutateOnce(random, bytes, random.pick(samples));
   return bytes;
 }
 
-function changed(random: SeededRandom, bytes: Uint8Array, other: Uint8Array): Uint8Array {
+function mutateOnce(random: SeededRandom, bytes: Uint8Array, other: Uint8Array): Uint8Array {
   const at = random.int(bytes.length + 1);
   const end = Math.min(bytes.length, at + random.int(8));
   const before = bytes.subarray(0, at);
@@ -25,10 +25,10 @@ function changed(random: SeededRandom, bytes: Uint8Array, other: Uint8Array): Ui
     case 3:
       return concatBytes(before, other.subarray(random.int(other.length + 1)));
     case 4:
-      return concatBytes(before, Uint8Array.of(random.pick(TELLING)), bytes.subarray(at));
+      return concatBytes(before, Uint8Array.of(random.pick(INTERESTING_BYTES)), bytes.subarray(at));
     case 5: {
       // Length prefixes are often four bytes.
-      const large = Uint8Array.from({ length: 4 }, () => random.pick(TELLING));
+      const large = Uint8Array.from({ length: 4 }, () => random.pick(INTERESTING_BYTES));
       return concatBytes(before, large, bytes.subarray(at + 4));
     }
     default: {
@@ -40,7 +40,7 @@ function changed(random: SeededRandom, bytes: Uint8Array, other: Uint8Array): Ui
 }
 
 /** Numeric boundary values and syntax characters. */
-const TELLING: readonly number[] = [
+const INTERESTING_BYTES: readonly number[] = [
   0,
   1,
   0x7f,

@@ -33,7 +33,7 @@ export async function startObserved(observe: Observer, options: ConnectOptions =
 }
 
 /** Runs reads and writes of every kind, some of which conflict. */
-export async function useAll(client: Client, round: number): Promise<void> {
+export async function runWorkload(client: Client, round: number): Promise<void> {
   const keys = Array.from({ length: 9 }, (_, index) => `k${index}`);
   await Promise.all(keys.map((key) => client.raw.put(key, `${round}`)));
   await client.raw.batchGet(keys);
@@ -55,10 +55,10 @@ export async function useAll(client: Client, round: number): Promise<void> {
 }
 
 /** Causes region errors, slow scores, a timeout and a lock wait. */
-export async function troubleAll({ cluster, client }: Observed): Promise<void> {
-  const troubles = [fault.epochNotMatch(), fault.notLeader(), fault.staleCommand()];
-  for (const trouble of troubles) {
-    using _once = cluster.faults.add({ method: "RawGet", times: 1 }, trouble);
+export async function injectFaults({ cluster, client }: Observed): Promise<void> {
+  const faults = [fault.epochNotMatch(), fault.notLeader(), fault.staleCommand()];
+  for (const effect of faults) {
+    using _once = cluster.faults.add({ method: "RawGet", times: 1 }, effect);
     await client.raw.get("k1");
   }
   for (const { id } of cluster.stores()) cluster.setSlowScore(id, 10);
@@ -76,12 +76,12 @@ export async function troubleAll({ cluster, client }: Observed): Promise<void> {
 }
 
 /** Stops a region leader's store until the client detects the failure. */
-export async function loseStore({ cluster, client }: Observed, hasNoticed: () => boolean): Promise<void> {
+export async function loseStore({ cluster, client }: Observed, isDetected: () => boolean): Promise<void> {
   const storeId = cluster.regionOf("k1").leader?.storeId ?? 1n;
   await cluster.stopStore(storeId);
   await until(async () => {
     await client.raw.get("k1", { timeoutMs: 500 }).catch(() => {});
-    return hasNoticed();
+    return isDetected();
   }, "notice that a store is gone");
   await cluster.startStore(storeId);
 }

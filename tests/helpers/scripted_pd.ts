@@ -11,7 +11,7 @@ import { GRPC } from "../../src/rpc/grpc_status.ts";
 import type { MemoryNetwork } from "../../src/rpc/memory/transport.ts";
 import type { Listener, ServerCall, ServerHandlers } from "../../src/rpc/server.ts";
 
-export interface SeenCall {
+export interface RecordedCall {
   readonly method: string;
   readonly address: string;
   readonly metadata: Readonly<Record<string, string>>;
@@ -20,14 +20,14 @@ export interface SeenCall {
 }
 
 /** Response fields, a header error, a gRPC status, or "silent" for no response. */
-export type Answer =
+export type ScriptedResponse =
   | Readonly<Record<string, unknown>>
   | "silent"
   | { readonly refuse: keyof typeof ErrorType; readonly text?: string }
   | { readonly grpc: number; readonly text?: string };
 
 /** Returns the response to a call, or undefined for the default. */
-export type Script = (call: SeenCall) => Answer | undefined;
+export type Script = (call: RecordedCall) => ScriptedResponse | undefined;
 
 export interface ScriptedPdOptions {
   readonly addresses?: readonly string[];
@@ -38,11 +38,11 @@ export interface ScriptedPdOptions {
 export class ScriptedPd {
   readonly clusterId: bigint;
   readonly addresses: readonly string[];
-  readonly calls: SeenCall[] = [];
+  readonly calls: RecordedCall[] = [];
   /** Scripts by method, such as `GetRegion`. */
   readonly on: Record<string, Script> = {};
   /** Returns the response to a TSO request, or undefined for the default. */
-  onTso: ((count: number, call: ServerCall) => Answer | "end" | undefined) | undefined;
+  onTso: ((count: number, call: ServerCall) => ScriptedResponse | "end" | undefined) | undefined;
   /** The `count` of each TSO request received. */
   readonly tsoCounts: number[] = [];
   tsoStreams = 0;
@@ -63,7 +63,7 @@ export class ScriptedPd {
     }
   }
 
-  callsOf(method: string): SeenCall[] {
+  callsOf(method: string): RecordedCall[] {
     return this.calls.filter((call) => call.method === method);
   }
 
@@ -73,42 +73,42 @@ export class ScriptedPd {
     if (method === undefined) return undefined;
     return {
       onMessage: (bytes) => {
-        const seen: SeenCall = {
+        const seen: RecordedCall = {
           method: method.name,
           address: call.localAddress,
           metadata: call.metadata,
           request: fromBinary(method.input, bytes),
         };
         this.calls.push(seen);
-        const answer = this.on[method.name]?.(seen) ?? this.#defaultAnswer(seen);
-        if (answer === "silent") return;
-        this.#answer(call, method.output, answer);
+        const response = this.on[method.name]?.(seen) ?? this.#defaultResponse(seen);
+        if (response === "silent") return;
+        this.#respond(call, method.output, response);
       },
     };
   }
 
-  #answer(call: ServerCall, desc: DescMessage, answer: Exclude<Answer, "silent">): void {
+  #respond(call: ServerCall, desc: DescMessage, response: Exclude<ScriptedResponse, "silent">): void {
     const header = { clusterId: this.clusterId };
-    if ("grpc" in answer) {
-      return call.end({ code: Number(answer.grpc), message: String(answer.text ?? "") });
+    if ("grpc" in response) {
+      return call.end({ code: Number(response.grpc), message: String(response.text ?? "") });
     }
-    const fields = "refuse" in answer
+    const fields = "refuse" in response
       ? {
         header: {
           ...header,
           error: {
-            type: ErrorType[answer.refuse as keyof typeof ErrorType],
-            message: String(answer.text ?? ""),
+            type: ErrorType[response.refuse as keyof typeof ErrorType],
+            message: String(response.text ?? ""),
           },
         },
       }
-      : { header, ...answer };
+      : { header, ...response };
     call.send(toBinary(desc, create(desc, fields as MessageInitShape<typeof desc>)));
     call.end();
   }
 
-  #defaultAnswer({ method, address, metadata, request }: SeenCall): Answer {
-    if (method === "GetMembers") return this.membersAnswer();
+  #defaultResponse({ method, address, metadata, request }: RecordedCall): ScriptedResponse {
+    if (method === "GetMembers") return this.membersResponse();
     const forwarding = this.#checkForwarding(metadata);
     if (typeof forwarding === "object") return forwarding;
     const isForLeader = address === this.leader || forwarding !== undefined;
@@ -126,7 +126,7 @@ export class ScriptedPd {
    * not requested.
    */
   #checkForwarding(
-    metadata: SeenCall["metadata"],
+    metadata: RecordedCall["metadata"],
   ): { readonly grpc: number; readonly text: string } | "yes" | undefined {
     const host = metadata["pd-forwarded-host"];
     if (host === undefined) return undefined;
@@ -137,7 +137,7 @@ export class ScriptedPd {
   }
 
   /** The default `GetMembers` response. */
-  membersAnswer(scheme: string = "http"): Readonly<Record<string, unknown>> {
+  membersResponse(scheme: string = "http"): Readonly<Record<string, unknown>> {
     const members = this.addresses.map((address, index) => ({
       name: `pd-${index + 1}`,
       memberId: BigInt(index + 1),
@@ -155,26 +155,26 @@ export class ScriptedPd {
       onMessage: (bytes) => {
         const { count, header } = fromBinary(TsoRequestSchema, bytes);
         this.tsoCounts.push(count);
-        const answer = this.onTso?.(count, call) ?? this.#tsoAnswer(call, count, header?.clusterId);
-        if (answer === "silent") return;
-        if (answer === "end") return call.end();
-        if ("grpc" in answer) {
-          return call.end({ code: Number(answer.grpc), message: String(answer.text ?? "") });
+        const response = this.onTso?.(count, call) ?? this.#tsoResponse(call, count, header?.clusterId);
+        if (response === "silent") return;
+        if (response === "end") return call.end();
+        if ("grpc" in response) {
+          return call.end({ code: Number(response.grpc), message: String(response.text ?? "") });
         }
-        const fields = "refuse" in answer
+        const fields = "refuse" in response
           ? {
             header: {
-              error: { type: ErrorType[answer.refuse as keyof typeof ErrorType], message: "refused" },
+              error: { type: ErrorType[response.refuse as keyof typeof ErrorType], message: "refused" },
             },
           }
-          : { header: { clusterId: this.clusterId }, count, ...answer };
+          : { header: { clusterId: this.clusterId }, count, ...response };
         call.send(toBinary(TsoResponseSchema, create(TsoResponseSchema, fields)));
       },
       onEnd: () => call.end(),
     };
   }
 
-  #tsoAnswer(call: ServerCall, count: number, clusterId: bigint | undefined): Answer {
+  #tsoResponse(call: ServerCall, count: number, clusterId: bigint | undefined): ScriptedResponse {
     const forwarding = this.#checkForwarding(call.metadata);
     if (typeof forwarding === "object") return forwarding;
     if (call.localAddress !== this.leader && forwarding === undefined) {

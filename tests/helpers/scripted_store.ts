@@ -37,7 +37,7 @@ export interface ScriptedStream {
   /** Whether the client half-closed. */
   readonly isEnded: boolean;
   /** Responds to the commands in one message, using `reply()`. */
-  answer(commands: readonly Received[], extra?: Record<string, unknown>): void;
+  respond(commands: readonly Received[], extra?: Record<string, unknown>): void;
   end(status?: ServerStatus): void;
 }
 
@@ -48,9 +48,9 @@ export interface ScriptedStoreOptions {
   /** The client's estimate of PD's current timestamp. */
   readonly time?: ClusterTime;
   /** Responds to every batch immediately. Default: false. */
-  readonly answers?: boolean;
+  readonly autoRespond?: boolean;
   /** Ends each stream with this status as soon as it is opened. */
-  readonly refuses?: ServerStatus;
+  readonly rejectWith?: ServerStatus;
   /** Handles unary calls. The default sends an empty response. */
   readonly unary?: (call: ServerCall, message: Uint8Array) => void;
 }
@@ -68,7 +68,7 @@ export class ScriptedStore {
   readonly client: StoreClient;
   readonly streams: ScriptedStream[] = [];
   /** Unary calls received. */
-  readonly singles: { readonly call: ServerCall; readonly message: Uint8Array }[] = [];
+  readonly unaryCalls: { readonly call: ServerCall; readonly message: Uint8Array }[] = [];
   readonly events: ClientEvent[] = [];
   readonly health: HealthFeedback[] = [];
 
@@ -79,18 +79,18 @@ export class ScriptedStore {
       if (!call.path.endsWith("/BatchCommands")) {
         return {
           onMessage: (message) => {
-            this.singles.push({ call, message });
-            if (options.unary === undefined) endSingle(call);
+            this.unaryCalls.push({ call, message });
+            if (options.unary === undefined) endUnary(call);
             else options.unary(call, message);
           },
         };
       }
       const stream = new Stream(call);
       this.streams.push(stream);
-      if (options.refuses !== undefined) stream.end(options.refuses);
+      if (options.rejectWith !== undefined) stream.end(options.rejectWith);
       return {
-        onMessage: (message) => stream.receive(message, options.answers === true),
-        onEnd: () => stream.hearEnd(),
+        onMessage: (message) => stream.receive(message, options.autoRespond === true),
+        onEnd: () => stream.onEnd(),
       };
     });
     this.client = new StoreClient({
@@ -169,18 +169,18 @@ class Stream implements ScriptedStream {
     this.call = call;
   }
 
-  receive(message: Uint8Array, answers: boolean): void {
+  receive(message: Uint8Array, autoRespond: boolean): void {
     const { requests, requestIds } = fromBinary(BatchCommandsRequestSchema, message);
     const batch = requests.map(({ cmd }, index) => ({ id: requestIds[index] ?? -1n, cmd }));
     this.batches.push(batch);
-    if (answers) this.answer(batch);
+    if (autoRespond) this.respond(batch);
   }
 
-  hearEnd(): void {
+  onEnd(): void {
     this.isEnded = true;
   }
 
-  answer(commands: readonly Received[], extra: Record<string, unknown> = {}): void {
+  respond(commands: readonly Received[], extra: Record<string, unknown> = {}): void {
     const message = create(BatchCommandsResponseSchema, {
       requestIds: commands.map(({ id }) => id),
       responses: commands.map(reply),
@@ -194,7 +194,7 @@ class Stream implements ScriptedStream {
   }
 }
 
-function endSingle(call: ServerCall): void {
+function endUnary(call: ServerCall): void {
   call.send(new Uint8Array());
   call.end();
 }

@@ -10,7 +10,7 @@ export const RUNTIMES = ["deno", "bun", "node"] as const;
 
 type Runtime = (typeof RUNTIMES)[number];
 
-export interface ShellRan {
+export interface ShellResult {
   readonly out: string;
   readonly err: string;
 }
@@ -21,7 +21,7 @@ export async function shell(
   runtime: Runtime,
   script: string,
   cwd = ROOT,
-): Promise<ShellRan> {
+): Promise<ShellResult> {
   const program = [await runtimeBinary(runtime), ...SCRIPT_ARGUMENTS[runtime], join(ROOT, "tools/tikv.ts")];
   const command = new Deno.Command("bash", {
     args: ["-c", `tikv() { ${program.map((word) => `'${word}'`).join(" ")} "$@"; }\n${script}`],

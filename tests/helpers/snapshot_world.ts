@@ -23,7 +23,7 @@ import type { TxnSession } from "../../src/txn/session.ts";
 import type { Timestamp } from "../../src/types.ts";
 
 /** Describes the locks of an unfinished transaction. */
-export interface LeftBehind {
+export interface PendingTxn {
   readonly startTs: bigint;
   readonly primary?: string;
   /** Default: 3000. */
@@ -34,11 +34,11 @@ export interface LeftBehind {
   readonly minCommitTs?: bigint;
 }
 
-export class SnapshotWorld implements AsyncDisposable {
+export class SnapshotFixture implements AsyncDisposable {
   readonly cluster: Playground;
   readonly clock: ManualClock;
   readonly parts: ClientLayers;
-  readonly snapshotParts: SnapshotDependencies;
+  readonly dependencies: SnapshotDependencies;
   /** Every request attempt, in order. */
   readonly calls: InterceptedCall[];
   readonly events: ClientEvent[];
@@ -46,7 +46,7 @@ export class SnapshotWorld implements AsyncDisposable {
 
   private constructor(
     { cluster, clock, parts, calls, events, ownsCluster }: Pick<
-      SnapshotWorld,
+      SnapshotFixture,
       "cluster" | "clock" | "parts" | "calls" | "events" | "ownsCluster"
     >,
   ) {
@@ -56,16 +56,16 @@ export class SnapshotWorld implements AsyncDisposable {
     this.calls = calls;
     this.events = events;
     this.ownsCluster = ownsCluster;
-    this.snapshotParts = parts.txn();
+    this.dependencies = parts.txn();
   }
 
   /** Starts a cluster and a client, or connects another client to an existing fixture's cluster. */
   static async start(
-    options: PlaygroundOptions | SnapshotWorld = {},
-    own: ClientOptions = {},
+    options: PlaygroundOptions | SnapshotFixture = {},
+    clientOptions: ClientOptions = {},
     tap: (transport: Transport) => Transport = (transport) => transport,
-  ): Promise<SnapshotWorld> {
-    const joined = options instanceof SnapshotWorld ? options : undefined;
+  ): Promise<SnapshotFixture> {
+    const joined = options instanceof SnapshotFixture ? options : undefined;
     const clock = joined?.clock ?? new ManualClock();
     const cluster = joined?.cluster ??
       await Playground.start({ stores: 3, dataMode: "txn", clock, seed: 1, ...options as PlaygroundOptions });
@@ -79,14 +79,14 @@ export class SnapshotWorld implements AsyncDisposable {
         calls.push(call);
         return next(call);
       }],
-      ...own,
+      ...clientOptions,
     });
     const connecting = assemble(
       { endpoints: pd, settings, transport: tap(transport) },
       Deadline.after(clock, 10_000),
     );
     const parts = await clock.run(connecting);
-    return new SnapshotWorld({ cluster, clock, calls, events, parts, ownsCluster: joined === undefined });
+    return new SnapshotFixture({ cluster, clock, calls, events, parts, ownsCluster: joined === undefined });
   }
 
   get session(): TxnSession {
@@ -112,27 +112,27 @@ export class SnapshotWorld implements AsyncDisposable {
   }
 
   snapshot(options: SnapshotOptions = {}): Promise<Snapshot> {
-    return this.run(openSnapshot(this.snapshotParts, options, {
+    return this.run(openSnapshot(this.dependencies, options, {
       defaults: {},
       timestamp: (operation) => this.session.oracle.timestamp(operation),
     }));
   }
 
   /** Prewrites each key with the value `<key>!`. */
-  async prewrite(keys: readonly string[], left: LeftBehind): Promise<KeyError[]> {
-    const { primary = keys[0] ?? "", ttlMs = 3_000n, txnSize, secondaries, minCommitTs } = left;
+  async prewrite(keys: readonly string[], txn: PendingTxn): Promise<KeyError[]> {
+    const { primary = keys[0] ?? "", ttlMs = 3_000n, txnSize, secondaries, minCommitTs } = txn;
     const errors: KeyError[] = [];
     for (const key of keys) {
       const isPrimary = key === primary;
       const request = this.session.routing.sender.request(COMMANDS.KvPrewrite, {
         mutations: [{ op: Op.Put, key: utf8Encode(key), value: utf8Encode(`${key}!`) }],
         primaryLock: utf8Encode(primary),
-        startVersion: left.startTs,
+        startVersion: txn.startTs,
         lockTtl: ttlMs,
         txnSize: txnSize ?? BigInt(keys.length),
         useAsyncCommit: secondaries !== undefined,
         secondaries: isPrimary ? secondaries?.map(utf8Encode) : undefined,
-        minCommitTs: minCommitTs ?? left.startTs + 1n,
+        minCommitTs: minCommitTs ?? txn.startTs + 1n,
       });
       errors.push(...(await this.#send(key, request)).errors);
     }
@@ -172,9 +172,9 @@ export class SnapshotWorld implements AsyncDisposable {
 
   async lockPessimistically(
     keys: readonly string[],
-    left: LeftBehind & { readonly forUpdateTs?: bigint },
+    txn: PendingTxn & { readonly forUpdateTs?: bigint },
   ): Promise<void> {
-    const { primary = keys[0] ?? "", ttlMs = 3_000n, startTs, forUpdateTs = startTs } = left;
+    const { primary = keys[0] ?? "", ttlMs = 3_000n, startTs, forUpdateTs = startTs } = txn;
     for (const key of keys) {
       const request = this.session.routing.sender.request(COMMANDS.KvPessimisticLock, {
         mutations: [{ op: Op.PessimisticLock, key: utf8Encode(key) }],

@@ -8,7 +8,7 @@ import type { Dialer } from "../../src/rpc/edge/mod.ts";
 import { tlsConnectOptions } from "../../src/rpc/http2/tls.ts";
 
 /** Whether the HTTP/2 transport tests and the cluster contract tests use `@tikv/client/edge`. */
-export const isOverStreams: boolean = process.env["TIKV_TRANSPORT"] === "edge";
+export const usesEdgeTransport: boolean = process.env["TIKV_TRANSPORT"] === "edge";
 
 /** Dials with `node:net` or `node:tls`. */
 export const socketDialer: Dialer = async (_address, { host, port, protocol, tls: material, signal }) => {

@@ -3,15 +3,15 @@
 import type { RecordedSpan } from "../../cli/commands/trace/span_recorder.ts";
 
 /** A span's name, or `[name, ...children]` if it has children. */
-export type Named = string | NamedParts;
+export type SpanNames = string | SpanNameList;
 
-interface NamedParts extends ReadonlyArray<Named> {}
+interface SpanNameList extends ReadonlyArray<SpanNames> {}
 
-export function namesIn(spans: readonly RecordedSpan[]): Named[] {
-  return spans.map(({ name, children }) => children.length === 0 ? name : [name, ...namesIn(children)]);
+export function spanNames(spans: readonly RecordedSpan[]): SpanNames[] {
+  return spans.map(({ name, children }) => children.length === 0 ? name : [name, ...spanNames(children)]);
 }
 
 /** Flattens a span tree in pre-order. */
-export function allIn(spans: readonly RecordedSpan[]): RecordedSpan[] {
-  return spans.flatMap((span) => [span, ...allIn(span.children)]);
+export function flattenSpans(spans: readonly RecordedSpan[]): RecordedSpan[] {
+  return spans.flatMap((span) => [span, ...flattenSpans(span.children)]);
 }

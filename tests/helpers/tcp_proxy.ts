@@ -28,7 +28,7 @@ interface Pair {
 /** Starts a proxy for `target` (`host:port`). `onClientData` receives the bytes that clients send. */
 export async function startTcpProxy(
   target: string,
-  hear?: (chunk: Uint8Array) => void,
+  onClientData?: (chunk: Uint8Array) => void,
 ): Promise<TcpProxy> {
   const [host, port] = target.split(":");
   const pairs: Set<Pair> = new Set();
@@ -41,7 +41,7 @@ export async function startTcpProxy(
     pairs.add(pair);
     client.setNoDelay(true);
     upstream.setNoDelay(true);
-    if (hear !== undefined) client.on("data", hear);
+    if (onClientData !== undefined) client.on("data", onClientData);
     for (const [from, to] of [[client, upstream], [upstream, client]] as const) {
       from.on("data", (chunk: Uint8Array) => {
         if (from === client) sentBytes += chunk.length;

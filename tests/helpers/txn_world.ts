@@ -14,22 +14,22 @@ import { resolveSettings } from "../../src/config/settings.ts";
 import { ManualClock } from "../../src/testing/mod.ts";
 import { Transactions } from "../../src/txn/transactions.ts";
 
-export interface World extends AsyncDisposable {
+export interface TxnFixture extends AsyncDisposable {
   readonly cluster: Playground;
   readonly clock: ManualClock;
   open(options?: ClientOptions): Promise<{ parts: ClientLayers; txns: Transactions }>;
 }
 
-export async function startWorld(options: PlaygroundOptions = {}): Promise<World> {
+export async function startTxnFixture(options: PlaygroundOptions = {}): Promise<TxnFixture> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ stores: 3, dataMode: "txn", clock, seed: 1, ...options });
   const opened: ClientLayers[] = [];
   return {
     cluster,
     clock,
-    async open(own = {}): Promise<{ parts: ClientLayers; txns: Transactions }> {
+    async open(clientOptions = {}): Promise<{ parts: ClientLayers; txns: Transactions }> {
       const { pd, transport, environment } = cluster.connectOptions();
-      const settings = resolveSettings({ environment, ...own });
+      const settings = resolveSettings({ environment, ...clientOptions });
       const deadline = Deadline.after(clock, 10_000);
       const parts = await clock.run(assemble({ endpoints: pd, settings, transport }, deadline));
       opened.push(parts);
@@ -43,7 +43,10 @@ export async function startWorld(options: PlaygroundOptions = {}): Promise<World
 }
 
 /** Returns all locked keys in key order. */
-export async function lockedKeys({ clock }: Pick<World, "clock">, parts: ClientLayers): Promise<string[]> {
+export async function lockedKeys(
+  { clock }: Pick<TxnFixture, "clock">,
+  parts: ClientLayers,
+): Promise<string[]> {
   const { session } = parts.txn();
   const { routing, settings } = session;
   const { environment, observe: observer } = settings;

@@ -7,7 +7,7 @@ import { ManualClock } from "../../src/testing/mod.ts";
 import "../../src/changes/feed_streams.ts";
 import "../../src/changes/reader.ts";
 
-export interface VirtualWorld {
+export interface VirtualTimeFixture {
   readonly cluster: Playground;
   readonly clock: ManualClock;
   readonly client: Client;
@@ -20,16 +20,16 @@ export interface VirtualWorld {
 /** Runs a test on a transactional playground in virtual time, and closes its clients. */
 export async function inVirtualTime(
   { startMs, ...options }: PlaygroundOptions & { readonly startMs?: number },
-  body: (world: VirtualWorld) => Promise<void>,
+  body: (fixture: VirtualTimeFixture) => Promise<void>,
 ): Promise<void> {
   const clock = new ManualClock(startMs);
   await using cluster = await Playground.start({ stores: 3, dataMode: "txn", clock, seed: 1, ...options });
   const clients: Client[] = [];
   const warnings: string[] = [];
-  const open = async (own: ConnectOptions = {}): Promise<Client> => {
+  const open = async (overrides: ConnectOptions = {}): Promise<Client> => {
     const client = await connect(cluster, {
       observe: (event) => void (event.type === "warning" && warnings.push(event.message)),
-      ...own,
+      ...overrides,
     });
     clients.push(client);
     return client;

@@ -15,17 +15,17 @@ import {
 import { listenHttp2, type ListenOptions } from "../../src/server/server.ts";
 import type { Listener, ServerCall, Service } from "../../src/rpc/server.ts";
 import type { Endpoint, WireOptions, WireStatus, WireStream } from "../../src/rpc/transport.ts";
-import { isOverConnectNode } from "./connect_node.ts";
-import { isOverStreams, socketDialer } from "./socket_dialer.ts";
+import { usesConnectNode } from "./connect_node.ts";
+import { socketDialer, usesEdgeTransport } from "./socket_dialer.ts";
 
-const keeper = isOverConnectNode ? await loadSessionKeeper() : undefined;
+const keeper = usesConnectNode ? await loadSessionKeeper() : undefined;
 
 /** Runs a test with a transport and asserts that no connection, stream or socket leaks. */
 export async function withTransport(
   options: Http2TransportOptions,
   body: (transport: Http2Transport) => Promise<void>,
 ): Promise<void> {
-  const transport = isOverStreams
+  const transport = usesEdgeTransport
     ? createStreamTransport(socketDialer, options)
     : createHttp2Transport(options, keeper);
   try {
@@ -47,7 +47,7 @@ export async function withListener(
   body: (listener: Listener) => Promise<void>,
 ): Promise<void> {
   const ofTest: Service = (call) => call.path === "/grpc.health.v1.Health/Check" ? undefined : service(call);
-  const listener = await listenHttp2(isOverConnectNode ? ofTest : service, options);
+  const listener = await listenHttp2(usesConnectNode ? ofTest : service, options);
   try {
     await body(listener);
   } finally {

@@ -4,43 +4,43 @@
 
 import process from "node:process";
 import { type Client, connect } from "../../mod.ts";
-import { freeHeap, freeYoung } from "./heap.ts";
+import { fullGc, minorGc } from "./heap.ts";
 
 const CALLS = 1_000;
-const TOGETHER = 20;
+const CONCURRENCY = 20;
 
-async function leftOf(call: (turn: number) => Promise<unknown>): Promise<number> {
-  const some = (turn: number): Promise<unknown> =>
-    Promise.all(Array.from({ length: TOGETHER }, (_, i) => call(turn + i)));
+async function survivingBytes(call: (index: number) => Promise<unknown>): Promise<number> {
+  const some = (index: number): Promise<unknown> =>
+    Promise.all(Array.from({ length: CONCURRENCY }, (_, i) => call(index + i)));
   const many = async (): Promise<void> => {
-    for (let turn = 0; turn < CALLS; turn += TOGETHER) await some(turn);
+    for (let index = 0; index < CALLS; index += CONCURRENCY) await some(index);
   };
   await many();
   // Objects of calls in flight during a full GC are promoted to the old generation.
   const old = some(0);
-  freeHeap();
+  fullGc();
   await old;
   const before = process.memoryUsage().heapUsed;
   await many();
-  freeYoung();
+  minorGc();
   return Math.round((process.memoryUsage().heapUsed - before) / CALLS);
 }
 
 const { signal } = new AbortController();
-const CASES: Readonly<Record<string, (client: Client, turn: number) => Promise<unknown>>> = {
-  "a read": (client, turn) => client.raw.get(`k${turn}`),
-  "a read with the signal of a service": (client, turn) => client.raw.get(`k${turn}`, { signal }),
-  "a transaction": (client, turn) => client.transaction((txn) => txn.put(`k${turn}`, "v")),
-  "a pessimistic transaction": (client, turn) =>
-    client.transaction((txn) => txn.put(`k${turn}`, "v"), { mode: "pessimistic" }),
-  "a batch read": (client, turn) => client.raw.batchGet([`k${turn}`, `k${turn + 1}`]),
+const CASES: Readonly<Record<string, (client: Client, index: number) => Promise<unknown>>> = {
+  "a read": (client, index) => client.raw.get(`k${index}`),
+  "a read with the signal of a service": (client, index) => client.raw.get(`k${index}`, { signal }),
+  "a transaction": (client, index) => client.transaction((txn) => txn.put(`k${index}`, "v")),
+  "a pessimistic transaction": (client, index) =>
+    client.transaction((txn) => txn.put(`k${index}`, "v"), { mode: "pessimistic" }),
+  "a batch read": (client, index) => client.raw.batchGet([`k${index}`, `k${index + 1}`]),
   "a scan": (client) => client.raw.scan({ prefix: "row" }).toArray(),
   "a scan by entry": async (client) => {
     for await (const _ of client.raw.scan({ prefix: "row" }));
   },
   "a scan of a snapshot": async (client) => await (await client.snapshot()).scan({ prefix: "row" }).toArray(),
   "a batch read of a snapshot": async (client) => await (await client.snapshot()).batchGet(["row1", "row2"]),
-  "a snapshot": async (client, turn) => await (await client.snapshot()).get(`k${turn}`),
+  "a snapshot": async (client, index) => await (await client.snapshot()).get(`k${index}`),
 };
 
 const client = await connect(process.argv[2] ?? "", { dataMode: "mixed" });
@@ -50,6 +50,8 @@ await client.transaction((txn) => {
   for (const [key, value] of rows) txn.put(key, value);
 });
 const left: Record<string, number> = {};
-for (const [name, call] of Object.entries(CASES)) left[name] = await leftOf((turn) => call(client, turn));
+for (const [name, call] of Object.entries(CASES)) {
+  left[name] = await survivingBytes((index) => call(client, index));
+}
 console.log(JSON.stringify(left));
 await client.close();

@@ -6,7 +6,7 @@ import { type Client, connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import type { Capability } from "../contract/backend.ts";
 import { SERVER_PROFILES } from "../contract/server_profiles.ts";
-import { commitInTwoPhases } from "../helpers/two_phases.ts";
+import { forceTwoPhaseCommit } from "../helpers/two_phases.ts";
 
 export interface SuiteCluster {
   readonly client: Client;
@@ -35,7 +35,7 @@ export async function openCluster(): Promise<SuiteCluster> {
       version === "2" || version === "v2" ? { apiVersion: 2 } : { dataMode: "txn" },
     )
     : await connect(own, { timeoutMs: 60_000, attemptTimeoutMs: 30_000, pdTimeoutMs: 30_000 });
-  if (lacks("memory-locks") !== false) commitInTwoPhases(client);
+  if (lacks("memory-locks") !== false) forceTwoPhaseCommit(client);
   return {
     client,
     prefix: `t${Date.now().toString(36)}/`,

@@ -15,7 +15,7 @@ import { defineRateLimiter } from "../../src/adapters/rate_limiter.ts";
 import { createNextCacheHandler } from "../../src/adapters/next_cache.ts";
 import { createUnstorageDriver } from "../../src/adapters/unstorage.ts";
 import { fault } from "../../src/playground/mod.ts";
-import { inWorld } from "../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../helpers/adapter_world.ts";
 import { until } from "../helpers/until.ts";
 import { lacks, openCluster } from "./cluster.ts";
 import type { Untyped } from "./differential.ts";
@@ -194,7 +194,7 @@ test("a limiter with a prefix neither reads nor removes the counters of one with
 });
 
 test("100 concurrent calls of two limiters are merged, also when a response is lost", () =>
-  inWorld(async ({ client, cluster, cost }) => {
+  withAdapterFixture(async ({ client, cluster, cost }) => {
     const Limiter: Untyped = defineRateLimiter(require("rate-limiter-flexible"));
     const both = [0, 1].map(() =>
       new Limiter({ storeClient: client, points: 999, duration: 3_600, sweepEveryMs: 0 })
@@ -214,7 +214,7 @@ test("100 concurrent calls of two limiters are merged, also when a response is l
   }));
 
 test("a read-only request costs one read until its touch extends the session by 1%", () =>
-  inWorld(async ({ client, cost, elapse }) => {
+  withAdapterFixture(async ({ client, cost, sleep }) => {
     const store: Untyped = new (defineSessionStore(require("express-session")))(client, {
       ttlMs: 100_000,
       sweepEveryMs: 0,
@@ -224,21 +224,21 @@ test("a read-only request costs one read until its touch extends the session by 
     const request = async (): Promise<unknown> => await call("touch", await call("get"));
     const session = { cookie: { path: "/" } };
     await call("set", session);
-    await elapse(500);
+    await sleep(500);
     assert.deepEqual(await cost(request), [0, 1]);
-    await elapse(2_000);
+    await sleep(2_000);
     assert.deepEqual(
       await cost(() => Promise.all(Array.from({ length: 100 }, () => call("touch", session)))),
       [3, 3],
     );
-    await elapse(99_000);
+    await sleep(99_000);
     assert.deepEqual(await call("get"), session);
-    await elapse(2_000);
+    await sleep(2_000);
     assert.equal(await call("get"), null);
   }));
 
 test("a Level database with a prefix migrates, once, the entries stored while that option was ignored", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     const Level: Untyped = defineLevel(require("abstract-level"));
     const count = async (options: object): Promise<number> =>
       (await new Level(client, options).keys().all()).length;
@@ -274,7 +274,7 @@ test("a Level database with a prefix migrates, once, the entries stored while th
 
 test("Level databases that open concurrently send each migrated entry once", () => {
   let mutations = 0;
-  return inWorld(async ({ client }) => {
+  return withAdapterFixture(async ({ client }) => {
     const Level: Untyped = defineLevel(require("abstract-level"));
     await client.transaction((txn) => txn.put("level/key", "\x01old"));
     mutations = 0;
@@ -294,7 +294,7 @@ test("Level databases that open concurrently send each migrated entry once", () 
 
 test("Level's keys() requests no values and no more keys than its limit", () => {
   const scans: unknown[] = [];
-  return inWorld(async ({ client }) => {
+  return withAdapterFixture(async ({ client }) => {
     const db: Untyped = new (defineLevel(require("abstract-level")))(client);
     await db.batch(["a", "b"].map((key) => ({ type: "put", key, value: "x" })));
     assert.deepEqual([await db.keys({ limit: 1 }).all(), scans], [["a"], [[1, true]]]);

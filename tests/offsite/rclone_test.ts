@@ -12,7 +12,13 @@ import type { Timestamp } from "../../mod.ts";
 import { freeAddress } from "../../tools/cluster/ports.ts";
 import { poll } from "../../tools/cluster/poll.ts";
 import { goProgram } from "../../tools/native_programs.ts";
-import { assertRan, startCli, stateOf, untilRestorable, world } from "../helpers/backup_world.ts";
+import {
+  assertExit,
+  startBackupFixture,
+  startCli,
+  stateOf,
+  untilRestorable,
+} from "../helpers/backup_world.ts";
 import { tikv } from "../helpers/command_line.ts";
 
 const ROOT = fileURLToPath(new URL("../..", import.meta.url));
@@ -35,8 +41,8 @@ async function blocksOf(language: string): Promise<string[]> {
 test("an encrypted S3 copy of a running backup can be restored after the directory is lost", {
   timeout: 1_800_000,
 }, async () => {
-  await using w = await world();
-  await using target = await world();
+  await using w = await startBackupFixture();
+  await using target = await startBackupFixture();
   const home = dirname(w.directory);
   const [directory, bin, storage] = [join(home, "orders.backup"), join(home, "bin"), join(home, "storage")];
   await Promise.all([mkdir(bin), mkdir(join(storage, "backups"), { recursive: true })]);
@@ -84,7 +90,7 @@ test("an encrypted S3 copy of a running backup can be restored after the directo
 
   for (const key of ["a/first", "a/second"]) {
     await w.write({ [key]: "1" });
-    assertRan(await tikv(...w.at, "backup", directory, "--prefix", "a/", "--once", "--snapshot"), 0);
+    assertExit(await tikv(...w.at, "backup", directory, "--prefix", "a/", "--once", "--snapshot"), 0);
   }
   await using backup = await startCli([...w.at, "backup", directory]);
   await untilRestorable(directory, await w.write({ "a/0": "0" }), backup);
@@ -126,6 +132,6 @@ test("an encrypted S3 copy of a running backup can be restored after the directo
     await stateOf(target.client, "a/"),
     await stateOf(w.client, "a/", BigInt(ts) as Timestamp),
   );
-  assertRan(await tikv(...w.at, "backup", directory, "--once"), 0);
-  assertRan(await tikv("backup", "verify", directory), 0);
+  assertExit(await tikv(...w.at, "backup", directory, "--once"), 0);
+  assertExit(await tikv("backup", "verify", directory), 0);
 });

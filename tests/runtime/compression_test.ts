@@ -12,7 +12,7 @@ import { streamTransport } from "../../src/rpc/edge/mod.ts";
 import { encodeFrame, FrameDecoder } from "../../src/rpc/grpc_frame.ts";
 import { loadGzip } from "../../src/rpc/grpc_gzip.ts";
 import { rejectsKind, throwsKind } from "../helpers/error_kind.ts";
-import { isOverStreams, socketDialer } from "../helpers/socket_dialer.ts";
+import { socketDialer, usesEdgeTransport } from "../helpers/socket_dialer.ts";
 import { startTcpProxy, type TcpProxy } from "../helpers/tcp_proxy.ts";
 
 const gzip = loadGzip();
@@ -37,7 +37,7 @@ async function withProxy(
   const proxy = await startTcpProxy(address);
   try {
     const addressMap = { [address]: proxy.address };
-    const transport = isOverStreams ? streamTransport(socketDialer) : undefined;
+    const transport = usesEdgeTransport ? streamTransport(socketDialer) : undefined;
     await using client = await connect([...cluster.pdAddresses], { ...options, addressMap, transport });
     await work(client, proxy);
   } finally {

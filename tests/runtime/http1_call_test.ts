@@ -11,7 +11,7 @@ import type { RpcError } from "../../src/rpc/grpc_status.ts";
 import type { TlsOptions } from "../../src/rpc/http2/tls.ts";
 import { startBrokenTlsServer } from "../helpers/broken_tls_server.ts";
 import { createAuthority } from "../helpers/certificates.ts";
-import { isOverStreams } from "../helpers/socket_dialer.ts";
+import { usesEdgeTransport } from "../helpers/socket_dialer.ts";
 import { failureOf, within, withTransport } from "../helpers/wire.ts";
 
 const GET = { method: "GET", target: "/pd/api/v1/members?key=secret" };
@@ -75,7 +75,7 @@ test("[KV-002] [PD-080] http() uses the client's certificates", async () => {
   for (const wrong of [{ ca: authority.cert }, { ...tls, ca: createAuthority("Another CA").cert }]) {
     const { kind, isMaybeExecuted } = await failureAt(address, { tls: wrong });
     // A dialer's errors are opaque to the edge transport.
-    assert.deepEqual([kind, isMaybeExecuted], isOverStreams ? ["connection", true] : ["tls", false]);
+    assert.deepEqual([kind, isMaybeExecuted], usesEdgeTransport ? ["connection", true] : ["tls", false]);
   }
 });
 

@@ -8,8 +8,8 @@ import type { ClientEvent } from "../../src/observe/events.ts";
 import { listenHttp2 } from "../../src/server/server.ts";
 import type { ServerCall } from "../../src/rpc/server.ts";
 import type { WireStatus } from "../../src/rpc/transport.ts";
-import { isOverConnectNode } from "../helpers/connect_node.ts";
-import { isOverStreams } from "../helpers/socket_dialer.ts";
+import { usesConnectNode } from "../helpers/connect_node.ts";
+import { usesEdgeTransport } from "../helpers/socket_dialer.ts";
 import { FRAME, startPeer } from "../helpers/h2_peer.ts";
 import { startTcpProxy } from "../helpers/tcp_proxy.ts";
 import { until } from "../helpers/until.ts";
@@ -55,7 +55,7 @@ test("no stream opens before the peer's SETTINGS, and MAX_CONCURRENT_STREAMS app
 });
 
 // Node's server keeps counting the stream that connect-node opens first on a connection.
-for (const isWarm of isOverConnectNode ? [] : [true, false]) {
+for (const isWarm of usesConnectNode ? [] : [true, false]) {
   test(`1000 concurrent calls succeed with a limit of 100 streams, on a ${isWarm ? "warm" : "cold"} connection`, async () => {
     await withListener(
       echoService(),
@@ -334,7 +334,7 @@ test("an idle connection is pinged before reuse, and the call reconnects if it i
       await until(() => performance.now() - silentSince > 40, "idle again");
       proxy.freeze();
       const call = transport.unary(endpoint, "/test/Echo", Uint8Array.of(9), within());
-      assert.equal(transport.stats().waitingCalls, isOverConnectNode ? 0 : 1);
+      assert.equal(transport.stats().waitingCalls, usesConnectNode ? 0 : 1);
       assert.deepEqual((await call).message, Uint8Array.of(9));
       assert.equal(proxy.accepted, 2);
     });
@@ -440,7 +440,7 @@ test("concurrent calls share one dial and all fail with it", async () => {
       const errors = await Promise.all(calls);
       for (const error of errors) assertLost(error, false);
       // `node:http2` hides the peer's first bytes, so a second connection probes its protocol.
-      assert.equal(peer.connections.length, isOverStreams ? 1 : 2);
+      assert.equal(peer.connections.length, usesEdgeTransport ? 1 : 2);
     });
   } finally {
     await peer.close();

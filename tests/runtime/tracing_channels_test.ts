@@ -8,7 +8,7 @@ import { connect, type TikvError } from "../../mod.ts";
 import { SpanRecorder } from "../../cli/commands/trace/span_recorder.ts";
 import { systemClock } from "../../src/async/time/clock.ts";
 import { Playground } from "../../src/playground/mod.ts";
-import { namesIn } from "../helpers/span_tree.ts";
+import { spanNames } from "../helpers/span_tree.ts";
 
 interface Message {
   readonly operation: string;
@@ -64,7 +64,7 @@ test("[OBS-050] a dial is a child span of the call that waits for it, and shared
   await using client = await connect(cluster.pdAddresses, { tracer });
   await client.raw.get("a");
   await client.raw.get("a");
-  const [connecting, [first, , ...parts] = [], ...more] = namesIn(tracer.roots);
+  const [connecting, [first, , ...parts] = [], ...more] = spanNames(tracer.roots);
   assert.deepEqual(connecting, ["connect", ["GetMembers", "dial"]]);
   // The skipped span is the region lookup.
   assert.deepEqual([first, ...parts], ["raw.get", ["RawGet", "dial"]]);

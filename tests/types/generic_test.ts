@@ -52,7 +52,7 @@ async function change<T>(txn: Transaction, id: string, value: T): Promise<T | un
   return locked ?? many.get(id) ?? await view.get(id);
 }
 
-async function look<T>(snapshot: Snapshot, id: string): Promise<T[]> {
+async function read<T>(snapshot: Snapshot, id: string): Promise<T[]> {
   const view = snapshot.sub("r/", { key: codec.utf8, value: codec.json<T>() });
   const one: T | undefined = await view.get(id);
   const many = await view.batchGet([id]);
@@ -153,5 +153,5 @@ async function firstOf<T>(reader: Reader<KeyCodec<string>, Codec<T>>, id: string
 }
 
 test("generic code compiles on raw data, transactions and snapshots", () => {
-  void [save, change, look, Repository, Table, Log, move, firstOf];
+  void [save, change, read, Repository, Table, Log, move, firstOf];
 });

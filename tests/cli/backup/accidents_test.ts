@@ -19,14 +19,14 @@ import { poll } from "../../../tools/cluster/poll.ts";
 import type { RuntimeName } from "../../../tools/runtimes.ts";
 import { delayedCommit, deleteUnannounced, flipBit } from "../../helpers/backup_accidents.ts";
 import {
-  assertRan,
+  assertExit,
   type CliProcess,
   readManifest,
   startCli,
   stateOf,
   untilRestorable,
 } from "../../helpers/backup_world.ts";
-import { type Ran, temporaryFiles, tikv } from "../../helpers/command_line.ts";
+import { type CliResult, temporaryFiles, tikv } from "../../helpers/command_line.ts";
 
 const { TIKV_CLUSTER_DIR: FOLDER, TIKV_SEED: SEED = "1", TIKV_BACKUP_ROUNDS: ROUNDS = "1" } = process.env;
 const PREFIX = "accident/";
@@ -142,8 +142,8 @@ class Drill implements AsyncDisposable {
       }
     }
     for (const ts of this.#model.times) await this.#restore(this.#directory, ts);
-    assertRan(await tikv(...this.#command, "--once", "--snapshot", "--retain", "0s", "--hold-gc", "0s"), 0);
-    assertRan(await tikv("backup", "verify", this.#directory), 0);
+    assertExit(await tikv(...this.#command, "--once", "--snapshot", "--retain", "0s", "--hold-gc", "0s"), 0);
+    assertExit(await tikv("backup", "verify", this.#directory), 0);
   }
 
   readonly #accidents: Record<string, () => Promise<void>> = {
@@ -262,7 +262,7 @@ class Drill implements AsyncDisposable {
     const ran = await tikv(...this.#connection?.at ?? [], "restore", directory, ...args);
     const actual = await stateOf(this.#client, target);
     if (ran.code !== 0) {
-      assertRan(ran, 2, CAUSE);
+      assertExit(ran, 2, CAUSE);
       assert.deepEqual(actual, []);
       this.outcomes.refused++;
       return undefined;
@@ -279,9 +279,10 @@ class Drill implements AsyncDisposable {
    */
   async #catchUp(...args: string[]): Promise<void> {
     const nowTs = await this.#client.pd.timestamp();
-    const once = (...more: string[]): Promise<Ran> => tikv(...this.#command, "--once", ...args, ...more);
+    const once = (...more: string[]): Promise<CliResult> =>
+      tikv(...this.#command, "--once", ...args, ...more);
     const ran = await once();
-    assertRan(/Pass --snapshot/.test(ran.err) ? await once("--snapshot") : ran, 0);
+    assertExit(/Pass --snapshot/.test(ran.err) ? await once("--snapshot") : ran, 0);
     assert.ok((await this.#restore(this.#directory, "latest") ?? 0n) >= nowTs);
   }
 

@@ -18,14 +18,14 @@ import { defineCollection } from "../../../src/collection/mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import {
-  assertRan,
+  assertExit,
   readManifest,
+  startBackupFixture,
   startCli,
   stateOf,
   untilRestorable,
-  world,
 } from "../../helpers/backup_world.ts";
-import { type Ran, temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
+import { type CliResult, temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
 
 function numbered(prefix: string, count: number): Record<string, string> {
@@ -33,37 +33,37 @@ function numbered(prefix: string, count: number): Record<string, string> {
 }
 
 test("restore requires an empty target unless --replace is passed", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   const { client, write, restore } = w;
   await write({ "a/x/1": "1", "a/y/1": "1", "b": "outside" });
-  assertRan(await w.backup(), 0, /restorable: /);
+  assertExit(await w.backup(), 0, /restorable: /);
   const ts = await write({ "a/x/1": undefined, "a/x/2": "2" });
   await write({ "a/x/2": "mistake", "a/z": "mistake", "a/y/1": undefined });
-  assertRan(await w.backup(), 0);
+  assertExit(await w.backup(), 0);
   const [good, bad] = [await stateOf(client, "a/", ts), await stateOf(client, "a/")];
 
-  assertRan(await restore(ts), 2, /Nothing is written: the target range has data, such as a\/x\/2/);
-  assertRan(await restore(ts, "--resume"), 2, /not a partial restore.*1 changed.*1 extra/);
-  assertRan(await restore(ts, "--prefix", "b", "--replace"), 2, /the backup has prefix "a\/"/);
-  assertRan(await restore(ts, "--to-prefix", "k".repeat(9_000)), 2, /Nothing is written: the key has/);
-  assertRan(await restore(ts, "--prefix", "a/x/2", "--to-prefix", "", "--resume"), 2, /would be empty/);
-  assertRan(await restore(ts, "--to-prefix", "", "--replace"), 2, /would delete all other keys/);
-  assertRan(await restore("2001-01-01T00:00Z"), 2, /outside the backup, which covers/);
-  assertRan(await restore("2999-01-01 00:00:00+01:00"), 2, /outside the backup/);
+  assertExit(await restore(ts), 2, /Nothing is written: the target range has data, such as a\/x\/2/);
+  assertExit(await restore(ts, "--resume"), 2, /not a partial restore.*1 changed.*1 extra/);
+  assertExit(await restore(ts, "--prefix", "b", "--replace"), 2, /the backup has prefix "a\/"/);
+  assertExit(await restore(ts, "--to-prefix", "k".repeat(9_000)), 2, /Nothing is written: the key has/);
+  assertExit(await restore(ts, "--prefix", "a/x/2", "--to-prefix", "", "--resume"), 2, /would be empty/);
+  assertExit(await restore(ts, "--to-prefix", "", "--replace"), 2, /would delete all other keys/);
+  assertExit(await restore("2001-01-01T00:00Z"), 2, /outside the backup, which covers/);
+  assertExit(await restore("2999-01-01 00:00:00+01:00"), 2, /outside the backup/);
   assert.deepEqual(await stateOf(client, "a/"), bad);
 
-  assertRan(await restore(ts, "--prefix", "a/x/", "--to-prefix", "part/"), 0, /^1 entries restored/);
+  assertExit(await restore(ts, "--prefix", "a/x/", "--to-prefix", "part/"), 0, /^1 entries restored/);
   assert.deepEqual(await stateOf(client, "part/"), ["2=32"]);
   await write({ "cut/x": "below the range" });
-  assertRan(await restore(ts, "--start", "a/y", "--end", "a0", "--to-prefix", "cut/"), 0);
+  assertExit(await restore(ts, "--start", "a/y", "--end", "a0", "--to-prefix", "cut/"), 0);
   assert.deepEqual((await stateOf(client, "cut/")).slice(1), ["y/1=31"]);
-  assertRan(await restore(ts, "--replace", "--json"), 0, /"entries":2,"writes":3/);
+  assertExit(await restore(ts, "--replace", "--json"), 0, /"entries":2,"writes":3/);
   assert.deepEqual([await stateOf(client, "a/"), (await stateOf(client, "b")).length], [good, 1]);
 
   // The times that `backup list` prints are inside the window.
   const [, from, to] = /^(\S+Z) +(\S+Z)/m.exec(await tikvOk("backup", "list", w.directory)) ?? [];
-  assertRan(await restore(from, "--to-prefix", "from/"), 0);
-  assertRan(await restore(to, "--to-prefix", "to/"), 0);
+  assertExit(await restore(from, "--to-prefix", "from/"), 0);
+  assertExit(await restore(to, "--to-prefix", "to/"), 0);
   assert.deepEqual([await stateOf(client, "from/"), await stateOf(client, "to/")], [
     ["x/1=31", "y/1=31"],
     bad,
@@ -71,22 +71,23 @@ test("restore requires an empty target unless --replace is passed", async () => 
 });
 
 test("--skip-damaged falls back to an older snapshot if newer ones are damaged", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   const { client, directory } = w;
   for (const key of ["a/1", "a/2", "a/3"]) {
     await w.write({ [key]: "value" });
-    assertRan(await w.backup("--snapshot"), 0);
+    assertExit(await w.backup("--snapshot"), 0);
   }
   const { snapshots, logs } = await readManifest(directory);
   for (const { name } of snapshots.slice(1).flatMap(({ parts }) => parts)) {
     await truncate(join(directory, name), 1);
   }
-  const restore = (...args: string[]): Promise<Ran> => w.restore("latest", "--to-prefix", "b/", ...args);
-  assertRan(await restore(), 2, /is damaged[^]*Nothing is written; pass --skip-damaged/);
-  assertRan(await restore("--skip-damaged"), 0, /^3 entries[^]*is damaged[^]*is damaged[^]*older snapshot/);
+  const restore = (...args: string[]): Promise<CliResult> =>
+    w.restore("latest", "--to-prefix", "b/", ...args);
+  assertExit(await restore(), 2, /is damaged[^]*Nothing is written; pass --skip-damaged/);
+  assertExit(await restore("--skip-damaged"), 0, /^3 entries[^]*is damaged[^]*is damaged[^]*older snapshot/);
   assert.deepEqual(await stateOf(client, "b/"), await stateOf(client, "a/"));
   for (const { name } of logs.slice(0, -1)) await rm(join(directory, name));
-  assertRan(
+  assertExit(
     await restore("--skip-damaged", "--replace"),
     2,
     /is missing[^]*Nothing is written; pass --until/,
@@ -101,14 +102,14 @@ test("restoring a keyspace backup to DEFAULT requires --keyspace", async () => {
   const at = ["--pd", cluster.pdAddresses.join(), "--timeout-ms", "120000", "--api-version", "v2"];
   await tikvOk(...at, "backup", file("shop"), "--keyspace", "shop", "--once");
   const restore = [...at, "restore", file("shop"), "--until", "latest", "--replace"];
-  assertRan(await tikv(...restore), 2, /is a backup of keyspace "shop": pass --keyspace/);
+  assertExit(await tikv(...restore), 2, /is a backup of keyspace "shop": pass --keyspace/);
   assert.deepEqual(await stateOf(client, ""), ["live=31"]);
   await tikvOk(...restore, "--keyspace", "DEFAULT");
   assert.deepEqual(await stateOf(client, ""), []);
 });
 
 test("backup and restore warn of collection indexes outside the prefix, and reindex() rebuilds them", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   const { client } = w;
   const users = defineCollection({
     prefix: "a/",
@@ -117,53 +118,53 @@ test("backup and restore warn of collection indexes outside the prefix, and rein
     unique: { byEmail: (email) => email },
   });
   await client.transaction((txn) => users.in(txn).insert("ada", "a@example.org"));
-  assertRan(await w.backup(), 0, /warning: .*"index\/a\/".* not backed up/);
+  assertExit(await w.backup(), 0, /warning: .*"index\/a\/".* not backed up/);
   await client.transaction(async (txn) => {
     await users.in(txn).delete("ada");
     await users.in(txn).insert("eve", "a@example.org");
   });
-  assertRan(await w.restore("latest", "--replace"), 0, /warning: .*"index\/a\/".*reindex\(\)/);
+  assertExit(await w.restore("latest", "--replace"), 0, /warning: .*"index\/a\/".*reindex\(\)/);
   await users.reindex(client);
   assert.equal((await users.in(await client.snapshot()).byEmail.get("a@example.org"))?.key, "ada");
-  assertRan(await w.restore("latest", "--to-prefix", "b/"), 0, /^(?![^]*warning)/);
+  assertExit(await w.restore("latest", "--to-prefix", "b/"), 0, /^(?![^]*warning)/);
 });
 
 test("the GC barrier outlives a stopped backup; without it, GC causes a gap that requires --snapshot", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   const { client } = w;
   const collect = async (): Promise<unknown> => client.gc(await client.pd.timestamp(), { waitMs: 0 });
-  assertRan(await w.backup(), 0, /GC is held back/);
+  assertExit(await w.backup(), 0, /GC is held back/);
   const held = await w.write({ "a/1": "1" });
   await w.write({ "a/1": "2" });
   await collect();
-  assertRan(await w.backup("--hold-gc", "0s"), 0);
+  assertExit(await w.backup("--hold-gc", "0s"), 0);
   assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
   const lost = await w.write({ "a/1": "3" });
   await w.write({ "a/1": "4" });
   await collect();
-  assertRan(await w.backup(), 2, /GC has passed the end of the log/);
-  assertRan(await w.backup("--snapshot"), 0, /restorable: .*, and /);
-  assertRan(await tikv("backup", "verify", w.directory), 0, /The log has a gap .*: GC had passed/);
-  assertRan(await w.restore(lost, "--to-prefix", "b/"), 2, /in a gap of the backup/);
-  assertRan(await w.restore(held, "--to-prefix", "b/"), 0);
-  assertRan(await w.restore("latest", "--to-prefix", "c/"), 0);
+  assertExit(await w.backup(), 2, /GC has passed the end of the log/);
+  assertExit(await w.backup("--snapshot"), 0, /restorable: .*, and /);
+  assertExit(await tikv("backup", "verify", w.directory), 0, /The log has a gap .*: GC had passed/);
+  assertExit(await w.restore(lost, "--to-prefix", "b/"), 2, /in a gap of the backup/);
+  assertExit(await w.restore(held, "--to-prefix", "b/"), 0);
+  assertExit(await w.restore("latest", "--to-prefix", "c/"), 0);
   assert.deepEqual([await stateOf(client, "b/"), await stateOf(client, "c/")], [["1=31"], ["1=34"]]);
 });
 
 test("a backup directory is bound to one range and one process, and retention ignores foreign files", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   const { directory, at } = w;
-  assertRan(await tikv(...at, "backup", directory), 3, /keys that begin with "r"/);
+  assertExit(await tikv(...at, "backup", directory), 3, /keys that begin with "r"/);
   assert.deepEqual(await readdir(directory), []);
   await mkdir(join(directory, "notes"));
-  assertRan(await w.backup(), 2, /contains "notes" but no manifest.json/);
+  assertExit(await w.backup(), 2, /contains "notes" but no manifest.json/);
   await rm(join(directory, "notes"), { recursive: true });
   const first = await w.write({ "a/1": "1" });
   const options = ["--prefix", "a/", "--snapshot-every", "1s", "--retain", "1s"];
   await using cli = await startCli([...at, "backup", directory, ...options]);
   await untilRestorable(directory, first, cli);
   await writeFile(join(directory, "notes"), "");
-  assertRan(await w.backup(), 2, /in use by another tikv backup: process \d+/);
+  assertExit(await w.backup(), 2, /in use by another tikv backup: process \d+/);
   const ts = await w.write({ "a/1": "2" });
   await until(
     async () => ((await readManifest(directory)).snapshots[0]?.ts ?? 0n) > ts,
@@ -171,16 +172,16 @@ test("a backup directory is bound to one range and one process, and retention ig
     120_000,
   );
   assert.equal(await cli.kill("SIGTERM"), 143, cli.output);
-  assertRan(await w.backup("--prefix", "b/"), 2, /is a backup of prefix "a\/" in .*not of prefix "b\/"/);
-  assertRan(await tikv(...at, "backup", directory, "--once"), 0);
+  assertExit(await w.backup("--prefix", "b/"), 2, /is a backup of prefix "a\/" in .*not of prefix "b\/"/);
+  assertExit(await tikv(...at, "backup", directory, "--once"), 0);
   const { snapshots, logs, checkpointTs } = await readManifest(directory);
   assert.deepEqual(
     (await readdir(directory)).sort(),
     [...filesOf({ snapshots, logs }).map(({ name }) => name), "manifest.json", "notes"].sort(),
   );
   assert.ok(logs.every(({ toTs }) => toTs > ts));
-  assertRan(await w.restore(ts, "--to-prefix", "b/"), 2, /outside the backup/);
-  assertRan(
+  assertExit(await w.restore(ts, "--to-prefix", "b/"), 2, /outside the backup/);
+  assertExit(
     await w.restore(showTimestamp(checkpointTs - (1_000n << 18n)), "--to-prefix", "b/"),
     0,
     /^1 entries/,
@@ -188,7 +189,7 @@ test("a backup directory is bound to one range and one process, and retention ig
 });
 
 test("a snapshot and a restore resume after SIGKILL", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   const { cluster, client, directory, at } = w;
   await w.write(numbered("a/", 3_000));
   await cluster.split("a/102000");
@@ -208,9 +209,9 @@ test("a snapshot and a restore resume after SIGKILL", async () => {
   await until(() => rule.hits > hits, "the snapshot hangs again", 120_000);
   await killed.kill();
   rule.remove();
-  assertRan(await w.restore("latest"), 2, /no complete snapshot/);
+  assertExit(await w.restore("latest"), 2, /no complete snapshot/);
   await w.write({ "a/100000": undefined });
-  assertRan(await w.backup(), 0);
+  assertExit(await w.backup(), 0);
   assert.deepEqual((await readManifest(directory)).snapshots[0]?.parts[0], saved);
 
   rule = cluster.faults.add({ method: "KvPrewrite", skip: 1 }, fault.dropRequest());
@@ -229,7 +230,7 @@ test("a snapshot and a restore resume after SIGKILL", async () => {
   assert.match(restore.output, new RegExp(`resume with --until ${pendingTs} --resume`));
   const missing = 3_000 - (await stateOf(client, "b/")).length;
   assert.ok(missing > 0);
-  assertRan(
+  assertExit(
     await w.restore(pendingTs, "--to-prefix", "b/", "--resume", "--json"),
     0,
     RegExp(`"writes":${missing}`),
@@ -238,17 +239,17 @@ test("a snapshot and a restore resume after SIGKILL", async () => {
 });
 
 test("--dry-run counts the differences and writes nothing", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   await w.write({ "a/1": "1", "a/2": "2", "a/3": "3", "a/4": "4" });
-  assertRan(await w.backup(), 0);
+  assertExit(await w.backup(), 0);
   await w.write({ "a/1": undefined, "a/2": "other", "a/3": "other", "a/5": "5", "a/6": "6", "a/7": "7" });
   const before = await stateOf(w.client, "");
-  assertRan(
+  assertExit(
     await w.restore("latest", "--dry-run", "--replace"),
     0,
     /1 would be added, 2 changed and 3 deleted\n\(no later snapshot.*$/,
   );
-  assertRan(await w.restore("latest", "--dry-run"), 0, /needs --replace/);
+  assertExit(await w.restore("latest", "--dry-run"), 0, /needs --replace/);
   const { out } = await w.restore("latest", "--dry-run", "--to-prefix", "b/", "--json");
   assert.match(out, /"entries":4,"omitted":\[\],"added":4,"changed":0,"deleted":0/);
   assert.deepEqual(await stateOf(w.client, ""), before);
@@ -257,29 +258,29 @@ test("--dry-run counts the differences and writes nothing", async () => {
 test("rejects a URL as the directory, and --replace with an empty range option", async () => {
   const at = ["--pd", "127.0.0.1:1"];
   for (const command of [[...at, "backup"], ["backup", "list"], [...at, "restore", "--until", "latest"]]) {
-    assertRan(await tikv(...command, "s3://bucket/x"), 2, /is a URL.*rclone.*Off-site copies/);
+    assertExit(await tikv(...command, "s3://bucket/x"), 2, /is a URL.*rclone.*Off-site copies/);
   }
   for (const option of ["--prefix", "--start", "--end"]) {
     const ran = await tikv(...at, "restore", "x", "--until", "latest", option, "", "--replace");
-    assertRan(ran, 2, /would replace all keys/);
+    assertExit(ran, 2, /would replace all keys/);
   }
 });
 
 test("restore warns of indexes, expiry entries and queues created after the first backup run", async () => {
-  await using w = await world();
-  await using target = await world();
-  assertRan(await w.backup(), 0, /^(?![^]*warning)/);
+  await using w = await startBackupFixture();
+  await using target = await startBackupFixture();
+  assertExit(await w.backup(), 0, /^(?![^]*warning)/);
   await w.write({ "a/1": "1", "index/a/1": "1", "expiry/a/1": "1", "queue/a/1": "1" });
   const all = /warning: .*"expiry\/a\/"[^]*warning: .*"index\/a\/"[^]*warning: .*"queue\/a\/"/;
-  assertRan(await w.backup(), 0, /"index\/a\/" are not backed up/);
+  assertExit(await w.backup(), 0, /"index\/a\/" are not backed up/);
   await rm(join(w.directory, "manifest.json"));
-  assertRan(await tikv(...target.at, "restore", w.directory, "--until", "latest"), 0, all);
+  assertExit(await tikv(...target.at, "restore", w.directory, "--until", "latest"), 0, all);
 
   // The backup contains these keys, but they are outside the restored range.
   await tikvOk(...w.at, "backup", target.directory, "--end", "r", "--once");
   const restore = [...target.at, "restore", target.directory, "--until", "latest", "--replace"];
-  assertRan(await tikv(...restore, "--prefix", "a/"), 0, all);
-  assertRan(await tikv(...restore), 0, /^(?![^]*warning)/);
+  assertExit(await tikv(...restore, "--prefix", "a/"), 0, all);
+  assertExit(await tikv(...restore), 0, /^(?![^]*warning)/);
 });
 
 test("backup rejects a range with only raw data on API V2", async () => {
@@ -287,7 +288,7 @@ test("backup rejects a range with only raw data on API V2", async () => {
   await using cluster = await Playground.start({ apiVersion: 2, ports: {} });
   const at = ["--pd", cluster.pdAddresses.join(), "--timeout-ms", "120000", "--api-version", "v2"];
   await tikvOk(...at, "put", "a/1", "raw");
-  assertRan(await tikv(...at, "backup", file("backup"), "--prefix", "a/", "--once"), 2, /only raw data/);
+  assertExit(await tikv(...at, "backup", file("backup"), "--prefix", "a/", "--once"), 2, /only raw data/);
   assert.deepEqual(await readdir(file("backup")), []);
 });
 

@@ -13,12 +13,12 @@ import { filesOf } from "../../../cli/backup/manifest.ts";
 import { TAIL } from "../../../cli/backup/names.ts";
 import { flipBit } from "../../helpers/backup_accidents.ts";
 import {
-  assertRan,
+  assertExit,
   readManifest,
+  startBackupFixture,
   startCli,
   stateOf,
   untilRestorable,
-  world,
 } from "../../helpers/backup_world.ts";
 import { temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
@@ -26,11 +26,11 @@ import { until } from "../../helpers/until.ts";
 const FIXTURES = fileURLToPath(new URL("../../compat/", import.meta.url));
 
 test("a missing or damaged file is reported before anything is written", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   const { directory } = w;
   for (const key of ["a/1", "a/2", "a/3"]) {
     await w.write({ [key]: "value" });
-    assertRan(await w.backup(), 0);
+    assertExit(await w.backup(), 0);
   }
   const { snapshots, logs } = await readManifest(directory);
   const [part = "", log = "", last = "", tail = ""] = [snapshots[0]?.parts[0], ...logs].map((file) =>
@@ -50,9 +50,9 @@ test("a missing or damaged file is reported before anything is written", async (
   const repair = (): Promise<void> => cp(`${directory}.intact`, directory, { recursive: true });
   for (const [damage, message] of cases) {
     await damage();
-    assertRan(await tikv("backup", "verify", directory), 1, message);
-    assertRan(await w.restore("latest", "--to-prefix", "b/"), 2, message);
-    assertRan(await w.backup(), 2, message);
+    assertExit(await tikv("backup", "verify", directory), 1, message);
+    assertExit(await w.restore("latest", "--to-prefix", "b/"), 2, message);
+    assertExit(await w.backup(), 2, message);
     await repair();
   }
   assert.deepEqual(await stateOf(w.client, "b/"), []);
@@ -64,24 +64,24 @@ test("a missing or damaged file is reported before anything is written", async (
   await appendFile(tail, "torn");
   for (const bytes of [utf16.toString("utf16le"), utf16, Buffer.from(utf16).swap16()]) {
     await writeFile(manifestPath, bytes);
-    assertRan(await tikv("backup", "verify", directory), 0, /^(?![^]*warning)/);
+    assertExit(await tikv("backup", "verify", directory), 0, /^(?![^]*warning)/);
   }
 
   // The changes of a damaged tail are fetched again.
   await flipBit(tail, 0.5);
-  assertRan(await w.restore("latest", "--to-prefix", "b/"), 2, /tail.* is damaged[^]*pass --until \d+/);
+  assertExit(await w.restore("latest", "--to-prefix", "b/"), 2, /tail.* is damaged[^]*pass --until \d+/);
   await w.write({ "a/4": "value" });
-  assertRan(await w.backup(), 0, /fetching those changes again/);
-  assertRan(await tikv("backup", "verify", directory), 0);
+  assertExit(await w.backup(), 0, /fetching those changes again/);
+  assertExit(await tikv("backup", "verify", directory), 0);
 
   await rm(log);
-  assertRan(await tikv("backup", "status", directory), 1, /is missing/);
-  assertRan(await w.backup("--snapshot"), 0);
-  assertRan(await w.restore("latest", "--to-prefix", "c/"), 0, /^4 entries/);
+  assertExit(await tikv("backup", "status", directory), 1, /is missing/);
+  assertExit(await w.backup("--snapshot"), 0);
+  assertExit(await w.restore("latest", "--to-prefix", "c/"), 0, /^4 entries/);
 });
 
 test("a corrupt log makes only the span from its checkpoint to the next snapshot unrestorable", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   const { directory, client } = w;
   await using cli = await startCli([...w.at, "backup", directory, "--prefix", "a/"]);
   await untilRestorable(directory, await client.pd.timestamp(), cli);
@@ -91,12 +91,12 @@ test("a corrupt log makes only the span from its checkpoint to the next snapshot
   await untilRestorable(directory, late, cli);
   await cli.kill("SIGTERM");
   const { name, toTs } = (await readManifest(directory)).logs[0] ?? assert.fail();
-  assertRan(await w.backup("--snapshot"), 0);
+  assertExit(await w.backup("--snapshot"), 0);
   await flipBit(join(directory, name), 1);
-  assertRan(await w.restore(early, "--to-prefix", "b/"), 0, /^1 entries/);
-  assertRan(await w.restore(toTs, "--to-prefix", "c/"), 2, /is damaged[^]*pass --until \d+/);
-  assertRan(await w.restore("latest", "--to-prefix", "c/"), 0, /^2 entries/);
-  assertRan(await tikv("backup", "verify", directory), 1, /restorable: .*, and /);
+  assertExit(await w.restore(early, "--to-prefix", "b/"), 0, /^1 entries/);
+  assertExit(await w.restore(toTs, "--to-prefix", "c/"), 2, /is damaged[^]*pass --until \d+/);
+  assertExit(await w.restore("latest", "--to-prefix", "c/"), 0, /^2 entries/);
+  assertExit(await tikv("backup", "verify", directory), 1, /restorable: .*, and /);
 });
 
 test("a flipped bit in any byte of a segment is detected", async () => {
@@ -126,9 +126,9 @@ test("a damaged or missing manifest is rebuilt from the files", async () => {
   ) {
     await damage();
     assert.deepEqual(JSON.parse(await tikvOk("backup", "list", directory, "--json")), JSON.parse(listing));
-    assertRan(await tikv("backup", "verify", directory), code, /manifest.json.*backup rebuild/);
+    assertExit(await tikv("backup", "verify", directory), code, /manifest.json.*backup rebuild/);
     await tikvOk("backup", "rebuild", directory);
-    assertRan(await tikv("backup", "verify", directory), 0, /^(?![^]*warning)/);
+    assertExit(await tikv("backup", "verify", directory), 0, /^(?![^]*warning)/);
   }
 });
 
@@ -140,16 +140,16 @@ test("format 1 files stay restorable after the upgraded manifest is lost", async
   await rm(join(directory, "manifest.json"));
   assert.equal((await tikvOk("backup", "verify", directory)).split("\n").at(-1), windows);
   await tikvOk("backup", "prune", directory, "--retain", "0s");
-  assertRan(await tikv("backup", "verify", directory), 0, /^3 of 3 files/);
+  assertExit(await tikv("backup", "verify", directory), 0, /^3 of 3 files/);
 });
 
 test("a copy that mixes files from different runs is a valid older backup", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   const { directory } = w;
   const stages: string[] = [];
   for (const [at, args] of [[], [], ["--snapshot"]].entries()) {
     await w.write({ [`a/${at}`]: "1" });
-    assertRan(await w.backup(...args), 0);
+    assertExit(await w.backup(...args), 0);
     await cp(directory, stages[at] = `${directory}.${at}`, { recursive: true });
   }
   const copy = `${directory}.copy`;
@@ -178,30 +178,30 @@ test("a copy that mixes files from different runs is a valid older backup", asyn
 });
 
 test("idle runs add no files, and sealed files never change", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   const contents = async (): Promise<unknown> => {
     const names = (await readdir(w.directory)).filter((name) => name !== TAIL && name !== "manifest.json")
       .sort();
     return await Promise.all(names.map(async (name) => [name, await readFile(join(w.directory, name))]));
   };
-  assertRan(await w.backup(), 0);
+  assertExit(await w.backup(), 0);
   await w.write({ "a/1": "compressible ".repeat(10_000) });
-  assertRan(await w.backup(), 0);
+  assertExit(await w.backup(), 0);
   const before = await contents();
-  assertRan(await w.backup(), 0);
+  assertExit(await w.backup(), 0);
   const ts = await w.client.pd.timestamp();
-  assertRan(await w.backup(), 0);
+  assertExit(await w.backup(), 0);
   assert.deepEqual(await contents(), before);
-  assertRan(await w.restore(ts, "--to-prefix", "b/"), 0, /^1 entries/);
+  assertExit(await w.restore(ts, "--to-prefix", "b/"), 0, /^1 entries/);
   assert.ok(filesOf(await readManifest(w.directory)).every(({ bytes }) => bytes < 2_000));
 });
 
 test("retention keeps the last intact snapshot, and frees space on a full disk", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   const { directory } = w;
   for (const key of ["a/1", "a/2", "a/3"]) {
     await w.write({ [key]: "value" });
-    assertRan(await w.backup("--snapshot"), 0);
+    assertExit(await w.backup("--snapshot"), 0);
   }
   const [first, second, third] = (await readManifest(directory)).snapshots;
   await flipBit(join(directory, third?.parts[0]?.name ?? ""), 1);
@@ -211,44 +211,48 @@ test("retention keeps the last intact snapshot, and frees space on a full disk",
   assert.equal(await full.exited, 3, full.output);
   const names = await readdir(directory);
   assert.deepEqual([first, second].map((file) => names.includes(file?.parts[0]?.name ?? "")), [false, true]);
-  assertRan(await tikv("backup", "prune", directory, "--retain", "0s"), 0, /the previous snapshot is kept/);
-  assertRan(await w.restore("latest", "--to-prefix", "b/", "--skip-damaged"), 0, /^3 entries/);
-  assertRan(await w.backup("--retain", "0s"), 0);
-  assertRan(await tikv("backup", "verify", directory), 0);
+  assertExit(await tikv("backup", "prune", directory, "--retain", "0s"), 0, /the previous snapshot is kept/);
+  assertExit(await w.restore("latest", "--to-prefix", "b/", "--skip-damaged"), 0, /^3 entries/);
+  assertExit(await w.backup("--retain", "0s"), 0);
+  assertExit(await tikv("backup", "verify", directory), 0);
   assert.equal((await readManifest(directory)).snapshots.length, 1);
 });
 
 test("a snapshot whose list of parts is lost or damaged does not replace its predecessor", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   const { directory } = w;
   for (const key of ["a/1", "a/2"]) {
     await w.write({ [key]: "value" });
-    assertRan(await w.backup("--snapshot"), 0);
+    assertExit(await w.backup("--snapshot"), 0);
   }
   const path = join(directory, (await readManifest(directory)).snapshots[1]?.name ?? "");
   for (const damage of [() => flipBit(path, 0.5), () => rm(path)]) {
     await damage();
-    assertRan(await tikv("backup", "prune", directory, "--retain", "0s"), 0, /the previous snapshot is kept/);
-    assertRan(await w.backup(), 2, /Pass --snapshot/);
+    assertExit(
+      await tikv("backup", "prune", directory, "--retain", "0s"),
+      0,
+      /the previous snapshot is kept/,
+    );
+    assertExit(await w.backup(), 2, /Pass --snapshot/);
   }
   await cp(directory, `${directory}.copy`, { recursive: true });
-  assertRan(await tikv("backup", "verify", `${directory}.copy`), 0);
+  assertExit(await tikv("backup", "verify", `${directory}.copy`), 0);
 });
 
 test("a running backup replaces a lost snapshot, and fails when its tail is deleted", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   const { directory } = w;
   await mkdir(directory);
   await using cli = await startCli([...w.at, "backup", directory, "--prefix", "a/"]);
   await untilRestorable(directory, await w.write({ "a/1": "1" }), cli);
   await rm(join(directory, (await readManifest(directory)).snapshots[0]?.parts[0]?.name ?? ""));
-  assertRan(await tikv("backup", "list", directory), 0, /Nothing is restorable[^]*is missing/);
+  assertExit(await tikv("backup", "list", directory), 0, /Nothing is restorable[^]*is missing/);
   await until(async () => (await readManifest(directory)).snapshots.length > 1, "a new snapshot", 120_000);
   await untilRestorable(directory, await w.write({ "a/2": "2" }), cli);
   await rm(join(directory, TAIL));
   assert.equal(await cli.exited, 3);
   assert.match(cli.output, /tail.* was deleted or modified/);
-  assertRan(await tikv("backup", "status", directory), 1, /tail.* is missing or truncated/);
-  assertRan(await w.backup(), 0);
-  assertRan(await w.restore("latest", "--to-prefix", "b/"), 0, /^2 entries/);
+  assertExit(await tikv("backup", "status", directory), 1, /tail.* is missing or truncated/);
+  assertExit(await w.backup(), 0);
+  assertExit(await w.restore("latest", "--to-prefix", "b/"), 0, /^2 entries/);
 });

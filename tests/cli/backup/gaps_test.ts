@@ -11,32 +11,32 @@ import { fault, Playground } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { delayedCommit, deleteUnannounced, flipBit } from "../../helpers/backup_accidents.ts";
 import {
-  assertRan,
+  assertExit,
+  type BackupFixture,
   readManifest,
+  startBackupFixture,
   startCli,
   stateOf,
   untilRestorable,
-  type World,
-  world,
 } from "../../helpers/backup_world.ts";
 import { temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
 
-async function restored(w: World, ts: Timestamp | "latest", ...args: string[]): Promise<string[]> {
-  assertRan(await w.restore(ts, "--to-prefix", "b/", "--replace", ...args), 0);
+async function restored(w: BackupFixture, ts: Timestamp | "latest", ...args: string[]): Promise<string[]> {
+  assertExit(await w.restore(ts, "--to-prefix", "b/", "--replace", ...args), 0);
   return await stateOf(w.client, "b/");
 }
 
-async function assertGap(w: World, ts: Timestamp, cause: RegExp): Promise<void> {
-  assertRan(await w.restore(ts, "--to-prefix", "gap/"), 2, RegExp(`is in a gap[^]*${cause.source}`));
-  for (const command of ["list", "verify"]) assertRan(await tikv("backup", command, w.directory), 0, cause);
+async function assertGap(w: BackupFixture, ts: Timestamp, cause: RegExp): Promise<void> {
+  assertExit(await w.restore(ts, "--to-prefix", "gap/"), 2, RegExp(`is in a gap[^]*${cause.source}`));
+  for (const command of ["list", "verify"]) assertExit(await tikv("backup", command, w.directory), 0, cause);
 }
 
 for (const version of [undefined, "8.5"] as const) {
   test(`a range deletion is rejected until a stopped backup has logged the range's commits on PD ${version ?? 9}`, async () => {
-    await using w = await world({ version });
+    await using w = await startBackupFixture({ version });
     await w.write({ "a/x/1": "1", "a/x/2": "1", "a/y": "1" });
-    assertRan(await w.backup(), 0);
+    assertExit(await w.backup(), 0);
     const ts = await w.write({ "a/x/1": "2", "a/x/2": undefined, "a/y": "2" });
     const before = await stateOf(w.client, "a/");
     const { ranges } = w.client;
@@ -46,13 +46,13 @@ for (const version of [undefined, "8.5"] as const) {
       ),
     );
     await ranges.delete({ prefix: "other/" });
-    assertRan(await w.backup(), 0);
+    assertExit(await w.backup(), 0);
 
     // Unread commits outside the range do not matter, and stay restorable.
     const lastTs = await w.write({ "a/z": "3" });
     await ranges.delete({ prefix: "a/x/" });
     const gapTs = await w.client.pd.timestamp();
-    assertRan(await w.backup(), 0, /a range deletion/);
+    assertExit(await w.backup(), 0, /a range deletion/);
     assert.deepEqual(await restored(w, ts), before);
     assert.deepEqual(await restored(w, lastTs), [...before, "z=33"]);
     assert.deepEqual(await restored(w, "latest"), ["y=32", "z=33"]);
@@ -61,7 +61,7 @@ for (const version of [undefined, "8.5"] as const) {
 }
 
 test("a range deletion waits for a running backup, and ignoreBackups records a gap", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   await using cli = await startCli([...w.at, "backup", w.directory, "--prefix", "a/"]);
   await untilRestorable(w.directory, await w.client.pd.timestamp(), cli);
   const ts = await w.write({ "a/x": "1" });
@@ -72,25 +72,25 @@ test("a range deletion waits for a running backup, and ignoreBackups records a g
 
   const erasedTs = await w.write({ "a/x": "2", "a/y": "2" });
   await w.client.ranges.delete({ prefix: "a/x" }, { ignoreBackups: true });
-  assertRan(await w.backup(), 0);
+  assertExit(await w.backup(), 0);
   await assertGap(w, erasedTs, /a range deletion/);
   assert.deepEqual(await restored(w, erasedTs - 1n as Timestamp), []);
 });
 
 test("a snapshot that differs from the replayed log creates a gap, even without the manifest", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   await w.write({ "a/gone": "1" });
-  assertRan(await w.backup(), 0);
+  assertExit(await w.backup(), 0);
   const ts = await w.write({ "a/keep": "2" });
   await deleteUnannounced(w.client, "a/gone");
-  assertRan(await w.backup("--snapshot-every", "1s"), 0, /1 missing \(first: a\/gone\)/);
+  assertExit(await w.backup("--snapshot-every", "1s"), 0, /1 missing \(first: a\/gone\)/);
   await rm(join(w.directory, "manifest.json"));
   await assertGap(w, ts, /a snapshot differed/);
   assert.deepEqual(await restored(w, ts, "--ignore-gaps"), ["gone=31", "keep=32"]);
   assert.deepEqual(await restored(w, "latest"), ["keep=32"]);
-  assertRan(await w.backup("--snapshot"), 0);
+  assertExit(await w.backup("--snapshot"), 0);
   const { ts: checkedTs = 0n } = (await readManifest(w.directory)).snapshots.at(-1) ?? {};
-  assertRan(
+  assertExit(
     await tikv("backup", "list", w.directory),
     0,
     RegExp(`matched the log: ${showTimestamp(checkedTs)}`),
@@ -98,26 +98,26 @@ test("a snapshot that differs from the replayed log creates a gap, even without 
 });
 
 test("restore, list and verify report timestamps not yet confirmed by a later snapshot", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   const isConfirmed = async (ts: Timestamp): Promise<boolean> => {
     const ran = await w.restore(ts, "--to-prefix", "b/", "--dry-run", "--json");
     const { isConfirmed } = JSON.parse(ran.out);
     assert.equal(/no later snapshot has confirmed/.test(ran.err), !isConfirmed);
     return isConfirmed;
   };
-  assertRan(await w.backup(), 0);
+  assertExit(await w.backup(), 0);
   const early = await w.write({ "a/gone": "1" });
-  assertRan(await w.backup(), 0);
+  assertExit(await w.backup(), 0);
   assert.equal(await isConfirmed(early), false);
-  assertRan(await w.backup("--snapshot"), 0);
+  assertExit(await w.backup("--snapshot"), 0);
   await deleteUnannounced(w.client, "a/gone");
   const late = await w.write({ "a/keep": "2" });
-  assertRan(await w.backup(), 0);
+  assertExit(await w.backup(), 0);
   assert.deepEqual([await isConfirmed(early), await isConfirmed(late)], [true, false]);
   const { snapshots, checkpointTs } = await readManifest(w.directory);
   const unconfirmed = [{ fromTs: `${(snapshots[1]?.ts ?? 0n) + 1n}`, toTs: `${checkpointTs}` }];
   for (const command of ["list", "verify"]) {
-    assertRan(await tikv("backup", command, w.directory), 0, /Not confirmed by a later snapshot: .* to /);
+    assertExit(await tikv("backup", command, w.directory), 0, /Not confirmed by a later snapshot: .* to /);
     assert.deepEqual(
       JSON.parse(await tikvOk("backup", command, w.directory, "--json")).unconfirmed,
       unconfirmed,
@@ -126,7 +126,7 @@ test("restore, list and verify report timestamps not yet confirmed by a later sn
 });
 
 test("an out-of-order commit is recorded, and the running backup continues from a new snapshot", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   await using cli = await startCli([...w.at, "backup", w.directory, "--prefix", "a/"]);
   await untilRestorable(w.directory, await w.client.pd.timestamp(), cli);
   const late = await delayedCommit(w.client, "a/late");
@@ -155,53 +155,53 @@ test("reverting the source to a disk copy ends the restore window", async () => 
   await cp(file("data"), file("copy"), { recursive: true });
   assert.deepEqual(await run("data", "a/lost"), ["first=31", "lost=31"]);
   assert.deepEqual(await run("copy", "a/new"), ["first=31", "new=31"]);
-  assertRan(await tikv("backup", "verify", file("backup")), 0, /went back in time/);
+  assertExit(await tikv("backup", "verify", file("backup")), 0, /went back in time/);
 });
 
 test("resuming an older copy of the directory detects a range deletion from PD's record", async () => {
-  await using w = await world();
-  assertRan(await w.backup(), 0);
+  await using w = await startBackupFixture();
+  assertExit(await w.backup(), 0);
   await cp(w.directory, `${w.directory}.old`, { recursive: true });
   const ts = await w.write({ "a/x": "1" });
-  assertRan(await w.backup(), 0);
+  assertExit(await w.backup(), 0);
   await w.client.ranges.delete({ prefix: "a/x" });
   // Retention drops the gap from the original, along with the preceding snapshot.
-  assertRan(await w.backup("--retain", "0s"), 0);
-  assertRan(await w.backup(), 0);
+  assertExit(await w.backup("--retain", "0s"), 0);
+  assertExit(await w.backup(), 0);
   await rm(w.directory, { recursive: true });
   await cp(`${w.directory}.old`, w.directory, { recursive: true });
-  assertRan(await w.backup(), 0);
+  assertExit(await w.backup(), 0);
   await assertGap(w, ts, /PD has a record/);
 });
 
 test("a snapshot taken during a range deletion is not restorable", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   await w.write({ "a/x": "1" });
   const rule = w.cluster.faults.add({ method: "KvDeleteRange" }, fault.grpcStatus(GRPC.UNAVAILABLE));
   const deletion = w.client.ranges.delete({ prefix: "a/x" });
-  assertRan(await w.backup().finally(() => rule.remove()), 0);
+  assertExit(await w.backup().finally(() => rule.remove()), 0);
   await deletion;
-  assertRan(await w.backup(), 0);
+  assertExit(await w.backup(), 0);
   await assertGap(w, (await readManifest(w.directory)).snapshots[0]?.ts ?? assert.fail(), /a range deletion/);
 });
 
 test("failed or stalled runs do not renew the GC barrier, and --deadline stops a stalled run", async () => {
-  await using w = await world();
+  await using w = await startBackupFixture();
   const barriers = async (): Promise<number[]> =>
     (await w.client.pd.safePoints.state()).barriers.map(({ ttlMs }) => ttlMs);
   await w.write({ "a/1": "1" });
-  assertRan(await w.backup("--hold-gc", "1h"), 0);
+  assertExit(await w.backup("--hold-gc", "1h"), 0);
   const rule = w.cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.UNAVAILABLE));
-  assertRan(await w.backup("--hold-gc", "9h", "--deadline", "2s"), 3, /deadline of 2 s/);
+  assertExit(await w.backup("--hold-gc", "9h", "--deadline", "2s"), 3, /deadline of 2 s/);
   rule.remove();
   const { name = "" } = (await readManifest(w.directory)).snapshots[0]?.parts[0] ?? {};
   await flipBit(join(w.directory, name), 0.9);
-  assertRan(await w.backup("--hold-gc", "9h"), 2, /is damaged[^]*Pass --snapshot/);
+  assertExit(await w.backup("--hold-gc", "9h"), 2, /is damaged[^]*Pass --snapshot/);
   assert.deepEqual((await barriers()).map((ttlMs) => ttlMs <= 3_600_000), [true]);
 });
 
 test("the GC barrier of a running backup expires while its feed is stalled", async () => {
-  await using w = await world({ stores: 1 });
+  await using w = await startBackupFixture({ stores: 1 });
   await using cli = await startCli([...w.at, "backup", w.directory, "--prefix", "a/", "--hold-gc", "2s"]);
   await untilRestorable(w.directory, await w.write({ "a/1": "1" }), cli);
   await w.cluster.stopStore((await w.client.pd.stores())[0]?.id ?? assert.fail());
@@ -211,6 +211,6 @@ test("the GC barrier of a running backup expires while its feed is stalled", asy
     120_000,
   );
   assert.ok(cli.isRunning, cli.output);
-  assertRan(await tikv("backup", "status", w.directory, "--max-lag", "1s"), 1, /^lag: [\d.]+ s[^]*exceeds/);
-  assertRan(await tikv("backup", "status", w.directory, "--max-lag", "1h", "--json"), 0, /"lagSeconds":\d/);
+  assertExit(await tikv("backup", "status", w.directory, "--max-lag", "1s"), 1, /^lag: [\d.]+ s[^]*exceeds/);
+  assertExit(await tikv("backup", "status", w.directory, "--max-lag", "1h", "--json"), 0, /"lagSeconds":\d/);
 });

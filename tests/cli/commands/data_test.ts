@@ -8,9 +8,11 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { Playground } from "../../../src/playground/mod.ts";
 import { createAuthority } from "../../helpers/certificates.ts";
-import { type Ran, tikv } from "../../helpers/command_line.ts";
+import { type CliResult, tikv } from "../../helpers/command_line.ts";
 
-async function withCluster(work: (run: (...args: string[]) => Promise<Ran>) => Promise<void>): Promise<void> {
+async function withCluster(
+  work: (run: (...args: string[]) => Promise<CliResult>) => Promise<void>,
+): Promise<void> {
   const cluster = await Playground.start({ stores: 2, apiVersion: "v2", ports: {} });
   try {
     const pd = cluster.pdAddresses.join(",");
@@ -149,7 +151,7 @@ test("deleting a range requires --yes", async () => {
 
 test("tikv --txn reads and writes transactional data, and --ts reads an older snapshot", async () => {
   await using cluster = await Playground.start({ stores: 2, dataMode: "txn", ports: {} });
-  const run = (...args: string[]): Promise<Ran> =>
+  const run = (...args: string[]): Promise<CliResult> =>
     tikv("--pd", cluster.pdAddresses.join(","), "--txn", ...args);
   assert.deepEqual(await run("put", "a", "one"), { code: 0, out: "", err: "" });
   await cluster.split("b");

@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { type Client, connect, type RangeChecksum } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
-import { interruptLater, type Ran, tikv } from "../../helpers/command_line.ts";
+import { type CliResult, interruptLater, tikv } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
 
 class Stage implements AsyncDisposable {
@@ -25,7 +25,7 @@ class Stage implements AsyncDisposable {
     return new Stage(cluster, await connect(cluster, { dataMode: "txn", timeoutMs: 120_000 }));
   }
 
-  txn(...args: readonly string[]): Promise<Ran> {
+  txn(...args: readonly string[]): Promise<CliResult> {
     const version = this.cluster.connectOptions().apiVersion;
     return tikv("--pd", this.cluster.pdAddresses.join(","), "--api-version", String(version), "txn", ...args);
   }
@@ -243,7 +243,11 @@ test("Ctrl-C stops an export and an import at a resumable position", async () =>
     await using from = await Stage.open();
     await using to = await Stage.open();
     await from.put(rows(20_000));
-    const interrupt = async ({ cluster }: Stage, method: string, work: Promise<Ran>): Promise<string> => {
+    const interrupt = async (
+      { cluster }: Stage,
+      method: string,
+      work: Promise<CliResult>,
+    ): Promise<string> => {
       const before = cluster.calls.get(method) ?? 0;
       await until(() => (cluster.calls.get(method) ?? 0) > before + 1, `${method} is called`, 20_000);
       stop();

@@ -6,9 +6,9 @@ import { writeFile } from "node:fs/promises";
 import { test } from "node:test";
 import { connect } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
-import { type Ran, temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
+import { type CliResult, temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
 
-async function dryRun(content: string, options: string): Promise<Ran> {
+async function dryRun(content: string, options: string): Promise<CliResult> {
   await using file = await temporaryFiles();
   await writeFile(file("rows"), content);
   return await tikv("load", file("rows"), "--dry-run", ...options.split(" ").filter((word) => word !== ""));

@@ -4,14 +4,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, connect } from "../../../mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
-import { type Ran, tikv } from "../../helpers/command_line.ts";
+import { type CliResult, tikv } from "../../helpers/command_line.ts";
 import { leaveLock } from "../../helpers/left_locks.ts";
 import { until } from "../../helpers/until.ts";
 
 interface Stage {
   readonly cluster: Playground;
   readonly client: Client;
-  readonly run: (...args: readonly string[]) => Promise<Ran>;
+  readonly run: (...args: readonly string[]) => Promise<CliResult>;
 }
 
 async function withStage(work: (stage: Stage) => Promise<void>): Promise<void> {

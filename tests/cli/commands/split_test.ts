@@ -4,11 +4,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, connect } from "../../../mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
-import { type Ran, tikv } from "../../helpers/command_line.ts";
+import { type CliResult, tikv } from "../../helpers/command_line.ts";
 
 async function withCluster(
   mode: "raw" | "txn",
-  work: (client: Client, run: (...args: readonly string[]) => Promise<Ran>) => Promise<void>,
+  work: (client: Client, run: (...args: readonly string[]) => Promise<CliResult>) => Promise<void>,
 ): Promise<void> {
   const cluster = await Playground.start({ stores: 3, dataMode: mode, ports: {} });
   const client = await connect(cluster, { dataMode: mode });

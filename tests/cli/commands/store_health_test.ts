@@ -11,7 +11,7 @@ import type { Client } from "../../../mod.ts";
 import type { PdStore, PdStoreReport } from "../../../src/pd/mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { tikv } from "../../helpers/command_line.ts";
-import { CommitWorld } from "../../helpers/commit_world.ts";
+import { CommitFixture } from "../../helpers/commit_world.ts";
 
 const GIB = 2 ** 30;
 
@@ -85,7 +85,7 @@ test("reserveBytesOf() reads storage.reserve-space, and returns undefined for an
 });
 
 test("transactional deletes of the CLI are allowed on an almost full disk, and puts are not", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const client = { transaction: world.txns.run.bind(world.txns) } as Client;
   const store = storeOf(client, parseCommandLine(["delete", "--txn"]));
   const key = Uint8Array.of(1);

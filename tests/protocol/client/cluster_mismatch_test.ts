@@ -97,7 +97,7 @@ for (const status of [{ code: GRPC.CANCELLED, message: "" }, { code: GRPC.INVALI
   test(`if BatchCommands ends with status ${code}, a unary probe detects a cluster ID mismatch`, async () => {
     for (const isForeign of [true, false]) {
       const store = new ScriptedStore({
-        refuses: status,
+        rejectWith: status,
         unary: (call, message) => {
           assert.equal(call.path, "/tikvpb.Tikv/RawGet");
           // The probe has the same context and no key.
@@ -115,7 +115,7 @@ for (const status of [{ code: GRPC.CANCELLED, message: "" }, { code: GRPC.INVALI
         const error = await rejectsKind(call, isForeign ? "cluster-mismatch" : "connection");
         assert.equal((error as { isMaybeExecuted?: boolean }).isMaybeExecuted, !isForeign);
       }
-      assert.equal(store.singles.length, 1);
+      assert.equal(store.unaryCalls.length, 1);
     }
   });
 }

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers";
 import { type Client, connect } from "../../../mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
-import { freeHeap } from "../../helpers/heap.ts";
+import { fullGc } from "../../helpers/heap.ts";
 
 const ROWS = 20_000;
 const NAMES: readonly string[] = Array.from({ length: ROWS }, (_, i) => `key-${String(i).padStart(8, "0")}`);
@@ -22,7 +22,7 @@ async function connectAndFill(cluster: Playground): Promise<Client> {
 async function usedBytes(): Promise<number> {
   for (let turn = 0; turn < 3; turn++) {
     await new Promise<void>((resolve) => void setImmediate(resolve));
-    freeHeap();
+    fullGc();
   }
   return process.memoryUsage().heapUsed;
 }

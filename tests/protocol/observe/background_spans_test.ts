@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { SpanRecorder } from "../../../cli/commands/trace/span_recorder.ts";
 import { connect } from "../../../mod.ts";
 import { ManualClock, Playground } from "../../../src/playground/mod.ts";
-import { namesIn } from "../../helpers/span_tree.ts";
+import { spanNames } from "../../helpers/span_tree.ts";
 
 test("[OBS-075] background RPCs triggered by a call are not children of its spans", async () => {
   const clock = new ManualClock();
@@ -16,7 +16,7 @@ test("[OBS-075] background RPCs triggered by a call are not children of its span
     tracer.roots.length = 0;
     await clock.run(client.transaction((txn) => txn.get("a")));
     await clock.advance(100);
-    return namesIn(tracer.roots);
+    return spanNames(tracer.roots);
   };
   await read();
   await clock.advance(61_000);

@@ -10,7 +10,7 @@ import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { createConnectTransport } from "../../../src/rpc/connect_transport.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { pdSetup } from "../../helpers/pd_setup.ts";
-import type { Answer } from "../../helpers/scripted_pd.ts";
+import type { ScriptedResponse } from "../../helpers/scripted_pd.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 
 const TWO = ["pd-1:2379", "pd-2:2379"];
@@ -44,7 +44,7 @@ test("a call switches to the new leader without backoff if the old one refuses c
 test("[PD-006] a GetMembers response that names a new leader overrides one that names the dead leader", async () => {
   const { clock, network, cluster, pd } = await pdSetup({ addresses: THREE });
   network.isolate("pd-1:2379");
-  const stale = cluster.membersAnswer();
+  const stale = cluster.membersResponse();
   cluster.leader = "pd-3:2379";
   cluster.on["GetMembers"] = ({ address }) => address === "pd-2:2379" ? stale : undefined;
   const before = clock.now();
@@ -84,7 +84,7 @@ test("[PD-082] [OBS-011] [OBS-039] each PD RPC emits an event with its address, 
 });
 
 test("[PD-013] each PD error maps to the expected error kind and retry behavior", async () => {
-  const rows: [Answer, string, number][] = [
+  const rows: [ScriptedResponse, string, number][] = [
     [{ refuse: "UNKNOWN", text: "something" }, "server", 1],
     [{ refuse: "INVALID_VALUE" }, "misuse", 1],
     [{ refuse: "INCOMPATIBLE_VERSION" }, "unsupported", 1],

@@ -55,7 +55,7 @@ test("[PD-007] a GetMembers response with another cluster ID is ignored", async 
   cluster.on["GetMembers"] = ({ address }) =>
     address === "pd-2:2379"
       ? {
-        ...cluster.membersAnswer(),
+        ...cluster.membersResponse(),
         header: { clusterId: 99n },
         leader: { memberId: 2n, clientUrls: ["http://pd-2:2379"] },
       }
@@ -151,7 +151,7 @@ test("connect() to a non-PD server fails immediately and suggests that it is a s
 
 test("connect() over http:// fails immediately if the members advertise only https://", async () => {
   const { clock, cluster, options } = pdNetwork();
-  cluster.on["GetMembers"] = () => cluster.membersAnswer("https");
+  cluster.on["GetMembers"] = () => cluster.membersResponse("https");
   const error = await rejectsKind(clock.run(Pd.connect("http://pd-1:2379", options)), "tls");
   assert.match(error.message, /https:\/\/pd-1:2379: it serves with TLS/);
   const pd = await clock.run(Pd.connect("https://pd-1:2379", options));

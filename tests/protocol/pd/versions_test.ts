@@ -11,8 +11,8 @@ import { Pd } from "../../../src/pd/client.ts";
 
 async function connectTo(version: string): Promise<Pick<PdNetwork, "clock" | "cluster"> & { pd: Pd }> {
   const { clock, cluster, options } = pdNetwork();
-  const original = cluster.membersAnswer.bind(cluster);
-  cluster.membersAnswer = (scheme) => {
+  const original = cluster.membersResponse.bind(cluster);
+  cluster.membersResponse = (scheme) => {
     const response = original(scheme);
     for (const member of response["members"] as { binaryVersion: string }[]) member.binaryVersion = version;
     return response;

@@ -20,7 +20,7 @@ test("each command times out at its own deadline, using one shared timer", async
   const completed = store.get(9, { timeoutMs: 150 });
   await store.settle();
   assert.equal(timers(store), 1);
-  store.stream(0).answer(store.stream(0).batches.flat().slice(4));
+  store.stream(0).respond(store.stream(0).batches.flat().slice(4));
   assert.equal(await completed, 9);
   await store.clock.run(Promise.all(calls));
   assert.deepEqual(ended, [[1, 100], [3, 100], [2, 200], [0, 300]]);
@@ -28,13 +28,13 @@ test("each command times out at its own deadline, using one shared timer", async
 });
 
 test("no timer remains after all responses arrive", async () => {
-  const store = new ScriptedStore({ answers: true });
+  const store = new ScriptedStore({ autoRespond: true });
   await Promise.all([store.get(1), store.get(2, { timeoutMs: 5 })]);
   assert.equal(timers(store), 0);
 });
 
 test("a command to an unresponsive store times out at its deadline", async () => {
-  const store = new ScriptedStore({ answers: true });
+  const store = new ScriptedStore({ autoRespond: true });
   store.network.setLink(ADDRESS, "silent");
   const error = await store.clock.run(rpcError(store.get(1)));
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["timeout", true]);
@@ -52,7 +52,7 @@ test("a command that times out in the queue is reported as not executed", async 
 });
 
 test("a command with an expired deadline is not sent", async () => {
-  const store = new ScriptedStore({ answers: true });
+  const store = new ScriptedStore({ autoRespond: true });
   const error = await rpcError(store.get(1, { timeoutMs: 0 }));
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["timeout", false]);
   await store.settle();
@@ -63,10 +63,10 @@ test("[RPC-014] a late response is dropped without a warning", async () => {
   const store = new ScriptedStore();
   const late = rpcError(store.get(1, { timeoutMs: 10 }));
   await store.clock.run(late);
-  store.stream(0).answer(store.stream(0).batches.flat());
+  store.stream(0).respond(store.stream(0).batches.flat());
   const next = store.get(2);
   await store.settle();
-  store.stream(0).answer(store.stream(0).batches[1] ?? []);
+  store.stream(0).respond(store.stream(0).batches[1] ?? []);
   assert.equal(await next, 2);
   assert.deepEqual([store.warnings(), store.client.stats()[0]?.unknownIds], [[], 0]);
 });
@@ -79,10 +79,10 @@ test("[RPC-017] a timed-out command holds its in-flight slot until its response 
   // The store may still be executing the first command, so a third would exceed the limit.
   assert.deepEqual(store.stream(0).batches.map(({ length }) => length), [2]);
   assert.deepEqual(store.client.stats().map(({ inFlight, queued }) => [inFlight, queued]), [[2, 1]]);
-  store.stream(0).answer(store.stream(0).batches.flat().slice(0, 1));
+  store.stream(0).respond(store.stream(0).batches.flat().slice(0, 1));
   await store.settle();
   assert.deepEqual(store.stream(0).batches.map(({ length }) => length), [2, 1]);
-  store.stream(0).answer(store.stream(0).batches.flat().slice(1));
+  store.stream(0).respond(store.stream(0).batches.flat().slice(1));
   assert.deepEqual([await calls[1], await third], [2, 3]);
 });
 
@@ -108,10 +108,10 @@ test("[RPC-017] a command without a response releases its slot after its server-
   // The second slot is held until the command's deadline, although its caller aborted first.
   assert.deepEqual(sentAt, [150, 500]);
   assert.deepEqual([(await stuck[0] as RpcError).kind, await stuck[1]], ["timeout", reason]);
-  store.stream(0).answer(store.stream(0).batches.slice(1).flat());
+  store.stream(0).respond(store.stream(0).batches.slice(1).flat());
   assert.deepEqual(await Promise.all(waiting), [3, 4]);
   // Responses that arrive even later cause no warning.
-  store.stream(0).answer(store.stream(0).batches[0] ?? []);
+  store.stream(0).respond(store.stream(0).batches[0] ?? []);
   await store.settle();
   assert.deepEqual([store.warnings(), store.client.stats()[0]?.inFlight], [[], 0]);
 });
@@ -133,15 +133,15 @@ test("an abort rejects queued and sent commands with its reason and removes the 
   for (const call of calls) await assert.rejects(call, (error) => error === reason);
   await assert.rejects(store.get(3, { signal }), (error) => error === reason);
   assert.deepEqual([listeners, timers(store)], [0, 0]);
-  store.stream(0).answer(store.stream(0).batches.flat());
+  store.stream(0).respond(store.stream(0).batches.flat());
   const next = store.get(4);
   await store.settle();
-  store.stream(0).answer(store.stream(0).batches[1] ?? []);
+  store.stream(0).respond(store.stream(0).batches[1] ?? []);
   assert.equal(await next, 4);
 });
 
 test("an abort after the response does not affect later commands", async () => {
-  const store = new ScriptedStore({ answers: true });
+  const store = new ScriptedStore({ autoRespond: true });
   const controller = new AbortController();
   assert.equal(await store.get(1, { signal: controller.signal }), 1);
   controller.abort();
@@ -159,6 +159,6 @@ test("a unary call honors its command's deadline and signal", async () => {
   controller.abort(reason);
   await assert.rejects(call, (error) => error === reason);
   await store.settle();
-  assert.equal(store.singles[1]?.call.signal.aborted, true);
+  assert.equal(store.unaryCalls[1]?.call.signal.aborted, true);
   assert.equal(timers(store), 0);
 });

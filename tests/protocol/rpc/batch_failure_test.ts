@@ -27,7 +27,7 @@ test("[RPC-014] a broken stream immediately fails its commands, and not those of
     assert.equal(error.connection?.address, ADDRESS);
   }
   assert.equal(store.clock.now(), before);
-  store.stream(1).answer(store.stream(1).batches.flat());
+  store.stream(1).respond(store.stream(1).batches.flat());
   assert.equal(await kept, 4);
 });
 
@@ -51,7 +51,7 @@ test("[RPC-014] the next call after a disconnect opens a new stream", async () =
   await lost;
   const next = store.get(2);
   await store.settle();
-  store.stream(1).answer(store.stream(1).batches.flat());
+  store.stream(1).respond(store.stream(1).batches.flat());
   assert.equal(await next, 2);
 });
 
@@ -68,7 +68,7 @@ test("[RPC-003] a late failure of an old connection does not close its successor
   const next = store.get(3);
   await store.settle();
   store.client.closeAddress(ADDRESS, version);
-  store.stream(1).answer(store.stream(1).batches.flat());
+  store.stream(1).respond(store.stream(1).batches.flat());
   assert.equal(await next, 3);
   const closed = rpcError(store.get(4));
   await store.settle();
@@ -106,7 +106,7 @@ test("a write may have been executed if authentication fails on a stream that ha
   const store = new ScriptedStore();
   const first = store.get(1);
   await store.settle();
-  store.stream(0).answer(store.stream(0).batches.flat());
+  store.stream(0).respond(store.stream(0).batches.flat());
   await first;
   const write = rpcError(store.send("RawPut", PAIR));
   await store.settle();
@@ -118,9 +118,9 @@ test("a malformed batch response fails its stream with a protocol error", async 
   const responders: ((store: ScriptedStore) => void)[] = [
     // Garbage, an extra ID, an extra response, and an ID above MAX_SAFE_INTEGER.
     (store) => store.stream(0).call.send(new Uint8Array([0xff, 0xff])),
-    (store) => store.stream(0).answer(store.stream(0).batches.flat(), { requestIds: [1n, 2n, 3n] }),
-    (store) => store.stream(0).answer(store.stream(0).batches.flat(), { requestIds: [1n] }),
-    (store) => store.stream(0).answer(store.stream(0).batches.flat(), { requestIds: [1n, 2n ** 53n + 2n] }),
+    (store) => store.stream(0).respond(store.stream(0).batches.flat(), { requestIds: [1n, 2n, 3n] }),
+    (store) => store.stream(0).respond(store.stream(0).batches.flat(), { requestIds: [1n] }),
+    (store) => store.stream(0).respond(store.stream(0).batches.flat(), { requestIds: [1n, 2n ** 53n + 2n] }),
   ];
   for (const respond of responders) {
     const store = new ScriptedStore();
@@ -153,7 +153,7 @@ test("a malformed response within a batch fails only its command", async () => {
   const cutOff = create(RawGetResponseSchema);
   cutOff.$unknown = [{ no: 3, wireType: 2, data: new Uint8Array([50]) }];
   responses[3] = create(BatchCommandsResponse_ResponseSchema, { cmd: { case: "RawGet", value: cutOff } });
-  store.stream(0).answer(batch, { responses });
+  store.stream(0).respond(batch, { responses });
   assert.equal(await calls[0], 1);
   for (const call of calls.slice(1)) {
     const error = await rpcError(Promise.reject(await call));
@@ -170,7 +170,7 @@ test("an empty response to a command that the store predates is unsupported and 
   const failure = rpcError(flush);
   await store.settle();
   const batch = store.stream(0).batches.flat();
-  store.stream(0).answer(batch, { responses: [create(BatchCommandsResponse_ResponseSchema)] });
+  store.stream(0).respond(batch, { responses: [create(BatchCommandsResponse_ResponseSchema)] });
   const error = await failure;
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["unsupported", false]);
   assert.match(error.message, /TiKV 8.1 or newer/);
@@ -182,14 +182,14 @@ test("responses with unknown IDs are counted, with at most one warning per secon
   await store.settle();
   const [command = assert.fail("nothing was sent")] = store.stream(0).batches.flat();
   const unknownIds = [100n, 101n, 102n].map((id) => ({ ...command, id }));
-  store.stream(0).answer(unknownIds.slice(0, 1));
-  store.stream(0).answer(unknownIds.slice(1));
-  store.stream(0).answer([command]);
+  store.stream(0).respond(unknownIds.slice(0, 1));
+  store.stream(0).respond(unknownIds.slice(1));
+  store.stream(0).respond([command]);
   assert.equal(await call, 1);
   assert.equal(store.warnings().length, 1);
   assert.equal(store.client.stats()[0]?.unknownIds, 3);
   await store.clock.advance(1000);
-  store.stream(0).answer(unknownIds.slice(0, 1));
+  store.stream(0).respond(unknownIds.slice(0, 1));
   await store.settle();
   assert.deepEqual(store.warnings(), [
     `1 responses from ${ADDRESS} match no request`,
@@ -198,13 +198,13 @@ test("responses with unknown IDs are counted, with at most one warning per secon
 });
 
 test("commands fall back to unary calls if BatchCommands is unimplemented", async () => {
-  const store = new ScriptedStore({ refuses: { code: GRPC.UNIMPLEMENTED, message: "" } });
+  const store = new ScriptedStore({ rejectWith: { code: GRPC.UNIMPLEMENTED, message: "" } });
   await Promise.all([
     store.send("RawGet", { key: new Uint8Array(1) }),
     store.send("RawDelete", { key: new Uint8Array(1) }),
   ]);
   await store.send("RawGet", { key: new Uint8Array(1) });
-  assert.deepEqual(store.singles.map(({ call }) => call.path.slice("/tikvpb.Tikv/".length)), [
+  assert.deepEqual(store.unaryCalls.map(({ call }) => call.path.slice("/tikvpb.Tikv/".length)), [
     "RawGet",
     "RawDelete",
     "RawGet",
@@ -228,7 +228,7 @@ test("an unimplemented command fails alone, and is sent as a unary call from the
   const store = new ScriptedStore({ unary: withoutDeletes });
   const first = store.get(1);
   await store.settle();
-  store.stream(0).answer(store.stream(0).batches.flat());
+  store.stream(0).respond(store.stream(0).batches.flat());
   await first;
   const others = [store.send("RawPut", PAIR), store.get(2)];
   const unknown = rpcError(store.send("RawDelete", { key: new Uint8Array(1) }));
@@ -242,7 +242,7 @@ test("an unimplemented command fails alone, and is sent as a unary call from the
   assert.equal((await rpcError(store.send("RawDelete", { key: new Uint8Array(1) }))).kind, "unsupported");
   const next = store.get(3);
   await store.settle();
-  store.stream(1).answer(store.stream(1).batches.flat());
+  store.stream(1).respond(store.stream(1).batches.flat());
   assert.equal(await next, 3);
   assert.equal(store.streams.length, 2);
 });
@@ -291,20 +291,20 @@ test("a non-idempotent command is undetermined if a timed-out command may have c
   store.stream(0).end(UNKNOWN_COMMAND);
   const error = await nonIdempotent;
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["connection", true]);
-  assert.equal(store.singles.length, 0);
+  assert.equal(store.unaryCalls.length, 0);
 });
 
 test("[RAW-027] RawCoprocessor is always a unary call", async () => {
   const store = new ScriptedStore();
   await store.send("RawCoprocessor", {});
-  assert.deepEqual([store.streams.length, store.singles.length], [0, 1]);
+  assert.deepEqual([store.streams.length, store.unaryCalls.length], [0, 1]);
 });
 
 test("an oversized response fails its command and leaves batching enabled", async () => {
   const store = new ScriptedStore({ settings: { maxResponseBytes: 100 } });
   const call = rpcError(store.send("RawGet", { key: new Uint8Array(200) }));
   await store.settle();
-  store.stream(0).answer(store.stream(0).batches.flat());
+  store.stream(0).respond(store.stream(0).batches.flat());
   assert.equal((await call).kind, "too-large");
   assert.equal(store.client.stats()[0]?.isBatching, true);
 });
@@ -316,8 +316,8 @@ test("an oversized response to a timed-out command does not affect other command
   await store.clock.advance(60);
   assert.equal((await timedOut).kind, "timeout");
   const stream = store.stream(0);
-  stream.answer(stream.batches.flat().slice(0, 1));
-  stream.answer(stream.batches.flat().slice(1));
+  stream.respond(stream.batches.flat().slice(0, 1));
+  stream.respond(stream.batches.flat().slice(1));
   assert.equal(await call, 1);
 });
 
@@ -329,12 +329,12 @@ test("an oversized response fails only its command, not the rest of the batch", 
   await store.settle();
   const stream = store.stream(0);
   const [first, ...rest] = stream.batches.flat();
-  stream.answer([...rest.reverse(), first ?? assert.fail("nothing was sent")], { transportLayerLoad: 7n });
+  stream.respond([...rest.reverse(), first ?? assert.fail("nothing was sent")], { transportLayerLoad: 7n });
   assert.deepEqual(await Promise.all(calls), [1, 2, 3]);
   const error = await large;
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["too-large", true]);
   assert.equal((await put).error, "");
-  assert.deepEqual([store.streams.length, store.singles.length, store.warnings()], [1, 0, []]);
+  assert.deepEqual([store.streams.length, store.unaryCalls.length, store.warnings()], [1, 0, []]);
   assert.equal(store.client.stats()[0]?.transportLayerLoad, 7);
 });
 
@@ -342,6 +342,6 @@ test("maxResponseBytes applies to each response, not to the batch message", asyn
   const store = new ScriptedStore({ settings: { maxResponseBytes: 100 } });
   const calls = Array.from({ length: 100 }, (_, key) => store.get(key));
   await store.settle();
-  store.stream(0).answer(store.stream(0).batches.flat());
+  store.stream(0).respond(store.stream(0).batches.flat());
   assert.deepEqual(await Promise.all(calls), Array.from({ length: 100 }, (_, key) => key));
 });

@@ -28,7 +28,7 @@ test("[RPC-036] close() fails queued and in-flight commands and rejects new ones
 });
 
 test("[RPC-008] an idle store's streams are closed, and reopened on the next call", async () => {
-  const store = new ScriptedStore({ answers: true, settings: { idleCloseMs: 60_000 } });
+  const store = new ScriptedStore({ autoRespond: true, settings: { idleCloseMs: 60_000 } });
   await store.get(1);
   await store.clock.advance(60_000);
   // Used since the last idle check, so it is kept for another period.
@@ -49,7 +49,7 @@ test("[RPC-008] a store with a command in flight is not idle", async () => {
   const call = store.get(1, { timeoutMs: 1_000_000 });
   await store.clock.advance(300_000);
   assert.equal(store.stream(0).isEnded, false);
-  store.stream(0).answer(store.stream(0).batches.flat());
+  store.stream(0).respond(store.stream(0).batches.flat());
   assert.equal(await call, 1);
 });
 
@@ -57,7 +57,7 @@ test("[RPC-023] [RPC-024] health feedback is forwarded and the transport layer l
   const store = new ScriptedStore();
   const call = store.get(1);
   await store.settle();
-  store.stream(0).answer(store.stream(0).batches.flat(), {
+  store.stream(0).respond(store.stream(0).batches.flat(), {
     transportLayerLoad: 250n,
     healthFeedback: { storeId: 4n, feedbackSeqNo: 9n, slowScore: 80 },
   });
@@ -72,7 +72,7 @@ test("[RPC-023] malformed health feedback does not fail the responses in its mes
   await store.settle();
   const healthFeedback = create(HealthFeedbackSchema);
   healthFeedback.$unknown = [{ no: 1, wireType: 0, data: new Uint8Array([0x80]) }];
-  store.stream(0).answer(store.stream(0).batches.flat(), { healthFeedback });
+  store.stream(0).respond(store.stream(0).batches.flat(), { healthFeedback });
   assert.equal(await call, 1);
   assert.deepEqual([store.health.length, store.warnings().length], [0, 1]);
 });
@@ -85,7 +85,7 @@ test("[RPC-027] [OBS-003] [OBS-007] each batched or unary attempt emits an rpc e
     store.send("RawCompareAndSwap", { key: new Uint8Array(1) }),
   ];
   await store.clock.advance(5);
-  store.stream(0).answer(store.stream(0).batches.flat().slice(0, 1));
+  store.stream(0).respond(store.stream(0).batches.flat().slice(0, 1));
   await store.clock.run(Promise.all(calls));
   const seen = store.events.flatMap((event) =>
     event.type === "rpc" ? [[event.method, event.durationMs, event.isError]] : []
@@ -111,7 +111,7 @@ test("stats() reports streams, in-flight and queued commands, and batch counts",
     isBatching: true,
   }]);
   for (let round = 0; round < 2; round++) {
-    store.stream(0).answer(store.stream(0).batches.at(-1) ?? []);
+    store.stream(0).respond(store.stream(0).batches.at(-1) ?? []);
     await store.settle();
   }
   await Promise.all(calls);

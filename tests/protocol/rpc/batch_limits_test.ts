@@ -17,13 +17,13 @@ test("[RPC-017] [REG-040] [CFG-013] commands above the in-flight limit are queue
   await store.settle();
   const stream = store.stream(0);
   assert.deepEqual(keys(stream), [[1, 2]]);
-  stream.answer(stream.batches.flat().slice(1, 2));
+  stream.respond(stream.batches.flat().slice(1, 2));
   await store.settle();
   assert.deepEqual(keys(stream), [[1, 2], [3]]);
-  stream.answer([...stream.batches.flat().slice(0, 1), ...stream.batches.flat().slice(2)]);
+  stream.respond([...stream.batches.flat().slice(0, 1), ...stream.batches.flat().slice(2)]);
   await store.settle();
   assert.deepEqual(keys(stream), [[1, 2], [3], [4, 5]]);
-  stream.answer(stream.batches[2] ?? []);
+  stream.respond(stream.batches[2] ?? []);
   assert.deepEqual(await Promise.all(calls), [1, 2, 3, 4, 5]);
 });
 
@@ -32,9 +32,9 @@ test("[RPC-017] the in-flight limit is shared by all connections to a store", as
   const calls = Array.from({ length: 1200 }, (_, index) => store.get(index & 0xff));
   await store.settle();
   assert.equal(store.streams.flatMap(({ batches }) => batches.flat()).length, 1100);
-  for (const stream of store.streams) stream.answer(stream.batches.flat());
+  for (const stream of store.streams) stream.respond(stream.batches.flat());
   await store.settle();
-  for (const stream of store.streams) stream.answer(stream.batches.flat());
+  for (const stream of store.streams) stream.respond(stream.batches.flat());
   await Promise.all(calls);
 });
 
@@ -50,12 +50,12 @@ test("[RPC-016] [RPC-017] urgent commands bypass the in-flight limit, and others
   await store.settle();
   assert.deepEqual(keys(stream()), [[3], [7, 6]]);
   for (let round = 0; round < 6; round++) {
-    stream().answer(stream().batches.at(-1) ?? []);
-    if (round === 0) stream().answer(stream().batches[0] ?? []);
+    stream().respond(stream().batches.at(-1) ?? []);
+    if (round === 0) stream().respond(stream().batches[0] ?? []);
     await store.settle();
   }
   assert.deepEqual(keys(stream()), [[3], [7, 6], [4], [2], [5], [0], [1]]);
-  stream().answer(stream().batches.at(-1) ?? []);
+  stream().respond(stream().batches.at(-1) ?? []);
   await Promise.all(calls);
 });
 
@@ -69,14 +69,14 @@ test("a full queue rejects a command as overloaded and not executed", async () =
   calls.push(put(5000));
   const error = await rpcError(put(1));
   assert.deepEqual([error.kind, error.isMaybeExecuted], ["overloaded", false]);
-  store.stream(0).answer(store.stream(0).batches.flat());
+  store.stream(0).respond(store.stream(0).batches.flat());
   await store.settle();
   calls.push(put(600));
   assert.equal((await rpcError(put(600))).kind, "overloaded");
   calls.push(put(10));
   assert.deepEqual(store.client.stats().map(({ queued }) => queued), [2]);
   for (let round = 0; round < 3; round++) {
-    store.stream(0).answer(store.stream(0).batches.at(-1) ?? []);
+    store.stream(0).respond(store.stream(0).batches.at(-1) ?? []);
     await store.settle();
   }
   await Promise.all(calls);
@@ -97,18 +97,18 @@ test("timed-out commands are removed from the queue", async () => {
 });
 
 test("a batched or unary request above maxRequestBytes is rejected before sending", async () => {
-  const store = new ScriptedStore({ answers: true, settings: { maxRequestBytes: 100 } });
+  const store = new ScriptedStore({ autoRespond: true, settings: { maxRequestBytes: 100 } });
   for (const name of ["RawPut", "RawCompareAndSwap"] as const) {
     const error = await rpcError(store.send(name, { key: new Uint8Array(1), value: new Uint8Array(100) }));
     assert.deepEqual([error.kind, error.isMaybeExecuted, error.context.method], ["too-large", false, name]);
   }
   await store.settle();
-  assert.deepEqual([store.streams.length, store.singles.length], [0, 0]);
+  assert.deepEqual([store.streams.length, store.unaryCalls.length], [0, 0]);
 });
 
 test("under stream backpressure, commands use the next connection and then queue", async () => {
   const store = new ScriptedStore({
-    answers: true,
+    autoRespond: true,
     settings: { connectionsPerStore: 2, maxBatchSize: 1 },
     network: { windowMessages: 1 },
   });

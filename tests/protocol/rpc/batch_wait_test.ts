@@ -78,7 +78,7 @@ test("[CFG-008] a custom policy waits according to its parameters", async () => 
 });
 
 test("[RPC-015] under the adaptive policy a sequential caller never waits", async () => {
-  const store = new ScriptedStore({ answers: true, settings: { batchPolicy: "adaptive" } });
+  const store = new ScriptedStore({ autoRespond: true, settings: { batchPolicy: "adaptive" } });
   // The clock does not advance, so any wait would hang.
   for (let key = 0; key < 50; key++) assert.equal(await store.get(key), key);
 });
@@ -88,7 +88,7 @@ test("[RPC-015] [CFG-010] commands wait while the store reports a load above the
   const isHeldAfter = async (transportLayerLoad: bigint): Promise<boolean> => {
     const respond = async (get: Promise<unknown>): Promise<void> => {
       await store.clock.advance(1);
-      store.stream(0).answer(store.stream(0).batches.at(-1) ?? [], { transportLayerLoad });
+      store.stream(0).respond(store.stream(0).batches.at(-1) ?? [], { transportLayerLoad });
       await get;
     };
     await respond(store.get(1));
@@ -105,7 +105,7 @@ test("[RPC-015] [CFG-010] commands wait while the store reports a load above the
 });
 
 test("[RPC-015] a high-priority command ends the wait", async () => {
-  const store = new ScriptedStore({ answers: true, settings: { batchPolicy: "always" } });
+  const store = new ScriptedStore({ autoRespond: true, settings: { batchPolicy: "always" } });
   const waiting = store.get(1);
   await store.settle();
   assert.deepEqual(sizesOf(store), []);
@@ -114,7 +114,7 @@ test("[RPC-015] a high-priority command ends the wait", async () => {
 });
 
 test("[RPC-015] a waiting command that is aborted or closed is not sent, and leaves no timer", async () => {
-  const store = new ScriptedStore({ answers: true, settings: { batchPolicy: "always" } });
+  const store = new ScriptedStore({ autoRespond: true, settings: { batchPolicy: "always" } });
   const controller = new AbortController();
   const aborted = store.get(1, { signal: controller.signal });
   await store.settle();

@@ -18,7 +18,7 @@ import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { fault, Playground, type RegionErrorInit } from "../../../src/playground/mod.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
 import { startInBackground } from "../../../src/txn/background.ts";
-import { CommitWorld } from "../../helpers/commit_world.ts";
+import { CommitFixture } from "../../helpers/commit_world.ts";
 import { startScene } from "./call_fixture.ts";
 
 test("[KV-016] [TXN-001] keyspaces isolate transactions, and connect() rejects an unknown keyspace", async () => {
@@ -106,10 +106,10 @@ test("[TXN-003] background tasks beyond the limit are dropped with a warning", a
   const clock = new ManualClock();
   const failures: string[] = [];
   const background = new Background((name) => failures.push(name));
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const session = {
-    ...world.world.session,
-    settings: { ...world.world.session.settings, observe: (event: ClientEvent) => void events.push(event) },
+    ...world.base.session,
+    settings: { ...world.base.session.settings, observe: (event: ClientEvent) => void events.push(event) },
     background,
   };
   const told: unknown[] = [];
@@ -212,9 +212,9 @@ const MOVED = new Set(["epoch not match", "region not found", "recovery in progr
 
 for (const [name, error] of Object.entries(TRANSIENT)) {
   test(`[TXN-015] each write phase retries after "${name}" and sets is_retry_request`, async () => {
-    await using world = await CommitWorld.start();
+    await using world = await CommitFixture.start();
     for (const mode of ["optimistic", "pessimistic"] as const) {
-      const txn = await world.writing([], { mode, commit: "2pc" });
+      const txn = await world.beginWithWrites([], { mode, commit: "2pc" });
       const isLocked = mode === "pessimistic";
       const requests = [...(isLocked ? ["PessimisticLock"] as const : []), "Prewrite", "Commit"] as const;
       for (const request of requests) world.fault(`Kv${request}`, { type: "region-error", error });
@@ -240,8 +240,8 @@ const FINAL: Readonly<Record<string, RegionErrorInit>> = {
 
 for (const [name, error] of Object.entries(FINAL)) {
   test(`[TXN-015] "${name}" fails the commit without a retry`, async () => {
-    await using world = await CommitWorld.start();
-    const txn = await world.writing(["a"], { commit: "2pc" });
+    await using world = await CommitFixture.start();
+    const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
     const rule = world.fault({ method: "KvPrewrite" }, { type: "region-error", error });
     const begin = world.clock.now();
     await assert.rejects(
@@ -273,8 +273,8 @@ test("[KV-004] [KV-021] [TXN-186] [TXN-016] [TXN-019] [REG-050] [RPC-028] a plan
 });
 
 test("[TXN-020] a request carries its attempt timeout as max_execution_duration_ms and is retried after it", async () => {
-  await using world = await CommitWorld.start({ client: { attemptTimeoutMs: 700, timeoutMs: 10_000 } });
-  const txn = await world.writing(["a"], { commit: "2pc" });
+  await using world = await CommitFixture.start({ client: { attemptTimeoutMs: 700, timeoutMs: 10_000 } });
+  const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
   world.fault("KvPrewrite", fault.dropRequest());
   const begin = world.clock.now();
   await world.run(txn.commit());

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { type ClientEvent, TransactionDetails } from "../../../mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { bytes, text } from "../../helpers/fake_store.ts";
-import { CommitWorld } from "../../helpers/commit_world.ts";
+import { CommitFixture } from "../../helpers/commit_world.ts";
 import { startScene } from "./call_fixture.ts";
 
 test("[TXN-042] [ORA-012] [OBS-027] [OBS-066] [OBS-001] [OBS-060] [OBS-062] details record a transaction's steps, requests and regions, including background commits", async () => {
@@ -112,7 +112,7 @@ test("[TXN-041] onMemoryChange reports buffer growth, and its exceptions become 
 });
 
 test("[TXN-038] [TXN-017] [OBS-067] [OBS-068] heartbeats and rollbacks carry the transaction's priority, request source and resource group", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const txn = await world.begin({
     mode: "pessimistic",
     priority: "low",
@@ -133,8 +133,12 @@ test("[TXN-038] [TXN-017] [OBS-067] [OBS-068] heartbeats and rollbacks carry the
       ], name);
     }
   }
-  const lost = await world.writing(["b", "y"], { commit: "2pc", requestSource: "nightly", priority: "low" });
-  await world.world.put("y");
+  const lost = await world.beginWithWrites(["b", "y"], {
+    commit: "2pc",
+    requestSource: "nightly",
+    priority: "low",
+  });
+  await world.base.put("y");
   await assert.rejects(world.run(lost.commit()), { kind: "write-conflict" });
   await world.settle();
   const ofLost = [...world.contexts("Prewrite"), ...world.contexts("BatchRollback")]

@@ -2,12 +2,12 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { startWorld } from "../../helpers/txn_world.ts";
+import { startTxnFixture } from "../../helpers/txn_world.ts";
 
 const TEXT = new TextDecoder();
 
 test("[TXN-031] batchGet() omits a key deleted in the transaction, even if it is listed repeatedly", async () => {
-  await using world = await startWorld({ splitKeys: ["m"] });
+  await using world = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = world;
   const { txns } = await world.open();
   await clock.run(txns.run((txn) => ["a", "b", "m"].forEach((key) => txn.put(key, "old"))));

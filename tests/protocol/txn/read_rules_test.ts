@@ -40,7 +40,7 @@ test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to batches retried a
   const { snapshot, clock, regions } = scene((sent) => {
     if (isSplit) return { ...NOTHING, pairs: keysOf(sent).map((key) => pair(key)) };
     isSplit = true;
-    regions.cutAt(["m"]);
+    regions.splitAt(["m"]);
     return STALE;
   });
   const one = await snapshot({ firstAttemptTimeoutMs: 50 });

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { connect } from "../../../mod.ts";
 import { createNextCacheHandler, type NextCacheEntry } from "../../../src/adapters/next_cache.ts";
 import { Playground } from "../../../src/playground/mod.ts";
-import { inWorld } from "../../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../../helpers/adapter_world.ts";
 
 function entry(text: string, fields: Partial<NextCacheEntry> = {}): Promise<NextCacheEntry> {
   const value = new Response(text).body ?? new ReadableStream();
@@ -114,7 +114,7 @@ test("reads are cache misses and updateTags() rejects once the client is closed"
 });
 
 test("an entry of the default profile is evicted after 30 days", () =>
-  inWorld(async ({ client, clock, cluster }) => {
+  withAdapterFixture(async ({ client, clock, cluster }) => {
     const handler = createNextCacheHandler(client, { sweepEveryMs: 0 });
     await handler.set("a", entry("page", { timestamp: clock.wallNow(), expire: 0xffff_fffe }));
     for (const [days, expire] of [[29, 0xffff_fffe], [2, undefined]] as const) {
@@ -125,7 +125,7 @@ test("an entry of the default profile is evicted after 30 days", () =>
   }));
 
 test("a hit reads its soft tags once", () =>
-  inWorld(async ({ client, clock, cost }) => {
+  withAdapterFixture(async ({ client, clock, cost }) => {
     const handler = createNextCacheHandler(client, { sweepEveryMs: 0 });
     await handler.set("a", entry("page", { timestamp: clock.wallNow() }));
     const softTags = ["/page"];

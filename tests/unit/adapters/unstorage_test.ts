@@ -4,14 +4,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, connect, TikvError } from "../../../mod.ts";
 import { createUnstorageDriver, type UnstorageDriver } from "../../../src/adapters/unstorage.ts";
-import { inWorld } from "../../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../../helpers/adapter_world.ts";
 
 function open(client: Client): UnstorageDriver {
   return createUnstorageDriver(client, { sweepEveryMs: 0 });
 }
 
 test("a watch survives a throwing callback and an outage, and logs the exception", () =>
-  inWorld(async ({ client, cluster, elapse, warnings }) => {
+  withAdapterFixture(async ({ client, cluster, sleep, warnings }) => {
     const [here, there] = [open(client), open(client)];
     const seen: string[] = [];
     await here.watch((_, key) => {
@@ -19,19 +19,19 @@ test("a watch survives a throwing callback and an outage, and logs the exception
       throw new Error("a bug in the callback");
     });
     await there.setItem("a", "1");
-    await elapse(3_000);
+    await sleep(3_000);
     await cluster.stopStore(1n);
-    await elapse(30_000);
+    await sleep(30_000);
     await cluster.startStore(1n);
     await there.setItem("b", "1");
-    await elapse(20_000);
+    await sleep(20_000);
     assert.deepEqual(seen, ["a", "b"]);
     assert.equal(warnings.filter((message) => message.includes("watch callback")).length, 2);
     await here.dispose();
   }));
 
 test("a watch resumes from its cursor when the feed fails", () =>
-  inWorld(async ({ client, elapse, warnings }) => {
+  withAdapterFixture(async ({ client, sleep, warnings }) => {
     const failure = new AbortController();
     const changes = client.changes.bind(client);
     client.changes = (range, options) =>
@@ -40,34 +40,34 @@ test("a watch resumes from its cursor when the feed fails", () =>
     const seen: string[] = [];
     await here.watch((_, key) => seen.push(key));
     await open(client).setItem("a", "1");
-    await elapse(3_000);
+    await sleep(3_000);
     failure.abort(new TikvError("connection", "The feed broke"));
     await open(client).setItem("b", "1");
-    await elapse(5_000);
+    await sleep(5_000);
     assert.deepEqual(seen, ["a", "b"]);
     assert.match(warnings.join(), /will resume/);
     await here.dispose();
   }));
 
 test("a local write is reported immediately, and the last event of a key is its current state", () =>
-  inWorld(async ({ client, elapse }) => {
+  withAdapterFixture(async ({ client, sleep }) => {
     const here = open(client);
     const seen: string[] = [];
     await here.watch((event) => seen.push(event));
     await here.setItem("a", "1");
     await here.removeItem("a");
     assert.deepEqual(seen.splice(0), ["update", "remove"]);
-    await elapse(3_000);
+    await sleep(3_000);
     assert.equal(seen.length, 0);
     await open(client).setItem("a", "2");
     await here.removeItem("a");
-    await elapse(3_000);
+    await sleep(3_000);
     assert.deepEqual(seen.slice(-2), ["update", "remove"]);
     await here.dispose();
   }));
 
 test("writes of a key are merged in call order and keep the value they were called with", () =>
-  inWorld(async ({ client, cost }) => {
+  withAdapterFixture(async ({ client, cost }) => {
     const driver = open(client);
     const value = new Uint8Array(1);
     const writing = cost(() =>
@@ -81,7 +81,7 @@ test("writes of a key are merged in call order and keep the value they were call
 
 test("getKeys() omits expired items and reads only the values that may have expired", () => {
   let values = 0;
-  return inWorld(async ({ client, elapse }) => {
+  return withAdapterFixture(async ({ client, sleep }) => {
     const driver = open(client);
     const items = Array.from(
       { length: 900 },
@@ -89,7 +89,7 @@ test("getKeys() omits expired items and reads only the values that may have expi
     );
     await driver.setItems(items);
     await driver.setItem("1", "no longer expires");
-    await elapse(2_000);
+    await sleep(2_000);
     const live = items.filter(({ key, options }) => options.ttl !== 1 || key === "1").map(({ key }) => key);
     assert.deepEqual([await driver.getKeys(), values], [live.sort(), 300]);
     assert.deepEqual([await driver.getKeys("100"), await driver.getKeys("101")], [[], ["101"]]);
@@ -104,7 +104,7 @@ test("getKeys() omits expired items and reads only the values that may have expi
 });
 
 test("closing the client commits the queued writes", () =>
-  inWorld(async ({ client, cluster }) => {
+  withAdapterFixture(async ({ client, cluster }) => {
     const driver = open(client);
     await Promise.all([driver.setItem("a", "1"), driver.setItem("a", "2"), client.close()]);
     await using other = await connect(cluster);

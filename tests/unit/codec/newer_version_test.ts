@@ -7,7 +7,7 @@ import type { SchemaCodec } from "../../../src/codec/mod.ts";
 import { defineCollection } from "../../../src/collection/mod.ts";
 import { defineExpiring } from "../../../src/expiry/mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
-import { inWorld } from "../../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../../helpers/adapter_world.ts";
 import { FIRST_SCHEMA, SECOND_SCHEMA, UPGRADES, type User } from "../../helpers/user_releases.ts";
 
 const FIRST = { key: codec.utf8, value: codec.json(FIRST_SCHEMA) };
@@ -29,7 +29,7 @@ async function scanAll(client: Client): Promise<unknown> {
 
 for (const [mode, options] of Object.entries(MODES)) {
   test(`a blind write of a view or an expiring entry does not commit over a later version (${mode})`, () =>
-    inWorld(async ({ client }) => {
+    withAdapterFixture(async ({ client }) => {
       await client.transaction((txn) => {
         txn.sub("t/u/", SECOND).put("a", ADA);
         newSessions?.in(txn.sub("t/")).put("a", ADA, { ttlMs: 3_600_000 });
@@ -53,14 +53,14 @@ for (const [mode, options] of Object.entries(MODES)) {
     }));
 
   test(`a blind write replaces earlier versions, invalid values and expired entries (${mode})`, () =>
-    inWorld(async ({ client, elapse }) => {
+    withAdapterFixture(async ({ client, sleep }) => {
       await client.transaction((txn) => {
         txn.sub("u/", FIRST).put("a", ADA);
         txn.put("u/b", "{");
         txn.put("s/b", "no header");
         newSessions?.in(txn).put("a", ADA, { ttlMs: 10 });
       });
-      await elapse(1_000);
+      await sleep(1_000);
       await client.transaction(async (txn) => {
         for (const key of ["a", "b", "c", "a"]) {
           txn.sub("u/", SECOND).put(key, ADA);
@@ -75,7 +75,7 @@ for (const [mode, options] of Object.entries(MODES)) {
 }
 
 test("a blind write does not commit over a later version that was written after the transaction began", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     for (const [key, kind] of [["unlocked", "write-conflict"], ["locked", "codec"]] as const) {
       await using txn = await client.begin({ mode: "pessimistic" });
       await client.transaction((other) => other.sub("u/", SECOND).put(key, ADA));
@@ -86,7 +86,7 @@ test("a blind write does not commit over a later version that was written after 
   }));
 
 test("a write that was rolled back is not checked, and a view of bytes replaces any version", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) => ["a", "b"].forEach((key) => txn.sub("u/", SECOND).put(key, ADA)));
     await client.transaction((txn) => {
       const before = txn.savepoint();
@@ -98,7 +98,7 @@ test("a write that was rolled back is not checked, and a view of bytes replaces 
   }));
 
 test("the version check costs one request for all keys, and none for keys already read or without a schema", () =>
-  inWorld(async ({ client, cost }) => {
+  withAdapterFixture(async ({ client, cost }) => {
     const requests = async (body: (txn: Transaction) => unknown): Promise<number> =>
       (await cost(() => client.transaction(body)))[1];
     const keys = ["a", "b", "c"];
@@ -117,7 +117,7 @@ function inverted(inner: SchemaCodec<User, User>): Codec<User> {
 }
 
 test("a blind write with a wrapper that exposes its schema does not commit over a later version", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     const [older, newer] = [FIRST, SECOND].map(({ key, value }) => ({
       key,
       value: { ...inverted(value), schema: value.schema },
@@ -136,7 +136,7 @@ test("a blind write with a wrapper that exposes its schema does not commit over 
 
 for (const [mode, options] of Object.entries(MODES)) {
   test(`a collection without indexes or a schema does not commit over a later version (${mode})`, () =>
-    inWorld(async ({ client }) => {
+    withAdapterFixture(async ({ client }) => {
       const releases: [Codec<User>, Codec<User>][] = [
         [codec.json(), SECOND.value],
         [codec.structured(), codec.structured(SECOND_SCHEMA, { upgrades: UPGRADES })],
@@ -159,7 +159,7 @@ for (const [mode, options] of Object.entries(MODES)) {
 }
 
 test("a collection without indexes checks versions in one request, and not with a scalar codec", () =>
-  inWorld(async ({ client, cost }) => {
+  withAdapterFixture(async ({ client, cost }) => {
     const requests = [];
     for (const value of [codec.json<string>(), codec.utf8]) {
       const texts = defineCollection({ prefix: "t/", key: codec.utf8, value });

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, type Codec, codec, type Transaction } from "../../../mod.ts";
 import { defineCollection, type TransactionRunner, UniqueIndexError } from "../../../src/collection/mod.ts";
-import { inWorld } from "../../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../../helpers/adapter_world.ts";
 import { schemaOf } from "../../helpers/function_schema.ts";
 import {
   entriesOf,
@@ -62,7 +62,7 @@ const CHANGES: Record<string, [from: Codec<User>, to: Codec<User>]> = {
 
 for (const [change, [from, to]] of Object.entries(CHANGES)) {
   test(`after a change from ${change}, each write leaves exactly the record's entries`, () =>
-    inWorld(async ({ client }) => {
+    withAdapterFixture(async ({ client }) => {
       const [before, after] = [usersWith(from), usersWith(to)];
       for (const mode of MODES) {
         for (const action of ["put", "update", "delete", "reindex", "migrate"] as const) {
@@ -99,7 +99,7 @@ const REJECTIONS: Record<string, [from: Codec<User>, to: Codec<User>]> = {
 
 for (const [name, [from, to]] of Object.entries(REJECTIONS)) {
   test(`a record that ${name} rejects keeps its unique value until it is replaced or deleted`, () =>
-    inWorld(async ({ client }) => {
+    withAdapterFixture(async ({ client }) => {
       const after = usersWith(to);
       const eve = { name: "Eve", email: "a@x", role: "admin" };
       await client.transaction(async (txn) => {
@@ -124,7 +124,7 @@ for (const [name, [from, to]] of Object.entries(REJECTIONS)) {
 }
 
 test("a delete removes entries that reindex() derived with an intermediate schema", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) => usersWith(JSON_CODEC).in(txn).put("ada", ADA));
     await usersWith(codec.json(SECOND_SCHEMA)).reindex(client);
     const upgrades = [(user: User): User => ({ ...user, role: "guest", email: `3.${user.email}` })];
@@ -135,7 +135,7 @@ test("a delete removes entries that reindex() derived with an intermediate schem
   }));
 
 test("a pessimistic write finds entries that another release wrote after its start", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await using txn = await client.begin({ mode: "pessimistic" });
     await client.transaction((other) => usersWith(scrambled(JSON_CODEC)).in(other).put("ada", ADA));
     await usersWith(scrambled(NORMALIZING)).in(txn).delete("ada");
@@ -144,7 +144,7 @@ test("a pessimistic write finds entries that another release wrote after its sta
   }));
 
 test("reindex() conflicts with a delete by a release that derives other entries", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) => txn.put("user/ada", JSON.stringify(ADA)));
     await client.transaction((txn) => txn.put("user/bob", '{"name":"Bob"}'));
     let races = 0;
@@ -165,7 +165,7 @@ test("reindex() conflicts with a delete by a release that derives other entries"
 
 for (const mode of MODES) {
   test(`exactly one of two concurrent writes takes over the value of a missing record (${mode})`, () =>
-    inWorld(async ({ client }) => {
+    withAdapterFixture(async ({ client }) => {
       const users = usersWith(JSON_CODEC);
       await client.transaction((txn) => users.in(txn).put("ada", ADA));
       await client.transaction((txn) => txn.delete("user/ada"));
@@ -178,7 +178,7 @@ for (const mode of MODES) {
 }
 
 test("a release does not take over a value that another release derives from a live record", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) => usersWith(NORMALIZING).in(txn).put("ada", ADA));
     const eve = { name: "Eve", email: "ada@x" };
     await assert.rejects(
@@ -197,7 +197,7 @@ const WITHOUT_DEFAULT: Record<string, [from: Codec<User>, to: Codec<User>]> = {
 
 for (const [name, [from, to]] of Object.entries(WITHOUT_DEFAULT)) {
   test(`a unique default that ${name} no longer applies is free, and its new owner keeps it`, () =>
-    inWorld(async ({ client }) => {
+    withAdapterFixture(async ({ client }) => {
       const eve = { name: "Eve", email: "ada@x" };
       for (const mode of MODES) {
         for (const action of ["none", "put", "update", "delete", "reinsert"] as const) {
@@ -227,7 +227,7 @@ function writerOf(value: Codec<User>, txn: Transaction): UserWriter {
 }
 
 test("replacing a stale unique entry conflicts with a concurrent write that restores the value", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) => writerOf(DEFAULTING, txn).put("ada", { name: "ada" }));
     await using txn = await client.begin();
     await writerOf(JSON_CODEC, txn).put("eve", { name: "Eve", email: "ada@x" });
@@ -238,7 +238,7 @@ test("replacing a stale unique entry conflicts with a concurrent write that rest
   }));
 
 test("a live record keeps a stored unique value that the codec strips or the index function rejects", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) => writerOf(JSON_CODEC, txn).put("ada", ADA));
     const strip = (user: User): User => user.name === "Eve" ? user : { name: user.name };
     const byEmail = (user: User): string | undefined => user.name === "Eve" ? user.email : assert.fail();
@@ -258,7 +258,7 @@ test("a live record keeps a stored unique value that the codec strips or the ind
   }));
 
 test("after a normalization is removed, a write frees the old value in an index too large to search", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await fillEmailIndex(client);
     for (const [i, next] of [{ name: "A" }, { name: "A", email: "new@x" }, undefined].entries()) {
       await client.transaction((txn) =>
@@ -277,7 +277,7 @@ test("after a normalization is removed, a write frees the old value in an index 
 test("two writes of a pipelined transaction do not both take over a value when a flush is between them", async () => {
   let hold: Promise<void> | undefined;
   const held = Promise.withResolvers<void>();
-  await inWorld(async ({ client }) => {
+  await withAdapterFixture(async ({ client }) => {
     const users = usersWith(JSON_CODEC);
     await client.transaction((txn) => users.in(txn).put("ada", ADA));
     await client.transaction((txn) => txn.delete("user/ada"));
@@ -305,7 +305,7 @@ test("two writes of a pipelined transaction do not both take over a value when a
 });
 
 test("a record whose normalized unique value is a duplicate keeps its old entry, and put() is rejected", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     const after = usersWith(codec.json(SECOND_SCHEMA));
     await client.transaction(async (txn) => {
       await usersWith(JSON_CODEC).in(txn).put("ada", ADA);
@@ -317,7 +317,7 @@ test("a record whose normalized unique value is a duplicate keeps its old entry,
   }));
 
 test("a release never overwrites or deletes a record of a later version", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     const second = usersWith(codec.json(SECOND_SCHEMA, { upgrades: UPGRADES }));
     await client.transaction((txn) => second.in(txn).put("ada", ADA));
     const stored = await (await client.snapshot()).scan({}).toArray();
@@ -350,7 +350,7 @@ test("a release never overwrites or deletes a record of a later version", () =>
   }));
 
 test("a release whose codec wraps a schema codec does not overwrite a record of a later version", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     const second = usersWith(scrambled(codec.json(SECOND_SCHEMA, { upgrades: UPGRADES })));
     await client.transaction((txn) => second.in(txn).put("ada", ADA));
     await client.transaction(async (txn) => {
@@ -361,7 +361,7 @@ test("a release whose codec wraps a schema codec does not overwrite a record of 
   }));
 
 test("values that resemble a version header are replaced and deleted", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     for (const value of [codec.utf8, codec.json<string>(), codec.json(schemaOf((text: string) => text))]) {
       const texts = defineCollection({
         prefix: "t/",
@@ -377,7 +377,7 @@ test("values that resemble a version header are replaced and deleted", () =>
   }));
 
 test("with opaque codecs and a large index, every write frees the previous unique value", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await fillEmailIndex(client);
     const before = usersWith(salted(JSON_CODEC));
     const after = usersWith(salted(mapped(JSON_CODEC, reversed, reversed)));
@@ -397,7 +397,7 @@ test("with opaque codecs and a large index, every write frees the previous uniqu
   }));
 
 test("a write that cannot find its entry in a large index is rejected, unless the value does not decode", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await fillEmailIndex(client);
     const after = usersWith(scrambled(NORMALIZING));
     await client.transaction(async (txn) => {
@@ -428,7 +428,7 @@ function fillEmailIndex(client: Client): Promise<void> {
 }
 
 test("with a schema, put() with unchanged entries costs one read and update() costs two", () =>
-  inWorld(async ({ client, cost }) => {
+  withAdapterFixture(async ({ client, cost }) => {
     const users = usersWith(codec.json(SECOND_SCHEMA));
     const put = (): Promise<void> => client.transaction((txn) => users.in(txn).put("bob", { name: "Bob" }));
     assert.deepEqual([(await cost(put))[1], (await cost(put))[1]], [2, 2]);
@@ -438,7 +438,7 @@ test("with a schema, put() with unchanged entries costs one read and update() co
   }));
 
 test("after reverting to a plain codec, update() restores the unique entry of an unchanged value", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     const [normalizing, plain] = [usersWith(NORMALIZING), usersWith(JSON_CODEC)];
     await client.transaction((txn) => plain.in(txn).put("ada", ADA));
     await normalizing.reindex(client);

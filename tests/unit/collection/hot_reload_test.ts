@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { codec } from "../../../mod.ts";
 import type * as collection from "../../../src/collection/mod.ts";
-import { inWorld } from "../../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../../helpers/adapter_world.ts";
 
 const ROOT = resolve(import.meta.dirname ?? ".", "../../..");
 
@@ -29,7 +29,7 @@ test("collections and TransactionDetails from reloaded modules work with an exis
       value: codec.utf8,
       unique: { byName: (name) => name },
     });
-    await inWorld(async ({ client, warnings }) => {
+    await withAdapterFixture(async ({ client, warnings }) => {
       const details = new TransactionDetails();
       await client.transaction(async (txn) => {
         await assert.rejects(

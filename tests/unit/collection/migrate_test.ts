@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { type Client, codec } from "../../../mod.ts";
 import { Reservations } from "../../../src/collection/reservations.ts";
 import { defineCollection, type TransactionRunner } from "../../../src/collection/mod.ts";
-import { inWorld } from "../../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../../helpers/adapter_world.ts";
 import { schemaOf } from "../../helpers/function_schema.ts";
 import {
   FIRST_SCHEMA,
@@ -31,7 +31,7 @@ async function scanAll(client: Client): Promise<unknown> {
 }
 
 test("a dry run writes nothing and lists the failures of the real run, including duplicates across pages", () =>
-  inWorld(async ({ client, warnings }) => {
+  withAdapterFixture(async ({ client, warnings }) => {
     await fill(client, 300, {
       u101: { name: "" },
       u102: { name: "A", email: "Same@x" },
@@ -59,7 +59,7 @@ test("a dry run writes nothing and lists the failures of the real run, including
   }));
 
 test("migrate() resumes after the last transaction, and rejects the cursor of another job", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await fill(client, 300);
     let cursor: string | undefined;
     const totals = { entries: 0, runs: 0 };
@@ -90,7 +90,7 @@ test("migrate() resumes after the last transaction, and rejects the cursor of an
   }));
 
 test("migrate() keeps the first 1,000 failures and passes all of them to onProgress", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) => {
       for (let i = 0; i < 1_100; i++) txn.put(`user/${i}`, "{");
     });
@@ -100,7 +100,7 @@ test("migrate() keeps the first 1,000 failures and passes all of them to onProgr
   }));
 
 test("migrate() lets two records swap their unique values", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await fill(client, 2, { u100: { name: "b", email: "a" }, u101: { name: "a", email: "b" } });
     const upgrades = [(user: User): User => ({ ...user, email: user.name })];
     assert.equal((await usersWith(codec.json(FIRST_SCHEMA, { upgrades })).migrate(client)).failed, 0);
@@ -111,7 +111,7 @@ test("migrate() lets two records swap their unique values", () =>
   }));
 
 test("reindex() does not index a random default, and migrate() stores it", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await fill(client, 1, { u100: { name: "N" } });
     let next = 0;
     const users = usersWith(
@@ -125,7 +125,7 @@ test("reindex() does not index a random default, and migrate() stores it", () =>
   }));
 
 test("migrate() does not rewrite with a codec that transforms twice, or with plain JSON", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) => txn.put("n/a", "5.0"));
     const before = await scanAll(client);
     const plain = codec.json<number>();
@@ -138,7 +138,7 @@ test("migrate() does not rewrite with a codec that transforms twice, or with pla
   }));
 
 test("migrate() splits a page above the transaction size limit, and reports a single oversized record", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) => {
       for (const [key, size] of Object.entries({ a: 700, b: 700, c: 3_000, d: 700 })) {
         txn.put(`n/${key}`, `${size}`);
@@ -159,7 +159,7 @@ test("migrate() splits a page above the transaction size limit, and reports a si
   }));
 
 test("migrate() rewrites with a randomized codec, as in a rotation of encryption keys", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     let nonce = 0;
     const notesWith = (keyId: number) =>
       defineCollection({
@@ -207,7 +207,7 @@ test("a full reservation table calls onFull once and keeps its entries", () => {
 });
 
 test("migrate() leaves the entries of a duplicate as they are, so the previous release can still delete them", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await fill(client, 2, { u100: { name: "A", email: "Same@x" }, u101: { name: "B", email: "SAME@x" } });
     assert.deepEqual((await second.migrate(client)).skipped.map(({ key }) => key), ["u101"]);
     await client.transaction((txn) => first.in(txn).delete("u101"));

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { codec } from "../../../mod.ts";
 import { defineCollection, type TransactionRunner, UniqueIndexError } from "../../../src/collection/mod.ts";
-import { inWorld } from "../../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../../helpers/adapter_world.ts";
 
 interface User {
   readonly city: string;
@@ -28,7 +28,7 @@ const UNINDEXABLE = [{ city: "Rome" }, { ...GOOD, city: "x".repeat(9_000) }, {
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
   test(`records that a new index rejects can be updated, repaired and deleted (${mode})`, () =>
-    inWorld(async ({ client }) => {
+    withAdapterFixture(async ({ client }) => {
       for (const old of UNINDEXABLE) {
         await client.transaction(async (txn) => {
           for (const key of ["a", "b"]) await before.in(txn).put(key, old);
@@ -52,7 +52,7 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
 }
 
 test("reindex() indexes valid records and reports the others as skipped", () =>
-  inWorld(async ({ client, warnings }) => {
+  withAdapterFixture(async ({ client, warnings }) => {
     const first = defineCollection({ ...BASE, indexes: { byCity: (user) => user.city.length } });
     await client.transaction(async (txn) => {
       for (const [i, user] of [...UNINDEXABLE, GOOD].entries()) await first.in(txn).put(`u${i}`, user);
@@ -71,7 +71,7 @@ test("reindex() indexes valid records and reports the others as skipped", () =>
   }));
 
 test("reindex() reports duplicates in a new unique index, and they can still be updated", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await client.transaction(async (txn) => {
       for (const key of ["a", "b", "c"]) await before.in(txn).put(key, { ...GOOD, email: "same" });
     });
@@ -88,7 +88,7 @@ test("reindex() reports duplicates in a new unique index, and they can still be 
   }));
 
 test("reindex() finishes although its first 15 commits race with a writer", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     await client.transaction(async (txn) => {
       for (let i = 10; i < 40; i++) await before.in(txn).put(`u${i}`, GOOD);
     });
@@ -108,7 +108,7 @@ test("reindex() finishes although its first 15 commits race with a writer", () =
   }));
 
 test("an update that changes no index costs one read and one commit, and one more read to confirm a unique value", () =>
-  inWorld(async ({ client, cost }) => {
+  withAdapterFixture(async ({ client, cost }) => {
     await client.transaction((txn) => users.in(txn).put("a", GOOD));
     await client.transaction((txn) => users.in(txn).put("b", { ...GOOD, email: "b" }));
     const update = (key: string) => (): Promise<unknown> =>
@@ -117,7 +117,7 @@ test("an update that changes no index costs one read and one commit, and one mor
   }));
 
 test("find() matches the whole value, and accepts the prefix cursors of earlier releases", () =>
-  inWorld(async ({ client }) => {
+  withAdapterFixture(async ({ client }) => {
     type Path = [string, ...(string | null | Uint8Array)[]];
     const paths = defineCollection({
       ...BASE,

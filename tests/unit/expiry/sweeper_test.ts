@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { type Client, codec, connect } from "../../../mod.ts";
 import { contains } from "../../../src/bytes/key_range.ts";
 import { defineExpiring } from "../../../src/expiry/mod.ts";
-import { inWorld } from "../../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../../helpers/adapter_world.ts";
 
 const OPTIONS = { prefix: "c/", key: codec.utf8, value: codec.utf8 };
 
@@ -14,31 +14,31 @@ async function storedKeys(client: Client): Promise<Uint8Array[]> {
 }
 
 test("an empty sweep takes one timestamp", () =>
-  inWorld(async ({ client, cost }) => {
+  withAdapterFixture(async ({ client, cost }) => {
     assert.deepEqual(await cost(() => defineExpiring(OPTIONS).sweep(client)), [1, 16]);
   }));
 
 test("an idle sweeper does not scan the keys it has deleted, but finds backdated entries", () => {
   const scans: { startKey: Uint8Array; endKey: Uint8Array }[] = [];
-  return inWorld(async ({ client, cluster, elapse }) => {
+  return withAdapterFixture(async ({ client, cluster, sleep }) => {
     const codes = defineExpiring(OPTIONS);
     await using _sweeper = codes.startSweeper(client);
     await client.transaction((txn) => codes.in(txn).put("a", "x", { ttlMs: 1 }));
     const [, indexKey] = await storedKeys(client);
     assert.ok(indexKey !== undefined);
-    await elapse(120_000);
+    await sleep(120_000);
     assert.deepEqual(await storedKeys(client), []);
     scans.length = 0;
-    await elapse(45_000);
+    await sleep(45_000);
     assert.ok(scans.length >= 16);
     assert.ok(!scans.some(({ startKey: start, endKey: end }) => contains({ start, end }, indexKey)));
 
     await client.transaction((txn) => codes.in(txn).put("local", "x", { expiresAtMs: 1 }));
-    await elapse(46_000);
+    await sleep(46_000);
     assert.deepEqual(await storedKeys(client), []);
     await client.transaction((txn) => defineExpiring(OPTIONS).in(txn).put("remote", "x", { expiresAtMs: 1 }));
     cluster.jumpTso(3_600_000);
-    await elapse(46_000);
+    await sleep(46_000);
     assert.deepEqual(await storedKeys(client), []);
   }, {
     interceptors: [(call, next) => {
@@ -49,46 +49,46 @@ test("an idle sweeper does not scan the keys it has deleted, but finds backdated
 });
 
 test("a sweeper retries an entry that was locked", () =>
-  inWorld(async ({ client, elapse }) => {
+  withAdapterFixture(async ({ client, sleep }) => {
     const codes = defineExpiring(OPTIONS);
     await using _sweeper = codes.startSweeper(client);
     await client.transaction((txn) => codes.in(txn).put("a", "x", { ttlMs: 1 }));
     await using holder = await client.begin({ mode: "pessimistic" });
     await holder.lock(["c/a"]);
-    await elapse(120_000);
+    await sleep(120_000);
     assert.equal((await storedKeys(client)).length, 2);
     await holder.rollback();
-    await elapse(46_000);
+    await sleep(46_000);
     assert.deepEqual(await storedKeys(client), []);
   }));
 
 test("a sweeper logs failures and survives an outage and a throwing onError", () =>
-  inWorld(async ({ client, cluster, elapse, warnings }) => {
+  withAdapterFixture(async ({ client, cluster, sleep, warnings }) => {
     const codes = defineExpiring(OPTIONS);
     await client.transaction((txn) => codes.in(txn).put("a", "x", { ttlMs: 1 }));
     const onError = (): never => assert.fail("a bug in the callback");
     await using _sweeper = codes.startSweeper(client, { onError, timeoutMs: 200 });
     await cluster.stopStore(1n);
-    await elapse(46_000);
+    await sleep(46_000);
     assert.match(warnings.join(), /sweep failed.*"onError" callback/);
     await cluster.startStore(1n);
-    await elapse(90_000);
+    await sleep(90_000);
     assert.deepEqual(await storedKeys(client), []);
   }));
 
 test("a sweeper stops when its client is closed", () =>
-  inWorld(async ({ client, elapse, warnings }) => {
+  withAdapterFixture(async ({ client, sleep, warnings }) => {
     const errors: unknown[] = [];
     await using _sweeper = defineExpiring(OPTIONS).startSweeper(client, {
       onError: (error) => errors.push(error),
     });
     await client.close();
-    await elapse(300_000);
+    await sleep(300_000);
     assert.deepEqual([errors.length, warnings], [1, []]);
   }));
 
 test("a foreign value is kept and does not block the sweep", () =>
-  inWorld(async ({ client, warnings }) => {
+  withAdapterFixture(async ({ client, warnings }) => {
     const codes = defineExpiring(OPTIONS);
     await client.transaction((txn) => {
       for (const key of ["ab", "ba"]) codes.in(txn).put(key, "x", { expiresAtMs: 1 });
@@ -100,12 +100,12 @@ test("a foreign value is kept and does not block the sweep", () =>
   }));
 
 test("get() follows PD's clock when the local clock is behind", () =>
-  inWorld(async ({ client, cluster, cost, elapse }) => {
+  withAdapterFixture(async ({ client, cluster, cost, sleep }) => {
     const codes = defineExpiring(OPTIONS);
     cluster.jumpTso(3_600_000);
     await client.transaction((txn) => codes.in(txn).put("a", "x", { ttlMs: 1_000 }));
     assert.deepEqual(await cost(async () => assert.equal(await codes.get(client, "a"), "x")), [0, 1]);
-    await elapse(1_100);
+    await sleep(1_100);
     assert.equal(await codes.get(client, "a"), undefined);
     await using fresh = await connect(cluster);
     assert.equal(await codes.get(fresh, "a"), undefined);

@@ -163,7 +163,7 @@ test("[RAW-012] a scan continues without gaps or duplicates after a region split
   const load = (page: PageRequest): Promise<Entry[] | typeof STALE> => {
     if (isStale && utf8Decode(page.range.start) === "k00050") {
       isStale = false;
-      table.regions.cutAt(["k00050", "k00070"]);
+      table.regions.splitAt(["k00050", "k00070"]);
       return Promise.resolve(STALE);
     }
     return Promise.resolve(table.read(page, false));
@@ -206,7 +206,7 @@ test("next() during a read throws, instead of ending the scan early", async () =
 test("return() waits for the read in flight and starts no other", async () => {
   for (const page of [[], [{ key: new Uint8Array(1), value: new Uint8Array(1) }]]) {
     const table = tableOf({ keys: [] });
-    table.regions.cutAt(["m"]);
+    table.regions.splitAt(["m"]);
     const response = Promise.withResolvers<Entry[]>();
     let loads = 0;
     const pages = table.scan({ timing: "on-demand", load: () => (loads++, response.promise) });

@@ -58,7 +58,7 @@ test("sendToKey() locates the region again after a stale-region error", async ()
   const regions = new FakeRegions(["b"], () => {
     if (!isStale) return reply;
     isStale = false;
-    regions.cutAt(["c"]);
+    regions.splitAt(["c"]);
     return STALE;
   });
   const key = utf8Encode("b");
@@ -72,7 +72,7 @@ test("[RAW-021] sendItems() regroups only the shard whose region was stale", asy
   const regions = new FakeRegions(["m"], ({ region }) => {
     if (utf8Decode(region.start) !== "m" || !isStale) return reply;
     isStale = false;
-    regions.cutAt(["m", "t"]);
+    regions.splitAt(["m", "t"]);
     return STALE;
   });
   const taken: string[] = [];
@@ -106,7 +106,7 @@ test("[RAW-011] sendRange() locates a long range in windows and reshards a stale
   const regions = new FakeRegions(["b", "d", "f", "h"], ({ region }) => {
     if (utf8Decode(region.start) !== "d" || !isStale) return reply;
     isStale = false;
-    regions.cutAt(["b", "d", "e", "f", "h"]);
+    regions.splitAt(["b", "d", "e", "f", "h"]);
     return STALE;
   });
   regions.window = 2;

@@ -35,7 +35,7 @@ test("[RAW-007] ttl() tells never, seconds left, and no such key apart", async (
     "gone": { error: "", notFound: true, ttl: 0n },
   };
   const { raw } = fakeStore({
-    answer: ({ body }) => replies[text((body as { key: Uint8Array }).key)],
+    respond: ({ body }) => replies[text((body as { key: Uint8Array }).key)],
     client: { apiVersion: "v1ttl" },
   });
   assert.deepEqual(
@@ -45,7 +45,7 @@ test("[RAW-007] ttl() tells never, seconds left, and no such key apart", async (
 });
 
 test("[RAW-005] batchGet() is in the order of the request, without what is absent, each key once", async () => {
-  const { raw, data, bodies } = fakeStore({ borders: ["m"] });
+  const { raw, data, bodies } = fakeStore({ splitKeys: ["m"] });
   for (const key of ["z", "a", "b"]) data.set(key, bytes(`${key}!`));
   data.set("empty", new Uint8Array(0));
   const found = await raw.batchGet(["z", "b", "absent", "z", "a", "empty"]);
@@ -63,7 +63,7 @@ test("[RAW-005] batchGet() is in the order of the request, without what is absen
 
 test("[RAW-005] batchGet() fails when a pair could not be read, trap 42: it is not taken for absent", async () => {
   const pair = { key: bytes(""), value: bytes(""), error: { abort: "engine is broken", retryable: "" } };
-  const { raw } = fakeStore({ answer: () => ({ pairs: [pair], kvs: [pair] }) });
+  const { raw } = fakeStore({ respond: () => ({ pairs: [pair], kvs: [pair] }) });
   const isServer = (error: unknown): boolean =>
     TikvError.is(error) && error.kind === "server" && /engine is broken/.test(error.message);
   await assert.rejects(raw.batchGet(["a"]), isServer);
@@ -138,7 +138,7 @@ test("[RAW-014] scanKeys() leaves the values at the store", async () => {
 });
 
 test("[RAW-026] [RAW-027] batchScan() reads the first entries of each range, in the order of the ranges", async () => {
-  const { raw, data } = fakeStore({ borders: ["b"] });
+  const { raw, data } = fakeStore({ splitKeys: ["b"] });
   for (const key of ["a1", "a2", "a3", "b1", "c1"]) data.set(key, bytes(key));
   const found = await raw.batchScan([{ start: "b" }, { prefix: "a" }, { prefix: "x" }], { eachLimit: 2 });
   assert.deepEqual(found.map((entries) => entries.map(({ value }) => text(value))), [["b1", "c1"], [
@@ -206,8 +206,8 @@ test("[RAW-018] columnFamily() sends the name with every request", async () => {
 test("[RAW-015] checksum() combines what the regions answer, trap 44: an error text is not zero", async () => {
   let sent = 0;
   const { raw } = fakeStore({
-    borders: ["m"],
-    answer: () =>
+    splitKeys: ["m"],
+    respond: () =>
       ++sent === 1
         ? { error: "", checksum: 0b1100n, totalKvs: 2n, totalBytes: 10n }
         : { error: "", checksum: 0b1010n, totalKvs: 3n, totalBytes: 20n },
@@ -219,7 +219,7 @@ test("[RAW-015] checksum() combines what the regions answer, trap 44: an error t
     totalKeys: 5n,
     totalBytes: 30n,
   });
-  const broken = fakeStore({ answer: () => ({ error: "no", checksum: 0n, totalKvs: 0n, totalBytes: 0n }) });
+  const broken = fakeStore({ respond: () => ({ error: "no", checksum: 0n, totalKvs: 0n, totalBytes: 0n }) });
   await assert.rejects(broken.raw.checksum({}), (error) => TikvError.is(error) && error.kind === "server");
 });
 
@@ -234,8 +234,8 @@ test("[RAW-011] deletePrefix() removes what begins with the prefix and nothing e
 
 test("[RAW-027] coprocessor() asks each region for its ranges, and answers in their order", async () => {
   const { raw, bodiesOf } = fakeStore({
-    borders: ["m"],
-    answer: ({ body }) => ({ error: "", data: (body as { data: Uint8Array }).data }),
+    splitKeys: ["m"],
+    respond: ({ body }) => ({ error: "", data: (body as { data: Uint8Array }).data }),
   });
   const replies = await raw.coprocessor("sum", {
     version: "^1.0",

@@ -10,7 +10,7 @@ import { noObserver } from "../../../src/observe/events.ts";
 import { requestTracerOf } from "../../../src/observe/request_trace.ts";
 import { GuardedTracer, type TracerLike } from "../../../src/observe/tracer.ts";
 import { failure, regionError, RegionFixture, type StoreStep } from "../../helpers/region_fixture.ts";
-import { allIn, namesIn } from "../../helpers/span_tree.ts";
+import { flattenSpans, spanNames } from "../../helpers/span_tree.ts";
 import { OK, PUT, request, send, TXN_GET } from "./sending.ts";
 
 async function traced(fixture: RegionFixture, tracer: TracerLike = new SpanRecorder()): Promise<void> {
@@ -40,7 +40,7 @@ describe("Region request tracing", () => {
     const script = [regionError({ serverIsBusy: {} }), failure("connection"), () => OK];
     const { result } = await send(fixture, script, PUT);
     assert.deepEqual(result, OK);
-    assert.deepEqual(namesIn(spans.roots), ["RawPut", "back-off", "RawPut", "back-off", "RawPut"]);
+    assert.deepEqual(spanNames(spans.roots), ["RawPut", "back-off", "RawPut", "back-off", "RawPut"]);
     const [busy, wait, lost, , last] = spans.roots;
     assert.deepEqual(busy?.attributes, {
       "rpc.method": "RawPut",
@@ -77,7 +77,7 @@ describe("Region request tracing", () => {
     const [get] = spans.roots;
     const at = get?.startedAt ?? NaN;
     assert.deepEqual(
-      allIn(spans.roots).map((
+      flattenSpans(spans.roots).map((
         { name, startedAt, endedAt },
       ) => [name, startedAt - at, (endedAt ?? NaN) - at]),
       [
@@ -112,7 +112,7 @@ describe("Region request tracing", () => {
     ], TXN_GET);
     const at = spans.roots[0]?.startedAt ?? NaN;
     assert.deepEqual(
-      allIn(spans.roots).slice(2).map(({ name, startedAt, endedAt }) => [
+      flattenSpans(spans.roots).slice(2).map(({ name, startedAt, endedAt }) => [
         name,
         startedAt - at,
         (endedAt ?? NaN) - at,

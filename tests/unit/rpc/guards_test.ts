@@ -93,11 +93,11 @@ test("a request that would crash TiKV is rejected before sending, even if an int
     assert.deepEqual([error.kind, error.isMaybeExecuted], ["misuse", false]);
     return true;
   });
-  assert.deepEqual([store.singles.length, store.streams.length], [0, 0]);
+  assert.deepEqual([store.unaryCalls.length, store.streams.length], [0, 0]);
 });
 
 test("KvGC is a unary call, because TiKV does not respond to it in a batch", async () => {
   const store = new ScriptedStore();
   await store.send("KvGC", { safePoint: 1n });
-  assert.deepEqual([store.singles.length, store.streams.length], [1, 0]);
+  assert.deepEqual([store.unaryCalls.length, store.streams.length], [1, 0]);
 });

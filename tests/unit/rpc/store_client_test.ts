@@ -21,7 +21,7 @@ test("[RPC-020] [RPC-021] interceptors see each attempt before it is batched, th
       log.push(`${name} out`);
     }
   };
-  const store = new ScriptedStore({ answers: true, interceptors: [interceptor("a"), interceptor("b")] });
+  const store = new ScriptedStore({ autoRespond: true, interceptors: [interceptor("a"), interceptor("b")] });
   const plain = { key: new Uint8Array([7]) };
   await store.send("RawGet", plain, { regionId: 5n });
   assert.deepEqual(log, ["a in", "b in", "b out", "a out"]);
@@ -52,7 +52,7 @@ test("[RPC-021] an interceptor can send another body, and send more than once", 
     await next(call);
     return await next({ ...call, request: { key: new Uint8Array([42]) } });
   };
-  const store = new ScriptedStore({ answers: true, interceptors: [twice] });
+  const store = new ScriptedStore({ autoRespond: true, interceptors: [twice] });
   assert.equal(await store.get(1), 42);
   assert.equal(store.stream(0).batches.length, 2);
 });
@@ -76,11 +76,11 @@ test("[RPC-019] identical concurrent ResolveLock requests to a region are collap
   ];
   await store.settle();
   assert.equal(store.stream(0).batches.flat().length, 8);
-  store.stream(0).answer(store.stream(0).batches.flat());
+  store.stream(0).respond(store.stream(0).batches.flat());
   await Promise.all(calls);
   const again = resolve(store);
   await store.settle();
-  store.stream(0).answer(store.stream(0).batches[1] ?? []);
+  store.stream(0).respond(store.stream(0).batches[1] ?? []);
   await again;
 });
 
@@ -94,7 +94,7 @@ test("[RPC-020] interceptors see a collapsed request once, and its callers time 
   });
   const [short, ...long] = [resolve(store, { timeoutMs: 10 }), resolve(store), resolve(store)];
   await assert.rejects(store.clock.run(short as Promise<unknown>), TimeoutError);
-  store.stream(0).answer(store.stream(0).batches.flat());
+  store.stream(0).respond(store.stream(0).batches.flat());
   await Promise.all(long);
   assert.deepEqual(seen, ["KvResolveLock"]);
   assert.equal(store.clock.pendingTimers, 0);
@@ -104,7 +104,7 @@ test("[RPC-019] one caller's timeout does not cancel a collapsed request", async
   const store = new ScriptedStore();
   const [short, long] = [resolve(store, { timeoutMs: 10 }), resolve(store, { timeoutMs: 500 })];
   await assert.rejects(store.clock.run(short), TimeoutError);
-  store.stream(0).answer(store.stream(0).batches.flat());
+  store.stream(0).respond(store.stream(0).batches.flat());
   await long;
   assert.equal(store.clock.pendingTimers, 0);
 });

@@ -79,12 +79,12 @@ function pdAt(now: bigint): Pd {
 }
 
 async function send(time: Pd, name: CommandName, body: object): Promise<unknown> {
-  const store = new ScriptedStore({ answers: true, time });
+  const store = new ScriptedStore({ autoRespond: true, time });
   try {
     await store.clock.run(store.send(name, body as BodyOf<typeof name>));
     return "sent";
   } catch (error) {
-    assert.deepEqual([store.streams.length, store.singles.length], [0, 0], `${name} was sent`);
+    assert.deepEqual([store.streams.length, store.unaryCalls.length], [0, 0], `${name} was sent`);
     assert.ok(error instanceof RpcError && !error.isMaybeExecuted, String(error));
     return error.kind;
   }
@@ -126,7 +126,7 @@ test("a store-computed timestamp is validated with PD only if it is more than a 
 
 test("timestamps set by an interceptor are validated too", async () => {
   const later: Interceptor = (call, next) => next({ ...call, request: { key, version: LAST + (5n << 18n) } });
-  const store = new ScriptedStore({ answers: true, time: pdAt(LAST), interceptors: [later] });
+  const store = new ScriptedStore({ autoRespond: true, time: pdAt(LAST), interceptors: [later] });
   await assert.rejects(store.clock.run(store.send("KvGet", { key, version: LAST })), {
     kind: "misuse",
     message: `Cannot send KvGet: it has a timestamp more than 5 ms ahead of the cluster, whose newest is ` +
@@ -138,7 +138,7 @@ test("timestamps set by an interceptor are validated too", async () => {
 test("a request is not sent, and not undetermined, if PD cannot validate its timestamp", async () => {
   const outage = new TikvError("timeout", "PD is unavailable");
   const time: ClusterTime = { last: LAST, timestamp: () => Promise.reject(outage) };
-  const store = new ScriptedStore({ answers: true, time });
+  const store = new ScriptedStore({ autoRespond: true, time });
   const sending = store.clock.run(store.send("KvPrewrite", { ...prewrite, startVersion: LAST + 1n }));
   await assert.rejects(sending, { kind: "timeout", isMaybeExecuted: false, cause: outage });
   assert.equal(store.streams.length, 0);

@@ -13,16 +13,16 @@ import { ManualClock } from "../../../src/testing/mod.ts";
 import { createLocks, type Locks } from "../../../src/txn/locks/client_locks.ts";
 import type { Timestamp } from "../../../src/types.ts";
 import { text } from "../../helpers/fake_store.ts";
-import { begin, openWatched } from "../../helpers/lock_world.ts";
-import { SnapshotWorld } from "../../helpers/snapshot_world.ts";
-import { startWorld } from "../../helpers/txn_world.ts";
+import { begin, openRecording } from "../../helpers/lock_world.ts";
+import { SnapshotFixture } from "../../helpers/snapshot_world.ts";
+import { startTxnFixture } from "../../helpers/txn_world.ts";
 
-function locksOf(world: SnapshotWorld): Locks {
-  return createLocks(world.snapshotParts, {});
+function locksOf(world: SnapshotFixture): Locks {
+  return createLocks(world.dependencies, {});
 }
 
 /** Scans the locks of the first region. */
-async function found(world: SnapshotWorld): Promise<LockInfo[]> {
+async function found(world: SnapshotFixture): Promise<LockInfo[]> {
   const { routing } = world.session;
   const request = routing.sender.request(COMMANDS.KvScanLock, {
     maxVersion: 0xffff_ffff_ffff_ffffn,
@@ -37,7 +37,7 @@ async function found(world: SnapshotWorld): Promise<LockInfo[]> {
 }
 
 test("[TXN-170] resolve() removes the locks of finished transactions and returns the remaining TTL of live ones", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const locks = locksOf(world);
   const over = await world.ts();
   await world.prewrite(["p", "s"], { startTs: over });
@@ -52,7 +52,7 @@ test("[TXN-170] resolve() removes the locks of finished transactions and returns
 });
 
 test("[TXN-170] resolve() with readTs returns the transactions to ignore and to read through", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const locks = locksOf(world);
   const over = await world.ts();
   await world.prewrite(["p", "s"], { startTs: over });
@@ -65,7 +65,7 @@ test("[TXN-170] resolve() with readTs returns the transactions to ignore and to 
 });
 
 test("[TXN-170] resolve() with lite leaves the other locks of a large transaction", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const locks = locksOf(world);
   const startTs = await world.ts();
   await world.prewrite(["p", "s", "t"], { startTs, txnSize: 1_000n });
@@ -82,7 +82,7 @@ test("[TXN-170] resolve() with lite leaves the other locks of a large transactio
 });
 
 test("[TXN-170] outcome() returns a commit, waits for a live transaction and rolls back an unknown one", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const locks = locksOf(world);
   const committed = await world.ts();
   await world.prewrite(["a"], { startTs: committed });
@@ -109,7 +109,7 @@ test("[TXN-170] outcome() returns a commit, waits for a live transaction and rol
 });
 
 test("[TXN-169] waiting() lists blocked readers and is empty after they finish", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const locks = locksOf(world);
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs, secondaries: ["s"], ttlMs: 1_000n });
@@ -132,9 +132,9 @@ test("[TXN-169] waiting() lists blocked readers and is empty after they finish",
 });
 
 test("[TXN-169] waiting() also lists blocked prewrites and lock calls", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const { locks } = client.parts.txn();
   const holder = await begin(world, client);
   await clock.run(holder.lock(["a", "b"]));
@@ -161,7 +161,7 @@ test("[TXN-169] waiting() also lists blocked prewrites and lock calls", async ()
 });
 
 test("[TXN-171] resolve() and outcome() reject invalid locks, options and timestamps", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const locks = locksOf(world);
   await assert.rejects(locks.resolve([{ key: "a" } as unknown as LockInfo]), TypeError);
   await assert.rejects(locks.resolve([], { readTS: 1n } as object), /did you mean "readTs"/);

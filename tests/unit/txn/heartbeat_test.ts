@@ -5,20 +5,28 @@ import { test } from "node:test";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { LockWaitTimeoutError, TxnAbortedError } from "../../../src/errors.ts";
-import { begin, locksIn, openWatched, seed, text, valueOf, type Watched } from "../../helpers/lock_world.ts";
+import {
+  begin,
+  locksIn,
+  openRecording,
+  type RecordingClient,
+  seed,
+  text,
+  valueOf,
+} from "../../helpers/lock_world.ts";
 import { openLocks } from "../../helpers/fair_world.ts";
-import { startWorld } from "../../helpers/txn_world.ts";
+import { startTxnFixture } from "../../helpers/txn_world.ts";
 
-function beats(client: Watched): [string | undefined, bigint][] {
+function beats(client: RecordingClient): [string | undefined, bigint][] {
   return client.bodies("KvTxnHeartBeat").map((
     { primaryLock, adviseLockTtl },
   ) => [text(primaryLock), adviseLockTtl]);
 }
 
 test("[TXN-123] heartbeats start with the primary lock and each extends its TTL by 18 s", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   await clock.advance(30_000);
   assert.deepEqual(beats(client), []);
@@ -38,10 +46,10 @@ test("[TXN-123] heartbeats start with the primary lock and each extends its TTL 
 });
 
 test("[TXN-123] heartbeats stop on commit, rollback, failure and close()", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
   for (const how of ["rollback", "commit", "no writes", "failure", "close"]) {
-    const client = await openWatched(world);
+    const client = await openRecording(world);
     const txn = await begin(world, client);
     await clock.run(txn.lock(["a"]));
     await clock.advance(11_000);
@@ -50,22 +58,22 @@ test("[TXN-123] heartbeats stop on commit, rollback, failure and close()", async
     if (how === "commit" || how === "no writes") await clock.run(txn.commit());
     if (how === "failure") {
       world.cluster.losePessimisticLocks("a");
-      await seed(world, await openWatched(world), { a: "2" });
+      await seed(world, await openRecording(world), { a: "2" });
       await assert.rejects(clock.run(txn.commit()));
     }
     if (how === "close") await clock.run(client.parts.close());
     await clock.advance(60_000);
     assert.equal(beats(client).length, 1, how);
-    assert.deepEqual(await locksIn(world, await openWatched(world)), [], how);
+    assert.deepEqual(await locksIn(world, await openRecording(world)), [], how);
   }
 });
 
 test("[TXN-123] a lock response that arrives after the transaction ends starts no heartbeat", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
   let letGo = (): void => {};
   const held = new Promise<void>((resolve) => letGo = resolve);
-  const client = await openWatched(world, {
+  const client = await openRecording(world, {
     interceptors: [async (call, next) => {
       const reply = await next(call);
       if (call.method === "KvPessimisticLock") await held;
@@ -82,29 +90,29 @@ test("[TXN-123] a lock response that arrives after the transaction ends starts n
 });
 
 test("[TXN-123] [T-38] a heartbeat can switch primaries, stop and restart, but not restart after close()", async () => {
-  await using world = await startWorld();
-  const { heartbeat, locks, beats, lock } = await openLocks(world);
+  await using world = await startTxnFixture();
+  const { heartbeat, locks, heartbeats, lock } = await openLocks(world);
   await lock(["a", "b"]);
   heartbeat.start(utf8Encode("a"));
-  assert.deepEqual(await beats(10_500), ["a"]);
+  assert.deepEqual(await heartbeats(10_500), ["a"]);
   heartbeat.start(utf8Encode("b"));
-  assert.deepEqual(await beats(10_500), ["b"]);
+  assert.deepEqual(await heartbeats(10_500), ["b"]);
   heartbeat.stop();
-  assert.deepEqual(await beats(10_500), []);
+  assert.deepEqual(await heartbeats(10_500), []);
   heartbeat.start(utf8Encode("a"));
-  assert.deepEqual(await beats(10_500), ["a"]);
+  assert.deepEqual(await heartbeats(10_500), ["a"]);
   heartbeat.close();
   heartbeat.start(utf8Encode("a"));
   assert.equal(heartbeat.isRunning, false);
-  assert.deepEqual(await beats(30_000), []);
+  assert.deepEqual(await heartbeats(30_000), []);
   locks.releaseInBackground("undone");
 });
 
 test("[TXN-123] a failed heartbeat is retried before the lock expires", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock, cluster } = world;
-  const client = await openWatched(world);
-  const other = await openWatched(world);
+  const client = await openRecording(world);
+  const other = await openRecording(world);
   const txn = await begin(world, client);
   await clock.run(txn.lock(["a"]));
   cluster.faults.add({ method: "KvTxnHeartBeat", times: 2 }, fault.dropRequest());
@@ -118,9 +126,9 @@ test("[TXN-123] a failed heartbeat is retried before the lock expires", async ()
 });
 
 test("[TXN-123] heartbeats resume after a TSO outage, unlike in client-go", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock, cluster } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   await clock.run(txn.lock(["a"]));
   cluster.faults.add({ method: "Tso" }, fault.dropRequest());
@@ -134,9 +142,9 @@ test("[TXN-123] heartbeats resume after a TSO outage, unlike in client-go", asyn
 });
 
 test("[TXN-123] heartbeats stop after prolonged failures, and the next lock call aborts the transaction", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock, cluster } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   await clock.run(txn.lock(["a"]));
   cluster.faults.add({ method: "KvTxnHeartBeat" }, fault.dropRequest());
@@ -156,9 +164,9 @@ test("[TXN-123] heartbeats stop after prolonged failures, and the next lock call
 });
 
 test("[TXN-123] a heartbeat that finds no primary lock aborts the transaction at its next lock call", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock, cluster } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   let attempts = 0;
   await clock.run(client.txns.run(async (txn) => {
     await txn.lock(["a"]);
@@ -176,9 +184,9 @@ test("[TXN-123] a heartbeat that finds no primary lock aborts the transaction at
 });
 
 test("[TXN-123] [CFG-023] heartbeats stop after one hour", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { a: "1" });
   const txn = await begin(world, client);
   await clock.run(txn.lock(["a"]));
@@ -188,16 +196,16 @@ test("[TXN-123] [CFG-023] heartbeats stop after one hour", async () => {
   assert.equal(beats(client).length, 400);
   await assert.rejects(clock.run(txn.lock(["b"])), TxnAbortedError);
   // The lock has expired.
-  const other = await begin(world, await openWatched(world));
+  const other = await begin(world, await openRecording(world));
   await clock.run(other.lock(["a"], { waitMs: 0 }));
   await clock.run(other.rollback());
   await clock.run(txn.rollback());
 });
 
 test("[TXN-123] a transaction whose heartbeats failed cannot commit, even without writes", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock, cluster } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   await clock.run(txn.lock(["a"]));
   cluster.faults.add({ method: "KvTxnHeartBeat" }, fault.dropRequest());

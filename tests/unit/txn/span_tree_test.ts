@@ -3,15 +3,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SpanRecorder } from "../../../cli/commands/trace/span_recorder.ts";
-import { begin, openWatched, seed } from "../../helpers/lock_world.ts";
-import { allIn, namesIn } from "../../helpers/span_tree.ts";
-import { startWorld } from "../../helpers/txn_world.ts";
+import { begin, openRecording, seed } from "../../helpers/lock_world.ts";
+import { flattenSpans, spanNames } from "../../helpers/span_tree.ts";
+import { startTxnFixture } from "../../helpers/txn_world.ts";
 
 test("[OBS-050] [CFG-028] [OBS-075] a transaction's calls, store RPCs and TSO requests nest under its span", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
   const tracer = new SpanRecorder();
-  const client = await openWatched(world, { tracer });
+  const client = await openRecording(world, { tracer });
   await seed(world, client, { a: "1" });
   tracer.roots.length = 0;
   await clock.run(client.txns.run(async (txn) => {
@@ -20,7 +20,7 @@ test("[OBS-050] [CFG-028] [OBS-075] a transaction's calls, store RPCs and TSO re
     txn.put("a", "2");
   }, { commit: "2pc" }));
   await clock.advance(100);
-  assert.deepEqual(namesIn(tracer.roots), [
+  assert.deepEqual(spanNames(tracer.roots), [
     [
       "transaction",
       "Tso",
@@ -29,23 +29,23 @@ test("[OBS-050] [CFG-028] [OBS-075] a transaction's calls, store RPCs and TSO re
       ["txn.commit", "KvPrewrite", "Tso", "KvCommit"],
     ],
   ]);
-  for (const { name, endedAt, hasFailed } of allIn(tracer.roots)) {
+  for (const { name, endedAt, hasFailed } of flattenSpans(tracer.roots)) {
     assert.deepEqual([name, endedAt !== undefined, hasFailed], [name, true, false]);
   }
 });
 
 test("[OBS-050] a lock wait timeout marks its spans as failed, and no span contains a key", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
   const tracer = new SpanRecorder();
-  const client = await openWatched(world, { tracer });
-  const other = await openWatched(world);
+  const client = await openRecording(world, { tracer });
+  const other = await openRecording(world);
   const holder = await begin(world, other, { mode: "pessimistic" });
   await clock.run(holder.getForUpdate("secret"));
   tracer.roots.length = 0;
   const waiting = client.txns.run((txn) => txn.lock(["secret"], { waitMs: 50 }), { mode: "pessimistic" });
   await assert.rejects(clock.run(waiting), { kind: "lock-wait-timeout" });
-  const spans = allIn(tracer.roots);
+  const spans = flattenSpans(tracer.roots);
   const names = spans.map(({ name }) => name);
   assert.ok(names.includes("KvPessimisticLock"), names.join());
   const failed = spans.filter(({ hasFailed }) => hasFailed);
@@ -58,15 +58,15 @@ test("[OBS-050] a lock wait timeout marks its spans as failed, and no span conta
 });
 
 test("background refreshes create no spans", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
   const tracer = new SpanRecorder();
-  const client = await openWatched(world, { tracer, storesRefreshMs: 1_000 });
+  const client = await openRecording(world, { tracer, storesRefreshMs: 1_000 });
   await clock.run(client.txns.run((txn) => txn.get("a")));
   await clock.advance(100);
-  const asked = allIn(tracer.roots).length;
+  const asked = flattenSpans(tracer.roots).length;
   const events = client.events.length;
   await clock.advance(10_000);
   assert.ok(client.events.slice(events).some((event) => event.type === "rpc"), "a refresh was sent");
-  assert.equal(allIn(tracer.roots).length, asked);
+  assert.equal(flattenSpans(tracer.roots).length, asked);
 });

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { SpanLike, SpanValue, TracerLike } from "../../../src/observe/tracer.ts";
-import { begin, openWatched, seed } from "../../helpers/lock_world.ts";
-import { startWorld } from "../../helpers/txn_world.ts";
+import { begin, openRecording, seed } from "../../helpers/lock_world.ts";
+import { startTxnFixture } from "../../helpers/txn_world.ts";
 
 interface Span {
   readonly name: string;
@@ -32,11 +32,11 @@ function recorder(): { readonly spans: Span[]; readonly tracer: TracerLike } {
 }
 
 test("[CFG-028] [OBS-050] each transaction call and scan page has a span without keys", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
   const { spans, tracer } = recorder();
-  await seed(world, await openWatched(world), { secret1: "1", secret2: "2", secret3: "3" });
-  const client = await openWatched(world, { tracer });
+  await seed(world, await openRecording(world), { secret1: "1", secret2: "2", secret3: "3" });
+  const client = await openRecording(world, { tracer });
   await clock.run(client.txns.run(async (txn) => {
     await txn.get("secret1");
     await txn.getForUpdate("secret2");
@@ -60,11 +60,11 @@ test("[CFG-028] [OBS-050] each transaction call and scan page has a span without
 });
 
 test("a call that fails ends its span with an error", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
   const { spans, tracer } = recorder();
-  const client = await openWatched(world, { tracer });
-  const other = await openWatched(world);
+  const client = await openRecording(world, { tracer });
+  const other = await openRecording(world);
   const txn = await begin(world, client, { mode: "optimistic" });
   txn.put("a", "1");
   await seed(world, other, { a: "2" });

@@ -9,8 +9,8 @@ import type { BeginOptions } from "../../../src/txn/transaction/options.ts";
 import { openSnapshot } from "../../../src/txn/snapshot/snapshot.ts";
 import type { SnapshotOptions } from "../../../src/txn/snapshot/snapshot_options.ts";
 import type { Timestamp } from "../../../src/types.ts";
-import { SnapshotWorld } from "../../helpers/snapshot_world.ts";
-import { startWorld, type World } from "../../helpers/txn_world.ts";
+import { SnapshotFixture } from "../../helpers/snapshot_world.ts";
+import { startTxnFixture, type TxnFixture } from "../../helpers/txn_world.ts";
 
 interface Counted {
   readonly txns: Transactions;
@@ -19,7 +19,7 @@ interface Counted {
   take(): number;
 }
 
-async function counted(world: World): Promise<Counted> {
+async function counted(world: TxnFixture): Promise<Counted> {
   const { parts, txns } = await world.open();
   const layers = parts.txn();
   const { oracle } = layers.session;
@@ -66,7 +66,7 @@ const COMMITS: readonly {
 
 for (const { name, options, lock = 0, commit } of COMMITS) {
   test(`[TXN-021] ${name} makes the expected TSO requests at begin, lock and commit`, async () => {
-    await using world = await startWorld();
+    await using world = await startTxnFixture();
     const { txns, take } = await counted(world);
     const txn = await world.clock.run(txns.begin(options));
     assert.equal(take(), 1);
@@ -83,7 +83,7 @@ for (const { name, options, lock = 0, commit } of COMMITS) {
 }
 
 test('[TXN-021] a snapshot with an explicit or "latest" timestamp makes no TSO request', async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { snapshot, take } = await counted(world);
   const ts = await snapshot({});
   assert.equal(take(), 1);
@@ -93,7 +93,7 @@ test('[TXN-021] a snapshot with an explicit or "latest" timestamp makes no TSO r
 });
 
 test("[TXN-021] a read-only commit and a rollback make no TSO request", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { txns, take } = await counted(world);
   const reader = await world.clock.run(txns.begin());
   await world.clock.run(reader.get("a"));
@@ -105,7 +105,7 @@ test("[TXN-021] a read-only commit and a rollback make no TSO request", async ()
 });
 
 test("[TXN-021] an async commit that falls back to 2PC makes one extra TSO request", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { txns, take } = await counted(world);
   const others = await counted(world);
   const txn = await world.clock.run(txns.begin({ commit: "async" }));
@@ -121,7 +121,7 @@ test("[TXN-021] an async commit that falls back to 2PC makes one extra TSO reque
 });
 
 test("[TXN-021] [TXN-010] [ORA-009] a transaction with the startTs option makes a single TSO request", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { txns, take } = await counted(world);
   const other = await counted(world);
   const startTs = await other.snapshot({});
@@ -134,7 +134,7 @@ test("[TXN-021] [TXN-010] [ORA-009] a transaction with the startTs option makes 
 });
 
 test("[TXN-021] [TXN-007] [ORA-006] one timestamp serves the expiry checks of all locks in a batch", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const startTs = await world.ts();
   const keys = Array.from({ length: 20 }, (_, index) => `k${index}`);
   for (const key of keys) await world.prewrite([key], { startTs: await world.ts(), ttlMs: 60_000n });

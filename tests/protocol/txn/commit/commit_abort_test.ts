@@ -8,7 +8,7 @@ import { fault } from "../../../../src/playground/mod.ts";
 import type { BeginOptions } from "../../../../src/txn/transaction/options.ts";
 import type { Transaction } from "../../../../src/txn/transaction/api.ts";
 import { abortReasons } from "../../../helpers/abort_reasons.ts";
-import { CommitWorld, failureOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, failureOf } from "../../../helpers/commit_world.ts";
 
 type Commit = NonNullable<BeginOptions["commit"]>;
 
@@ -21,7 +21,7 @@ type End =
 interface Phase {
   readonly what: string;
   /** Stalls the commit in this phase. */
-  readonly stall: (world: CommitWorld) => void;
+  readonly stall: (world: CommitFixture) => void;
   readonly ends: Readonly<Partial<Record<Commit, End>>>;
   /** Whether readers see the writes afterwards. */
   readonly isCommitted?: Readonly<Partial<Record<Commit, boolean>>>;
@@ -75,7 +75,7 @@ const PHASES: readonly Phase[] = [
 /** Starts a commit and aborts it with `reason` one second later. */
 async function abortWith(
   reason: unknown,
-  world: CommitWorld,
+  world: CommitFixture,
   commit: (options: { signal: AbortSignal }) => Promise<unknown>,
 ): Promise<{ readonly committing: Promise<unknown>; readonly isReason: (error: unknown) => boolean }> {
   const caller = new AbortController();
@@ -90,10 +90,10 @@ type Commits = (options: { signal: AbortSignal }) => Promise<unknown>;
 
 /** Ways to interrupt a commit, each with a predicate for the resulting error or cause. */
 const TRIGGERS = {
-  "an abort": (world: CommitWorld, commit: Commits) => abortWith(new Error("gone"), world, commit),
-  "an abort with a TikvError": (world: CommitWorld, commit: Commits) =>
+  "an abort": (world: CommitFixture, commit: Commits) => abortWith(new Error("gone"), world, commit),
+  "an abort with a TikvError": (world: CommitFixture, commit: Commits) =>
     abortWith(new TikvError("server-busy", "something else has failed"), world, commit),
-  "a timeout": (_: CommitWorld, commit: (options: { timeoutMs: number }) => Promise<unknown>) => {
+  "a timeout": (_: CommitFixture, commit: (options: { timeoutMs: number }) => Promise<unknown>) => {
     const committing = commit({ timeoutMs: 1_000 });
     committing.catch(() => {});
     return Promise.resolve({
@@ -109,7 +109,7 @@ for (const [trigger, interrupt] of Object.entries(TRIGGERS)) {
       for (const mode of ["optimistic", "pessimistic"] as const) {
         const ids = end === "undetermined" ? "[TXN-070] [T-01] [T-03]" : "[TXN-070] [T-18]";
         test(`${ids} a commit interrupted by ${trigger} ${what} is ${end} (${commit}, ${mode})`, async () => {
-          await using world = await CommitWorld.start(PLAIN);
+          await using world = await CommitFixture.start(PLAIN);
           const txn = await open(world, { commit, mode });
           stall(world);
           const { committing, isReason } = await interrupt(world, (options) => txn.commit(options));
@@ -132,17 +132,17 @@ for (const [trigger, interrupt] of Object.entries(TRIGGERS)) {
 }
 
 /** Begins a transaction that writes two keys of one region, and locks them if it is pessimistic. */
-async function open(world: CommitWorld, options: BeginOptions): Promise<Transaction> {
-  const txn = await world.writing(["a", "b"], options);
+async function open(world: CommitFixture, options: BeginOptions): Promise<Transaction> {
+  const txn = await world.beginWithWrites(["a", "b"], options);
   if (options.mode === "pessimistic") await world.run(txn.lock(["a", "b"]));
-  world.forget();
+  world.clearSent();
   return txn;
 }
 
 for (const commit of ["2pc", "async", "1pc"] as const) {
   test(`[TXN-070] [T-03] an aborted commit is undetermined regardless of the abort reason's error kind (${commit})`, async () => {
     for (const reason of abortReasons()) {
-      await using world = await CommitWorld.start(PLAIN);
+      await using world = await CommitFixture.start(PLAIN);
       const txn = await open(world, { commit });
       world.fault({ method: commit === "2pc" ? "KvCommit" : "KvPrewrite" }, fault.dropReply());
       const { committing } = await abortWith(reason, world, (options) => txn.commit(options));
@@ -158,7 +158,7 @@ for (const commit of ["2pc", "async", "1pc"] as const) {
 
 test("[TXN-070] transaction() does not retry because of a retryable abort reason", async () => {
   for (const reason of abortReasons()) {
-    await using world = await CommitWorld.start(PLAIN);
+    await using world = await CommitFixture.start(PLAIN);
     const caller = new AbortController();
     let runs = 0;
     const running = world.txns.run(async (txn) => {
@@ -175,7 +175,7 @@ test("[TXN-070] transaction() does not retry because of a retryable abort reason
 });
 
 test("[TXN-070] commit() with an aborted signal sends no prewrite", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const reason = new Error("gone");
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const txn = await open(world, { mode });
@@ -193,7 +193,7 @@ for (const commit of ["2pc", "async"] as const) {
   test(`[TXN-070] [TXN-096] an abort between two prewrite batches rolls back, because one key was never locked (${commit})`, async () => {
     const caller = new AbortController();
     const reason = new Error("gone");
-    await using world = await CommitWorld.start({
+    await using world = await CommitFixture.start({
       client: {
         regionConcurrency: 1,
         interceptors: [async (call, next) => {
@@ -203,7 +203,7 @@ for (const commit of ["2pc", "async"] as const) {
         }],
       },
     });
-    const txn = await world.writing(["a", "x"], { commit });
+    const txn = await world.beginWithWrites(["a", "x"], { commit });
     assert.equal(await failureOf(world.run(txn.commit({ signal: caller.signal }))), reason);
     await world.settle();
     assert.deepEqual(world.order(), ["Prewrite", "BatchRollback", "BatchRollback"]);
@@ -214,7 +214,7 @@ for (const commit of ["2pc", "async"] as const) {
 }
 
 test("[TXN-070] transaction() does not retry an undetermined commit", async () => {
-  await using world = await CommitWorld.start({ client: { attemptTimeoutMs: 1_000 } });
+  await using world = await CommitFixture.start({ client: { attemptTimeoutMs: 1_000 } });
   let runs = 0;
   const rule = world.fault({ method: "KvPrewrite" }, fault.dropReply());
   const error = await failureOf(world.run(world.txns.run((txn) => {
@@ -229,8 +229,8 @@ test("[TXN-070] transaction() does not retry an undetermined commit", async () =
 });
 
 test("[TXN-070] calls during and after a commit are misuse errors", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a"], { commit: "2pc" });
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
   world.fault({ method: "KvCommit" }, fault.delay(100));
   const committing = txn.commit();
   for (const early of [() => txn.put("b", "1"), () => txn.delete("a"), () => txn.savepoint()]) {
@@ -245,15 +245,15 @@ test("[TXN-070] calls during and after a commit are misuse errors", async () => 
 });
 
 test("[TXN-070] calls after a failed or undetermined commit have the commit error as their cause", async () => {
-  await using world = await CommitWorld.start();
-  const failed = await world.writing(["a"], { commit: "2pc" });
-  await world.world.put("a");
+  await using world = await CommitFixture.start();
+  const failed = await world.beginWithWrites(["a"], { commit: "2pc" });
+  await world.base.put("a");
   const error = await failureOf(world.run(failed.commit()));
   const misuse = await failureOf(failed.get("a")) as { kind: string; cause: unknown };
   assert.deepEqual([misuse.kind, misuse.cause], ["misuse", error]);
   await failed.rollback();
 
-  const lost = await world.writing(["b"], { commit: "2pc" });
+  const lost = await world.beginWithWrites(["b"], { commit: "2pc" });
   world.fault("KvCommit", fault.undeterminedResult());
   const undetermined = await failureOf(world.run(lost.commit()));
   const rejected = await failureOf(lost.rollback()) as { kind: string; cause: unknown };
@@ -270,13 +270,13 @@ const CLOSED: readonly (readonly [what: string, method: string, commit: Commit, 
 
 for (const [what, method, commit, end] of CLOSED) {
   test(`[TXN-070] close() during ${what} leaves the transaction ${end}`, async () => {
-    await using world = await CommitWorld.start();
-    const txn = await world.writing(["a", "b"], { commit });
+    await using world = await CommitFixture.start();
+    const txn = await world.beginWithWrites(["a", "b"], { commit });
     world.fault({ method }, fault.dropReply());
     const committing = failureOf(txn.commit());
     await world.settle(100);
     const before = world.clock.now();
-    const closing = world.world.parts.close();
+    const closing = world.base.parts.close();
     const error = await world.run(committing) as { kind: string; cause: { kind: string } };
     await world.run(closing);
     assert.ok(world.clock.now() - before <= 10_000);
@@ -287,26 +287,26 @@ for (const [what, method, commit, end] of CLOSED) {
 }
 
 test("[TXN-080] close() waits for secondaries that are being committed", async () => {
-  await using world = await CommitWorld.start();
-  await using other = await CommitWorld.start({ joins: world });
-  const txn = await world.writing(["a", "x"], { commit: "2pc" });
+  await using world = await CommitFixture.start();
+  await using other = await CommitFixture.start({ joins: world });
+  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
   world.fault({ method: "KvCommit", key: "x" }, fault.delay(2_000));
   await world.run(txn.commit());
-  await world.run(world.world.parts.close());
+  await world.run(world.base.parts.close());
   assert.deepEqual(await other.locked(), []);
   assert.deepEqual(await other.read("a", "x"), ["a", "x"]);
 });
 
 test("[TXN-080] close() waits for secondaries for a bounded time, and readers resolve the remaining locks", async () => {
-  await using world = await CommitWorld.start();
-  await using other = await CommitWorld.start({ joins: world });
+  await using world = await CommitFixture.start();
+  await using other = await CommitFixture.start({ joins: world });
   for (const commit of ["2pc", "async"] as const) {
-    const txn = await world.writing(["a", "x"], { commit });
+    const txn = await world.beginWithWrites(["a", "x"], { commit });
     if (commit === "async") world.fault({ method: "KvCommit" }, fault.dropRequest());
     await world.run(txn.commit());
   }
   const before = world.clock.now();
-  await world.run(world.world.parts.close());
+  await world.run(world.base.parts.close());
   assert.ok(world.clock.now() - before <= 10_000);
   world.cluster.faults.clear();
   assert.deepEqual(await other.locked(), ["a", "x"]);
@@ -315,12 +315,12 @@ test("[TXN-080] close() waits for secondaries for a bounded time, and readers re
 });
 
 test("[TXN-081] close() right after a failed commit waits for the rollback", async () => {
-  await using world = await CommitWorld.start();
-  await using other = await CommitWorld.start({ joins: world });
-  const txn = await world.writing(["a", "x"], { commit: "2pc" });
-  await world.world.put("x");
+  await using world = await CommitFixture.start();
+  await using other = await CommitFixture.start({ joins: world });
+  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
+  await world.base.put("x");
   world.fault({ method: "KvBatchRollback" }, fault.delay(500));
   await assert.rejects(world.run(txn.commit()), { kind: "write-conflict" });
-  await world.run(world.world.parts.close());
+  await world.run(world.base.parts.close());
   assert.deepEqual(await other.locked(), []);
 });

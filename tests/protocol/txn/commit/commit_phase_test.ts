@@ -12,13 +12,13 @@ import type { BackgroundTask } from "../../../../src/txn/identity.ts";
 import type { CommitInfo } from "../../../../src/txn/transaction/options.ts";
 import type { Timestamp } from "../../../../src/types.ts";
 import { bytes } from "../../../helpers/fake_store.ts";
-import { CommitWorld, failureOf, textOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, failureOf, textOf } from "../../../helpers/commit_world.ts";
 
 const HOUR = 3_600_000n << 18n;
 
 test("[TXN-070] [TXN-021] 2PC prewrites, fetches a timestamp, and commits the primary and then the secondaries", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a", "x"], { commit: "2pc" });
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
   const asked = world.timestamps();
   const { commitTs, path } = await world.run(txn.commit());
   assert.equal(world.timestamps() - asked, 1);
@@ -43,10 +43,10 @@ test("[TXN-070] [TXN-021] 2PC prewrites, fetches a timestamp, and commits the pr
 });
 
 test("[TXN-070] [TXN-039] a read-only transaction commits without a request or an onCommit call", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const told: CommitInfo[] = [];
   for (const mode of ["optimistic", "pessimistic"] as const) {
-    const txn = await world.writing([], { mode, onCommit: (info) => told.push(info) });
+    const txn = await world.beginWithWrites([], { mode, onCommit: (info) => told.push(info) });
     assert.deepEqual(await world.run(txn.commit()), { commitTs: undefined, path: "none" });
     assert.deepEqual([world.order(), txn.state], [[], "committed"]);
   }
@@ -54,22 +54,22 @@ test("[TXN-070] [TXN-039] a read-only transaction commits without a request or a
 });
 
 test("[TXN-070] repeated and concurrent commit() calls share one commit", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a", "x"], { commit: "2pc" });
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
   const [first, second] = await world.run(Promise.all([txn.commit(), txn.commit()]));
   const third = await world.run(txn.commit());
   await world.settle();
   assert.deepEqual([second, third], [first, first]);
   assert.equal(world.bodies("Commit").length, 2);
-  const failing = await world.writing(["a"]);
-  await world.world.put("a");
+  const failing = await world.beginWithWrites(["a"]);
+  await world.base.put("a");
   const errors = await Promise.all([failureOf(world.run(failing.commit())), failureOf(failing.commit())]);
   assert.equal(errors[0], errors[1]);
 });
 
 test("[TXN-072] [TXN-080] secondaries are committed in the background after the primary", async () => {
-  await using world = await CommitWorld.start({ limits: { batchBytes: 1 } });
-  const txn = await world.writing(["b", "a", "x"], { commit: "2pc" });
+  await using world = await CommitFixture.start({ limits: { batchBytes: 1 } });
+  const txn = await world.beginWithWrites(["b", "a", "x"], { commit: "2pc" });
   world.fault({ method: "KvCommit" }, fault.delay(100));
   const before = world.clock.now();
   await world.run(txn.commit());
@@ -87,14 +87,14 @@ test("[TXN-072] [TXN-080] secondaries are committed in the background after the 
 });
 
 test("[TXN-080] [T-20] a failed secondary batch affects neither the commit nor the other batches", async () => {
-  await using world = await CommitWorld.start({ limits: { batchBytes: 1 } });
-  const txn = await world.writing(["a", "b", "x", "y"], { commit: "2pc" });
+  await using world = await CommitFixture.start({ limits: { batchBytes: 1 } });
+  const txn = await world.beginWithWrites(["a", "b", "x", "y"], { commit: "2pc" });
   world.fault({ method: "KvCommit", key: "b" }, fault.requestError("no"));
   await world.run(txn.commit());
   assert.equal(txn.state, "committed");
   await world.settle(50_000);
   assert.deepEqual(await world.locked(), ["b"]);
-  const warnings = world.world.events.filter(({ type }) => type === "warning");
+  const warnings = world.base.events.filter(({ type }) => type === "warning");
   assert.ok(warnings.length >= 1);
   // A reader commits the leftover lock.
   assert.deepEqual(await world.read("a", "b", "x", "y"), ["a", "b", "x", "y"]);
@@ -102,7 +102,7 @@ test("[TXN-080] [T-20] a failed secondary batch affects neither the commit nor t
 
 test("[TXN-080] [T-20] with regionConcurrency 1, secondary batches after a failed one are still sent", async () => {
   const gone = create(KeyErrorSchema, { txnLockNotFound: { key: bytes("b") } });
-  await using world = await CommitWorld.start({
+  await using world = await CommitFixture.start({
     limits: { batchBytes: 1 },
     client: {
       regionConcurrency: 1,
@@ -115,7 +115,7 @@ test("[TXN-080] [T-20] with regionConcurrency 1, secondary batches after a faile
       }],
     },
   });
-  const txn = await world.writing(["a", "b", "x", "y"], { commit: "2pc" });
+  const txn = await world.beginWithWrites(["a", "b", "x", "y"], { commit: "2pc" });
   await world.run(txn.commit());
   await world.settle();
   assert.deepEqual(await world.locked(), ["b"]);
@@ -123,7 +123,7 @@ test("[TXN-080] [T-20] with regionConcurrency 1, secondary batches after a faile
 
 test("[CFG-023] regionConcurrency bounds the prewrites in flight", async () => {
   let [now, most] = [0, 0];
-  await using world = await CommitWorld.start({
+  await using world = await CommitFixture.start({
     limits: { batchBytes: 1 },
     client: {
       regionConcurrency: 2,
@@ -134,16 +134,16 @@ test("[CFG-023] regionConcurrency bounds the prewrites in flight", async () => {
       }],
     },
   });
-  const txn = await world.writing(["a", "b", "c", "x", "y", "z"], { commit: "2pc" });
+  const txn = await world.beginWithWrites(["a", "b", "c", "x", "y", "z"], { commit: "2pc" });
   await world.run(txn.commit());
   await world.settle();
   assert.deepEqual([now, most], [0, 2]);
 });
 
 test("[TXN-080] [T-17] secondaries are still committed after the caller aborts", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const caller = new AbortController();
-  const txn = await world.writing(["a", "x"], { commit: "2pc" });
+  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
   world.fault({ method: "KvCommit", key: "x" }, fault.delay(5_000));
   await world.run(txn.commit({ signal: caller.signal, timeoutMs: 1_000 }));
   caller.abort(new Error("gone"));
@@ -152,8 +152,8 @@ test("[TXN-080] [T-17] secondaries are still committed after the caller aborts",
 });
 
 test("[TXN-079] [TXN-078] [T-19] CommitTsExpired on the primary retries with a new commitTs, which all keys use", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a", "x"], { commit: "2pc" });
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
   let reading: Promise<unknown> | undefined;
   const accepted: Timestamp[] = [];
   const told: Timestamp[] = [];
@@ -166,7 +166,7 @@ test("[TXN-079] [TXN-078] [T-19] CommitTsExpired on the primary retries with a n
     checkSchema: async (ts) => {
       told.push(ts);
       // A read after the commitTs was fetched pushes the lock's min_commit_ts.
-      reading ??= world.world.snapshot().then((snapshot) => snapshot.get("a"));
+      reading ??= world.base.snapshot().then((snapshot) => snapshot.get("a"));
       await reading;
     },
   });
@@ -184,9 +184,9 @@ test("[TXN-079] [TXN-078] [T-19] CommitTsExpired on the primary retries with a n
 });
 
 /** Starts a fixture that rewrites the first Commit response. */
-async function withCommitResponse(rewrite: (reply: CommitReply) => CommitReply): Promise<CommitWorld> {
+async function withCommitResponse(rewrite: (reply: CommitReply) => CommitReply): Promise<CommitFixture> {
   let isFirst = true;
-  return await CommitWorld.start({
+  return await CommitFixture.start({
     client: {
       interceptors: [async (call, next) => {
         if (call.method !== "KvCommit" || !isFirst) return await next(call);
@@ -208,26 +208,26 @@ function expired(key: string, ahead: bigint): (reply: CommitReply) => CommitRepl
 
 test("[TXN-079] [T-19] CommitTsExpired for a key other than the primary aborts the transaction", async () => {
   await using world = await withCommitResponse(expired("b", 1n));
-  const txn = await world.writing(["a", "b"], { commit: "2pc" });
+  const txn = await world.beginWithWrites(["a", "b"], { commit: "2pc" });
   await assert.rejects(world.run(txn.commit()), { kind: "txn-aborted" });
   assert.equal(world.bodies("Commit").length, 1);
 });
 
 test("[TXN-079] [T-19] CommitTsExpired with a min_commit_ts more than an hour ahead is a protocol error", async () => {
   await using far = await withCommitResponse(expired("a", HOUR + 1n));
-  const txn = await far.writing(["a"], { commit: "2pc" });
+  const txn = await far.beginWithWrites(["a"], { commit: "2pc" });
   await assert.rejects(far.run(txn.commit()), { kind: "protocol" });
   await using near = await withCommitResponse(expired("a", HOUR));
-  const other = await near.writing(["a"], { commit: "2pc" });
+  const other = await near.beginWithWrites(["a"], { commit: "2pc" });
   await near.run(other.commit());
   assert.equal(near.bodies("Commit").length, 2);
 });
 
 test("[TXN-081] [TXN-072] [T-21] a failed commit rolls back the primary first, then the secondaries", async () => {
-  await using world = await CommitWorld.start({ limits: { batchBytes: 1 } });
-  const txn = await world.writing(["b", "a", "x"], { commit: "2pc" });
-  await world.world.put("x");
-  world.forget();
+  await using world = await CommitFixture.start({ limits: { batchBytes: 1 } });
+  const txn = await world.beginWithWrites(["b", "a", "x"], { commit: "2pc" });
+  await world.base.put("x");
+  world.clearSent();
   world.fault({ method: "KvBatchRollback" }, fault.delay(100));
   await assert.rejects(world.run(txn.commit()), { kind: "write-conflict" });
   await world.settle(1_000);
@@ -240,10 +240,10 @@ test("[TXN-081] [TXN-072] [T-21] a failed commit rolls back the primary first, t
 });
 
 test("[TXN-081] [T-21] secondaries are not rolled back if the primary's rollback fails", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a", "b", "x"], { commit: "2pc" });
-  await world.world.put("b");
-  world.forget();
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a", "b", "x"], { commit: "2pc" });
+  await world.base.put("b");
+  world.clearSent();
   world.fault({ method: "KvBatchRollback", key: "a" }, fault.requestError("no"));
   await assert.rejects(world.run(txn.commit()), { kind: "write-conflict" });
   await world.settle(30_000);
@@ -252,7 +252,7 @@ test("[TXN-081] [T-21] secondaries are not rolled back if the primary's rollback
 });
 
 test("[TXN-081] a commit that fails before any prewrite only releases its pessimistic locks", async () => {
-  await using world = await CommitWorld.start({ client: { timeoutMs: 2_000 } });
+  await using world = await CommitFixture.start({ client: { timeoutMs: 2_000 } });
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const txn = await world.begin({ mode, commit: "2pc" });
     if (mode === "pessimistic") await world.run(txn.lock(["a"]));
@@ -263,10 +263,10 @@ test("[TXN-081] a commit that fails before any prewrite only releases its pessim
       { method: ["GetRegion", "ScanRegions", "BatchScanRegions"] },
       fault.dropRequest(),
     );
-    const { regions } = world.world.session.routing;
+    const { regions } = world.base.session.routing;
     const region = regions.peek(bytes("x"));
     if (region !== undefined) (regions as RegionCache).invalidate(region, "other");
-    world.forget();
+    world.clearSent();
     await assert.rejects(world.run(txn.commit()));
     rule.remove();
     await world.settle(1_000);
@@ -276,9 +276,9 @@ test("[TXN-081] a commit that fails before any prewrite only releases its pessim
 });
 
 test("[TXN-081] [T-18] [REG-054] the rollback continues after the caller aborts", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const caller = new AbortController();
-  const txn = await world.writing(["a", "x"], { commit: "2pc" });
+  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
   world.fault({ method: "KvPrewrite", key: "x" }, fault.delay(10_000));
   world.fault({ method: "KvBatchRollback" }, fault.delay(1_000));
   const committing = failureOf(txn.commit({ signal: caller.signal }));
@@ -292,10 +292,10 @@ test("[TXN-081] [T-18] [REG-054] the rollback continues after the caller aborts"
 });
 
 test("[TXN-081] a failed 1PC only releases its pessimistic locks", async () => {
-  await using world = await CommitWorld.start();
-  const optimistic = await world.writing(["a"], { commit: "1pc" });
-  await world.world.put("a");
-  world.forget();
+  await using world = await CommitFixture.start();
+  const optimistic = await world.beginWithWrites(["a"], { commit: "1pc" });
+  await world.base.put("a");
+  world.clearSent();
   await assert.rejects(world.run(optimistic.commit()), { kind: "write-conflict" });
   await world.settle();
   assert.deepEqual(world.order(), ["Prewrite"]);
@@ -304,7 +304,7 @@ test("[TXN-081] a failed 1PC only releases its pessimistic locks", async () => {
   await world.run(pessimistic.lock(["b", "c"]));
   for (const key of ["b", "c"]) pessimistic.put(key, "1");
   pessimistic.insert("a", "1", { lazy: true });
-  world.forget();
+  world.clearSent();
   await assert.rejects(world.run(pessimistic.commit()), { kind: "key-exists" });
   await world.settle();
   assert.deepEqual(world.order(), ["Prewrite", "PessimisticRollback"]);
@@ -313,9 +313,9 @@ test("[TXN-081] a failed 1PC only releases its pessimistic locks", async () => {
 });
 
 test("[TXN-084] acceptsCommitTs forces 2PC and aborts the commit if it returns false", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   let asked: Timestamp | undefined;
-  const txn = await world.writing(["a"], {
+  const txn = await world.beginWithWrites(["a"], {
     acceptsCommitTs: (ts) => {
       asked = ts;
       return false;
@@ -333,10 +333,10 @@ test("[TXN-084] acceptsCommitTs forces 2PC and aborts the commit if it returns f
 });
 
 test("[TXN-085] an error thrown by checkSchema at commitTs rolls back and is rethrown", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const reason = new Error("the schema has changed");
   const seen: Timestamp[] = [];
-  const txn = await world.writing(["a", "x"], {
+  const txn = await world.beginWithWrites(["a", "x"], {
     commit: "2pc",
     checkSchema: (ts) => {
       seen.push(ts);
@@ -352,11 +352,11 @@ test("[TXN-085] an error thrown by checkSchema at commitTs rolls back and is ret
 });
 
 test("[TXN-085] [TXN-086] [TXN-021] a schema change takes precedence over a failed assertion", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const reason = new Error("the schema has changed");
   for (const isChanged of [false, true]) {
     const seen: Timestamp[] = [];
-    const txn = await world.writing(["a"], {
+    const txn = await world.beginWithWrites(["a"], {
       commit: "2pc",
       checkSchema: (ts) => {
         seen.push(ts);
@@ -374,16 +374,16 @@ test("[TXN-085] [TXN-086] [TXN-021] a schema change takes precedence over a fail
 });
 
 test("[TXN-083] a transaction older than 24 hours is aborted before the prewrite", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a"], { commit: "2pc" });
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
   await world.settle(24 * 3_600_000 + 1);
-  world.forget();
+  world.clearSent();
   await assert.rejects(world.run(txn.commit()), { kind: "txn-aborted", startTs: txn.startTs });
   assert.deepEqual(world.order(), []);
 });
 
 test("[TXN-083] the age of a transaction is measured by the TSO, not the local clock", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const old = await world.begin({ commit: "2pc" });
   old.put("a", "1");
   // The client only notices the TSO jump when it fetches the commitTs.
@@ -391,13 +391,13 @@ test("[TXN-083] the age of a transaction is measured by the TSO, not the local c
   await assert.rejects(world.run(old.commit()), { kind: "txn-aborted" });
   await world.settle();
   assert.deepEqual(world.order(), ["Prewrite", "BatchRollback"]);
-  const young = await world.writing(["a"], { commit: "2pc" });
+  const young = await world.beginWithWrites(["a"], { commit: "2pc" });
   world.cluster.jumpTso(24 * 3_600_000 - 120_000);
   await world.run(young.commit());
 });
 
 test("[TXN-039] [OBS-042] [OBS-043] onCommit receives the outcome of each commit, and its exceptions are ignored", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const told: CommitInfo[] = [];
   const onCommit = (info: CommitInfo): void => {
     told.push(info);
@@ -410,11 +410,11 @@ test("[TXN-039] [OBS-042] [OBS-043] onCommit receives the outcome of each commit
       "2pc",
     ]] as const
   ) {
-    const txn = await world.writing(keys, { commit, onCommit });
+    const txn = await world.beginWithWrites(keys, { commit, onCommit });
     txns.push([txn.startTs, (await world.run(txn.commit())).commitTs]);
   }
-  const failing = await world.writing(["a", "x"], { onCommit });
-  await world.world.put("a");
+  const failing = await world.beginWithWrites(["a", "x"], { onCommit });
+  await world.base.put("a");
   const error = await failureOf(world.run(failing.commit()));
   const base = { hasAsyncFallback: false, hasOnePcFallback: false, lag: undefined, error: undefined };
   assert.deepEqual(told, [
@@ -425,12 +425,12 @@ test("[TXN-039] [OBS-042] [OBS-043] onCommit receives the outcome of each commit
     { ...base, startTs: failing.startTs, commitTs: undefined, path: "async", hasOnePcFallback: true, error },
   ]);
   // The exceptions only surface as warnings.
-  const ignored = world.world.events.filter(({ type }) => type === "warning");
+  const ignored = world.base.events.filter(({ type }) => type === "warning");
   assert.equal(ignored.length, 5);
 });
 
 test("[TXN-040] onBackground receives each task before it starts, with a promise for its completion", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const tasks: BackgroundTask[] = [];
   const sentBefore: string[][] = [];
   const ended: BackgroundTask["kind"][] = [];
@@ -439,17 +439,17 @@ test("[TXN-040] onBackground receives each task before it starts, with a promise
     sentBefore.push(world.order());
     void task.done.then(() => ended.push(task.kind));
   };
-  const async = await world.writing(["a", "x"], { commit: "async", onBackground });
+  const async = await world.beginWithWrites(["a", "x"], { commit: "async", onBackground });
   await world.run(async.commit());
-  const twoPhase = await world.writing(["a", "x"], { commit: "2pc", onBackground });
+  const twoPhase = await world.beginWithWrites(["a", "x"], { commit: "2pc", onBackground });
   world.fault({ method: "KvCommit", key: "x" }, fault.delay(100));
   await world.run(twoPhase.commit());
   assert.deepEqual(ended, ["commit"]);
   await world.settle(200);
   assert.deepEqual(ended, ["commit", "commit"]);
-  const failing = await world.writing(["a", "x"], { commit: "2pc", onBackground });
-  await world.world.put("x");
-  world.forget();
+  const failing = await world.beginWithWrites(["a", "x"], { commit: "2pc", onBackground });
+  await world.base.put("x");
+  world.clearSent();
   await assert.rejects(world.run(failing.commit()), { kind: "write-conflict" });
   await world.settle();
   assert.deepEqual([tasks.map(({ kind }) => kind), ended], [["commit", "commit", "clean-up"], [
@@ -465,9 +465,9 @@ test("[TXN-040] onBackground receives each task before it starts, with a promise
 });
 
 test("[TXN-040] done resolves for a failed task, and an exception from onBackground is ignored", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   let hasEnded = false;
-  const txn = await world.writing(["a", "x"], {
+  const txn = await world.beginWithWrites(["a", "x"], {
     commit: "2pc",
     onBackground: ({ done }) => {
       void done.then(() => hasEnded = true);
@@ -481,11 +481,11 @@ test("[TXN-040] done resolves for a failed task, and an exception from onBackgro
 });
 
 test("[TXN-040] [TXN-080] [T-31] a commit succeeds without background tasks while the client is closing", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const tasks: BackgroundTask[] = [];
   for (const commit of ["2pc", "async"] as const) {
-    const txn = await world.writing(["a", "x"], { commit, onBackground: (task) => tasks.push(task) });
-    const { background } = world.world.session;
+    const txn = await world.beginWithWrites(["a", "x"], { commit, onBackground: (task) => tasks.push(task) });
+    const { background } = world.base.session;
     const start = background.start;
     // Simulates a closing client.
     background.start = () => false;
@@ -499,8 +499,8 @@ test("[TXN-040] [TXN-080] [T-31] a commit succeeds without background tasks whil
 
 test("[TXN-073] a large transaction pre-splits and scatters the regions that it writes heavily", async () => {
   const limits = { preSplitKeys: 6, preSplitBytes: 20 };
-  await using world = await CommitWorld.start({ limits });
-  const txn = await world.writing([], { commit: "2pc" });
+  await using world = await CommitFixture.start({ limits });
+  const txn = await world.beginWithWrites([], { commit: "2pc" });
   for (const key of ["a", "b", "c", "d", "e", "f", "n", "o", "p"]) txn.put(key, key.repeat(9));
   await world.run(txn.commit());
   await world.settle();
@@ -515,16 +515,16 @@ test("[TXN-073] a large transaction pre-splits and scatters the regions that it 
 });
 
 test("[TXN-034] a large-commit event is emitted above 10,000 keys or 4 MiB", async () => {
-  await using world = await CommitWorld.start();
-  const told = (): unknown[] => world.world.events.splice(0).filter(({ type }) => type === "large-commit");
+  await using world = await CommitFixture.start();
+  const told = (): unknown[] => world.base.events.splice(0).filter(({ type }) => type === "large-commit");
   const many = async (keys: number): Promise<Timestamp> => {
-    const txn = await world.writing([]);
+    const txn = await world.beginWithWrites([]);
     for (let n = 0; n < keys; n++) txn.put(String(10_000 + n), "v");
     await world.run(txn.commit());
     return txn.startTs;
   };
   const large = async (bytes: number): Promise<Timestamp> => {
-    const txn = await world.writing([]);
+    const txn = await world.beginWithWrites([]);
     txn.put("a", new Uint8Array(bytes - 1));
     await world.run(txn.commit());
     return txn.startTs;
@@ -541,8 +541,8 @@ test("[TXN-034] a large-commit event is emitted above 10,000 keys or 4 MiB", asy
 });
 
 test("[TXN-073] a transaction below the pre-split thresholds splits no region", async () => {
-  await using world = await CommitWorld.start({ limits: { preSplitKeys: 3, preSplitBytes: 20 } });
-  const few = await world.writing(["a", "b"], { commit: "2pc" });
+  await using world = await CommitFixture.start({ limits: { preSplitKeys: 3, preSplitBytes: 20 } });
+  const few = await world.beginWithWrites(["a", "b"], { commit: "2pc" });
   few.put("c", "c".repeat(100));
   few.delete("b");
   few.delete("c");
@@ -551,12 +551,12 @@ test("[TXN-073] a transaction below the pre-split thresholds splits no region", 
 });
 
 test("[TXN-073] a failed pre-split emits a warning and does not fail the commit", async () => {
-  await using world = await CommitWorld.start({ limits: { preSplitKeys: 2, preSplitBytes: 2 } });
-  const txn = await world.writing(["a", "b", "c"], { commit: "2pc" });
+  await using world = await CommitFixture.start({ limits: { preSplitKeys: 2, preSplitBytes: 2 } });
+  const txn = await world.beginWithWrites(["a", "b", "c"], { commit: "2pc" });
   world.fault({ method: "SplitRegions" }, fault.grpcStatus(12));
   await world.run(txn.commit());
   assert.deepEqual(world.regionStarts(), ["", "m"]);
-  const warnings = world.world.events.flatMap((event) => event.type === "warning" ? [event.message] : []);
+  const warnings = world.base.events.flatMap((event) => event.type === "warning" ? [event.message] : []);
   assert.equal(warnings.length, 1);
   assert.match(warnings[0] ?? "", /split/);
 });

@@ -6,10 +6,10 @@ import { test } from "node:test";
 import type { BeginOptions, CommitInfo } from "../../../../src/txn/transaction/options.ts";
 import type { TikvError } from "../../../../src/errors.ts";
 import { type Timestamp, timestampOf } from "../../../../src/types.ts";
-import { CommitWorld, failureOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, failureOf } from "../../../helpers/commit_world.ts";
 
 /** Returns the timestamp that the TSO reaches in `ms`. */
-function ahead(world: CommitWorld, ms: number): Timestamp {
+function ahead(world: CommitFixture, ms: number): Timestamp {
   return timestampOf(BigInt(world.clock.now() + ms), 0n);
 }
 
@@ -22,9 +22,9 @@ const PATHS: Readonly<Record<string, BeginOptions>> = {
 
 for (const [name, options] of Object.entries(PATHS)) {
   test(`[TXN-078] [OBS-062] commitAfter() delays the commit until its commitTs exceeds the given timestamp (${name})`, async () => {
-    await using world = await CommitWorld.start();
+    await using world = await CommitFixture.start();
     const told: CommitInfo[] = [];
-    const txn = await world.writing(["a"], { ...options, onCommit: (info) => told.push(info) });
+    const txn = await world.beginWithWrites(["a"], { ...options, onCommit: (info) => told.push(info) });
     const untilTs = ahead(world, 700);
     txn.commitAfter(untilTs);
     const before = world.clock.now();
@@ -40,10 +40,10 @@ for (const [name, options] of Object.entries(PATHS)) {
 }
 
 test("[TXN-078] commit wait adds no delay if the TSO is already past the timestamp", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const told: CommitInfo[] = [];
-  const untilTs = await world.world.ts();
-  const txn = await world.writing(["a"], {
+  const untilTs = await world.base.ts();
+  const txn = await world.beginWithWrites(["a"], {
     commit: "2pc",
     commitWait: { untilTs, timeoutMs: 0 },
     onCommit: (info) => told.push(info),
@@ -55,18 +55,21 @@ test("[TXN-078] commit wait adds no delay if the TSO is already past the timesta
 });
 
 test("[TXN-078] the commitTs is strictly greater than the awaited timestamp", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a"], { commit: "2pc" });
-  const next = await world.world.ts() + 1n as Timestamp;
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
+  const next = await world.base.ts() + 1n as Timestamp;
   txn.commitAfter(next);
   const { commitTs } = await world.run(txn.commit());
   assert.ok(commitTs !== undefined && commitTs > next);
 });
 
 test("[TXN-078] repeated commitAfter() calls use the largest timestamp and the last timeout", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const now = ahead(world, 0);
-  const txn = await world.writing(["a"], { commit: "2pc", commitWait: { untilTs: now, timeoutMs: 0 } });
+  const txn = await world.beginWithWrites(["a"], {
+    commit: "2pc",
+    commitWait: { untilTs: now, timeoutMs: 0 },
+  });
   const untilTs = ahead(world, 5_000);
   txn.commitAfter(untilTs, { timeoutMs: 10_000 });
   txn.commitAfter(ahead(world, 100));
@@ -75,10 +78,10 @@ test("[TXN-078] repeated commitAfter() calls use the largest timestamp and the l
 });
 
 test("[TXN-078] a lag above the commit wait timeout fails immediately and writes nothing", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   for (const [timeoutMs, gapMs] of [[0, 1], [undefined, 1_001], [200, 201]] as const) {
     for (const commit of ["2pc", "async"] as const) {
-      const txn = await world.writing(["a"], { commit });
+      const txn = await world.beginWithWrites(["a"], { commit });
       txn.commitAfter(ahead(world, gapMs), { timeoutMs });
       const before = world.clock.now();
       const asked = world.timestamps();
@@ -93,8 +96,8 @@ test("[TXN-078] a lag above the commit wait timeout fails immediately and writes
 });
 
 test("[TXN-078] commit wait times out if the TSO does not advance", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a"], { commit: "2pc" });
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
   txn.commitAfter(ahead(world, 900));
   const before = world.clock.now();
   const still = timestampOf(BigInt(before), 0n);
@@ -107,8 +110,8 @@ test("[TXN-078] commit wait times out if the TSO does not advance", async () => 
 });
 
 test("[TXN-078] commitAfter() validates its arguments and is rejected during a commit", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a"]);
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a"]);
   assert.throws(() => txn.commitAfter(7 as never), TypeError);
   assert.throws(() => txn.commitAfter(0n as Timestamp), RangeError);
   assert.throws(() => txn.commitAfter(1n as Timestamp, { timeoutMs: -1 }), RangeError);
@@ -118,7 +121,7 @@ test("[TXN-078] commitAfter() validates its arguments and is rejected during a c
 });
 
 /** Delays that can occur after the prewrite. */
-const WAITS: Readonly<Record<string, (world: CommitWorld) => BeginOptions>> = {
+const WAITS: Readonly<Record<string, (world: CommitFixture) => BeginOptions>> = {
   "a timestamp of another cluster": (world) => ({
     commitWait: { untilTs: ahead(world, 8_000), timeoutMs: 10_000 },
   }),
@@ -130,8 +133,8 @@ const WAITS: Readonly<Record<string, (world: CommitWorld) => BeginOptions>> = {
 for (const [what, optionsOf] of Object.entries(WAITS)) {
   test(`[TXN-078] [TXN-123] readers do not roll back a commit that waits for ${what}`, async () => {
     for (const commit of ["2pc", "async"] as const) {
-      await using world = await CommitWorld.start();
-      const txn = await world.writing(["a"], { commit, ...optionsOf(world) });
+      await using world = await CommitFixture.start();
+      const txn = await world.beginWithWrites(["a"], { commit, ...optionsOf(world) });
       const committing = txn.commit();
       await world.settle(4_200);
       assert.deepEqual(await world.read("a"), [undefined]);

@@ -10,7 +10,7 @@ import type { Transactions } from "../../../../src/txn/transactions.ts";
 import type { Transaction } from "../../../../src/txn/transaction/api.ts";
 import { utf8Decode } from "../../../../src/bytes/utf8.ts";
 import type { ClientLayers } from "../../../../src/client/layers.ts";
-import { lockedKeys, startWorld, type World } from "../../../helpers/txn_world.ts";
+import { lockedKeys, startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
 
 const ALL_KEYS = ["a", "b", "m", "y", "z"];
 const OLD = "old";
@@ -33,7 +33,7 @@ export const PATHS: Readonly<
 };
 
 interface EventContext {
-  readonly world: World;
+  readonly world: TxnFixture;
   /** Starts a competing transaction in the background. */
   readonly startRival: (mode: "optimistic" | "pessimistic") => Promise<void>;
 }
@@ -147,7 +147,7 @@ class CrashableClient {
     this.died = new Promise((resolve) => this.#die = resolve);
   }
 
-  static async open(world: World): Promise<CrashableClient> {
+  static async open(world: TxnFixture): Promise<CrashableClient> {
     const self: { crashable?: CrashableClient } = {};
     const client = await world.open({
       interceptors: [async (call, next) => {
@@ -176,7 +176,7 @@ class CrashableClient {
 /** Runs one fault point and verifies what each client observed. */
 export async function play(point: Point): Promise<Played> {
   const { keys, options } = pathOf(point);
-  await using world = await startWorld({ splitKeys: ["m"] });
+  await using world = await startTxnFixture({ splitKeys: ["m"] });
   const { clock, cluster } = world;
   const reader = await world.open({ timeoutMs: 60_000 });
   await clock.run(reader.txns.run((txn) => putAll(txn, keys, OLD)));
@@ -316,7 +316,7 @@ class Rival {
   }
 
   /** Resolves when the transaction finishes, or after 20 ms if it is blocked. */
-  async start(world: World, mode: "optimistic" | "pessimistic"): Promise<void> {
+  async start(world: TxnFixture, mode: "optimistic" | "pessimistic"): Promise<void> {
     this.isStarted = true;
     this.mode = mode;
     this.done = this.#run(mode);
@@ -385,7 +385,7 @@ function assertAtomic(
 
 /** Runs the second client until it finishes or crashes. */
 async function help(
-  { clock }: World,
+  { clock }: TxnFixture,
   { helper, kind, keys, diesAfter }: {
     readonly helper: CrashableClient;
     readonly kind: HelperKind;
@@ -431,12 +431,12 @@ function isRivalEvent(event: EventName): boolean {
 }
 
 /** Runs `work` while the client waits for the lost response (5 s). */
-function afterwards({ clock }: World, work: () => Promise<void>): Promise<void> {
+function afterwards({ clock }: TxnFixture, work: () => Promise<void>): Promise<void> {
   clock.timer(1_000, () => void work());
   return Promise.resolve();
 }
 
-async function moveLeaders({ cluster }: World): Promise<void> {
+async function moveLeaders({ cluster }: TxnFixture): Promise<void> {
   await cluster.moveLeader("a");
   await cluster.moveLeader("z");
 }

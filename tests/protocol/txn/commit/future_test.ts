@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RequestOrigin } from "../../../../gen/kvrpcpb_pb.ts";
 import { Rpc, type Timestamp } from "../../../../mod.ts";
-import { CommitWorld } from "../../../helpers/commit_world.ts";
+import { CommitFixture } from "../../../helpers/commit_world.ts";
 import { startScene } from "../call_fixture.ts";
 
 const HOUR_MS = 3_600_000;
@@ -61,9 +61,9 @@ test("the status of a lock with a future startTs is not checked until the TSO re
 });
 
 test("[RPC-032] lock status checks set the TiDB request origin, so that stores do not query PD to validate them", async () => {
-  await using world = await CommitWorld.start();
-  const startTs = await world.world.ts();
-  await world.world.prewrite(["p", "s"], { startTs, secondaries: ["s"], ttlMs: 1n });
+  await using world = await CommitFixture.start();
+  const startTs = await world.base.ts();
+  await world.base.prewrite(["p", "s"], { startTs, secondaries: ["s"], ttlMs: 1n });
   await world.settle(10);
   await world.run(world.txns.run((txn) => txn.put("s", "1")));
   const origins = (name: "CheckTxnStatus" | "CheckSecondaryLocks" | "Prewrite"): number[] => [

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { UndeterminedError } from "../../../../src/errors.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
-import { CommitWorld, failureOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, failureOf } from "../../../helpers/commit_world.ts";
 
 const AMBIGUOUS_ERRORS = { staleCommand: fault.staleCommand, regionNotFound: fault.regionNotFound } as const;
 
@@ -16,8 +16,8 @@ for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
       test(`[TXN-079] a commit is retried after an ambiguous region error, applied or not (${name}, ${commit}, ${mode})`, async () => {
         for (const isExecuted of [true, false]) {
           for (const method of ["KvPrewrite", "KvCommit"]) {
-            await using world = await CommitWorld.start();
-            const txn = await world.writing(["a", "b"], { commit, mode });
+            await using world = await CommitFixture.start();
+            const txn = await world.beginWithWrites(["a", "b"], { commit, mode });
             const rule = world.fault(method, regionError({ isExecuted }));
             await world.run(txn.commit());
             await world.settle(1_000);
@@ -32,8 +32,8 @@ for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
   }
 
   test(`[TXN-079] a commit is undetermined but resolvable if every attempt gets an ambiguous region error (${name})`, async () => {
-    await using world = await CommitWorld.start();
-    const txn = await world.writing(["a"], { commit: "2pc" });
+    await using world = await CommitFixture.start();
+    const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
     const rule = world.fault({ method: "KvCommit" }, regionError({ isExecuted: true }));
     const error = await failureOf(world.run(txn.commit({ timeoutMs: 2_000 })));
     assert.ok(error instanceof UndeterminedError, String(error));
@@ -44,8 +44,8 @@ for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
 
   test(`[TXN-079] 1PC checks the transaction status if every attempt gets an ambiguous region error (${name})`, async () => {
     for (const isExecuted of [true, false]) {
-      await using world = await CommitWorld.start();
-      const txn = await world.writing(["a"], { commit: "1pc" });
+      await using world = await CommitFixture.start();
+      const txn = await world.beginWithWrites(["a"], { commit: "1pc" });
       world.fault({ method: "KvPrewrite" }, regionError({ isExecuted }));
       const committing = world.run(txn.commit({ timeoutMs: 2_000 }));
       if (isExecuted) await committing;
@@ -56,7 +56,7 @@ for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
   });
 
   test(`[TXN-070] transaction() does not rerun the callback after an applied commit got a region error (${name})`, async () => {
-    await using world = await CommitWorld.start();
+    await using world = await CommitFixture.start();
     let runs = 0;
     world.fault({ method: "KvPrewrite", key: "count", times: 1 }, regionError({ isExecuted: true }));
     world.fault({ method: "KvPrewrite", key: "count", skip: 1, times: 1 }, fault.delay(100));
@@ -69,7 +69,7 @@ for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
     });
     await world.settle(50);
     // The commit is applied. Another transaction writes the checked key before the retry.
-    await world.world.put("a");
+    await world.base.put("a");
     await world.run(running);
     assert.equal(runs, 1);
     assert.deepEqual(await world.read("count"), ["1"]);
@@ -77,14 +77,14 @@ for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
 }
 
 test("[TXN-079] a conflict after RegionNotFound is a write conflict, not undetermined", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   for (const commit of ["1pc", "async"] as const) {
-    const txn = await world.writing(["a", "b"], { commit });
-    const startTs = await world.world.ts();
+    const txn = await world.beginWithWrites(["a", "b"], { commit });
+    const startTs = await world.base.ts();
     // A younger transaction holds a lock on one of the keys.
-    assert.deepEqual(await world.world.prewrite(["a"], { startTs }), []);
+    assert.deepEqual(await world.base.prewrite(["a"], { startTs }), []);
     world.fault("KvPrewrite", fault.regionNotFound());
     hasKind("write-conflict")(await failureOf(world.run(txn.commit())));
-    await world.world.commit(["a"], startTs);
+    await world.base.commit(["a"], startTs);
   }
 });

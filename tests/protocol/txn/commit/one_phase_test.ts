@@ -7,21 +7,21 @@ import { fault } from "../../../../src/playground/mod.ts";
 import type { PrewriteReply } from "../../../../src/rpc/commands/bodies.ts";
 import type { Timestamp } from "../../../../src/types.ts";
 import type { BeginOptions } from "../../../../src/txn/transaction/options.ts";
-import { CommitWorld, failureOf, textOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, failureOf, textOf } from "../../../helpers/commit_world.ts";
 
 type Path = [usesAsyncCommit: boolean, triesOnePc: boolean];
 
-function pathsOf(world: CommitWorld): Path[] {
+function pathsOf(world: CommitFixture): Path[] {
   return world.bodies("Prewrite").map(({ useAsyncCommit, tryOnePc }) => [useAsyncCommit, tryOnePc]);
 }
 
 /** Starts a fixture that rewrites Prewrite responses. */
 function withPrewriteResponse(
   change: (reply: PrewriteReply, number: number) => Partial<PrewriteReply>,
-  more: Parameters<typeof CommitWorld.start>[0] = {},
-): Promise<CommitWorld> {
+  more: Parameters<typeof CommitFixture.start>[0] = {},
+): Promise<CommitFixture> {
   let number = 0;
-  return CommitWorld.start({
+  return CommitFixture.start({
     ...more,
     client: {
       ...more.client,
@@ -36,7 +36,7 @@ function withPrewriteResponse(
 }
 
 test("[TXN-090] [TXN-091] [CFG-031] the commit option and the number of regions select 1PC, async commit or 2PC", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const cases: [keys: string[], commit: BeginOptions["commit"], path: Path, result: string][] = [
     [["a"], "auto", [true, true], "1pc"],
     [["a"], "1pc", [false, true], "1pc"],
@@ -47,7 +47,7 @@ test("[TXN-090] [TXN-091] [CFG-031] the commit option and the number of regions 
     [["a", "x"], "async", [true, false], "async"],
   ];
   for (const [keys, commit, expected, result] of cases) {
-    const txn = await world.writing(keys, { commit });
+    const txn = await world.beginWithWrites(keys, { commit });
     const { path } = await world.run(txn.commit());
     assert.deepEqual([path, pathsOf(world)], [result, keys.map(() => expected)], `${keys} ${commit}`);
     await world.settle();
@@ -56,7 +56,7 @@ test("[TXN-090] [TXN-091] [CFG-031] the commit option and the number of regions 
 
 test("[TXN-090] async commit is limited to 256 keys and 4 KiB of keys", async () => {
   const fits = async (keys: readonly string[]): Promise<boolean> => {
-    await using world = await CommitWorld.start();
+    await using world = await CommitFixture.start();
     const txn = await world.begin({ commit: "async" });
     for (const key of keys) txn.put(key, "v");
     const { path } = await world.run(txn.commit());
@@ -71,11 +71,11 @@ test("[TXN-090] async commit is limited to 256 keys and 4 KiB of keys", async ()
 });
 
 test("[TXN-091] 1PC has no key limit but requires a single prewrite batch", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const txn = await world.begin();
   for (let n = 0; n < 300; n++) txn.put(`k${n}`, "v");
   assert.equal((await world.run(txn.commit())).path, "1pc");
-  const large = await world.writing([]);
+  const large = await world.beginWithWrites([]);
   large.put("a", new Uint8Array(16 * 1024));
   large.put("b", "v");
   // Two batches rule out 1PC, even in one region.
@@ -83,8 +83,8 @@ test("[TXN-091] 1PC has no key limit but requires a single prewrite batch", asyn
 });
 
 test("[TXN-090] [TXN-091] acceptsCommitTs or a shared lock forces 2PC", async () => {
-  await using world = await CommitWorld.start();
-  const bound = await world.writing(["a"], { acceptsCommitTs: () => true });
+  await using world = await CommitFixture.start();
+  const bound = await world.beginWithWrites(["a"], { acceptsCommitTs: () => true });
   assert.equal((await world.run(bound.commit())).path, "2pc");
   const shared = await world.begin({ mode: "pessimistic" });
   await world.run(shared.lock(["a"]));
@@ -94,24 +94,24 @@ test("[TXN-090] [TXN-091] acceptsCommitTs or a shared lock forces 2PC", async ()
 });
 
 test("[TXN-091] [T-06] 1PC falls back permanently if the region splits", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a", "f"], { commit: "1pc" });
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a", "f"], { commit: "1pc" });
   await world.cluster.split("e");
   const { path } = await world.run(txn.commit());
   assert.equal(path, "2pc");
   assert.deepEqual(pathsOf(world), [[false, true], [false, false], [false, false]]);
   assert.deepEqual(await world.read("a", "f"), ["a", "f"]);
   // Retrying a single batch must not enable 1PC again.
-  const again = await world.writing(["a", "f"], { commit: "1pc" });
+  const again = await world.beginWithWrites(["a", "f"], { commit: "1pc" });
   world.fault({ method: "KvPrewrite", key: "f", times: 1 }, fault.staleCommand());
   assert.equal((await world.run(again.commit())).path, "2pc");
 });
 
 test("[TXN-092] [T-10] async commit and 1PC commit above every earlier read timestamp", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   for (const commit of ["async", "1pc"] as const) {
-    const txn = await world.writing(["a"], { commit });
-    const readTs = await world.world.ts();
+    const txn = await world.beginWithWrites(["a"], { commit });
+    const readTs = await world.base.ts();
     const asked = world.timestamps();
     const { commitTs } = await world.run(txn.commit());
     assert.equal(world.timestamps() - asked, 1);
@@ -123,9 +123,9 @@ test("[TXN-092] [T-10] async commit and 1PC commit above every earlier read time
 });
 
 test("[TXN-092] [TXN-021] causal consistency skips the TSO request for min_commit_ts", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   for (const commit of ["async", "1pc"] as const) {
-    const txn = await world.writing(["a"], { commit, causalConsistency: true });
+    const txn = await world.beginWithWrites(["a"], { commit, causalConsistency: true });
     const asked = world.timestamps();
     const { path } = await world.run(txn.commit());
     assert.deepEqual([path, world.timestamps() - asked], [commit, 0]);
@@ -135,8 +135,8 @@ test("[TXN-092] [TXN-021] causal consistency skips the TSO request for min_commi
 });
 
 test("[TXN-092] async commit writes nothing if the TSO request for min_commit_ts times out", async () => {
-  await using world = await CommitWorld.start({ client: { timeoutMs: 1_000 } });
-  const txn = await world.writing(["a"], { commit: "async" });
+  await using world = await CommitFixture.start({ client: { timeoutMs: 1_000 } });
+  const txn = await world.beginWithWrites(["a"], { commit: "async" });
   world.cluster.stallTso(5_000);
   await assert.rejects(world.run(txn.commit()), { kind: "timeout" });
   await world.settle(5_000);
@@ -144,10 +144,13 @@ test("[TXN-092] async commit writes nothing if the TSO request for min_commit_ts
 });
 
 test("[TXN-093] [TXN-085] [T-11] max_commit_ts is 2 s after the timestamp of the schema check", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   for (const commit of ["async", "1pc"] as const) {
     const checked: Timestamp[] = [];
-    const txn = await world.writing(["a", "b"], { commit, checkSchema: (ts) => void checked.push(ts) });
+    const txn = await world.beginWithWrites(["a", "b"], {
+      commit,
+      checkSchema: (ts) => void checked.push(ts),
+    });
     await world.settle(3_000);
     await world.run(txn.commit());
     const [request] = world.bodies("Prewrite");
@@ -162,13 +165,13 @@ test("[TXN-093] [TXN-085] [T-11] max_commit_ts is 2 s after the timestamp of the
 });
 
 test("[TXN-085] [TXN-093] [T-11] a failed schema check aborts async commit and 1PC before the prewrite", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const reason = new Error("the schema has changed");
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const txn = await world.begin({ mode, checkSchema: () => Promise.reject(reason) });
     if (mode === "pessimistic") await world.run(txn.lock(["a"]));
     txn.put("a", "1");
-    world.forget();
+    world.clearSent();
     assert.equal(await failureOf(world.run(txn.commit())), reason);
     await world.settle();
     assert.deepEqual(world.order(), mode === "optimistic" ? [] : ["PessimisticRollback"]);
@@ -177,14 +180,14 @@ test("[TXN-085] [TXN-093] [T-11] a failed schema check aborts async commit and 1
 });
 
 test("[TXN-083] [T-14] async commit and 1PC abort a transaction that is too old before the prewrite", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   for (const commit of ["async", "1pc"] as const) {
     for (const causalConsistency of [false, true]) {
-      const txn = await world.writing(["a"], { commit, causalConsistency });
+      const txn = await world.beginWithWrites(["a"], { commit, causalConsistency });
       world.cluster.jumpTso(24 * 3_600_000);
       // Causal consistency fetches no timestamp, so the age comes from the last one seen.
       if (causalConsistency) await world.begin();
-      world.forget();
+      world.clearSent();
       await assert.rejects(world.run(txn.commit()), { kind: "txn-aborted", startTs: txn.startTs });
       await world.settle();
       assert.deepEqual(world.order(), [], `${commit} ${causalConsistency}`);
@@ -194,10 +197,10 @@ test("[TXN-083] [T-14] async commit and 1PC abort a transaction that is too old 
 
 test("[TXN-094] [T-09] the commitTs of an async commit is the largest min_commit_ts returned", async () => {
   for (const largest of ["a", "x"]) {
-    await using world = await CommitWorld.start();
-    const txn = await world.writing(["a", "x"], { commit: "async", causalConsistency: true });
-    const readTs = await world.world.ts();
-    const snapshot = await world.world.snapshot();
+    await using world = await CommitFixture.start();
+    const txn = await world.beginWithWrites(["a", "x"], { commit: "async", causalConsistency: true });
+    const readTs = await world.base.ts();
+    const snapshot = await world.base.snapshot();
     await world.run(snapshot.get(`${largest}!`));
     const { commitTs } = await world.run(txn.commit());
     await world.settle();
@@ -211,8 +214,8 @@ test("[TXN-094] [T-09] the commitTs of an async commit is the largest min_commit
 });
 
 test("[TXN-072] [TXN-094] async commit returns after the prewrite and commits all keys concurrently in the background", async () => {
-  await using world = await CommitWorld.start({ limits: { batchBytes: 1 } });
-  const txn = await world.writing(["a", "b", "x"], { commit: "async" });
+  await using world = await CommitFixture.start({ limits: { batchBytes: 1 } });
+  const txn = await world.beginWithWrites(["a", "b", "x"], { commit: "async" });
   world.fault({ method: "KvCommit" }, fault.delay(1_000));
   const before = world.clock.now();
   await world.run(txn.commit());
@@ -226,7 +229,7 @@ test("[TXN-072] [TXN-094] async commit returns after the prewrite and commits al
 test("[TXN-094] [T-08] async commit falls back to 2PC if a store returns min_commit_ts 0", async () => {
   for (const zero of [0, 1]) {
     await using world = await withPrewriteResponse((_, number) => number === zero ? { minCommitTs: 0n } : {});
-    const txn = await world.writing(["a", "x"], { commit: "async" });
+    const txn = await world.beginWithWrites(["a", "x"], { commit: "async" });
     const { path, commitTs } = await world.run(txn.commit());
     await world.settle();
     assert.equal(path, "2pc");
@@ -236,9 +239,9 @@ test("[TXN-094] [T-08] async commit falls back to 2PC if a store returns min_com
 });
 
 test("[TXN-093] [TXN-094] [T-08] [T-11] async commit and 1PC fall back to 2PC if the commitTs would exceed max_commit_ts", async () => {
-  await using world = await CommitWorld.start({ limits: { safeWindowMs: -1_000_000 } });
+  await using world = await CommitFixture.start({ limits: { safeWindowMs: -1_000_000 } });
   for (const [commit, keys] of [["async", ["a", "x"]], ["1pc", ["a"]], ["auto", ["a"]]] as const) {
-    const txn = await world.writing(keys, { commit });
+    const txn = await world.beginWithWrites(keys, { commit });
     const asked = world.timestamps();
     const { path } = await world.run(txn.commit());
     await world.settle();
@@ -250,26 +253,26 @@ test("[TXN-093] [TXN-094] [T-08] [T-11] async commit and 1PC fall back to 2PC if
 });
 
 test("[TXN-095] 1PC uses the store's commitTs and sends only the prewrite", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const txn = await world.begin({ mode });
     if (mode === "pessimistic") await world.run(txn.lock(["a"]));
     txn.put("a", mode);
-    world.forget();
+    world.clearSent();
     const { commitTs, path } = await world.run(txn.commit());
     await world.settle();
     assert.deepEqual([path, world.order()], ["1pc", ["Prewrite"]]);
     assert.deepEqual([await world.read("a"), await world.locked()], [[mode], []]);
     // The version is visible exactly from commitTs on.
-    const at = await world.world.snapshot({ ts: commitTs });
-    const before = await world.world.snapshot({ ts: (commitTs ?? 0n) - 1n as Timestamp });
+    const at = await world.base.snapshot({ ts: commitTs });
+    const before = await world.base.snapshot({ ts: (commitTs ?? 0n) - 1n as Timestamp });
     assert.notDeepEqual(await world.run(at.get("a")), await world.run(before.get("a")));
   }
 });
 
 test("[TXN-095] [T-07] a 1PC fallback goes to 2PC, not to async commit", async () => {
-  await using world = await CommitWorld.start({ limits: { safeWindowMs: -1_000_000 } });
-  const txn = await world.writing(["a", "b"], { commit: "auto" });
+  await using world = await CommitFixture.start({ limits: { safeWindowMs: -1_000_000 } });
+  const txn = await world.beginWithWrites(["a", "b"], { commit: "auto" });
   const { path } = await world.run(txn.commit());
   await world.settle();
   assert.equal(path, "2pc");
@@ -281,7 +284,7 @@ test("[TXN-095] a 1PC fallback response with a min_commit_ts is a protocol error
   await using world = await withPrewriteResponse(() => ({ onePcCommitTs: 0n, minCommitTs: 7n }), {
     limits: { safeWindowMs: -1_000_000 },
   });
-  const txn = await world.writing(["a"], { commit: "1pc" });
+  const txn = await world.beginWithWrites(["a"], { commit: "1pc" });
   await assert.rejects(world.run(txn.commit()), { kind: "protocol" });
   await world.settle();
   assert.deepEqual(world.order(), ["Prewrite", "BatchRollback"]);
@@ -290,15 +293,15 @@ test("[TXN-095] a 1PC fallback response with a min_commit_ts is a protocol error
 
 test("[TXN-095] an unrequested one_pc_commit_ts is undetermined and is not rolled back", async () => {
   await using world = await withPrewriteResponse(() => ({ onePcCommitTs: 7n }));
-  const txn = await world.writing(["a"], { commit: "2pc" });
+  const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
   await assert.rejects(world.run(txn.commit()), { kind: "undetermined" });
   await world.settle();
   assert.deepEqual([world.order(), txn.state], [["Prewrite"], "undetermined"]);
 });
 
 test("[TXN-097] only the primary's prewrite lists the secondaries", async () => {
-  await using world = await CommitWorld.start({ limits: { batchBytes: 2 } });
-  const txn = await world.writing(["b", "c", "d", "x"], { commit: "async" });
+  await using world = await CommitFixture.start({ limits: { batchBytes: 2 } });
+  const txn = await world.beginWithWrites(["b", "c", "d", "x"], { commit: "async" });
   await world.run(txn.commit());
   assert.deepEqual(
     world.bodies("Prewrite").map(({ mutations, secondaries }) => [
@@ -310,13 +313,13 @@ test("[TXN-097] only the primary's prewrite lists the secondaries", async () => 
 });
 
 test("[TXN-097] after a region split, the batch with the primary lists the secondaries", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const txn = await world.begin({ mode: "pessimistic", commit: "async" });
   await world.run(txn.lock(["f"]));
   for (const key of ["a", "f"]) txn.put(key, key);
   await world.run(txn.lock(["a"]));
   await world.cluster.split("e");
-  world.forget();
+  world.clearSent();
   await world.run(txn.commit());
   assert.deepEqual(
     world.bodies("Prewrite").slice(1).map(({ mutations, secondaries }) => [

@@ -8,13 +8,13 @@ import { fault } from "../../../../src/playground/mod.ts";
 import type { BeginOptions } from "../../../../src/txn/transaction/options.ts";
 import type { Transaction } from "../../../../src/txn/transaction/api.ts";
 import { text } from "../../../helpers/fake_store.ts";
-import { startWorld, type World } from "../../../helpers/txn_world.ts";
+import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
 
 const KEYS = ["a", "z"];
 
 /** Drops the deciding request of a commit, or its response, until the commit times out. */
 async function loseCommit(
-  world: World,
+  world: TxnFixture,
   { options, method, isExecuted }: {
     readonly options: BeginOptions;
     readonly method: string;
@@ -33,7 +33,7 @@ async function loseCommit(
   return { error, txn };
 }
 
-async function readAll(world: World): Promise<(string | undefined)[]> {
+async function readAll(world: TxnFixture): Promise<(string | undefined)[]> {
   const { txns } = await world.open();
   const values: (string | undefined)[] = [];
   const txn = await world.clock.run(txns.begin());
@@ -66,7 +66,7 @@ for (const { name, options, method, ...rest } of PATHS) {
   for (const isExecuted of [true, false]) {
     const what = isExecuted ? "response" : "request";
     test(`[TXN-170] [TXN-096] resolve() promptly returns a stable outcome after a lost ${what} (${name})`, async () => {
-      await using world = await startWorld({ splitKeys });
+      await using world = await startTxnFixture({ splitKeys });
       const { error, txn } = await loseCommit(world, { options, method, isExecuted });
       const before = world.clock.now();
       const outcome = await world.clock.run(error.resolve());
@@ -84,7 +84,7 @@ for (const { name, options, method, ...rest } of PATHS) {
 }
 
 test("[TXN-170] resolve() honors its timeout and signal, and can be retried", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { error } = await loseCommit(world, {
     options: { commit: "2pc" },
     method: "KvCommit",

@@ -5,13 +5,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AssertionLevel, Op } from "../../../../gen/kvrpcpb_pb.ts";
 import { fault } from "../../../../src/playground/mod.ts";
-import { CommitWorld, textOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, textOf } from "../../../helpers/commit_world.ts";
 import { rejectsKind } from "../../../helpers/error_kind.ts";
 
 const EACH = { pipelined: { flushBytes: 1 } } as const;
 
 /** Returns the keys of each Flush request, by generation. */
-function flushesOf(world: CommitWorld): Record<string, string[]> {
+function flushesOf(world: CommitFixture): Record<string, string[]> {
   const flushes: Record<string, string[]> = {};
   for (const { generation, mutations } of world.bodies("Flush")) {
     (flushes[`${generation}`] ??= []).push(textOf(mutations.map(({ key }) => key)).join(""));
@@ -20,7 +20,7 @@ function flushesOf(world: CommitWorld): Record<string, string[]> {
 }
 
 test("[TXN-130] [TXN-131] [TXN-132] flushes carry increasing generations, one primary and the pipelined request source", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const txn = await world.begin({ ...EACH, assertions: "fast" });
   txn.insert("c", "gone");
   txn.delete("c");
@@ -51,7 +51,7 @@ test("[TXN-130] [TXN-131] [TXN-132] flushes carry increasing generations, one pr
 });
 
 test("[TXN-132] [T-78] flushes are batched by region and by size", async () => {
-  await using world = await CommitWorld.start({ limits: { batchBytes: 10 } });
+  await using world = await CommitFixture.start({ limits: { batchBytes: 10 } });
   const txn = await world.begin({ pipelined: { flushBytes: 1 } });
   for (const key of ["x", "d", "a", "c", "b", "z", "y"]) txn.put(key, `${key}${key}${key}${key}`);
   txn.put("e", "e".repeat(50));
@@ -70,7 +70,7 @@ test("[TXN-132] [T-78] flushes are batched by region and by size", async () => {
 
 test("[TXN-132] flushConcurrency bounds the Flush requests in flight", async () => {
   for (const flushConcurrency of [1, 3]) {
-    await using world = await CommitWorld.start({ limits: { batchBytes: 1 } });
+    await using world = await CommitFixture.start({ limits: { batchBytes: 1 } });
     const txn = await world.begin({ pipelined: { flushBytes: 1, flushConcurrency } });
     world.fault({ method: "KvFlush" }, fault.delay(100));
     for (const key of "abcdef") txn.put(key, key);
@@ -89,8 +89,8 @@ test("[TXN-132] a flush is idempotent across lost, duplicated and retried reques
     fault.duplicate(),
   ];
   for (const effect of effects) {
-    await using world = await CommitWorld.start({ client: { attemptTimeoutMs: 1_000 } });
-    const txn = await world.writing([], EACH);
+    await using world = await CommitFixture.start({ client: { attemptTimeoutMs: 1_000 } });
+    const txn = await world.beginWithWrites([], EACH);
     for (const value of ["1", "2"]) {
       world.fault("KvFlush", effect);
       for (const key of ["a", "b", "c"]) txn.put(key, value);
@@ -103,8 +103,8 @@ test("[TXN-132] a flush is idempotent across lost, duplicated and retried reques
 });
 
 test("[TXN-130] [T-60] a transaction does not check the status of its own flushed locks", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a", "z"], EACH);
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a", "z"], EACH);
   await world.settle(1_000);
   assert.equal((await world.run(txn.scan({}).toArray())).length, 2);
   assert.equal((await world.run(txn.batchGet(["a", "b", "z"]))).size, 2);
@@ -116,17 +116,17 @@ test("[TXN-130] [T-60] a transaction does not check the status of its own flushe
 });
 
 test("[TXN-136] BroadcastTxnStatus follows each successful heartbeat, commit and rollback", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const told = (): string[][] => {
     const all = world.bodies("BroadcastTxnStatus").flatMap(({ txnStatus }) => txnStatus);
-    world.forget();
+    world.clearSent();
     return all.map((one) => {
       assert.equal(one.startTs, txn.startTs);
       const fields = ["minCommitTs", "commitTs", "rolledBack", "isCompleted"] as const;
       return fields.filter((name) => Boolean(one[name]));
     });
   };
-  let txn = await world.writing(["a", "z"], EACH);
+  let txn = await world.beginWithWrites(["a", "z"], EACH);
   await world.settle(1_000);
   assert.deepEqual(told(), []);
   await world.settle(10_000);
@@ -146,7 +146,7 @@ test("[TXN-136] BroadcastTxnStatus follows each successful heartbeat, commit and
   await world.settle(60_000);
   assert.deepEqual(told(), []);
 
-  txn = await world.writing(["a", "z"], EACH);
+  txn = await world.beginWithWrites(["a", "z"], EACH);
   await world.settle(1_000);
   await world.run(txn.rollback());
   await world.settle(1_000);
@@ -156,21 +156,23 @@ test("[TXN-136] BroadcastTxnStatus follows each successful heartbeat, commit and
 });
 
 test("[T-61] if heartbeats to the primary fail, no status is broadcast and the commit aborts without a flush", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a"], EACH);
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a"], EACH);
   world.fault({ method: "KvTxnHeartBeat" }, fault.dropRequest());
   await world.settle(130_000);
   assert.ok(world.sent("TxnHeartBeat").length > 5);
   assert.equal(world.sent("BroadcastTxnStatus").length, 0);
-  world.forget();
+  world.clearSent();
   await rejectsKind(world.run(txn.commit()), "txn-aborted");
   assert.equal(world.sent("Flush").length, 0);
 });
 
 test("[TXN-135] ResolveLock reaches exactly the regions with flushed keys, even after a split", async () => {
   for (const end of ["commit", "rollback"] as const) {
-    await using world = await CommitWorld.start({ cluster: { splitKeys: ["d", "h", "m", "t"] } });
-    const txn = await world.writing(["b", "c", "m"], { pipelined: { flushBytes: 1, resolveConcurrency: 1 } });
+    await using world = await CommitFixture.start({ cluster: { splitKeys: ["d", "h", "m", "t"] } });
+    const txn = await world.beginWithWrites(["b", "c", "m"], {
+      pipelined: { flushBytes: 1, resolveConcurrency: 1 },
+    });
     await world.settle(1_000);
     await world.cluster.split("c");
     world.fault("KvResolveLock", fault.dropReply());
@@ -185,8 +187,8 @@ test("[TXN-135] ResolveLock reaches exactly the regions with flushed keys, even 
 });
 
 test("[TXN-135] a lost BroadcastTxnStatus does not delay lock resolution", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a", "z"], EACH);
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a", "z"], EACH);
   world.fault({ method: "BroadcastTxnStatus" }, fault.dropRequest());
   await world.run(txn.commit());
   await world.settle(100);
@@ -196,9 +198,9 @@ test("[TXN-135] a lost BroadcastTxnStatus does not delay lock resolution", async
 test("[TXN-135] an unavailable region does not block lock resolution in other regions", async () => {
   for (const effect of [fault.dropRequest(), fault.regionNotFound()]) {
     for (const end of ["commit", "rollback"] as const) {
-      await using world = await CommitWorld.start({ cluster: { splitKeys: ["b", "c", "d"] } });
+      await using world = await CommitFixture.start({ cluster: { splitKeys: ["b", "c", "d"] } });
       const options = { pipelined: { flushBytes: 1, resolveConcurrency: 1 } };
-      const txn = await world.writing(["a", "b", "c", "d"], options);
+      const txn = await world.beginWithWrites(["a", "b", "c", "d"], options);
       await world.settle(1_000);
       world.fault({ method: "KvResolveLock", regionId: world.cluster.regionOf("b").id }, effect);
       await world.run<unknown>(txn[end]());

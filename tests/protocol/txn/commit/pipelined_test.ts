@@ -18,14 +18,14 @@ import { timestampOf } from "../../../../src/types.ts";
 import { utf8Decode } from "../../../../src/bytes/utf8.ts";
 import { SeededRandom } from "../../../../src/testing/mod.ts";
 import { hasKind, rejectsKind, throwsKind } from "../../../helpers/error_kind.ts";
-import { freeHeap } from "../../../helpers/heap.ts";
+import { fullGc } from "../../../helpers/heap.ts";
 import { until } from "../../../helpers/until.ts";
-import { lockedKeys, startWorld, type World } from "../../../helpers/txn_world.ts";
+import { lockedKeys, startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
 
 /** Flushes after every write. */
 const EACH = { pipelined: { flushBytes: 1 } } as const satisfies BeginOptions;
 
-interface Scene extends World {
+interface Scene extends TxnFixture {
   readonly parts: ClientLayers;
   readonly txns: Transactions;
   /** Reads all entries in a new transaction. */
@@ -34,7 +34,7 @@ interface Scene extends World {
 }
 
 async function startScene(options: ClientOptions = {}, splitKeys = ["m"]): Promise<Scene> {
-  const world = await startWorld({ splitKeys });
+  const world = await startTxnFixture({ splitKeys });
   const { parts, txns } = await world.open(options);
   const run = <T>(work: Promise<T>): Promise<T> => world.clock.run(work, 120_000);
   return {
@@ -415,7 +415,7 @@ test("[TXN-130] an unreachable pipelined transaction is rolled back, but not one
   const forgotten = await (async () => (await flush("c")).startTs)();
   assert.deepEqual(await owners(), [kept.startTs, forgotten]);
   await until(async () => {
-    freeHeap();
+    fullGc();
     return (await owners()).length < 2;
   }, "the forgotten transaction is undone");
   assert.deepEqual(await owners(), [kept.startTs]);

@@ -10,15 +10,15 @@ import type { PrewriteReply } from "../../../../src/rpc/commands/bodies.ts";
 import type { KeyExistsError, WriteConflictError } from "../../../../src/errors.ts";
 import { physicalMsOf } from "../../../../src/types.ts";
 import { bytes } from "../../../helpers/fake_store.ts";
-import { CommitWorld, failureOf, textOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, failureOf, textOf } from "../../../helpers/commit_world.ts";
 
 function keysOf(mutations: readonly { readonly key: Uint8Array }[]): string {
   return textOf(mutations.map(({ key }) => key)).join("");
 }
 
 test("[TXN-076] inserting an existing key fails with the key and the attempted value", async () => {
-  await using world = await CommitWorld.start();
-  await world.world.put("a");
+  await using world = await CommitFixture.start();
+  await world.base.put("a");
   const txn = await world.begin();
   txn.insert("a", "mine");
   const error = await failureOf(world.run(txn.commit())) as KeyExistsError;
@@ -28,7 +28,7 @@ test("[TXN-076] inserting an existing key fails with the key and the attempted v
 });
 
 test("[TXN-076] AlreadyExist for a key that was not inserted is a protocol error", async () => {
-  await using world = await CommitWorld.start({
+  await using world = await CommitFixture.start({
     client: {
       interceptors: [async (call, next) => {
         const reply = await next(call);
@@ -38,16 +38,16 @@ test("[TXN-076] AlreadyExist for a key that was not inserted is a protocol error
       }],
     },
   });
-  const txn = await world.writing(["a"], { commit: "2pc" });
+  const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
   await assert.rejects(world.run(txn.commit()), { kind: "protocol" });
 });
 
 test("[TXN-076] a prewrite fails with a write conflict on the lock of a younger transaction", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a"], { commit: "2pc" });
-  const later = await world.world.ts();
-  await world.world.prewrite(["a"], { startTs: later });
-  world.forget();
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
+  const later = await world.base.ts();
+  await world.base.prewrite(["a"], { startTs: later });
+  world.clearSent();
   const error = await failureOf(world.run(txn.commit())) as WriteConflictError;
   assert.deepEqual(
     [error.kind, error.key, error.startTs, error.conflictTs, error.conflictCommitTs, error.reason],
@@ -57,11 +57,11 @@ test("[TXN-076] a prewrite fails with a write conflict on the lock of a younger 
 });
 
 test("[TXN-076] a prewrite waits for an older lock until it expires, then resolves it", async () => {
-  await using world = await CommitWorld.start();
-  await world.writing(["a"]);
-  const older = await world.world.ts();
-  await world.world.prewrite(["a", "b"], { startTs: older, ttlMs: 2_000n });
-  const txn = await world.writing(["a"], { commit: "2pc" });
+  await using world = await CommitFixture.start();
+  await world.beginWithWrites(["a"]);
+  const older = await world.base.ts();
+  await world.base.prewrite(["a", "b"], { startTs: older, ttlMs: 2_000n });
+  const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
   const before = world.clock.now();
   await world.run(txn.commit());
   const waitedMs = world.clock.now() - before;
@@ -75,13 +75,13 @@ test("[TXN-076] a prewrite waits for an older lock until it expires, then resolv
 });
 
 test('[TXN-087] with onLock "conflict", an older lock is an immediate write conflict', async () => {
-  await using world = await CommitWorld.start();
-  const older = await world.world.ts();
-  await world.world.prewrite(["a"], { startTs: older, ttlMs: 1n });
+  await using world = await CommitFixture.start();
+  const older = await world.base.ts();
+  await world.base.prewrite(["a"], { startTs: older, ttlMs: 1n });
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const txn = await world.begin({ commit: "2pc", onLock: "conflict", mode });
     txn.insert("a", "1", { lazy: true });
-    world.forget();
+    world.clearSent();
     const error = await failureOf(world.run(txn.commit())) as WriteConflictError;
     assert.deepEqual([error.kind, error.conflictTs, error.reason], ["write-conflict", older, "optimistic"]);
     assert.deepEqual(world.bodies("CheckTxnStatus"), []);
@@ -89,7 +89,7 @@ test('[TXN-087] with onLock "conflict", an older lock is an immediate write conf
 });
 
 test("[TXN-076] [T-34] a prewrite checks each shared lock on a key against that lock's primary", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const holders = [];
   for (const primary of ["p", "q"]) {
     const holder = await world.begin({ mode: "pessimistic" });
@@ -98,7 +98,7 @@ test("[TXN-076] [T-34] a prewrite checks each shared lock on a key against that 
     holders.push(holder);
   }
   // The commit waits until both holders have released their locks.
-  const txn = await world.writing(["s"], { commit: "2pc" });
+  const txn = await world.beginWithWrites(["s"], { commit: "2pc" });
   const committing = txn.commit();
   await world.settle(500);
   assert.equal(txn.state, "committing");
@@ -110,8 +110,8 @@ test("[TXN-076] [T-34] a prewrite checks each shared lock on a key against that 
 });
 
 test("[TXN-076] [TXN-086] a failed assertion lets other batches finish and is reported if they succeed", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a", "x"], { commit: "2pc" });
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
   txn.assertExists("a");
   world.fault({ method: "KvPrewrite", key: "x" }, fault.delay(100));
   await assert.rejects(world.run(txn.commit()), { kind: "assertion-failed" });
@@ -121,18 +121,18 @@ test("[TXN-076] [TXN-086] a failed assertion lets other batches finish and is re
 });
 
 test("[TXN-076] [TXN-086] [T-46] a write conflict takes precedence over an earlier failed assertion", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a", "x"], { commit: "2pc" });
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
   txn.assertExists("a");
-  await world.world.put("x");
+  await world.base.put("x");
   world.fault({ method: "KvPrewrite", key: "x" }, fault.delay(100));
   await assert.rejects(world.run(txn.commit()), { kind: "write-conflict" });
 });
 
 test("[TXN-071] [TXN-076] the first failed batch cancels the others", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a", "x"], { commit: "2pc" });
-  await world.world.put("a");
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
+  await world.base.put("a");
   world.fault({ method: "KvPrewrite", key: "x" }, fault.delay(20_000));
   const before = world.clock.now();
   await assert.rejects(world.run(txn.commit()), { kind: "write-conflict" });
@@ -140,15 +140,15 @@ test("[TXN-071] [TXN-076] the first failed batch cancels the others", async () =
 });
 
 test("[TXN-086] [T-46] an assertion that failed at lock time is reported only if the prewrite succeeds", async () => {
-  await using world = await CommitWorld.start();
-  await world.world.put("a", "b");
+  await using world = await CommitFixture.start();
+  await world.base.put("a", "b");
   const locked = async (): Promise<Awaited<ReturnType<typeof world.begin>>> => {
     const txn = await world.begin({ mode: "pessimistic" });
     await world.run(txn.lock(["a", "b"]));
     txn.put("a", "1");
     txn.put("b", "2");
     txn.assertNotExists("b");
-    world.forget();
+    world.clearSent();
     return txn;
   };
   const txn = await locked();
@@ -165,12 +165,12 @@ test("[TXN-086] [T-46] an assertion that failed at lock time is reported only if
   // A lost pessimistic lock may have caused the assertion failure, so it takes precedence.
   const lost = await locked();
   world.cluster.losePessimisticLocks("a");
-  await world.world.put("a");
+  await world.base.put("a");
   await assert.rejects(world.run(lost.commit()), { kind: "txn-aborted" });
 });
 
 test('[TXN-086] assertions "off" ignores a false assertion', async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const txn = await world.begin({ mode: "pessimistic", assertions: "off" });
   await world.run(txn.lock(["a"]));
   txn.put("a", "1");
@@ -180,8 +180,8 @@ test('[TXN-086] assertions "off" ignores a false assertion', async () => {
 });
 
 test("[TXN-077] [T-05] after a lost response, every prewrite of those keys sets is_retry_request", async () => {
-  await using world = await CommitWorld.start({ client: { attemptTimeoutMs: 1_000 } });
-  const txn = await world.writing(["a", "f"], { commit: "2pc" });
+  await using world = await CommitFixture.start({ client: { attemptTimeoutMs: 1_000 } });
+  const txn = await world.beginWithWrites(["a", "f"], { commit: "2pc" });
   world.fault("KvPrewrite", fault.dropReply());
   world.fault({ method: "KvPrewrite", skip: 1, times: 1 }, fault.delay(1));
   const committing = txn.commit();
@@ -195,8 +195,8 @@ test("[TXN-077] [T-05] after a lost response, every prewrite of those keys sets 
 });
 
 test("[TXN-077] a prewrite regrouped after a region error does not set is_retry_request", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a", "f"], { commit: "2pc" });
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a", "f"], { commit: "2pc" });
   await world.cluster.split("e");
   await world.run(txn.commit());
   assert.deepEqual(
@@ -206,9 +206,9 @@ test("[TXN-077] a prewrite regrouped after a region error does not set is_retry_
 });
 
 test("[TXN-035] [TXN-082] [T-13] [T-15] a CheckNotExists key is neither the primary nor a secondary, and is not committed", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   for (const commit of ["async", "2pc"] as const) {
-    const txn = await world.writing(["b", "c", "x"], { commit });
+    const txn = await world.beginWithWrites(["b", "c", "x"], { commit });
     txn.insert("a", "1");
     txn.delete("a");
     await world.run(txn.commit());
@@ -231,9 +231,9 @@ test("[TXN-035] [TXN-082] [T-13] [T-15] a CheckNotExists key is neither the prim
 
 for (const commit of ["2pc", "async", "1pc"] as const) {
   test(`[TXN-035] [TXN-082] a transaction with only CheckNotExists keys succeeds if they are absent (${commit})`, async () => {
-    await using world = await CommitWorld.start();
-    await world.world.put("y");
-    world.forget();
+    await using world = await CommitFixture.start();
+    await world.base.put("y");
+    world.clearSent();
     const only = async (...keys: string[]): Promise<unknown> => {
       const txn = await world.begin({ commit });
       for (const key of keys) {
@@ -252,7 +252,7 @@ for (const commit of ["2pc", "async", "1pc"] as const) {
 }
 
 test("[TXN-035] [T-15] a key with a shared lock is never the primary", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const txn = await world.begin({ mode: "pessimistic" });
   await assert.rejects(world.run(txn.lock(["a"], { shared: true })), { kind: "misuse" });
   await world.run(txn.lock(["b"]));
@@ -271,7 +271,7 @@ test("[TXN-035] [T-15] a key with a shared lock is never the primary", async () 
 });
 
 test("[TXN-035] the primary of a pessimistic transaction is the smallest key of its first lock call", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const txn = await world.begin({ mode: "pessimistic", commit: "2pc" });
   await world.run(txn.lock(["y", "x"]));
   txn.put("a", "1");
@@ -283,7 +283,7 @@ test("[TXN-035] the primary of a pessimistic transaction is the smallest key of 
 });
 
 test("[TXN-034] [TXN-037] [T-44] a filtered write is dropped, and its pessimistic lock is released", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const seen: unknown[] = [];
   const txn = await world.begin({
     mode: "pessimistic",
@@ -298,7 +298,7 @@ test("[TXN-034] [TXN-037] [T-44] a filtered write is dropped, and its pessimisti
   txn.delete("c");
   txn.put("d", "4");
   txn.delete("e");
-  world.forget();
+  world.clearSent();
   await world.run(txn.commit());
   await world.settle();
   assert.deepEqual(seen, [
@@ -321,24 +321,24 @@ test("[TXN-034] [TXN-037] [T-44] a filtered write is dropped, and its pessimisti
 });
 
 test("[TXN-037] a filter that throws fails the commit, and one that drops every write sends no request", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const reason = new Error("no");
-  const failing = await world.writing(["a"], {
+  const failing = await world.beginWithWrites(["a"], {
     filter: () => {
       throw reason;
     },
   });
   assert.equal(await failureOf(world.run(failing.commit())), reason);
   assert.equal(failing.state, "rolled-back");
-  const empty = await world.writing(["a"], { filter: () => false });
+  const empty = await world.beginWithWrites(["a"], { filter: () => false });
   assert.deepEqual(await world.run(empty.commit()), { commitTs: undefined, path: "none" });
   assert.deepEqual(world.order(), []);
 });
 
 test("[TXN-123] heartbeats keep the primary alive during a slow commit and stop afterwards", async () => {
   for (const [method, key] of [["KvPrewrite", "x"], ["KvCommit", "a"]] as const) {
-    await using world = await CommitWorld.start({ client: { attemptTimeoutMs: 30_000 } });
-    const txn = await world.writing(["a", "x"], { commit: "2pc" });
+    await using world = await CommitFixture.start({ client: { attemptTimeoutMs: 30_000 } });
+    const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
     const beganAt = world.clock.now();
     world.fault({ method, key, times: 1 }, fault.delay(15_000));
     await world.run(txn.commit());
@@ -359,12 +359,12 @@ test("[TXN-123] heartbeats keep the primary alive during a slow commit and stop 
 
 test("[TXN-123] a commit that waits for a lock sends no heartbeats, so a deadlock ends with its TTL", async () => {
   for (const commit of ["auto", "2pc"] as const) {
-    await using world = await CommitWorld.start();
+    await using world = await CommitFixture.start();
     const locking = await world.begin({ mode: "pessimistic" });
     await world.run(locking.getForUpdate("x"));
     locking.put("x", "locked");
     // Prewrites "a" and waits for "x", whose holder then requests "a".
-    const committing = await world.writing(["a", "x"], { commit });
+    const committing = await world.beginWithWrites(["a", "x"], { commit });
     const before = world.clock.now();
     const failed = failureOf(committing.commit());
     await world.settle(100);
@@ -381,8 +381,8 @@ test("[TXN-123] a commit that waits for a lock sends no heartbeats, so a deadloc
 });
 
 test("[TXN-076] [T-36] of two transactions that prewrite each other's keys, the older fails and the younger commits", async () => {
-  await using world = await CommitWorld.start();
-  const older = await world.writing(["a", "x"], { commit: "2pc" });
+  await using world = await CommitFixture.start();
+  const older = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
   const younger = await world.begin({ commit: "2pc" });
   for (const key of ["a", "x"]) younger.put(key, "younger");
   // Each locks one key and encounters the other's lock on the second.

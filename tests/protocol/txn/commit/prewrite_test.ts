@@ -13,7 +13,7 @@ import { COMMIT_LIMITS } from "../../../../src/txn/commit/limits.ts";
 import { physicalMsOf, timestampOf } from "../../../../src/types.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { bytes, text } from "../../../helpers/fake_store.ts";
-import { CommitWorld, textOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, textOf } from "../../../helpers/commit_world.ts";
 
 const MAX_U64 = 0xffff_ffff_ffff_ffffn;
 
@@ -33,8 +33,8 @@ test("[TXN-071] [TXN-090] the commit limits match client-go", () => {
 });
 
 test("[TXN-071] [T-78] prewrite batches are grouped by region, sorted, and split by key and value size", async () => {
-  await using world = await CommitWorld.start({ limits: { batchBytes: 10 } });
-  const txn = await world.writing([], { commit: "2pc" });
+  await using world = await CommitFixture.start({ limits: { batchBytes: 10 } });
+  const txn = await world.beginWithWrites([], { commit: "2pc" });
   // Each mutation is 5 bytes, so two fill a batch.
   for (const key of ["x", "d", "a", "c", "b", "z", "y"]) txn.put(key, `${key}${key}${key}${key}`);
   // A mutation above the limit is not split.
@@ -50,20 +50,20 @@ test("[TXN-071] [T-78] prewrite batches are grouped by region, sorted, and split
 });
 
 test("[TXN-071] value sizes count toward the prewrite batch limit", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing([], { commit: "2pc" });
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites([], { commit: "2pc" });
   for (const key of ["a", "b", "c", "d"]) txn.put(key, new Uint8Array(8_000).fill(1));
   await world.run(txn.commit());
   assert.deepEqual(world.bodies("Prewrite").map(({ mutations }) => keysOf(mutations)), ["ab", "cd"]);
 });
 
 test("[TXN-071] [TXN-072] the primary's batch is sent first, and all batches run concurrently", async () => {
-  await using world = await CommitWorld.start({ limits: { batchBytes: 1 } });
+  await using world = await CommitFixture.start({ limits: { batchBytes: 1 } });
   const txn = await world.begin({ mode: "pessimistic", commit: "2pc" });
   await world.run(txn.lock(["x"]));
   for (const key of ["a", "b", "x"]) txn.put(key, key);
   await world.run(txn.lock(["a", "b"]));
-  world.forget();
+  world.clearSent();
   world.fault({ method: "KvPrewrite" }, fault.delay(50));
   await world.run(txn.commit());
   const sent = world.sent("Prewrite");
@@ -72,8 +72,8 @@ test("[TXN-071] [TXN-072] the primary's batch is sent first, and all batches run
 });
 
 test("[TXN-071] a batch is regrouped after its region splits", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a", "f", "x"], { commit: "2pc" });
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a", "f", "x"], { commit: "2pc" });
   await world.cluster.split("e");
   await world.run(txn.commit());
   await world.settle();
@@ -85,7 +85,7 @@ test("[TXN-071] a batch is regrouped after its region splits", async () => {
 });
 
 test("[TXN-074] an optimistic prewrite has exactly the expected fields", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const txn = await world.begin({ commit: "2pc", assertions: "strict" });
   txn.put("a", "1");
   txn.insert("b", "2");
@@ -130,7 +130,7 @@ test("[TXN-074] an optimistic prewrite has exactly the expected fields", async (
 });
 
 test("[TXN-074] a pessimistic prewrite sets the pessimistic action of each key", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const txn = await world.begin({ mode: "pessimistic", commit: "2pc" });
   await world.run(txn.lock(["b"]));
   txn.put("a", "1");
@@ -155,7 +155,7 @@ test("[TXN-074] a pessimistic prewrite sets the pessimistic action of each key",
 });
 
 test("[TXN-074] [T-72] a pessimistic transaction with only lazy inserts sets for_update_ts in every batch", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const txn = await world.begin({ mode: "pessimistic", commit: "2pc" });
   txn.insert("a", "1", { lazy: true });
   txn.insert("x", "2", { lazy: true });
@@ -166,7 +166,7 @@ test("[TXN-074] [T-72] a pessimistic transaction with only lazy inserts sets for
     [[txn.startTs, txn.startTs + 1n], [txn.startTs, txn.startTs + 1n]],
   );
   const other = await world.begin({ mode: "pessimistic" });
-  await world.world.put("b");
+  await world.base.put("b");
   other.insert("b", "1", { lazy: true });
   await assert.rejects(world.run(other.commit()), {
     kind: "write-conflict",
@@ -178,8 +178,8 @@ test("[TXN-074] [T-72] a pessimistic transaction with only lazy inserts sets for
 });
 
 test("[TXN-074] [T-16] txn_size is the number of the transaction's keys in the region", async () => {
-  await using world = await CommitWorld.start({ limits: { batchBytes: 4 } });
-  const txn = await world.writing(["a", "b", "f", "x"], { commit: "2pc" });
+  await using world = await CommitFixture.start({ limits: { batchBytes: 4 } });
+  const txn = await world.beginWithWrites(["a", "b", "f", "x"], { commit: "2pc" });
   await world.cluster.split("e");
   await world.run(txn.commit());
   const sizes = world.bodies("Prewrite").map(({ mutations, txnSize }) => [keysOf(mutations), txnSize]);
@@ -192,8 +192,8 @@ test("[TXN-074] [T-16] txn_size is the number of the transaction's keys in the r
 });
 
 test("[TXN-074] [T-16] txn_size is the maximum if a split divides a batch", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a", "b", "f"], { commit: "2pc" });
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a", "b", "f"], { commit: "2pc" });
   await world.cluster.split("e");
   await world.run(txn.commit());
   assert.deepEqual(
@@ -203,7 +203,7 @@ test("[TXN-074] [T-16] txn_size is the maximum if a split divides a batch", asyn
 });
 
 test("[TXN-038] [TXN-074] [TXN-079] Prewrite and Commit carry disk_full_opt and txn_source, and PessimisticLock does not", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const txn = await world.begin({
     mode: "pessimistic",
     commit: "2pc",
@@ -238,9 +238,13 @@ test("[TXN-038] [TXN-074] [TXN-079] Prewrite and Commit carry disk_full_opt and 
 });
 
 test("[TXN-038] BatchRollback carries neither disk_full_opt nor txn_source", async () => {
-  await using world = await CommitWorld.start();
-  const txn = await world.writing(["a", "x"], { commit: "2pc", onFullDisk: "write-full", txnSource: 9n });
-  await world.world.put("x");
+  await using world = await CommitFixture.start();
+  const txn = await world.beginWithWrites(["a", "x"], {
+    commit: "2pc",
+    onFullDisk: "write-full",
+    txnSource: 9n,
+  });
+  await world.base.put("x");
   await assert.rejects(world.run(txn.commit()), { kind: "write-conflict" });
   await world.settle();
   const contexts = world.contexts("BatchRollback").map((
@@ -250,19 +254,19 @@ test("[TXN-038] BatchRollback carries neither disk_full_opt nor txn_source", asy
 });
 
 test("[TXN-038] a full disk rejects commits regardless of onFullDisk", async () => {
-  await using world = await CommitWorld.start({ client: { timeoutMs: 3_000 } });
+  await using world = await CommitFixture.start({ client: { timeoutMs: 3_000 } });
   for (const { id } of world.cluster.stores()) world.cluster.fillDisk(id);
-  const rejected = await world.writing(["a"], { commit: "2pc" });
+  const rejected = await world.beginWithWrites(["a"], { commit: "2pc" });
   await assert.rejects(world.run(rejected.commit()), { kind: "server-busy" });
-  const allowed = await world.writing(["b"], { commit: "2pc", onFullDisk: "write-full" });
+  const allowed = await world.beginWithWrites(["b"], { commit: "2pc", onFullDisk: "write-full" });
   await assert.rejects(world.run(allowed.commit()), { kind: "server-busy" });
   assert.deepEqual(await world.read("a", "b"), [undefined, undefined]);
 });
 
 test("[TXN-075] the lock TTL grows with the transaction's age and size", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   const ttlOf = async (valueBytes: number, waitMs = 0): Promise<bigint | undefined> => {
-    const txn = await world.writing(["a"], { commit: "2pc" });
+    const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
     const elapsed = world.clock.now() - physicalMsOf(txn.startTs);
     if (valueBytes > 0) txn.put("b", new Uint8Array(valueBytes).fill(1));
     await world.settle(waitMs);
@@ -281,7 +285,7 @@ test("[TXN-075] the lock TTL grows with the transaction's age and size", async (
 });
 
 test("[TXN-075] [T-12] the lock TTL of a pessimistic async commit extends past max_commit_ts", async () => {
-  await using world = await CommitWorld.start({ limits: { safeWindowMs: 30_000 } });
+  await using world = await CommitFixture.start({ limits: { safeWindowMs: 30_000 } });
   const txn = await world.begin({ mode: "pessimistic", commit: "async" });
   await world.run(txn.lock(["a"]));
   txn.put("a", "1");

@@ -24,7 +24,7 @@ import { fault, Playground } from "../../../../src/playground/mod.ts";
 import { MemoryNetwork } from "../../../../src/rpc/memory/transport.ts";
 import { ManualClock, SeededRandom } from "../../../../src/testing/mod.ts";
 import { rejectsKind } from "../../../helpers/error_kind.ts";
-import { allIn } from "../../../helpers/span_tree.ts";
+import { flattenSpans } from "../../../helpers/span_tree.ts";
 
 interface Fixture {
   readonly cluster: Playground;
@@ -319,7 +319,7 @@ test("metrics, spans and details show validation", () => {
       );
     }
     assert.match(metrics.text(), /txn_read_set_bytes_count 2$/m);
-    const spans = allIn(tracer.roots).filter(({ name }) => name === "validate reads");
+    const spans = flattenSpans(tracer.roots).filter(({ name }) => name === "validate reads");
     assert.deepEqual(spans.map(({ attributes }) => attributes["tikv.validation.keys"]), [1, 1]);
   });
 });

@@ -9,23 +9,23 @@ import { rejectsKind } from "../../../helpers/error_kind.ts";
 import {
   begin,
   locksIn,
-  openWatched,
+  openRecording,
+  type RecordingClient,
   seed,
   text,
   valueOf,
-  type Watched,
 } from "../../../helpers/lock_world.ts";
-import { startWorld, type World } from "../../../helpers/txn_world.ts";
+import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
 
 for (const fairLocking of [true, false]) {
   const how = fairLocking ? "fair locking" : "no fair locking";
 
   for (const timing of ["before", "while"] as const) {
     test(`a write committed ${timing} a lock call times out is not overwritten (${how})`, async () => {
-      await using world = await startWorld();
+      await using world = await startTxnFixture();
       const { clock, cluster } = world;
-      const client = await openWatched(world);
-      const other = await openWatched(world);
+      const client = await openRecording(world);
+      const other = await openRecording(world);
       await seed(world, other, { a: "0" });
       const txn = await begin(world, client, { fairLocking });
       const before = Number(text(await clock.run(txn.get("a"))));
@@ -42,10 +42,10 @@ for (const fairLocking of [true, false]) {
     });
 
     test(`an insert does not replace a write committed ${timing} a lock call times out (${how})`, async () => {
-      await using world = await startWorld();
+      await using world = await startTxnFixture();
       const { clock, cluster } = world;
-      const client = await openWatched(world);
-      const other = await openWatched(world);
+      const client = await openRecording(world);
+      const other = await openRecording(world);
       const txn = await begin(world, client, { fairLocking });
       if (timing === "before") await seed(world, other, { a: "theirs" });
       cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.delay(300));
@@ -60,9 +60,9 @@ for (const fairLocking of [true, false]) {
 }
 
 interface Context {
-  readonly world: World;
+  readonly world: TxnFixture;
   /** The client that abandons the lock call. */
-  readonly client: Watched;
+  readonly client: RecordingClient;
 }
 
 const OPTIONS = { mode: "pessimistic" } as const;
@@ -112,11 +112,11 @@ for (const [way, abandon] of Object.entries(WAYS)) {
     test(`${way} leaves no lock that blocks others (${fairLocking ? "fair locking" : "no fair locking"})`, async () => {
       // The request is delayed, queued behind a holder, or delayed beyond its RPC timeout.
       for (const [isHeld, delayMs] of [[false, 200], [true, 0], [false, 12_000]] as const) {
-        await using world = await startWorld();
+        await using world = await startTxnFixture();
         const { clock, cluster } = world;
-        const other = await openWatched(world);
+        const other = await openRecording(world);
         await seed(world, other, { a: "0" });
-        const client = await openWatched(world);
+        const client = await openRecording(world);
         await clock.run(client.txns.run((txn) => txn.get("a")));
         const holder = isHeld ? await begin(world, other) : undefined;
         await clock.run(holder?.lock(["a"]) ?? Promise.resolve());
@@ -142,15 +142,17 @@ for (const [way, abandon] of Object.entries(WAYS)) {
 }
 
 test("delayed lock requests of several closed clients acquire no lock", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock, cluster } = world;
-  const other = await openWatched(world);
+  const other = await openRecording(world);
   cluster.faults.add({ method: "KvPessimisticLock" }, fault.delay(12_000));
   for (let i = 0; i < 3; i++) {
     // Each leaves a rollback record, which must not collapse the previous one.
     await assert.rejects(
       clock.run(
-        WAYS["a client that is closed"]?.({ world, client: await openWatched(world) }, true) as Promise<void>,
+        WAYS["a client that is closed"]?.({ world, client: await openRecording(world) }, true) as Promise<
+          void
+        >,
       ),
     );
   }
@@ -161,10 +163,10 @@ test("delayed lock requests of several closed clients acquire no lock", async ()
 
 for (const commit of ["1pc", "async", "2pc"] as const) {
   test(`a commit whose prewrite is lost releases its pessimistic locks (${commit})`, async () => {
-    await using world = await startWorld();
+    await using world = await startTxnFixture();
     const { clock, cluster } = world;
-    const client = await openWatched(world);
-    const other = await openWatched(world);
+    const client = await openRecording(world);
+    const other = await openRecording(world);
     await seed(world, other, { a: "0" });
     const txn = await begin(world, client, { commit });
     await clock.run(txn.getForUpdate("a"));
@@ -184,9 +186,9 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
   });
 
   test(`cleanup after a commit timeout does not prevent a delayed 1PC or async commit (${commit})`, async () => {
-    await using world = await startWorld();
+    await using world = await startTxnFixture();
     const { clock, cluster } = world;
-    const client = await openWatched(world);
+    const client = await openRecording(world);
     await seed(world, client, { a: "0" });
     const txn = await begin(world, client, { commit });
     await clock.run(txn.getForUpdate("a"));
@@ -194,7 +196,7 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
     cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(500));
     const error = await rejectsKind(clock.run(txn.commit({ timeoutMs: 300 })), "undetermined", "timeout");
     await clock.advance(1_000);
-    const isCommitted = await valueOf(world, await openWatched(world), "a") === "mine";
+    const isCommitted = await valueOf(world, await openRecording(world), "a") === "mine";
     // 2PC needs the client to send Commit, and it has timed out.
     assert.equal(isCommitted, commit !== "2pc");
     if (error instanceof UndeterminedError) {
@@ -205,9 +207,9 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
 
 for (const fairLocking of [true, false]) {
   test(`an abandoned lock request does not block the transaction's own write of the key (${fairLocking})`, async () => {
-    await using world = await startWorld();
+    await using world = await startTxnFixture();
     const { clock, cluster } = world;
-    const client = await openWatched(world);
+    const client = await openRecording(world);
     const txn = await begin(world, client, { fairLocking });
     cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.delay(150));
     // The delayed request arrives between the commit's PessimisticLock and its Prewrite.
@@ -220,9 +222,9 @@ for (const fairLocking of [true, false]) {
 }
 
 test("a long-delayed abandoned request does not block the next lock call on the key", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock, cluster } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.delay(9_000));
   await assert.rejects(clock.run(txn.lock(["a"], { timeoutMs: 100 })), TimeoutError);

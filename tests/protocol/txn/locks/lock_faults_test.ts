@@ -8,8 +8,8 @@ import { test } from "node:test";
 import { fault } from "../../../../src/playground/mod.ts";
 import type { TransactionOptions, Transactions } from "../../../../src/txn/transactions.ts";
 import type { Transaction } from "../../../../src/txn/mod.ts";
-import { locksIn, type Watched } from "../../../helpers/lock_world.ts";
-import { startWorld, type World } from "../../../helpers/txn_world.ts";
+import { locksIn, type RecordingClient } from "../../../helpers/lock_world.ts";
+import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
 
 const TEXT = new TextDecoder();
 const KEYS = ["a", "b", "m", "z"];
@@ -37,7 +37,7 @@ const EVENTS = {
     cluster.losePessimisticLocks("a");
     return Promise.resolve();
   },
-} as const satisfies Record<string, (world: World, method: string) => Promise<void>>;
+} as const satisfies Record<string, (world: TxnFixture, method: string) => Promise<void>>;
 
 type EventName = keyof typeof EVENTS;
 
@@ -97,7 +97,7 @@ interface Point {
 
 /** Runs one fault point and returns the number of requests sent. */
 async function play({ path, event, eventAt, diesAfter }: Point): Promise<number> {
-  await using world = await startWorld({ splitKeys: ["m"] });
+  await using world = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = world;
   const other = await world.open({ timeoutMs: 60_000 });
   await clock.run(other.txns.run((txn) => {
@@ -147,7 +147,7 @@ async function play({ path, event, eventAt, diesAfter }: Point): Promise<number>
   );
   await clock.advance(30_000);
   if (diesAfter === Infinity) {
-    assert.deepEqual(await locksIn(world, other as Watched, ["a", "b", "z"]), [], what);
+    assert.deepEqual(await locksIn(world, other as RecordingClient, ["a", "b", "z"]), [], what);
   }
   return requests;
 }

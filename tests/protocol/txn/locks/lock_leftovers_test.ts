@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fault } from "../../../../src/playground/mod.ts";
-import { startWorld } from "../../../helpers/txn_world.ts";
+import { startTxnFixture } from "../../../helpers/txn_world.ts";
 
 const TEXT = new TextDecoder();
 const KEYS = Array.from({ length: 40 }, (_, i) => `k${String(i).padStart(2, "0")}`);
@@ -17,7 +17,7 @@ for (
 ) {
   // TiKV reports one lock per request, after a 1 s wait, so 40 locks would take 40 s.
   test(`[TXN-117] [TXN-163] the leftover locks of a ${end} transaction are resolved in bulk`, async () => {
-    await using world = await startWorld({ splitKeys: ["k20"] });
+    await using world = await startTxnFixture({ splitKeys: ["k20"] });
     const { clock, cluster } = world;
     const dead = await world.open();
     await clock.run(dead.txns.run((txn) => KEYS.forEach((key) => txn.put(key, "old"))));

@@ -162,7 +162,7 @@ test("[TXN-165] async commit recovery checks secondaries per region, concurrentl
     if (method !== "KvCheckSecondaryLocks") return NOTHING;
     if (!isMoved && region.start.length === 0) {
       isMoved = true;
-      world.regions.cutAt(["b", "m"]);
+      world.regions.splitAt(["b", "m"]);
       return STALE;
     }
     await new Promise<void>((resolve) => gate.push(resolve));
@@ -175,7 +175,7 @@ test("[TXN-165] async commit recovery checks secondaries per region, concurrentl
     );
     return { ...NOTHING, locks, commitTs: 0n };
   });
-  world.regions.cutAt(["m"]);
+  world.regions.splitAt(["m"]);
   const lock = lockOf("a", { lockVersion: OLD_TS, useAsyncCommit: true });
   const resolving = world.locks.resolve([lock], READ, world.operation());
   await world.clock.advance(0);

@@ -4,8 +4,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Transaction } from "../../../../src/txn/mod.ts";
-import { begin, openWatched, seed, text, valueOf } from "../../../helpers/lock_world.ts";
-import { startWorld, type World } from "../../../helpers/txn_world.ts";
+import { begin, openRecording, seed, text, valueOf } from "../../../helpers/lock_world.ts";
+import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
 
 const READS = {
   get: async (txn, key) => text(await txn.get(key)),
@@ -23,12 +23,12 @@ const READS = {
 
 for (const [name, read] of Object.entries(READS)) {
   test(`txn.${name}() reads locked keys at their lock timestamp, and other keys at startTs`, async () => {
-    await using world = await startWorld();
+    await using world = await startTxnFixture();
     const { clock } = world;
-    const client = await openWatched(world);
+    const client = await openRecording(world);
     await seed(world, client, { changed: "old", deleted: "old", other: "old", unlocked: "old" });
     const txn = await begin(world, client);
-    const others = await openWatched(world);
+    const others = await openRecording(world);
     await seed(world, others, { changed: "new", made: "new", unlocked: "new", "made/unlocked": "new" });
     await clock.run(others.txns.run((one) => one.delete("deleted")));
     await clock.run(txn.lock(["changed", "deleted", "made"]));
@@ -49,12 +49,12 @@ for (const [name, read] of Object.entries(READS)) {
 }
 
 test("a read-modify-write of a locked key loses no update", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { stock: "1" });
   const txn = await begin(world, client);
-  await seed(world, await openWatched(world), { stock: "100" });
+  await seed(world, await openRecording(world), { stock: "100" });
   await clock.run(txn.lock(["stock"]));
   txn.put("stock", String(Number(text(await clock.run(txn.get("stock")))) + 1));
   await clock.run(txn.commit());
@@ -62,11 +62,11 @@ test("a read-modify-write of a locked key loses no update", async () => {
 });
 
 test("buffered writes take precedence over the locked value", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
-  await seed(world, await openWatched(world), { a: "new", b: "new" });
+  await seed(world, await openRecording(world), { a: "new", b: "new" });
   await clock.run(txn.lock(["a", "b"]));
   txn.put("a", "mine");
   txn.delete("b");
@@ -77,13 +77,13 @@ test("buffered writes take precedence over the locked value", async () => {
 });
 
 test("a scan's limit accounts for locked keys that were created or deleted after startTs", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const keys = ["a", "c", "e", "g", "i"];
   await seed(world, client, Object.fromEntries(keys.map((key) => [key, "old"])));
   const txn = await begin(world, client);
-  const others = await openWatched(world);
+  const others = await openRecording(world);
   await clock.run(others.txns.run((one) => {
     one.delete("a");
     one.delete("c");
@@ -102,18 +102,18 @@ test("a scan's limit accounts for locked keys that were created or deleted after
 });
 
 test("lock() in an optimistic transaction does not change the read timestamp", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { a: "old" });
   const txn = await begin(world, client, { mode: "optimistic" });
-  await seed(world, await openWatched(world), { a: "new" });
+  await seed(world, await openRecording(world), { a: "new" });
   await clock.run(txn.lock(["a"]));
   assert.equal(text(await clock.run(txn.get("a"))), "old");
   await clock.run(txn.rollback());
 });
 
-async function entriesOf({ clock }: World, txn: Transaction): Promise<string[]> {
+async function entriesOf({ clock }: TxnFixture, txn: Transaction): Promise<string[]> {
   const entries = await clock.run(txn.scan({ start: "a", end: "z" }).toArray());
   return entries.map(({ key, value }) => `${text(key)}=${text(value)}`);
 }

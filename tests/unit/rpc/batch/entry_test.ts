@@ -8,7 +8,7 @@ import { BatchEntry } from "../../../../src/rpc/batch/entry.ts";
 import { COMMANDS } from "../../../../src/rpc/commands/table.ts";
 import type { Descriptor } from "../../../../src/rpc/commands/descriptor.ts";
 import { ManualClock } from "../../../../src/testing/manual_clock.ts";
-import { freeHeap } from "../../../helpers/heap.ts";
+import { fullGc } from "../../../helpers/heap.ts";
 
 const NOTHING = new Uint8Array(0);
 // At module level, because a closure created next to the promise would retain it.
@@ -37,11 +37,11 @@ for (const end of ["resolve", "reject"] as const) {
     const calls = Array.from({ length: 100 }, called);
     const held = (): number => calls.filter(({ caller }) => caller.deref() !== undefined).length;
     await turn();
-    freeHeap();
+    fullGc();
     assert.equal(held(), 100, "pending callers are retained");
     for (const { entry } of calls) entry[end]({ pairs: [] });
     await turn();
-    freeHeap();
+    fullGc();
     // A conservative collector may retain a few through stale stack slots.
     assert.ok(held() < 10, `${held()} are held`);
     assert.ok(calls.every(({ entry }) => entry.isSettled));

@@ -8,11 +8,11 @@ import { fault } from "../../../../src/playground/mod.ts";
 import { commitTransaction } from "../../../../src/txn/commit/committer.ts";
 import { type CommitMutation, CommitRun } from "../../../../src/txn/commit/run.ts";
 import { MinCommitTs } from "../../../../src/txn/commit/limits.ts";
-import { CommitWorld } from "../../../helpers/commit_world.ts";
+import { CommitFixture } from "../../../helpers/commit_world.ts";
 
 test("[TXN-059] a commit drops its values after the prewrite, while secondaries are still committing", async () => {
-  await using world = await CommitWorld.start();
-  const { session, locks } = world.world;
+  await using world = await CommitFixture.start();
+  const { session, locks } = world.base;
   const mutations = ["a", "z"].map((key): CommitMutation => ({
     op: "put",
     key: utf8Encode(key),
@@ -26,7 +26,7 @@ test("[TXN-059] a commit drops its values after the prewrite, while secondaries 
       txn: {
         session,
         locks,
-        startTs: await world.world.ts(),
+        startTs: await world.base.ts(),
         beganAt: world.clock.now(),
         context: undefined,
         writeContext: undefined,
@@ -48,7 +48,7 @@ test("[TXN-059] a commit drops its values after the prewrite, while secondaries 
     if (lost) world.fault("KvPrewrite", fault.regionError({ raftEntryTooLarge: { regionId: 1n } }));
     const slow = world.fault({ method: "KvCommit", skip: 1, times: 1 }, fault.delay(500));
     try {
-      return await world.run(commitTransaction(run, world.world.operation()));
+      return await world.run(commitTransaction(run, world.base.operation()));
     } catch (error) {
       return error;
     } finally {
@@ -67,7 +67,7 @@ test("[TXN-059] a commit drops its values after the prewrite, while secondaries 
 });
 
 test("[TXN-059] [TXN-041] a finished transaction frees its buffered values", async () => {
-  await using world = await CommitWorld.start();
+  await using world = await CommitFixture.start();
   for (const end of ["commit", "rollback"] as const) {
     const told: number[] = [];
     const txn = await world.begin({ onMemoryChange: (memoryBytes) => told.push(memoryBytes) });

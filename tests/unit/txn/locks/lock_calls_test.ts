@@ -5,13 +5,13 @@ import { test } from "node:test";
 import { Assertion, Op, PessimisticLockWakeUpMode } from "../../../../gen/kvrpcpb_pb.ts";
 import { utf8Encode } from "../../../../src/bytes/utf8.ts";
 import { KeyExistsError } from "../../../../src/errors.ts";
-import { begin, keysOf, locksIn, openWatched, seed, text, valueOf } from "../../../helpers/lock_world.ts";
-import { startWorld } from "../../../helpers/txn_world.ts";
+import { begin, keysOf, locksIn, openRecording, seed, text, valueOf } from "../../../helpers/lock_world.ts";
+import { startTxnFixture } from "../../../helpers/txn_world.ts";
 
 test("[TXN-110] [TXN-111] lock() locks immediately in pessimistic mode and at commit in optimistic mode", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const txn = await begin(world, client, { mode });
     client.sent.length = 0;
@@ -31,8 +31,8 @@ test("[TXN-110] [TXN-111] lock() locks immediately in pessimistic mode and at co
 });
 
 test("[TXN-111] lock() copies the caller's key bytes", async () => {
-  await using world = await startWorld();
-  const client = await openWatched(world);
+  await using world = await startTxnFixture();
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   const key = utf8Encode("a");
   await world.clock.run(txn.lock([key]));
@@ -45,9 +45,9 @@ test("[TXN-111] lock() copies the caller's key bytes", async () => {
 });
 
 test("[TXN-111] a PessimisticLock request has the expected keys, primary, timestamps and TTL", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { a: "1" });
   const txn = await begin(world, client);
   await clock.advance(3_000);
@@ -92,10 +92,10 @@ test("[TXN-111] a PessimisticLock request has the expected keys, primary, timest
 });
 
 test("[TXN-111] the primary is locked before keys in other regions, and lock calls are serialized", async () => {
-  await using world = await startWorld({ splitKeys: ["m", "t"] });
+  await using world = await startTxnFixture({ splitKeys: ["m", "t"] });
   const { clock } = world;
   const order: string[] = [];
-  const client = await openWatched(world, {
+  const client = await openRecording(world, {
     interceptors: [async (call, next) => {
       if (call.method !== "KvPessimisticLock") return await next(call);
       const keys = keysOf(call.request as never).join();
@@ -113,9 +113,9 @@ test("[TXN-111] the primary is locked before keys in other regions, and lock cal
 });
 
 test("[TXN-112] a locked key is not locked again, and reads return its latest value", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { a: "1", b: "2" });
   const txn = await begin(world, client);
   await seed(world, client, { a: "new" });
@@ -134,9 +134,9 @@ test("[TXN-112] a locked key is not locked again, and reads return its latest va
 });
 
 test("[TXN-112] insert() throws immediately if a lock call found that the key exists", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { a: "1" });
   const txn = await begin(world, client);
   await clock.run(txn.lock(["a", "b"]));
@@ -153,9 +153,9 @@ test("[TXN-112] insert() throws immediately if a lock call found that the key ex
 });
 
 test("[TXN-114] getForUpdate() requests values, and hasForUpdate() only existence", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { a: "1", b: "2" });
   for (const fairLocking of [true, false]) {
     const txn = await begin(world, client, { fairLocking });
@@ -180,9 +180,9 @@ test("[TXN-114] getForUpdate() requests values, and hasForUpdate() only existenc
 });
 
 test("[TXN-114] batchGetForUpdate() sends one request per region", async () => {
-  await using world = await startWorld({ splitKeys: ["m"] });
+  await using world = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { a: "1", b: "2", y: "3" });
   const txn = await begin(world, client);
   client.sent.length = 0;
@@ -193,9 +193,9 @@ test("[TXN-114] batchGetForUpdate() sends one request per region", async () => {
 });
 
 test("[TXN-115] onlyIfExists does not lock a missing key", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { a: "1", c: "3" });
   for (const fairLocking of [true, false]) {
     const txn = await begin(world, client, { fairLocking });
@@ -217,9 +217,9 @@ test("[TXN-115] onlyIfExists does not lock a missing key", async () => {
 });
 
 test("[TXN-115] [T-37] with onlyIfExists, the first existing key of a batch becomes the primary", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { c: "3", d: "4", e: "5" });
   const txn = await begin(world, client);
   client.sent.length = 0;
@@ -237,9 +237,9 @@ test("[TXN-115] [T-37] with onlyIfExists, the first existing key of a batch beco
 });
 
 test("[TXN-115] [T-37] a key skipped by onlyIfExists gets no heartbeat, and the next locked key is the primary", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { b: "1" });
   const txn = await begin(world, client);
   client.sent.length = 0;

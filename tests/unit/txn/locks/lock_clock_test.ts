@@ -11,7 +11,7 @@ import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { LockClock } from "../../../../src/txn/locks/lock_clock.ts";
 import { type Timestamp, timestampOf } from "../../../../src/types.ts";
 import { operationOn } from "../../../helpers/fake_regions.ts";
-import { SnapshotWorld } from "../../../helpers/snapshot_world.ts";
+import { SnapshotFixture } from "../../../helpers/snapshot_world.ts";
 
 interface Bench {
   readonly clock: ManualClock;
@@ -107,7 +107,7 @@ test("[TXN-007] [ORA-006] without a cached timestamp, now() waits for PD or fail
 });
 
 test("[T-22] [TXN-007] [ORA-006] locks expire by TSO time, regardless of the local clock", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs, ttlMs: 30_000n });
   const lock = create(LockInfoSchema, {

@@ -9,7 +9,7 @@ import { utf8Encode } from "../../../../src/bytes/utf8.ts";
 import { TikvError } from "../../../../src/errors.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { text } from "../../../helpers/fake_store.ts";
-import { SnapshotWorld } from "../../../helpers/snapshot_world.ts";
+import { SnapshotFixture } from "../../../helpers/snapshot_world.ts";
 
 function lockOf(key: string, primary: string, init: MessageInitShape<typeof LockInfoSchema>): LockInfo {
   return create(LockInfoSchema, {
@@ -21,13 +21,13 @@ function lockOf(key: string, primary: string, init: MessageInitShape<typeof Lock
   });
 }
 
-async function read(world: SnapshotWorld, key: string): Promise<string | undefined> {
+async function read(world: SnapshotFixture, key: string): Promise<string | undefined> {
   const value = await world.run((await world.snapshot()).get(key));
   return value === undefined ? undefined : text(value);
 }
 
 test("[TXN-163] [TXN-164] a reader reads through a committed lock and resolves it in the background", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs });
   await world.commit(["p"], startTs);
@@ -40,7 +40,7 @@ test("[TXN-163] [TXN-164] a reader reads through a committed lock and resolves i
 });
 
 test("[TXN-149] a reader ignores a lock committed after its snapshot", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.put("s");
   const startTs = await world.ts();
   await world.prewrite(["p", "t"], { startTs });
@@ -50,7 +50,7 @@ test("[TXN-149] a reader ignores a lock committed after its snapshot", async () 
 });
 
 test("[T-22] [T-77] a transaction is rolled back only after its primary's TTL expires", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.put("s");
   const startTs = await world.ts();
   await world.prewrite(["p"], { startTs, ttlMs: 5_000n });
@@ -68,7 +68,7 @@ test("[T-22] [T-77] a transaction is rolled back only after its primary's TTL ex
 });
 
 test("[TXN-160] a reader pushes the min_commit_ts of a live transaction instead of waiting", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.put("s");
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs, ttlMs: 60_000n });
@@ -79,7 +79,7 @@ test("[TXN-160] a reader pushes the min_commit_ts of a live transaction instead 
 });
 
 test("[TXN-162] [T-24] a missing primary is rolled back only after the lock expires", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const startTs = await world.ts();
   await world.prewrite(["s"], { startTs, primary: "p", ttlMs: 2_000n });
   const operation = world.operation(500);
@@ -101,7 +101,7 @@ test("[TXN-162] [T-24] a missing primary is rolled back only after the lock expi
 });
 
 test("[TXN-162] [T-23] a lock with a TTL of 0 is resolved immediately", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs, ttlMs: 60_000n });
   const lock = lockOf("s", "p", { lockVersion: startTs, lockTtl: 0n });
@@ -113,7 +113,7 @@ test("[TXN-162] [T-23] a lock with a TTL of 0 is resolved immediately", async ()
 });
 
 test("[TXN-165] [T-09] an abandoned async commit is committed at the largest min_commit_ts of its keys", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.cluster.split("s");
   const startTs = await world.ts();
   const left = { startTs, primary: "p", secondaries: ["s", "t"], ttlMs: 1_000n };
@@ -132,7 +132,7 @@ test("[TXN-165] [T-09] an abandoned async commit is committed at the largest min
 });
 
 test("[TXN-165] an async commit with a missing secondary is rolled back on all keys", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs, primary: "p", secondaries: ["s", "t"], ttlMs: 1_000n });
   await world.clock.advance(1_300);
@@ -144,7 +144,7 @@ test("[TXN-165] an async commit with a missing secondary is rolled back on all k
 });
 
 test("[T-28] an async commit with a 2PC secondary is decided by its primary alone", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const startTs = await world.ts();
   await world.prewrite(["p"], { startTs, primary: "p", secondaries: ["s"], ttlMs: 1_000n });
   await world.prewrite(["s"], { startTs, primary: "p", ttlMs: 1_000n });
@@ -156,7 +156,7 @@ test("[T-28] an async commit with a 2PC secondary is decided by its primary alon
 });
 
 test("[TXN-161] [T-29] a cached async commit status resolves all keys without CheckTxnStatus", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s", "t"], { startTs, primary: "p", secondaries: ["s", "t"], ttlMs: 1_000n });
   await world.clock.advance(1_300);
@@ -170,7 +170,7 @@ test("[TXN-161] [T-29] a cached async commit status resolves all keys without Ch
 });
 
 test("[TXN-167] [T-26] [T-27] an expired pessimistic lock is released without affecting newer locks or the transaction", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const startTs = await world.ts();
   await world.lockPessimistically(["p", "s"], { startTs, primary: "p", ttlMs: 1_000n });
   const newer = await world.ts();
@@ -194,7 +194,7 @@ test("[TXN-167] [T-26] [T-27] an expired pessimistic lock is released without af
 });
 
 test("[TXN-160] [T-25] a pessimistic lock with a stale primary is released, and the other locks stay", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const startTs = await world.ts();
   await world.lockPessimistically(["real"], { startTs, primary: "real", ttlMs: 60_000n });
   await world.lockPessimistically(["was"], { startTs, primary: "real", ttlMs: 60_000n });
@@ -210,7 +210,7 @@ test("[TXN-160] [T-25] a pessimistic lock with a stale primary is released, and 
 });
 
 test("[TXN-163] [T-76] a large transaction is resolved with one request per region", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.cluster.split("m");
   const startTs = await world.ts();
   const keys = ["a", "b", "c", "x", "y"];
@@ -224,7 +224,7 @@ test("[TXN-163] [T-76] a large transaction is resolved with one request per regi
 });
 
 test("[TXN-164] [T-69] background lock resolution continues after the reader aborts", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs });
   await world.commit(["p"], startTs);
@@ -239,7 +239,7 @@ test("[TXN-164] [T-69] background lock resolution continues after the reader abo
 });
 
 test("[TXN-170] outcomeOf() waits for a live transaction and rolls back one without a primary record", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const startTs = await world.ts();
   await world.prewrite(["p"], { startTs, ttlMs: 1_000n });
   const primary = utf8Encode("p");
@@ -258,7 +258,7 @@ test("[TXN-170] outcomeOf() waits for a live transaction and rolls back one with
 });
 
 test("[TXN-168] [T-66] forceResolve() resolves live 2PC, async commit and pessimistic locks", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const [two, async_, pess] = [await world.ts(), await world.ts(), await world.ts()];
   await world.prewrite(["a", "b"], { startTs: two, ttlMs: 60_000n });
   await world.prewrite(["c", "d"], { startTs: async_, secondaries: ["d"], ttlMs: 60_000n });
@@ -284,7 +284,7 @@ test("[TXN-168] [T-66] forceResolve() resolves live 2PC, async commit and pessim
 
 test("[TXN-161] transactions with the same startTs but different primaries have separate statuses", async () => {
   for (const isCollection of [false, true]) {
-    await using world = await SnapshotWorld.start();
+    await using world = await SnapshotFixture.start();
     // Possible if clients choose their own startTs.
     const startTs = await world.ts();
     await world.prewrite(["a", "b"], { startTs });
@@ -305,7 +305,7 @@ test("[TXN-161] transactions with the same startTs but different primaries have 
 });
 
 test("[TXN-169] a lock wait is listed only while it lasts", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs, secondaries: ["s"], ttlMs: 2_000n });
   const snapshot = await world.snapshot();
@@ -326,7 +326,7 @@ test("[TXN-169] a lock wait is listed only while it lasts", async () => {
 });
 
 test('[T-48] [TXN-141] a read at "latest" is blocked only by the first lock that it encounters', async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.put("s");
   const first = await world.ts();
   await world.prewrite(["p", "s"], { startTs: first, secondaries: ["s"], ttlMs: 60_000n });
@@ -342,7 +342,7 @@ test('[T-48] [TXN-141] a read at "latest" is blocked only by the first lock that
 });
 
 test("[TXN-163] a lost CheckTxnStatus response does not make a read undetermined", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs, ttlMs: 60_000n, secondaries: ["s"] });
   using _lost = world.cluster.faults.add({ method: "KvCheckTxnStatus" }, fault.dropReply());

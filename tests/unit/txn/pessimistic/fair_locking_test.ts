@@ -5,27 +5,27 @@ import { test } from "node:test";
 import { PessimisticLockWakeUpMode } from "../../../../gen/kvrpcpb_pb.ts";
 import { utf8Decode, utf8Encode } from "../../../../src/bytes/utf8.ts";
 import { KeyExistsError, LockWaitTimeoutError, WriteConflictError } from "../../../../src/errors.ts";
-import { type FairWorld, openLocks } from "../../../helpers/fair_world.ts";
-import { begin, keysOf, locksIn, openWatched, seed, text } from "../../../helpers/lock_world.ts";
-import { startWorld, type World } from "../../../helpers/txn_world.ts";
+import { openLocks, type PessimisticLocksFixture } from "../../../helpers/fair_world.ts";
+import { begin, keysOf, locksIn, openRecording, seed, text } from "../../../helpers/lock_world.ts";
+import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 /** Returns the keys of each PessimisticLock request since the last call. */
-function asked({ client }: FairWorld): string[][] {
+function asked({ client }: PessimisticLocksFixture): string[][] {
   const keys = client.bodies("KvPessimisticLock").map(keysOf);
   client.sent.length = 0;
   return keys;
 }
 
 /** Returns the locked keys after background releases have finished. */
-async function lockedNow(world: World, { client }: FairWorld): Promise<string[]> {
+async function lockedNow(world: TxnFixture, { client }: PessimisticLocksFixture): Promise<string[]> {
   await world.clock.advance(500);
   return (await locksIn(world, client)).map((lock) => lock.split("@")[0] as string);
 }
 
 test("[TXN-121] fair locking locks a single key despite a newer version and returns the conflict timestamp", async () => {
-  await using world = await startWorld();
-  const other = await openWatched(world);
+  await using world = await startTxnFixture();
+  const other = await openRecording(world);
   const fair = await openLocks(world);
   const { locks, client } = fair;
   const forUpdateTs = await fair.timestamp();
@@ -51,7 +51,7 @@ test("[TXN-121] fair locking locks a single key despite a newer version and retu
 });
 
 test("[TXN-121] without a conflict, the lock has the request's for_update_ts", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const fair = await openLocks(world);
   const { locks } = fair;
   locks.startFair();
@@ -71,7 +71,7 @@ test("[TXN-121] without a conflict, the lock has the request's for_update_ts", a
 });
 
 test("[TXN-121] [T-40] a retry reuses the previous attempt's locks and releases those unused for two attempts", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const fair = await openLocks(world);
   const { locks } = fair;
   locks.startFair();
@@ -102,8 +102,8 @@ test("[TXN-121] [T-40] a retry reuses the previous attempt's locks and releases 
 });
 
 test("[TXN-121] [T-40] a retry locks a key again if it needs existence or a value that is not cached", async () => {
-  await using world = await startWorld();
-  const other = await openWatched(world);
+  await using world = await startTxnFixture();
+  const other = await openRecording(world);
   await seed(world, other, { a: "1" });
   const fair = await openLocks(world);
   const { locks } = fair;
@@ -132,11 +132,11 @@ test("[TXN-121] [T-40] a retry locks a key again if it needs existence or a valu
 });
 
 test("[TXN-121] [T-40] a lock acquired with a conflict caches the value for the retry", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const fair = await openLocks(world);
   const { locks } = fair;
   const forUpdateTs = await fair.timestamp();
-  await seed(world, await openWatched(world), { a: "1" });
+  await seed(world, await openRecording(world), { a: "1" });
   locks.startFair();
   await fair.lock(["a"], { forUpdateTs, checksExistence: false });
   locks.retryFair();
@@ -153,14 +153,14 @@ test("[TXN-121] [T-40] a lock acquired with a conflict caches the value for the 
 });
 
 test("[TXN-121] [T-38] [T-40] a retry with a new primary locks its keys again and moves the heartbeat", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const fair = await openLocks(world);
   const { locks } = fair;
   locks.startFair();
   await fair.lock(["a"]);
   await fair.lock(["b"]);
   assert.deepEqual(text(locks.primary), "a");
-  assert.deepEqual(await fair.beats(10_500), ["a"]);
+  assert.deepEqual(await fair.heartbeats(10_500), ["a"]);
   locks.retryFair();
   assert.equal(locks.primary, undefined);
   asked(fair);
@@ -170,7 +170,7 @@ test("[TXN-121] [T-38] [T-40] a retry with a new primary locks its keys again an
     body,
   ) => [keysOf(body), text(body.primaryLock)]);
   assert.deepEqual(bodies, [[["b"], "b"], [["a"], "b"]]);
-  assert.deepEqual(await fair.beats(21_000), ["b", "b"]);
+  assert.deepEqual(await fair.heartbeats(21_000), ["b", "b"]);
   // Keys are locked again only if the primary changes.
   locks.retryFair();
   asked(fair);
@@ -180,16 +180,16 @@ test("[TXN-121] [T-38] [T-40] a retry with a new primary locks its keys again an
   locks.retryFair();
   await fair.lock(["a"]);
   assert.deepEqual(asked(fair), []);
-  assert.deepEqual(await fair.beats(10_500), ["a"]);
+  assert.deepEqual(await fair.heartbeats(10_500), ["a"]);
   locks.doneFair();
   assert.deepEqual(text(locks.primary), "a");
   assert.deepEqual(await lockedNow(world, fair), ["a"]);
-  assert.deepEqual(await fair.beats(10_500), ["a"]);
+  assert.deepEqual(await fair.heartbeats(10_500), ["a"]);
   await world.clock.run(locks.release(fair.operation()));
 });
 
 test("[TXN-121] [T-40] a retry locks a key again once the lock is 18 s old", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const fair = await openLocks(world);
   const { locks } = fair;
   for (const [ageMs, isAsked] of [[17_999, false], [18_000, true]] as const) {
@@ -205,7 +205,7 @@ test("[TXN-121] [T-40] a retry locks a key again once the lock is 18 s old", asy
 });
 
 test("[TXN-121] a multi-key call uses WakeUpModeNormal, and its locks still belong to the statement", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const fair = await openLocks(world);
   const { locks, client } = fair;
   locks.startFair();
@@ -230,9 +230,9 @@ test("[TXN-121] a multi-key call uses WakeUpModeNormal, and its locks still belo
 });
 
 test("[TXN-121] [T-35] a failed multi-key call also releases its keys from the previous attempt", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const holder = await begin(world, await openWatched(world));
+  const holder = await begin(world, await openRecording(world));
   await clock.run(holder.lock(["z"]));
   const fair = await openLocks(world);
   const { locks } = fair;
@@ -253,7 +253,7 @@ test("[TXN-121] [T-35] a failed multi-key call also releases its keys from the p
 });
 
 test("[TXN-121] [TXN-124] fair locking rejects shared locks and a nested startFair()", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const fair = await openLocks(world);
   const { locks } = fair;
   await fair.lock(["a"]);
@@ -266,7 +266,7 @@ test("[TXN-121] [TXN-124] fair locking rejects shared locks and a nested startFa
 });
 
 test("[TXN-121] [T-38] cancelFair() leaves no lock, primary or heartbeat", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const fair = await openLocks(world);
   const { locks } = fair;
   locks.startFair();
@@ -276,14 +276,14 @@ test("[TXN-121] [T-38] cancelFair() leaves no lock, primary or heartbeat", async
   await fair.lock(["c"]);
   locks.cancelFair();
   assert.equal(locks.primary, undefined);
-  assert.deepEqual(await fair.beats(30_000), []);
+  assert.deepEqual(await fair.heartbeats(30_000), []);
   assert.deepEqual(await lockedNow(world, fair), []);
   assert.equal(locks.heldLock(utf8Encode("c")), undefined);
   assert.deepEqual(fair.held, []);
 });
 
 test("[TXN-121] [T-38] cancelFair() keeps a primary from before the statement, and its heartbeat", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const fair = await openLocks(world);
   const { locks } = fair;
   await fair.lock(["p"]);
@@ -296,14 +296,14 @@ test("[TXN-121] [T-38] cancelFair() keeps a primary from before the statement, a
   assert.deepEqual(asked(fair), []);
   locks.cancelFair();
   assert.equal(text(locks.primary), "p");
-  assert.deepEqual(await fair.beats(10_500), ["p"]);
+  assert.deepEqual(await fair.heartbeats(10_500), ["p"]);
   assert.deepEqual(await lockedNow(world, fair), ["p"]);
   await world.clock.run(locks.release(fair.operation()));
-  assert.deepEqual(await fair.beats(30_000), []);
+  assert.deepEqual(await fair.heartbeats(30_000), []);
 });
 
 test("[TXN-121] [T-38] a statement whose last attempt locked nothing leaves no lock, primary or heartbeat", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const fair = await openLocks(world);
   const { locks } = fair;
   locks.startFair();
@@ -311,17 +311,17 @@ test("[TXN-121] [T-38] a statement whose last attempt locked nothing leaves no l
   locks.retryFair();
   locks.doneFair();
   assert.equal(locks.primary, undefined);
-  assert.deepEqual(await fair.beats(30_000), []);
+  assert.deepEqual(await fair.heartbeats(30_000), []);
   assert.deepEqual(await lockedNow(world, fair), []);
   // The next lock call picks a new primary.
   await fair.lock(["b"]);
   assert.equal(text(locks.primary), "b");
-  assert.deepEqual(await fair.beats(10_500), ["b"]);
+  assert.deepEqual(await fair.heartbeats(10_500), ["b"]);
   await world.clock.run(locks.release(fair.operation()));
 });
 
 test("[TXN-121] [T-38] the heartbeat stops when the statement's only lock is released", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const fair = await openLocks(world);
   const { locks } = fair;
   locks.startFair();
@@ -329,15 +329,15 @@ test("[TXN-121] [T-38] the heartbeat stops when the statement's only lock is rel
   locks.retryFair();
   locks.retryFair();
   assert.deepEqual(await lockedNow(world, fair), []);
-  assert.deepEqual(await fair.beats(30_000), []);
+  assert.deepEqual(await fair.heartbeats(30_000), []);
   await fair.lock(["b"]);
   locks.doneFair();
-  assert.deepEqual(await fair.beats(10_500), ["b"]);
+  assert.deepEqual(await fair.heartbeats(10_500), ["b"]);
   await world.clock.run(locks.release(fair.operation()));
 });
 
 test("[TXN-121] [T-41] an exception in doneFair() still ends the statement", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const fair = await openLocks(world);
   const { locks } = fair;
   locks.startFair();
@@ -359,8 +359,8 @@ test("[TXN-121] [T-41] an exception in doneFair() still ends the statement", asy
 });
 
 test("[TXN-121] [T-42] an insert checks existence against a lock reused from the previous attempt", async () => {
-  await using world = await startWorld();
-  await seed(world, await openWatched(world), { a: "1" });
+  await using world = await startTxnFixture();
+  await seed(world, await openRecording(world), { a: "1" });
   const fair = await openLocks(world);
   const { locks } = fair;
   locks.startFair();
@@ -378,11 +378,11 @@ test("[TXN-121] [T-42] an insert checks existence against a lock reused from the
 });
 
 test("[TXN-121] [T-42] an insert that finds a newer version retries before it reports that the key exists", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const fair = await openLocks(world);
   const { locks } = fair;
   const forUpdateTs = await fair.timestamp();
-  await seed(world, await openWatched(world), { a: "1" });
+  await seed(world, await openRecording(world), { a: "1" });
   locks.startFair();
   await assert.rejects(
     fair.lock(["!a"], { forUpdateTs }),
@@ -400,8 +400,8 @@ test("[TXN-121] [T-42] an insert that finds a newer version retries before it re
 });
 
 test("[TXN-121] [TXN-115] fair locking with locksOnlyIfExists does not lock a missing key", async () => {
-  await using world = await startWorld();
-  await seed(world, await openWatched(world), { b: "1" });
+  await using world = await startTxnFixture();
+  await seed(world, await openRecording(world), { b: "1" });
   const fair = await openLocks(world);
   const { locks } = fair;
   const onlyIfExists = { locksOnlyIfExists: true, returnsValues: true, checksExistence: false };

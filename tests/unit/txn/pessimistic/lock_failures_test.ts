@@ -5,18 +5,18 @@ import { test } from "node:test";
 import { utf8Decode } from "../../../../src/bytes/utf8.ts";
 import { DeadlockError, KeyExistsError, LockWaitTimeoutError, TikvError } from "../../../../src/errors.ts";
 import { fault } from "../../../../src/playground/mod.ts";
-import { begin, keysOf, locksIn, openWatched, seed, text, valueOf } from "../../../helpers/lock_world.ts";
-import { startWorld } from "../../../helpers/txn_world.ts";
+import { begin, keysOf, locksIn, openRecording, seed, text, valueOf } from "../../../helpers/lock_world.ts";
+import { startTxnFixture } from "../../../helpers/txn_world.ts";
 
 const REGIONS = ["a", "n", "z"];
 
 test("[TXN-116] [TXN-118] [T-35] a lock call that fails on one key releases all of its keys", async () => {
-  await using world = await startWorld({ splitKeys: ["m", "t"] });
+  await using world = await startTxnFixture({ splitKeys: ["m", "t"] });
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const holder = await begin(world, client);
   await clock.run(holder.lock(["z"]));
-  const watched = await openWatched(world);
+  const watched = await openRecording(world);
   const txn = await begin(world, watched);
   await clock.run(txn.lock(["b"]));
   await assert.rejects(clock.run(txn.lock(["n", "z"], { waitMs: 0 })), LockWaitTimeoutError);
@@ -38,10 +38,10 @@ test("[TXN-116] [TXN-118] [T-35] a lock call that fails on one key releases all 
 });
 
 test("[TXN-116] [T-35] a key locked with a conflict is released at the conflict timestamp", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
-  const other = await openWatched(world);
+  const client = await openRecording(world);
+  const other = await openRecording(world);
   await seed(world, other, { a: "1" });
   const txn = await begin(world, client);
   // The first attempt conflicts with a newer version, and the second throws.
@@ -63,12 +63,12 @@ test("[TXN-116] [T-35] a key locked with a conflict is released at the conflict 
 });
 
 test("[TXN-116] a failed first lock call resets the primary and stops its heartbeat", async () => {
-  await using world = await startWorld({ splitKeys: ["m", "t"] });
+  await using world = await startTxnFixture({ splitKeys: ["m", "t"] });
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const holder = await begin(world, client);
   await clock.run(holder.lock(["z"]));
-  const watched = await openWatched(world);
+  const watched = await openRecording(world);
   const txn = await begin(world, watched);
   await assert.rejects(clock.run(txn.lock(["a", "z"], { waitMs: 0 })), LockWaitTimeoutError);
   await clock.run(holder.rollback());
@@ -87,9 +87,9 @@ test("[TXN-116] a failed first lock call resets the primary and stops its heartb
 });
 
 test("[TXN-116] [T-70] an aborted or timed-out lock call releases its locks", async () => {
-  await using world = await startWorld({ splitKeys: ["m"] });
+  await using world = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   for (const how of ["abort", "timeout"] as const) {
     const holder = await begin(world, client);
     await clock.run(holder.lock(["z"]));
@@ -114,9 +114,9 @@ test("[TXN-116] [T-70] an aborted or timed-out lock call releases its locks", as
 });
 
 test("[TXN-116] [T-70] a single key is released if its lock response is lost", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock, cluster } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   cluster.faults.add({ method: "KvPessimisticLock" }, fault.dropReply());
   await assert.rejects(clock.run(txn.lock(["a"], { timeoutMs: 2_000 })), (error) => TikvError.is(error));
@@ -128,11 +128,11 @@ test("[TXN-116] [T-70] a single key is released if its lock response is lost", a
 });
 
 test("[TXN-116] a key is not locked again until its pending release completes", async () => {
-  await using world = await startWorld({ splitKeys: ["m"] });
+  await using world = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = world;
   const order: string[] = [];
   let isSlow = true;
-  const client = await openWatched(world, {
+  const client = await openRecording(world, {
     interceptors: [async (call, next) => {
       if (call.method === "KVPessimisticRollback" && isSlow) {
         await new Promise<void>((resolve) => clock.timer(3_000, resolve));
@@ -142,10 +142,10 @@ test("[TXN-116] a key is not locked again until its pending release completes", 
       return reply;
     }],
   });
-  const holder = await begin(world, await openWatched(world));
+  const holder = await begin(world, await openRecording(world));
   await clock.run(holder.lock(["z"]));
   const txn = await begin(world, client);
-  await seed(world, await openWatched(world), { a: "1" });
+  await seed(world, await openRecording(world), { a: "1" });
   await assert.rejects(clock.run(txn.lock(["a", "z"], { waitMs: 0 })), LockWaitTimeoutError);
   order.length = 0;
   // The commit locks at startTs, which the in-flight rollback would also release.
@@ -160,10 +160,10 @@ test("[TXN-116] a key is not locked again until its pending release completes", 
 });
 
 test("[TXN-116] [T-42] an insert that failed in a statement is checked again when retried", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
-  const other = await openWatched(world);
+  const client = await openRecording(world);
+  const other = await openRecording(world);
   await seed(world, other, { a: "1" });
   const txn = await begin(world, client);
   const insert = () =>
@@ -181,9 +181,9 @@ test("[TXN-116] [T-42] an insert that failed in a statement is checked again whe
 });
 
 test("[TXN-116] [T-42] an insert whose lock timed out is still checked at commit", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const holder = await begin(world, client);
   holder.put("a", "1");
   await clock.run(holder.lock(["a"]));
@@ -199,10 +199,10 @@ test("[TXN-116] [T-42] an insert whose lock timed out is still checked at commit
 });
 
 test("[TXN-120] [TXN-116] a deadlock error carries the wait chain and fails only one transaction", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
   const tag = new Uint8Array([7]);
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const one = await begin(world, client, { resourceGroupTag: tag });
   const two = await begin(world, client);
   await clock.run(one.lock(["a"]));
@@ -227,12 +227,12 @@ test("[TXN-120] [TXN-116] a deadlock error carries the wait chain and fails only
 });
 
 test("[TXN-116] [T-36] a deadlock is reported only after the call's keys are released", async () => {
-  await using world = await startWorld({ splitKeys: ["m"] });
+  await using world = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = world;
   const order: string[] = [];
   let letGo = (): void => {};
   const held = new Promise<void>((resolve) => letGo = resolve);
-  const client = await openWatched(world, {
+  const client = await openRecording(world, {
     interceptors: [async (call, next) => {
       // Delays the second request until the other transaction waits for the first key.
       if (call.method === "KvPessimisticLock" && keysOf(call.request as never).includes("z")) await held;
@@ -244,7 +244,7 @@ test("[TXN-116] [T-36] a deadlock is reported only after the call's keys are rel
       return reply;
     }],
   });
-  const other = await begin(world, await openWatched(world));
+  const other = await begin(world, await openRecording(world));
   await clock.run(other.lock(["z"]));
   const txn = await begin(world, client);
   const failing = txn.lock(["a", "z"]).catch((error) => {
@@ -263,9 +263,9 @@ test("[TXN-116] [T-36] a deadlock is reported only after the call's keys are rel
 });
 
 test("[TXN-112] a PessimisticLock is retried after UndeterminedResult", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock, cluster } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { a: "1" });
   const txn = await begin(world, client);
   cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.undeterminedResult());

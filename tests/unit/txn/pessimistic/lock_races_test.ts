@@ -6,13 +6,13 @@ import { test } from "node:test";
 import { KeyExistsError, LockWaitTimeoutError, TikvError, TimeoutError } from "../../../../src/errors.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { openLocks } from "../../../helpers/fair_world.ts";
-import { begin, keysOf, locksIn, openWatched, seed, text, valueOf } from "../../../helpers/lock_world.ts";
-import { startWorld } from "../../../helpers/txn_world.ts";
+import { begin, keysOf, locksIn, openRecording, seed, text, valueOf } from "../../../helpers/lock_world.ts";
+import { startTxnFixture } from "../../../helpers/txn_world.ts";
 
 test("[TXN-113] a lock call queued behind another honors its own timeout and signal", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const holder = await begin(world, client);
   await clock.run(holder.lock(["a"]));
   const txn = await begin(world, client);
@@ -37,9 +37,9 @@ test("[TXN-113] a lock call queued behind another honors its own timeout and sig
 });
 
 test("[TXN-112] [T-39] concurrent calls lock a key once, and the transaction commits", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { a: "1" });
   for (const fairLocking of [true, false]) {
     const txn = await begin(world, client, { fairLocking });
@@ -56,9 +56,9 @@ test("[TXN-112] [T-39] concurrent calls lock a key once, and the transaction com
 });
 
 test("[TXN-116] a failed lock call keeps the keys locked by a concurrent call", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const holder = await begin(world, client);
   await clock.run(holder.lock(["z"]));
   const txn = await begin(world, client);
@@ -72,9 +72,9 @@ test("[TXN-116] a failed lock call keeps the keys locked by a concurrent call", 
 });
 
 test("[TXN-112] an insert fails the commit if an in-flight lock finds that the key exists", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { a: "1" });
   for (const commit of ["auto", "2pc"] as const) {
     const txn = await begin(world, client, { commit });
@@ -89,9 +89,9 @@ test("[TXN-112] an insert fails the commit if an in-flight lock finds that the k
 });
 
 test("a write during an in-flight shared lock of the key fails the commit", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   await clock.run(txn.lock(["p"]));
   const locking = txn.lock(["a"], { shared: true });
@@ -103,7 +103,7 @@ test("a write during an in-flight shared lock of the key fails the commit", asyn
 });
 
 test("[TXN-121] a statement's earlier lock is released if the call that reuses it times out", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock, cluster } = world;
   const { lock, locks, client, operation } = await openLocks(world);
   locks.startFair();
@@ -135,9 +135,9 @@ test("[TXN-121] a statement's earlier lock is released if the call that reuses i
 });
 
 test("[TXN-116] [T-70] a timed-out callback also releases keys whose lock response was lost", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock, cluster } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const lost = cluster.faults.add({ method: "KvPessimisticLock" }, fault.dropReply());
   const backLost = cluster.faults.add({ method: "KVPessimisticRollback" }, fault.dropRequest());
   const running = client.txns.run(async (txn) => {
@@ -157,9 +157,9 @@ test("[TXN-116] [T-70] a timed-out callback also releases keys whose lock respon
 });
 
 test("rollback after close() emits no warning if the transaction has no locks", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client, { mode: "optimistic" });
   txn.put("a", "1");
   await clock.run(client.parts.close());

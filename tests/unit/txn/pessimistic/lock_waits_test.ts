@@ -9,17 +9,17 @@ import { LockWaitTimeoutError, TikvError, TimeoutError } from "../../../../src/e
 import {
   begin,
   locksIn,
-  openWatched,
+  openRecording,
+  type RecordingClient,
   seed,
   text,
   valueOf,
-  type Watched,
 } from "../../../helpers/lock_world.ts";
-import { startWorld, type World } from "../../../helpers/txn_world.ts";
+import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
 
 /** Returns the promise's error, if any, and the time it took to settle. */
 async function endOf(
-  { clock }: World,
+  { clock }: TxnFixture,
   promise: Promise<unknown>,
 ): Promise<{ error: unknown; tookMs: number }> {
   const from = clock.now();
@@ -30,18 +30,18 @@ async function endOf(
   return await clock.run(ended);
 }
 
-function asked({ sent }: Watched): bigint[] {
+function asked({ sent }: RecordingClient): bigint[] {
   return sent.filter(({ method }) => method === "KvCheckTxnStatus")
     .map(({ body }) => (body as CheckTxnStatusRequest).lockTs);
 }
 
 test("[TXN-113] [T-32] waitMs 0 sends a wait_timeout of -1 and fails immediately, naming the holder", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
   for (const fairLocking of [true, false]) {
-    const holder = await begin(world, await openWatched(world));
+    const holder = await begin(world, await openRecording(world));
     await clock.run(holder.lock(["a"]));
-    const client = await openWatched(world);
+    const client = await openRecording(world);
     const txn = await begin(world, client, { fairLocking });
     client.sent.length = 0;
     const { error, tookMs } = await endOf(world, txn.lock(["a"], { waitMs: 0 }));
@@ -60,12 +60,12 @@ test("[TXN-113] [T-32] waitMs 0 sends a wait_timeout of -1 and fails immediately
 });
 
 test("[TXN-113] [T-32] waitMs is split into store waits of at most 1 s, and never 0", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
   for (const fairLocking of [true, false]) {
-    const holder = await begin(world, await openWatched(world));
+    const holder = await begin(world, await openRecording(world));
     await clock.run(holder.lock(["a"]));
-    const client = await openWatched(world);
+    const client = await openRecording(world);
     const txn = await begin(world, client, { fairLocking });
     client.sent.length = 0;
     const { error, tookMs } = await endOf(world, txn.lock(["a"], { waitMs: 2_500 }));
@@ -83,11 +83,11 @@ test("[TXN-113] [T-32] waitMs is split into store waits of at most 1 s, and neve
 });
 
 test("[TXN-113] without waitMs, a lock wait ends at the call's timeout", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const holder = await begin(world, await openWatched(world));
+  const holder = await begin(world, await openRecording(world));
   await clock.run(holder.lock(["a"]));
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   client.sent.length = 0;
   const { error, tookMs } = await endOf(world, txn.lock(["a"], { timeoutMs: 1_400 }));
@@ -106,11 +106,11 @@ test("[TXN-113] without waitMs, a lock wait ends at the call's timeout", async (
 });
 
 test("[TXN-113] wait_timeout stays below the attempt timeout", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const holder = await begin(world, await openWatched(world));
+  const holder = await begin(world, await openRecording(world));
   await clock.run(holder.lock(["a"]));
-  const client = await openWatched(world, { attemptTimeoutMs: 1_000 });
+  const client = await openRecording(world, { attemptTimeoutMs: 1_000 });
   const txn = await begin(world, client);
   client.sent.length = 0;
   const waiting = txn.lock(["a"]);
@@ -123,15 +123,15 @@ test("[TXN-113] wait_timeout stays below the attempt timeout", async () => {
 });
 
 test("[TXN-113] an expired lock is resolved even with waitMs 0", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const dead = await openWatched(world, {
+  const dead = await openRecording(world, {
     interceptors: [(call, next) => call.method === "KvTxnHeartBeat" ? new Promise(() => {}) : next(call)],
   });
   const holder = await begin(world, dead);
   await clock.run(holder.lock(["a", "b"]));
   await clock.advance(25_000);
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   client.sent.length = 0;
   await clock.run(txn.lock(["b"], { waitMs: 0 }));
@@ -143,15 +143,15 @@ test("[TXN-113] an expired lock is resolved even with waitMs 0", async () => {
 });
 
 test("[TXN-113] [T-32] a lock resolved after waitMs has elapsed is acquired with a final no-wait request", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const dead = await openWatched(world, {
+  const dead = await openRecording(world, {
     interceptors: [(call, next) => call.method === "KvTxnHeartBeat" ? new Promise(() => {}) : next(call)],
   });
   const holder = await begin(world, dead);
   await clock.run(holder.lock(["a"]));
   await clock.advance(25_000);
-  const client = await openWatched(world, {
+  const client = await openRecording(world, {
     interceptors: [async (call, next) => {
       if (call.method === "KvCheckTxnStatus") await new Promise<void>((resolve) => clock.timer(700, resolve));
       return await next(call);
@@ -165,13 +165,13 @@ test("[TXN-113] [T-32] a lock resolved after waitMs has elapsed is acquired with
 });
 
 test("[TXN-117] [T-77] a waiter honors the primary's heartbeats even if the secondary's TTL has expired", async () => {
-  await using world = await startWorld({ splitKeys: ["m"] });
+  await using world = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = world;
-  const holder = await begin(world, await openWatched(world));
+  const holder = await begin(world, await openRecording(world));
   await clock.run(holder.lock(["a", "z"]));
   // The TTL of the lock on "z" has long expired.
   await clock.advance(45_000);
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   const { error } = await endOf(world, txn.lock(["z"], { waitMs: 5_000 }));
   assert.ok(error instanceof LockWaitTimeoutError);
@@ -196,12 +196,12 @@ function freshLocks(ms: bigint): Interceptor {
 }
 
 test("[TXN-117] [T-33] a lock updated less than 300 ms ago is waited for without a status check", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const holder = await begin(world, await openWatched(world));
+  const holder = await begin(world, await openRecording(world));
   await clock.run(holder.lock(["a"]));
   for (const [ms, isAsked] of [[1n, false], [299n, false], [300n, true], [0n, true]] as const) {
-    const client = await openWatched(world, { interceptors: [freshLocks(ms)] });
+    const client = await openRecording(world, { interceptors: [freshLocks(ms)] });
     const txn = await begin(world, client);
     client.sent.length = 0;
     const { error, tookMs } = await endOf(world, txn.lock(["a"], { waitMs: 2_000 }));
@@ -216,19 +216,19 @@ test("[TXN-117] [T-33] a lock updated less than 300 ms ago is waited for without
 });
 
 test("[TXN-117] [T-34] each holder of a shared lock is checked, never the wrapper", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const dead = await openWatched(world, {
+  const dead = await openRecording(world, {
     interceptors: [(call, next) => call.method === "KvTxnHeartBeat" ? new Promise(() => {}) : next(call)],
   });
-  const alive = await openWatched(world);
+  const alive = await openRecording(world);
   const sharers = [await begin(world, dead), await begin(world, alive)];
   for (const [index, txn] of sharers.entries()) {
     await clock.run(txn.lock([`own${index}`]));
     await clock.run(txn.lock(["s"], { shared: true }));
   }
   await clock.advance(30_000);
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   client.sent.length = 0;
   const { error } = await endOf(world, txn.lock(["s"], { waitMs: 1_500 }));
@@ -246,13 +246,13 @@ test("[TXN-117] [T-34] each holder of a shared lock is checked, never the wrappe
 });
 
 test("[TXN-117] [T-33] [T-34] a recently updated shared lock is not resolved", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const sharer = await begin(world, client);
   await clock.run(sharer.lock(["own"]));
   await clock.run(sharer.lock(["s"], { shared: true }));
-  const other = await openWatched(world, { interceptors: [freshLocks(10n)] });
+  const other = await openRecording(world, { interceptors: [freshLocks(10n)] });
   const txn = await begin(world, other);
   other.sent.length = 0;
   const { error } = await endOf(world, txn.lock(["s"], { waitMs: 1_000 }));
@@ -263,9 +263,9 @@ test("[TXN-117] [T-33] [T-34] a recently updated shared lock is not resolved", a
 });
 
 test("[TXN-113] [TXN-117] a waiter reads the value committed by the previous holder", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { a: "1" });
   for (const fairLocking of [true, false]) {
     const holder = await begin(world, client);
@@ -281,9 +281,9 @@ test("[TXN-113] [TXN-117] a waiter reads the value committed by the previous hol
 });
 
 test("[TXN-113] a lock call's timeout error names the blocking transaction", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world, { revealKeys: true });
+  const client = await openRecording(world, { revealKeys: true });
   const holder = await begin(world, client);
   await clock.run(holder.lock(["a"]));
   const txn = await begin(world, client);
@@ -298,9 +298,9 @@ test("[TXN-113] a lock call's timeout error names the blocking transaction", asy
 });
 
 test("[TXN-117] a commit that waited for a lock succeeds if the holder rolls back", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const holder = await begin(world, client);
   await clock.run(holder.lock(["a"]));
   const txn = await begin(world, client);

@@ -9,33 +9,33 @@ import {
   begin,
   keysOf,
   locksIn,
-  openWatched,
+  openRecording,
+  type RecordingClient,
   seed,
   text,
   valueOf,
-  type Watched,
 } from "../../../helpers/lock_world.ts";
-import { startWorld, type World } from "../../../helpers/txn_world.ts";
+import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 const SHARED = { shared: true };
 
 /** Begins a transaction with the primary `own` and a shared lock on "s". */
-async function sharer(world: World, client: Watched, own: string): Promise<Transaction> {
+async function sharer(world: TxnFixture, client: RecordingClient, own: string): Promise<Transaction> {
   const txn = await begin(world, client);
   await world.clock.run(txn.lock([own]));
   await world.clock.run(txn.lock(["s"], SHARED));
   return txn;
 }
 
-async function lockedS(world: World, client: Watched): Promise<string[]> {
+async function lockedS(world: TxnFixture, client: RecordingClient): Promise<string[]> {
   return (await locksIn(world, client)).filter((lock) => lock.startsWith("s@"));
 }
 
 test("[TXN-124] a shared lock admits other shared locks and blocks exclusive ones", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const one = await sharer(world, client, "a");
   const two = await sharer(world, client, "b");
   assert.deepEqual(await lockedS(world, client), [`s@${one.startTs}`, `s@${two.startTs}`]);
@@ -63,9 +63,9 @@ test("[TXN-124] a shared lock admits other shared locks and blocks exclusive one
 });
 
 test("[TXN-124] a shared lock uses SharedPessimisticLock and is never the primary", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   client.sent.length = 0;
   await assert.rejects(clock.run(txn.lock(["s"], SHARED)), hasKind("misuse"));
@@ -87,9 +87,9 @@ test("[TXN-124] a shared lock uses SharedPessimisticLock and is never the primar
 });
 
 test("[TXN-124] [TXN-112] a share-locked key cannot be upgraded or written", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await sharer(world, client, "a");
   client.sent.length = 0;
   await assert.rejects(clock.run(txn.lock(["s"])), hasKind("misuse"));
@@ -107,9 +107,9 @@ test("[TXN-124] [TXN-112] a share-locked key cannot be upgraded or written", asy
 });
 
 test("[TXN-124] a transaction with a shared lock commits with 2PC and releases only its share", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { s: "0" });
   const one = await sharer(world, client, "a");
   const two = await sharer(world, client, "b");
@@ -133,9 +133,9 @@ test("[TXN-124] a transaction with a shared lock commits with 2PC and releases o
 });
 
 test("[TXN-124] [TXN-119] a rollback releases only its own share of a lock", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const one = await sharer(world, client, "a");
   const two = await sharer(world, client, "b");
   await clock.run(one.rollback());
@@ -146,9 +146,9 @@ test("[TXN-124] [TXN-119] a rollback releases only its own share of a lock", asy
 });
 
 test("[TXN-124] [T-43] a failed statement keeps its shared locks, which are committed with the transaction", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   await clock.run(txn.lock(["a"]));
   await assert.rejects(
@@ -168,9 +168,9 @@ test("[TXN-124] [T-43] a failed statement keeps its shared locks, which are comm
 });
 
 test("[TXN-124] in an optimistic transaction, a shared lock is prewritten as Op.Lock", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client, { mode: "optimistic" });
   await clock.run(txn.lock(["s"], SHARED));
   txn.put("a", "1");

@@ -16,7 +16,7 @@ import { SafePoint } from "../../../../src/txn/snapshot/safe_point.ts";
 import type { Timestamp } from "../../../../src/types.ts";
 import { unary } from "../../../helpers/gen_client.ts";
 import { text } from "../../../helpers/fake_store.ts";
-import { SnapshotWorld } from "../../../helpers/snapshot_world.ts";
+import { SnapshotFixture } from "../../../helpers/snapshot_world.ts";
 
 const NULL_KEYSPACE = 0xffff_ffff;
 const UNIMPLEMENTED = 12;
@@ -26,7 +26,7 @@ function isTooOld(error: unknown): boolean {
 }
 
 /** Advances the txn safe point, and the GC safe point too if `isCollecting`. */
-async function setSafePoint(world: SnapshotWorld, target: bigint, isCollecting = false): Promise<void> {
+async function setSafePoint(world: SnapshotFixture, target: bigint, isCollecting = false): Promise<void> {
   const { pd: [address = ""], transport } = world.cluster.connectOptions();
   const request = {
     header: { clusterId: world.parts.clusterId },
@@ -38,7 +38,7 @@ async function setSafePoint(world: SnapshotWorld, target: bigint, isCollecting =
 }
 
 test("[TXN-012] [T-55] every kind of read below the safe point fails, and newer snapshots do not", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.put("a");
   const old = await world.snapshot({ cacheBytes: 0 });
   const begun = await world.snapshot();
@@ -61,7 +61,7 @@ test("[TXN-012] [T-55] every kind of read below the safe point fails, and newer 
 });
 
 test("[TXN-012] the cached safe point is discarded after a system suspend", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.put("a");
   const old = await world.snapshot({ cacheBytes: 0 });
   assert.equal(await world.run(old.has("a")), true);
@@ -73,7 +73,7 @@ test("[TXN-012] the cached safe point is discarded after a system suspend", asyn
 });
 
 test("[TXN-012] without GetGCState, the GC safe point is refreshed every few seconds", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   using _old = world.cluster.faults.add({ method: "GetGCState" }, fault.grpcStatus(UNIMPLEMENTED));
   await world.put("a");
   const old = await world.snapshot({ cacheBytes: 0 });

@@ -7,7 +7,7 @@ import { KeyMap } from "../../../../src/bytes/key_map.ts";
 import { ManualClock, SeededRandom } from "../../../../src/testing/mod.ts";
 import { SnapshotCache, type Versioned } from "../../../../src/txn/snapshot/snapshot_cache.ts";
 import { bytes, text } from "../../../helpers/fake_store.ts";
-import { SnapshotWorld } from "../../../helpers/snapshot_world.ts";
+import { SnapshotFixture } from "../../../helpers/snapshot_world.ts";
 
 test("[TXN-144] a value cached without a commitTs is a miss for versioned reads, but a cached absence is a hit", () => {
   const cache = new SnapshotCache(1_000_000);
@@ -56,7 +56,7 @@ test("[TXN-144] the cache is bounded, skips oversized entries and evicts in FIFO
 });
 
 test("[TXN-144] a batch larger than the cache leaves its last keys cached", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const names = Array.from({ length: 30 }, (_, index) => `k${String(index).padStart(2, "0")}`);
   await world.put(...names);
   const snapshot = await world.snapshot({ cacheBytes: 10 * 300 });
@@ -81,7 +81,7 @@ test("[TXN-144] the cache copies keys and values on set() and get()", () => {
 });
 
 test('[TXN-144] [T-47] scans, "latest" reads and cacheBytes 0 bypass the cache', async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.put("a", "b");
   const requests = async (...reads: (() => Promise<unknown>)[]): Promise<Record<string, number>> => {
     world.takeCalls();

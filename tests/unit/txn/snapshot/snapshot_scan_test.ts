@@ -5,13 +5,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SeededRandom } from "../../../../src/testing/mod.ts";
 import { text } from "../../../helpers/fake_store.ts";
-import { SnapshotWorld } from "../../../helpers/snapshot_world.ts";
+import { SnapshotFixture } from "../../../helpers/snapshot_world.ts";
 
 const SEEDS = 12;
 const KEYS = Array.from({ length: 40 }, (_, index) => `k${String(index).padStart(2, "0")}`);
 
 /** Leaves random committed data and locks, and returns the keys that a later snapshot must see. */
-async function leaveLocks(world: SnapshotWorld, pick: (bound: number) => number): Promise<Set<string>> {
+async function leaveLocks(world: SnapshotFixture, pick: (bound: number) => number): Promise<Set<string>> {
   const visible = new Set<string>();
   const base = KEYS.filter(() => pick(100) < 60);
   if (base.length > 0) await world.put(...base);
@@ -48,7 +48,7 @@ async function leaveLocks(world: SnapshotWorld, pick: (bound: number) => number)
 
 test("[TXN-146] [TXN-147] [T-52] [T-53] [T-54] scans and batches return exactly the committed keys despite leftover locks", async () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
-    await using world = await SnapshotWorld.start();
+    await using world = await SnapshotFixture.start();
     const random = new SeededRandom(seed);
     const pick = (bound: number): number => Math.floor(random.next() * bound);
     const key = (): string => KEYS[pick(KEYS.length)] ?? "";
@@ -84,7 +84,7 @@ test("[TXN-146] [TXN-147] [T-52] [T-53] [T-54] scans and batches return exactly 
 });
 
 test("[TXN-142] batchGet() splits keys into requests of 5120", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const keys = Array.from({ length: 12_000 }, (_, index) => `n${String(index).padStart(5, "0")}`);
   await world.put("n00000", "n11999");
   const snapshot = await world.snapshot();
@@ -95,7 +95,7 @@ test("[TXN-142] batchGet() splits keys into requests of 5120", async () => {
 });
 
 test("[TXN-146] [T-53] a reverse scan stays correct if regions split or merge between pages", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const keys = ["a", "b", "c", "d", "e", "f", "g"];
   await world.put(...keys);
   const snapshot = await world.snapshot();
@@ -112,7 +112,7 @@ test("[TXN-146] [T-53] a reverse scan stays correct if regions split or merge be
 });
 
 test("[TXN-147] sampleStep returns every n-th key, and invalid scan options are rejected", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.put(...KEYS);
   const snapshot = await world.snapshot();
   const found = await world.run(snapshot.scanKeys({}, { sampleStep: 8 }).toArray());
@@ -125,7 +125,7 @@ test("[TXN-147] sampleStep returns every n-th key, and invalid scan options are 
 });
 
 test("[TXN-148] [TXN-142] [TXN-146] read-committed batches and scans ignore locks", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.put("a", "b");
   await world.prewrite(["a", "c"], { startTs: await world.ts(), ttlMs: 60_000n });
   const loose = await world.snapshot({ isolation: "read-committed" });

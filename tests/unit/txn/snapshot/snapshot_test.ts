@@ -13,7 +13,7 @@ import { ReadDetails } from "../../../../src/txn/snapshot/read_details.ts";
 import { checkSnapshotOptions } from "../../../../src/txn/snapshot/snapshot_options.ts";
 import { SnapshotReads } from "../../../../src/txn/snapshot/snapshot_reads.ts";
 import { bytes, text } from "../../../helpers/fake_store.ts";
-import { SnapshotWorld } from "../../../helpers/snapshot_world.ts";
+import { SnapshotFixture } from "../../../helpers/snapshot_world.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 function shown(value: Uint8Array | undefined): string | undefined {
@@ -21,7 +21,7 @@ function shown(value: Uint8Array | undefined): string | undefined {
 }
 
 test("[TXN-140] [TXN-141] get() sees only commits before the snapshot's timestamp", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const before = await world.snapshot();
   await world.put("a");
   const after = await world.snapshot();
@@ -34,7 +34,7 @@ test("[TXN-140] [TXN-141] get() sees only commits before the snapshot's timestam
 });
 
 test("[TXN-142] batchGet() spans regions, keeps the request order and omits missing keys", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.put("a", "b", "z");
   await world.cluster.split("m");
   const snapshot = await world.snapshot();
@@ -47,7 +47,7 @@ test("[TXN-142] batchGet() spans regions, keeps the request order and omits miss
 });
 
 test("[TXN-146] [T-53] scans span regions in both directions, with limits and bounds", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.put("a", "b", "c", "m", "n", "z");
   await world.cluster.split("c");
   await world.cluster.split("n");
@@ -66,7 +66,7 @@ test("[TXN-146] [T-53] scans span regions in both directions, with limits and bo
 test("[TXN-146] [T-52] a scan rereads locked keys individually and continues after a fully locked page", async () => {
   for (const isKeysOnly of [false, true]) {
     for (const reverse of [false, true]) {
-      await using world = await SnapshotWorld.start();
+      await using world = await SnapshotFixture.start();
       await world.put("a", "e", "f");
       // "b" is committed but still locked; "c" and "d" are never committed.
       const startTs = await world.ts();
@@ -86,7 +86,7 @@ test("[TXN-146] [T-52] a scan rereads locked keys individually and continues aft
 });
 
 test("[TXN-144] [TXN-154] [REG-058] [OBS-064] values and absences are cached, and ReadDetails counts the hits", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.put("a", "b");
   const details = new ReadDetails();
   const snapshot = await world.snapshot({ details });
@@ -108,7 +108,7 @@ test("[TXN-144] [TXN-154] [REG-058] [OBS-064] values and absences are cached, an
 });
 
 test("[TXN-145] [T-58] getVersioned() returns the commitTs even if the value was cached without it", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const commitTs = await world.put("a", "b");
   const snapshot = await world.snapshot();
   await world.run(snapshot.get("a"));
@@ -120,7 +120,7 @@ test("[TXN-145] [T-58] getVersioned() returns the commitTs even if the value was
 });
 
 test("[TXN-145] getVersioned() waits for a committed lock to be resolved, because a lock has no commitTs", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const startTs = await world.ts();
   await world.prewrite(["p", "s"], { startTs });
   const commitTs = await world.commit(["p"], startTs);
@@ -133,7 +133,7 @@ test("[TXN-145] getVersioned() waits for a committed lock to be resolved, becaus
 });
 
 test('[TXN-140] [T-47] a "latest" snapshot allows only point reads and caches nothing', async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const latest = await world.snapshot({ ts: "latest" });
   assert.equal(await world.run(latest.get("a")), undefined);
   await world.put("a");
@@ -144,7 +144,7 @@ test('[TXN-140] [T-47] a "latest" snapshot allows only point reads and caches no
 });
 
 test("[TXN-140] reserved timestamps and invalid options are rejected", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   for (const ts of [0n, -1n, 0x7fff_ffff_ffff_ffffn, 0xffff_ffff_ffff_fffen]) {
     await assert.rejects(world.snapshot({ ts: ts as Timestamp }), RangeError);
   }
@@ -154,7 +154,7 @@ test("[TXN-140] reserved timestamps and invalid options are rejected", async () 
 });
 
 test("[TXN-148] read-committed ignores locks, and read-committed-check-ts fails on them", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.put("a");
   await world.prewrite(["a"], { startTs: await world.ts(), ttlMs: 60_000n });
   const loose = await world.snapshot({ isolation: "read-committed" });
@@ -168,7 +168,7 @@ test("[TXN-148] read-committed ignores locks, and read-committed-check-ts fails 
 });
 
 test("[TXN-012] [T-55] SafePoint.check() rejects a timestamp below the safe point and accepts an equal one", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const old = await world.snapshot();
   await world.put("a");
   await world.run(old.get("a"));
@@ -192,7 +192,7 @@ test("[TXN-012] [T-55] SafePoint.check() rejects a timestamp below the safe poin
 });
 
 test("[TXN-155] views of a snapshot share its cache", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.put("user/ada");
   const snapshot = await world.snapshot();
   const users = snapshot.sub("user/");
@@ -204,7 +204,7 @@ test("[TXN-155] views of a snapshot share its cache", async () => {
 });
 
 test("[TXN-142] a batch within one cached region is one request of up to 5120 keys, and survives a split", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   const keys = Array.from({ length: 5_121 }, (_, index) => `n${String(index).padStart(4, "0")}`);
   await world.put("n0000", "n5119");
   const snapshot = await world.snapshot({ cacheBytes: 0 });
@@ -224,7 +224,7 @@ test("[TXN-142] a batch within one cached region is one request of up to 5120 ke
 });
 
 test("[TXN-155] the result of a typed batch has the view's keys, and leaves the cache undecoded", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.put("user/", "user/ada");
   const snapshot = await world.snapshot();
   const users = snapshot.sub("user/", { key: utf8, value: utf8 });
@@ -238,9 +238,9 @@ test("[TXN-155] the result of a typed batch has the view's keys, and leaves the 
 });
 
 test("[TXN-142] a batch waits for keys whose promise is not an instance of the global Promise", async () => {
-  await using world = await SnapshotWorld.start();
+  await using world = await SnapshotFixture.start();
   await world.put("a");
-  const reads = new SnapshotReads(world.snapshotParts, await world.ts(), checkSnapshotOptions({}, new Map()));
+  const reads = new SnapshotReads(world.dependencies, await world.ts(), checkSnapshotOptions({}, new Map()));
   // As is the promise of every async function once a library has replaced `globalThis.Promise`.
   const keys: Promise<Uint8Array[]> = runInNewContext("Promise.resolve(keys)", { keys: [bytes("a")] });
   const found = await world.run(reads.batchGetVersioned(keys, world.operation()));

@@ -15,22 +15,22 @@ import {
   begin,
   keysOf,
   locksIn,
-  openWatched,
+  openRecording,
+  type RecordingClient,
   seed,
   text,
   valueOf,
-  type Watched,
 } from "../../../helpers/lock_world.ts";
-import { startWorld, type World } from "../../../helpers/txn_world.ts";
+import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 const CURRENT = { current: true };
 const FAIR = [true, false] as const;
 
 test("[TXN-121] a current-read statement reads the latest data, and other reads stay at startTs", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { a: "1", b: "1" });
   const txn = await begin(world, client);
   await seed(world, client, { a: "2", c: "2" });
@@ -51,12 +51,12 @@ test("[TXN-121] a current-read statement reads the latest data, and other reads 
 });
 
 test("[TXN-121] a statement is retried if a key that it locks was written after its reads", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const other = await openWatched(world);
+  const other = await openRecording(world);
   for (const fairLocking of FAIR) {
     await seed(world, other, { a: "1" });
-    const client = await openWatched(world);
+    const client = await openRecording(world);
     const txn = await begin(world, client, { fairLocking });
     const seen: (string | undefined)[] = [];
     client.sent.length = 0;
@@ -88,12 +88,12 @@ test("[TXN-121] a statement is retried if a key that it locks was written after 
 });
 
 test("[TXN-121] a statement locks its written keys at its read timestamp", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const other = await openWatched(world);
+  const other = await openRecording(world);
   for (const fairLocking of FAIR) {
     await seed(world, other, { a: "1", b: "1" });
-    const client = await openWatched(world);
+    const client = await openRecording(world);
     const txn = await begin(world, client, { fairLocking });
     let runs = 0;
     const add = async (key: string): Promise<void> => {
@@ -117,10 +117,10 @@ test("[TXN-121] a statement locks its written keys at its read timestamp", async
 });
 
 test("[TXN-121] a statement that locks before it reads needs no retry after a concurrent commit", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const other = await openWatched(world);
-  const client = await openWatched(world);
+  const other = await openRecording(world);
+  const client = await openRecording(world);
   await seed(world, other, { a: "1" });
   for (const isStatement of [true, false]) {
     const holder = await begin(world, other);
@@ -147,9 +147,9 @@ test("[TXN-121] a statement that locks before it reads needs no retry after a co
 });
 
 test("[TXN-121] [T-41] an exception undoes a statement's writes and releases its locks", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   await clock.run(txn.lock(["before"]));
   txn.put("before", "1");
@@ -185,10 +185,10 @@ test("[TXN-121] [T-41] an exception undoes a statement's writes and releases its
 });
 
 test("[TXN-121] a statement is retried even if its callback swallows or replaces the conflict", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const other = await openWatched(world);
-  const client = await openWatched(world);
+  const other = await openRecording(world);
+  const client = await openRecording(world);
   for (const how of ["hides", "fails", "ignores"]) {
     await seed(world, other, { a: "1" });
     const txn = await begin(world, client);
@@ -212,10 +212,10 @@ test("[TXN-121] a statement is retried even if its callback swallows or replaces
 });
 
 test("[TXN-121] a statement that exceeds maxRuns retries the whole transaction", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const other = await openWatched(world);
-  const client = await openWatched(world);
+  const other = await openRecording(world);
+  const client = await openRecording(world);
   let runs = 0;
   let attempts = 0;
   await clock.run(client.txns.run(async (txn) => {
@@ -238,12 +238,12 @@ test("[TXN-121] a statement that exceeds maxRuns retries the whole transaction",
 });
 
 test("[TXN-121] [T-36] a statement is retried after a deadlock on keys of the same lock call", async () => {
-  await using world = await startWorld({ splitKeys: ["m"] });
+  await using world = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = world;
   let letGo = (): void => {};
   let isHeld = true;
   const held = new Promise<void>((resolve) => letGo = resolve);
-  const client = await openWatched(world, {
+  const client = await openRecording(world, {
     interceptors: [async (call, next) => {
       if (call.method === "KvPessimisticLock" && isHeld && keysOf(call.request as never).includes("z")) {
         await held;
@@ -251,7 +251,7 @@ test("[TXN-121] [T-36] a statement is retried after a deadlock on keys of the sa
       return await next(call);
     }],
   });
-  const other = await begin(world, await openWatched(world));
+  const other = await begin(world, await openRecording(world));
   await clock.run(other.lock(["z"]));
   const txn = await begin(world, client);
   let runs = 0;
@@ -274,9 +274,9 @@ test("[TXN-121] [T-36] a statement is retried after a deadlock on keys of the sa
 });
 
 test("[TXN-121] commit() is rejected while a statement is running", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   await clock.run(txn.statement(async () => {
     await txn.lock(["a"]);
@@ -300,9 +300,9 @@ test("[TXN-121] commit() is rejected while a statement is running", async () => 
 });
 
 test("[TXN-119] [TXN-121] a rollback during a statement releases all locks", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   let runs = 0;
   const running = txn.statement(async () => {
@@ -324,9 +324,9 @@ test("[TXN-119] [TXN-121] a rollback during a statement releases all locks", asy
 });
 
 test("[TXN-121] current-read statements cannot nest or run in an optimistic transaction", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const optimistic = await begin(world, client, { mode: "optimistic" });
   await assert.rejects(clock.run(optimistic.statement(() => {}, CURRENT)), hasKind("misuse"));
   await clock.run(optimistic.statement(() => optimistic.put("a", "1")));
@@ -348,9 +348,9 @@ test("[TXN-121] current-read statements cannot nest or run in an optimistic tran
 });
 
 test("[TXN-121] a current-read statement inside a plain statement is undone with it", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   await clock.run(txn.statement(async () => {
     await txn.statement(() => txn.put("a", "1"), CURRENT);
@@ -368,9 +368,9 @@ test("[TXN-121] a current-read statement inside a plain statement is undone with
 });
 
 test("[TXN-121] a lock call still pending when its statement fails is canceled", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const holder = await begin(world, client);
   await clock.run(holder.lock(["held"]));
   const txn = await begin(world, client);
@@ -391,9 +391,9 @@ test("[TXN-121] a lock call still pending when its statement fails is canceled",
 });
 
 test("[TXN-121] an insert in a statement fails with key-exists if the key was created concurrently", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   let runs = 0;
   const failing = txn.statement(async () => {
@@ -409,9 +409,9 @@ test("[TXN-121] an insert in a statement fails with key-exists if the key was cr
 });
 
 test("[TXN-121] [TXN-125] a statement does not lock lazy inserts or inserts that it deleted", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   await clock.run(txn.statement(() => {
     txn.insert("lazy", "1", { lazy: true });
@@ -425,10 +425,10 @@ test("[TXN-121] [TXN-125] a statement does not lock lazy inserts or inserts that
 });
 
 test("[TXN-121] concurrent increments lose no update and retry no transaction", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
   for (const fairLocking of FAIR) {
-    const clients = await Promise.all([1, 2, 3, 4].map(() => openWatched(world)));
+    const clients = await Promise.all([1, 2, 3, 4].map(() => openRecording(world)));
     let attempts = 0;
     const addAll = async (add: (txn: Transaction) => Promise<unknown>): Promise<void> => {
       await Promise.all(clients.flatMap(({ txns }) =>
@@ -460,10 +460,10 @@ test("[TXN-121] concurrent increments lose no update and retry no transaction", 
 });
 
 test("[TXN-122] [T-39] the commit fails if a delayed request replaced the lock with another for_update_ts", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
   for (const fairLocking of [true, false]) {
-    const client = await openWatched(world);
+    const client = await openRecording(world);
     await seed(world, client, { a: "1" });
     const txn = await begin(world, client, { fairLocking });
     client.sent.length = 0;
@@ -480,7 +480,11 @@ test("[TXN-122] [T-39] the commit fails if a delayed request replaced the lock w
   }
 });
 
-async function sendLate(world: World, { parts }: Watched, body: PessimisticLockBody): Promise<void> {
+async function sendLate(
+  world: TxnFixture,
+  { parts }: RecordingClient,
+  body: PessimisticLockBody,
+): Promise<void> {
   const { session } = parts.txn();
   const operation = new Operation("test", {
     deadline: Deadline.after(world.clock, 10_000),
@@ -492,9 +496,9 @@ async function sendLate(world: World, { parts }: Watched, body: PessimisticLockB
 }
 
 test("[TXN-122] [T-39] a prewrite carries a for_update_ts constraint for every locked key", async () => {
-  await using world = await startWorld({ splitKeys: ["m"] });
+  await using world = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client, { commit: "2pc" });
   await clock.run(txn.lock(["a"]));
   await seed(world, client, { z: "0" });

@@ -5,16 +5,16 @@ import { test } from "node:test";
 import { Op, PrewriteRequest_PessimisticAction } from "../../../../gen/kvrpcpb_pb.ts";
 import type { ClientOptions } from "../../../../src/config/client_options.ts";
 import { KeyExistsError, WriteConflictError } from "../../../../src/errors.ts";
-import { begin, keysOf, locksIn, openWatched, seed, text, valueOf } from "../../../helpers/lock_world.ts";
-import { startWorld } from "../../../helpers/txn_world.ts";
+import { begin, keysOf, locksIn, openRecording, seed, text, valueOf } from "../../../helpers/lock_world.ts";
+import { startTxnFixture } from "../../../helpers/txn_world.ts";
 
 const LAZY = { lazy: true };
 const { DO_CONSTRAINT_CHECK, DO_PESSIMISTIC_CHECK } = PrewriteRequest_PessimisticAction;
 
 test("[TXN-125] a lazy insert is not locked and is checked in the prewrite", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   txn.insert("lazy", "1", LAZY);
   txn.insert("eager", "1");
@@ -35,9 +35,9 @@ test("[TXN-125] a lazy insert is not locked and is checked in the prewrite", asy
 });
 
 test("[TXN-125] a transaction with only lazy inserts commits in one request", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   txn.insert("a", "1", LAZY);
   txn.insert("b", "1", LAZY);
@@ -51,9 +51,9 @@ test("[TXN-125] a transaction with only lazy inserts commits in one request", as
 });
 
 test("[TXN-125] a lazy insert fails with key-exists on an old key and a write conflict on a concurrent one", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { old: "1" });
   const one = await begin(world, client);
   one.insert("old", "2", LAZY);
@@ -87,9 +87,9 @@ test("[TXN-125] a lazy insert fails with key-exists on an old key and a write co
 });
 
 test("[TXN-125] a lazy insert that is also locked or overwritten gets a pessimistic check instead", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   await clock.run(txn.lock(["before"]));
   txn.insert("before", "1", LAZY);
@@ -113,9 +113,9 @@ test("[TXN-125] a lazy insert that is also locked or overwritten gets a pessimis
 });
 
 test("[TXN-125] [T-43] a lazy insert undone by a savepoint or statement is not checked", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { a: "1", b: "1" });
   const txn = await begin(world, client);
   const savepoint = txn.savepoint();
@@ -136,12 +136,12 @@ test("[TXN-125] [T-43] a lazy insert undone by a savepoint or statement is not c
 
 for (const commit of ["1pc", "async", "2pc"] as const) {
   test(`[TXN-125] a lazy insert waits for another transaction's lock (${commit})`, async () => {
-    await using world = await startWorld({ splitKeys: ["m"] });
+    await using world = await startTxnFixture({ splitKeys: ["m"] });
     const { clock } = world;
-    const client = await openWatched(world);
+    const client = await openRecording(world);
     for (const end of ["commit", "rollback"] as const) {
       const key = `a/${end}`;
-      const holder = await begin(world, await openWatched(world));
+      const holder = await begin(world, await openRecording(world));
       assert.equal(await clock.run(holder.getForUpdate(key)), undefined);
       const txn = await begin(world, client, { commit });
       txn.insert(key, "mine", LAZY);
@@ -160,12 +160,12 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
 }
 
 test("[TXN-125] a deadlock between a lazy insert and another transaction is detected", async () => {
-  await using world = await startWorld({ splitKeys: ["m"] });
+  await using world = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   for (const isLocked of [true, false]) {
     const [first, last] = [`a/${isLocked}`, `z/${isLocked}`];
-    const other = await begin(world, await openWatched(world));
+    const other = await begin(world, await openRecording(world));
     await clock.run(other.lock([first]));
     const txn = await begin(world, client, { commit: "2pc" });
     // Covers both a pessimistic lock and a lock written by the prewrite.
@@ -183,11 +183,11 @@ test("[TXN-125] a deadlock between a lazy insert and another transaction is dete
 });
 
 test("[TXN-125] a lazy insert resolves the expired lock of a crashed transaction", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock, cluster } = world;
-  const dead = await begin(world, await openWatched(world, { interceptors: [mute("KvTxnHeartBeat")] }));
+  const dead = await begin(world, await openRecording(world, { interceptors: [mute("KvTxnHeartBeat")] }));
   await clock.run(dead.lock(["a"]));
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   cluster.jumpTso(30_000);
   const txn = await begin(world, client);
   txn.insert("a", "mine", LAZY);
@@ -196,13 +196,13 @@ test("[TXN-125] a lazy insert resolves the expired lock of a crashed transaction
 });
 
 test("[TXN-125] [TXN-123] the primary stays alive while lazy inserts wait for successive locks", async () => {
-  await using world = await startWorld({ splitKeys: ["m", "z"] });
+  await using world = await startTxnFixture({ splitKeys: ["m", "z"] });
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const [first, second] = [await begin(world, client), await begin(world, client)];
   await clock.run(first.lock(["y"]));
   await clock.run(second.lock(["z"]));
-  const txn = await begin(world, await openWatched(world), { commit: "2pc" });
+  const txn = await begin(world, await openRecording(world), { commit: "2pc" });
   for (const key of ["a", "y", "z"]) txn.insert(key, "mine", LAZY);
   const committing = txn.commit().then(() => "committed", (error) => error.kind as string);
   await clock.advance(1_000);
@@ -220,9 +220,9 @@ function mute(method: string): NonNullable<ClientOptions["interceptors"]>[number
 }
 
 test("[TXN-125] the lazy option has no effect in an optimistic transaction", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   for (const options of [LAZY, {}]) {
     const txn = await begin(world, client, { mode: "optimistic" });
     txn.insert(`a${options === LAZY}`, "1", options);

@@ -4,14 +4,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Decode } from "../../../../src/bytes/utf8.ts";
 import { fault } from "../../../../src/playground/mod.ts";
-import { begin, keysOf, locksIn, openWatched, seed, valueOf } from "../../../helpers/lock_world.ts";
-import { startWorld } from "../../../helpers/txn_world.ts";
+import { begin, keysOf, locksIn, openRecording, seed, valueOf } from "../../../helpers/lock_world.ts";
+import { startTxnFixture } from "../../../helpers/txn_world.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 test("[TXN-119] an optimistic rollback sends no request", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client, { mode: "optimistic" });
   txn.put("a", "1");
   await clock.run(txn.lock(["b"]));
@@ -25,9 +25,9 @@ test("[TXN-119] an optimistic rollback sends no request", async () => {
 });
 
 test("[TXN-118] [TXN-119] a pessimistic rollback releases every lock before it resolves", async () => {
-  await using world = await startWorld({ splitKeys: ["m"] });
+  await using world = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   await clock.run(txn.lock(["a", "z"]));
   await clock.run(txn.lock(["b"]));
@@ -49,9 +49,9 @@ test("[TXN-118] [TXN-119] a pessimistic rollback releases every lock before it r
 });
 
 test("[TXN-118] a rollback releases all locks despite a region split and a lost response", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock, cluster } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   await clock.run(txn.lock(["a", "z"]));
   await clock.run(cluster.split("m"));
@@ -61,9 +61,9 @@ test("[TXN-118] a rollback releases all locks despite a region split and a lost 
 });
 
 test("[TXN-118] [TXN-119] an aborted or timed-out rollback continues in the background", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock, cluster } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   for (const how of ["abort", "timeout"]) {
     const txn = await begin(world, client);
     await clock.run(txn.lock(["a"]));
@@ -83,9 +83,9 @@ test("[TXN-118] [TXN-119] an aborted or timed-out rollback continues in the back
 });
 
 test("[TXN-119] a rollback also releases a lock whose response is still in flight", async () => {
-  await using world = await startWorld({ splitKeys: ["m"] });
+  await using world = await startTxnFixture({ splitKeys: ["m"] });
   const { clock } = world;
-  const client = await openWatched(world, {
+  const client = await openRecording(world, {
     interceptors: [async (call, next) => {
       // The store grants the lock, but the response arrives after the rollback.
       const reply = await next(call);
@@ -109,9 +109,9 @@ test("[TXN-119] a rollback also releases a lock whose response is still in fligh
 });
 
 test("[TXN-119] disposal and an exception in the callback both roll back", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   const txn = await begin(world, client);
   await clock.run(txn.lock(["a"]));
   await clock.run(Promise.resolve(txn[Symbol.asyncDispose]()));
@@ -128,9 +128,9 @@ test("[TXN-119] disposal and an exception in the callback both roll back", async
 });
 
 test("[TXN-118] [T-43] locks survive a savepoint or statement rollback and are held until commit", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { clock } = world;
-  const client = await openWatched(world);
+  const client = await openRecording(world);
   await seed(world, client, { a: "1" });
   const txn = await begin(world, client);
   const savepoint = txn.savepoint();

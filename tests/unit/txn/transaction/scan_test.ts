@@ -8,7 +8,7 @@ import { fault } from "../../../../src/playground/mod.ts";
 import { SeededRandom } from "../../../../src/testing/mod.ts";
 import type { Transaction } from "../../../../src/txn/transaction/api.ts";
 import { text } from "../../../helpers/fake_store.ts";
-import { startWorld, type World } from "../../../helpers/txn_world.ts";
+import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 const SEEDS = 40;
@@ -68,7 +68,7 @@ class Dice {
 }
 
 interface Run {
-  readonly world: World;
+  readonly world: TxnFixture;
   readonly dice: Dice;
   readonly txn: Transaction;
   readonly model: Model;
@@ -155,7 +155,7 @@ async function readOnce({ world, dice, txn, model, note }: Run): Promise<void> {
 
 test("[TXN-030] [TXN-031] [TXN-032] [T-73] random reads and scans match a model of the snapshot plus buffered writes", async () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
-    await using world = await startWorld();
+    await using world = await startTxnFixture();
     const { txns } = await world.open();
     const dice = new Dice(seed);
     const there = new Map<string, string>();
@@ -180,7 +180,7 @@ test("[TXN-030] [TXN-031] [TXN-032] [T-73] random reads and scans match a model 
 });
 
 test("[TXN-030] [TXN-031] buffered keys are not requested from the store, and batchGet() keeps the request order", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const asked: string[] = [];
   const { txns } = await world.open({
     interceptors: [(call, next) => {
@@ -219,7 +219,7 @@ test("[TXN-030] [TXN-031] buffered keys are not requested from the store, and ba
 });
 
 test("[TXN-032] a limited scan over many deleted keys doubles its page size", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const asked: number[] = [];
   const { txns } = await world.open({
     interceptors: [(call, next) => {
@@ -241,7 +241,7 @@ test("[TXN-032] a limited scan over many deleted keys doubles its page size", as
 });
 
 test("[TXN-032] a scan reflects deletes and puts made ahead of its position", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { txns } = await world.open();
   await world.clock.run(txns.run((txn) => {
     for (const key of ["a", "b", "c", "d"]) txn.put(key, key);
@@ -262,7 +262,7 @@ test("[TXN-032] a scan reflects deletes and puts made ahead of its position", as
 });
 
 test("[TXN-032] a scan that is closed or reaches its limit leaves no request in flight", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   let underWay = 0;
   const { txns } = await world.open({
     interceptors: [async (call, next) => {
@@ -294,7 +294,7 @@ test("[TXN-032] a scan that is closed or reaches its limit leaves no request in 
 });
 
 test("[TXN-032] commit() is rejected during a scan request, and rollback() fails open scans", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { txns } = await world.open();
   const txn = await world.clock.run(txns.begin());
   for (const key of ["a", "b", "c"]) txn.put(key, "own");
@@ -313,7 +313,7 @@ test("[TXN-032] commit() is rejected during a scan request, and rollback() fails
 });
 
 test("[TXN-032] scans are rejected while a commit is in flight", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { txns } = await world.open();
   const txn = await world.clock.run(txns.begin());
   txn.put("a", "own");
@@ -327,7 +327,7 @@ test("[TXN-032] scans are rejected while a commit is in flight", async () => {
 });
 
 test("[TXN-032] scans handle an empty range, an empty buffer and buffered keys only", async () => {
-  await using world = await startWorld();
+  await using world = await startTxnFixture();
   const { txns } = await world.open();
   const txn = await world.clock.run(txns.begin());
   const keys = async (...args: Parameters<typeof txn.scanKeys>): Promise<string[]> =>
