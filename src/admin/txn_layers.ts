@@ -19,14 +19,14 @@ import { LockClock } from "../txn/locks/lock_clock.ts";
 import { LockResolver } from "../txn/locks/lock_resolver.ts";
 import { SafePoint } from "../txn/snapshot/safe_point.ts";
 import { SafeTs, type SafeTsOptions, StaleTime } from "../txn/snapshot/stale_read.ts";
-import type { TransactionsParts } from "../txn/transactions.ts";
+import type { TransactionsDependencies } from "../txn/transactions.ts";
 import { createRegionSplitter } from "./region_splitter.ts";
 
 /** Queries the stores' safe timestamps. */
 export type SafeTsStores = Pick<SafeTsOptions, "stores" | "load">;
 
 /** The components that a client's transactions and snapshots share. */
-export interface TxnCoreLayers extends TransactionsParts {
+export interface TxnCoreLayers extends TransactionsDependencies {
   /** PD's region metadata, with transactional key encoding. */
   readonly meta: PdMeta;
   readonly regions: RegionCache;

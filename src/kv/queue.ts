@@ -11,7 +11,7 @@ import { structured } from "../codec/structured.ts";
 import { tuple } from "../codec/tuple.ts";
 import { TikvError } from "../errors.ts";
 import type { Transaction } from "../txn/transaction/api.ts";
-import { fateOf, type WriteQueueClient } from "../txn/write_queue.ts";
+import { queryOutcome, type WriteQueueClient } from "../txn/write_queue.ts";
 import { physicalMsOf, type Timestamp } from "../types.ts";
 import type { Message } from "./request.ts";
 import { ENCODING, type KvEntries } from "./row.ts";
@@ -124,7 +124,7 @@ export class MessageQueue {
       }, { mode: "pessimistic", isolation: "snapshot" });
     } catch (error) {
       if (poll === undefined || !TikvError.is(error) || error.kind !== "undetermined") throw error;
-      if (await fateOf(error) === "rolled-back") throw error;
+      if (await queryOutcome(error) === "rolled-back") throw error;
       // A duplicate is allowed. Dropping the leases would use up an attempt without a delivery.
       return poll;
     }

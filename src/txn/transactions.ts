@@ -33,7 +33,7 @@ import type { TxnSession } from "./session.ts";
 export type { TransactionOptions };
 
 /** The dependencies of {@linkcode Transactions}. */
-export interface TransactionsParts extends SnapshotDependencies {
+export interface TransactionsDependencies extends SnapshotDependencies {
   readonly session: TxnSession;
   /** Undefined with `connectTxn()`. */
   readonly pipelining?: Pipelining | undefined;
@@ -41,13 +41,13 @@ export interface TransactionsParts extends SnapshotDependencies {
 
 /** Implements `client.begin()` and `client.transaction()`. */
 export class Transactions {
-  readonly #dependencies: TransactionsParts;
+  readonly #dependencies: TransactionsDependencies;
   readonly #defaults: CallOptions;
   /** The session of running transactions, whose calls are still accepted during a graceful close. */
   readonly #admitted: TxnSession;
   readonly #queue: KeyQueue;
 
-  constructor(dependencies: TransactionsParts, defaults: CallOptions) {
+  constructor(dependencies: TransactionsDependencies, defaults: CallOptions) {
     this.#dependencies = dependencies;
     this.#admitted = admittedSession(dependencies.session);
     this.#defaults = defaults;

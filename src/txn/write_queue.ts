@@ -178,7 +178,7 @@ export class WriteQueue<W, R> {
       } catch (error) {
         if (attempt < MAX_ATTEMPTS && retriesOn?.(error) === true) continue;
         if (!TikvError.is(error) || error.kind !== "undetermined") throw error;
-        const state = await fateOf(error);
+        const state = await queryOutcome(error);
         if (state === "rolled-back") {
           if (attempt < MAX_ATTEMPTS) continue;
           throw notApplied(`${attempt} commits in a row got no response and were rolled back`);
@@ -197,7 +197,7 @@ export class WriteQueue<W, R> {
 }
 
 /** Queries the outcome of an undetermined commit. Never rejects. */
-export async function fateOf(error: UndeterminedError): Promise<WriteOutcome["state"]> {
+export async function queryOutcome(error: UndeterminedError): Promise<WriteOutcome["state"]> {
   try {
     return (await error.resolve()).state;
   } catch {
