@@ -7,7 +7,7 @@ import { test } from "node:test";
 import type { Interceptor } from "../../mod.ts";
 import { goProgram } from "../../tools/native_programs.ts";
 import { until } from "../helpers/until.ts";
-import { abandon, ABANDONED, type Abandoned } from "./abandoned.ts";
+import { abandon, ABANDONED, type Abandoned } from "./crash_points.ts";
 import { locksOf } from "./locks.ts";
 import { type Pair, startPair } from "./pair.ts";
 import { write } from "./scenario.ts";

@@ -66,7 +66,7 @@ export const OWN: readonly KnownBug[] = [
       by: "if (held !== null) return undefined;",
     }, LOCKS_NOT_HEARD_OUT],
     caughtBy: {
-      file: "tests/simulation/given_up_locks_test.ts",
+      file: "tests/simulation/canceled_locks_test.ts",
       filter: "in trouble",
       seed: 2,
       failure: "increments and 0 of unknown fate",

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { forEachSeed } from "./seeds.ts";
-import { play } from "./simulator/play.ts";
+import { play } from "./simulator/run.ts";
 import { changedScenario, scenarioOf } from "./simulator/scenario.ts";
 import { shrink } from "./simulator/shrink.ts";
 import { Digest } from "./simulator/trace.ts";

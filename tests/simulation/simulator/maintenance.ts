@@ -10,7 +10,7 @@ import { fault } from "../../../src/playground/mod.ts";
 import { Nemesis } from "../nemesis.ts";
 import type { Simulation } from "../simulation.ts";
 import type { Scenario } from "./scenario.ts";
-import { serverTroubles } from "./server_troubles.ts";
+import { serverTroubles } from "./server_faults.ts";
 
 /** Runs a scenario's maintenance rounds after its workers have finished. */
 export async function playMaintenance(sim: Simulation, scenario: Scenario): Promise<void> {

@@ -2,7 +2,7 @@
 // Prints the traces of seeds, so that runtimes can be compared: `print_traces.ts 1 2 3`.
 
 import { argv } from "node:process";
-import { play } from "./play.ts";
+import { play } from "./run.ts";
 import { scenarioOf } from "./scenario.ts";
 
 for (const seed of argv.slice(2).map(Number)) {

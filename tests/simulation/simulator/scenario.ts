@@ -4,7 +4,7 @@
 import { SeededRandom } from "../../../src/testing/mod.ts";
 import { TROUBLES } from "../nemesis.ts";
 import type { DataMode } from "../simulation.ts";
-import { SERVER_TROUBLES } from "./server_troubles.ts";
+import { SERVER_TROUBLES } from "./server_faults.ts";
 
 /** The workloads that a scenario can enable. */
 export const FEATURES = [

@@ -2,7 +2,7 @@
 // The worker of `threads.ts`: runs each scenario that it receives and posts the result.
 
 import type { RawOperation } from "../../checkers/porcupine.ts";
-import { play } from "./play.ts";
+import { play } from "./run.ts";
 import type { Scenario } from "./scenario.ts";
 
 export interface Order {

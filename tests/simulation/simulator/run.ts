@@ -16,7 +16,7 @@ import { SimClient, simulate, type Simulation } from "../simulation.ts";
 import { anyOptions, anyReplica, someOf, Tally } from "../workers.ts";
 import { playMaintenance } from "./maintenance.ts";
 import type { Feature, Scenario } from "./scenario.ts";
-import { serverTroubles } from "./server_troubles.ts";
+import { serverTroubles } from "./server_faults.ts";
 import { Trace } from "./trace.ts";
 
 /** The result of a scenario that passed. */
