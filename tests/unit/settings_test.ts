@@ -79,7 +79,7 @@ test("[CFG-001] [CFG-002] [CFG-009] [CFG-012] [CFG-014] [CFG-017] [CFG-022] [CFG
   });
 });
 
-test("[REG-019] a circuit breaker for PD has the figures of client-go, and needs a threshold", () => {
+test("[REG-019] pdCircuitBreaker uses client-go's defaults and requires errorPercent", () => {
   assert.deepEqual(resolveSettings({ pdCircuitBreaker: { errorPercent: 20 } }).pdCircuitBreaker, {
     errorPercent: 20,
     windowMs: 30_000,
@@ -87,16 +87,16 @@ test("[REG-019] a circuit breaker for PD has the figures of client-go, and needs
     coolDownMs: 10_000,
     probes: 1,
   });
-  const refused = (breaker: unknown, error: typeof TypeError | typeof RangeError): void =>
+  const assertRejected = (breaker: unknown, error: typeof TypeError | typeof RangeError): void =>
     assert.throws(() => resolveSettings({ pdCircuitBreaker: breaker as never }), error);
-  refused({}, TypeError);
-  refused({ errorPercent: 0 }, RangeError);
-  refused({ errorPercent: 101 }, RangeError);
-  refused({ errorPercent: 50, probes: 0 }, RangeError);
-  refused({ errorPercent: 50, window: 1 }, TypeError);
+  assertRejected({}, TypeError);
+  assertRejected({ errorPercent: 0 }, RangeError);
+  assertRejected({ errorPercent: 101 }, RangeError);
+  assertRejected({ errorPercent: 50, probes: 0 }, RangeError);
+  assertRejected({ errorPercent: 50, window: 1 }, TypeError);
 });
 
-test("[CFG-035] resolveSettings() freezes what it returns and does not keep the caller's objects", () => {
+test("[CFG-035] resolveSettings() returns frozen settings and copies the caller's objects", () => {
   const interceptors = [async () => await undefined];
   const addressMap = { "a:1": "b:2" };
   const settings = resolveSettings({ interceptors, addressMap });
@@ -107,7 +107,7 @@ test("[CFG-035] resolveSettings() freezes what it returns and does not keep the 
   assert.equal(settings.addressMap.get("a:1"), "b:2");
 });
 
-test("[KS-001] [RAW-022] resolveSettings() takes each API version, and a keyspace with version 2 only", () => {
+test("[KS-001] [RAW-022] resolveSettings() accepts each API version, and a keyspace implies V2", () => {
   const api = (options: ClientOptions): unknown[] => {
     const { apiVersion, keyspace } = resolveSettings(options);
     return [apiVersion, keyspace];
@@ -121,13 +121,13 @@ test("[KS-001] [RAW-022] resolveSettings() takes each API version, and a keyspac
   assert.deepEqual(api({ keyspace: "orders" }), ["v2", "orders"]);
 });
 
-test("resolveSettings() refuses bad input with the class that says whose mistake it is", () => {
+test("resolveSettings() throws TypeError for wrong types and RangeError for wrong values", () => {
   for (const [index, [options, expected]] of BAD_OPTIONS.entries()) {
     assert.throws(() => resolveSettings(options as ClientOptions), expected, `row ${index}`);
   }
 });
 
-test("no option takes null for absent: a keyspace that is null would be another one", async () => {
+test("every option rejects null, so that a null keyspace cannot select the default one", async () => {
   await using cluster = await Playground.start();
   const { observe: _, dials: __, ...all } = resolveSettings();
   const names = [...Object.keys(all), "observe", "logger", "signal", "transport"];
@@ -137,7 +137,7 @@ test("no option takes null for absent: a keyspace that is null would be another 
   }
 });
 
-test("addressMap and labels take an object or a Map, also one of another realm", () => {
+test("addressMap and labels accept a Map, even from another realm", () => {
   const { addressMap, labels } = resolveSettings({
     addressMap: runInNewContext('new Map([["a:1", "b:2"]])'),
     labels: new Map([["zone", "z"]]) as unknown as Record<string, string>,
@@ -146,7 +146,7 @@ test("addressMap and labels take an object or a Map, also one of another realm",
   assert.deepEqual(labels, new Map([["zone", "z"]]));
 });
 
-test("resolveSettings() names the nearest option for one that is unknown", () => {
+test("resolveSettings() suggests the closest name for an unknown option", () => {
   const messageOf = (options: object): string => {
     try {
       resolveSettings(options);
@@ -166,7 +166,7 @@ test("resolveSettings() names the nearest option for one that is unknown", () =>
   assert.doesNotMatch(messageOf({ zzzzzzzzzzzz: 1 }), /did you mean/);
 });
 
-test("observe and logger both get every event", () => {
+test("observe and logger both receive events", () => {
   const seen: string[] = [];
   const { observe } = resolveSettings({
     observe: (event) => seen.push(event.type),

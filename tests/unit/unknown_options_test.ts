@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// A typo in an option is said at once, with the name that was meant. Each row is one options object.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -7,10 +6,10 @@ import { codec, connect } from "../../mod.ts";
 import { Pd } from "../../src/pd/mod.ts";
 import { fault, MemoryNetwork, Playground } from "../../src/playground/mod.ts";
 
-/** What JavaScript may pass. */
+/** An untyped call, as from JavaScript. */
 type Loose = (...given: unknown[]) => unknown;
 
-test("every options object refuses a name that it does not know, and names the nearest", async () => {
+test("every options object rejects an unknown name and suggests the closest one", async () => {
   await using cluster = await Playground.start({ apiVersion: 2, keyspaces: ["orders"] });
   const { pd: addresses, environment, transport } = cluster.connectOptions();
   await using client = await connect(cluster);

@@ -9,7 +9,7 @@ import { bytes, text, unary } from "../../helpers/gen_client.ts";
 
 const clock = new ManualClock();
 
-/** One field of bytes. */
+/** Encodes a short length-delimited protobuf field. */
 function field(number: number, value: Uint8Array): number[] {
   return [number << 3 | 2, value.length, ...value];
 }
@@ -22,13 +22,13 @@ async function call(cluster: Playground, method: string, ...fields: number[][]):
   return text(reply.message);
 }
 
-test("etcd's list of members names every member of PD and its address", async () => {
+test("etcd MemberList returns every PD member and its URL", async () => {
   await using cluster = await Playground.start({ pdMembers: 3, clock });
   const members = await call(cluster, "Cluster/MemberList");
   for (const { name, url } of cluster.members()) assert.ok(members.includes(name) && members.includes(url));
 });
 
-test("keys of etcd are kept, and found one by one or by range", async () => {
+test("etcd Range returns stored keys by exact key or by range", async () => {
   await using cluster = await Playground.start({ clock });
   for (const key of ["/a/1", "/a/2", "/b"]) {
     await call(cluster, "KV/Put", field(1, bytes(key)), field(2, bytes(`value${key}`)));
@@ -42,7 +42,7 @@ test("keys of etcd are kept, and found one by one or by range", async () => {
   await assert.rejects(call(cluster, "KV/Txn"), { code: 12 });
 });
 
-test("etcd has the transaction safe point of all, and of a keyspace with one of its own", async () => {
+test("etcd exposes the unified and the keyspace-level transaction safe points", async () => {
   await using cluster = await Playground.start({ apiVersion: "v2", clock });
   const own = cluster.createKeyspace("own", { config: { gc_management_type: "keyspace_level" } });
   const { transport, pd: [address = ""] } = cluster.connectOptions();

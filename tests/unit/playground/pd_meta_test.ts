@@ -49,17 +49,17 @@ test("[PD-077] meta storage keeps revisions, previous values and ranges", async 
   await caller.call(put, { key: bytes("/a/2"), value: bytes("z") });
   await caller.call(put, { key: bytes("/b"), value: bytes("z") });
   const one = await caller.call(get, { key: bytes("/a/1") });
-  // PD shows of an entry the key and the value only.
+  // PD returns only the key and value of an entry.
   assert.deepEqual(one.kvs.map((kv) => [text(kv.value), kv.version, kv.modRevision]), [["y", 0n, 0n]]);
   const range = await caller.call(get, { key: bytes("/a/"), rangeEnd: bytes("/a0"), limit: 1n });
   assert.deepEqual([range.count, range.more, range.kvs.length], [2n, true, 1]);
-  // It deletes one key, whatever end is given, and does not count.
+  // Delete ignores rangeEnd and reports no count.
   const gone = await caller.call(remove, { key: bytes("/a/1"), rangeEnd: bytes("/a0"), prevKv: true });
   assert.deepEqual([gone.deleted, gone.prevKvs.map(({ value }) => text(value))], [0n, ["y"]]);
   assert.equal((await caller.call(get, { key: bytes("/"), rangeEnd: bytes("\0") })).count, 2n);
 });
 
-test("[PD-077] a watch gets what it missed, then each change, until it is cancelled", async () => {
+test("[PD-077] a watch replays from its start revision, then streams changes until canceled", async () => {
   await using caller = await start();
   const { put, watch } = MetaStorage.method;
   const { header } = await caller.call(put, { key: bytes("/w/1"), value: bytes("a") });
@@ -96,7 +96,7 @@ test("[PD-077] a watch gets what it missed, then each change, until it is cancel
   assert.equal(seen.length, 3);
 });
 
-test("[PD-078] global configuration is loaded by name or as a whole, and refuses foreign paths", async () => {
+test("[PD-078] global config loads by name or by path, and rejects paths outside its prefix", async () => {
   await using caller = await start();
   const { storeGlobalConfig, loadGlobalConfig } = PD.method;
   const changes = [{ name: "a", value: "1" }, { name: "b", payload: bytes("2") }];
@@ -112,7 +112,7 @@ test("[PD-078] global configuration is loaded by name or as a whole, and refuses
   await assert.rejects(caller.call(loadGlobalConfig, { configPath: "elsewhere" }), { code: 3 });
 });
 
-test("[PD-070] [PD-073] a barrier holds the transaction safe point back until it expires", async () => {
+test("[PD-070] [PD-073] a GC barrier blocks the transaction safe point until it expires", async () => {
   await using caller = await start();
   const { setGCBarrier, deleteGCBarrier, getGCState, advanceTxnSafePoint, advanceGCSafePoint } = PD.method;
   const keyspaceScope = NULL_KEYSPACE;
@@ -142,7 +142,7 @@ test("[PD-070] [PD-073] a barrier holds the transaction safe point back until it
   );
 });
 
-test("[PD-071] a global barrier holds every keyspace back", async () => {
+test("[PD-071] a global GC barrier blocks the transaction safe point until it is deleted", async () => {
   await using caller = await start();
   const { setGlobalGCBarrier, deleteGlobalGCBarrier, advanceTxnSafePoint, getAllKeyspacesGCStates } =
     PD.method;
@@ -158,7 +158,7 @@ test("[PD-071] a global barrier holds every keyspace back", async () => {
   assert.equal(await advance(), 9n);
 });
 
-test("[PD-074] the old safe points answer from the same state", async () => {
+test("[PD-074] the legacy safe point RPCs return the minimum and never move backward", async () => {
   await using caller = await start();
   const { updateServiceGCSafePoint, updateGCSafePoint, getGCSafePoint } = PD.method;
   const service = async (id: string, safePoint: bigint, ttl: bigint) =>

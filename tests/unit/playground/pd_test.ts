@@ -16,7 +16,7 @@ const { method } = PD;
 interface Caller extends AsyncDisposable {
   readonly cluster: Playground;
   readonly clock: ManualClock;
-  /** Calls a member with the right cluster id in the header. */
+  /** Calls a member with the correct cluster ID in the header. */
   call<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request?: Record<string, unknown>,
@@ -42,7 +42,7 @@ async function start(options: PlaygroundOptions = {}): Promise<Caller> {
   };
 }
 
-test("[PD-006] every member tells the same members and leader, without a cluster id", async () => {
+test("[PD-006] GetMembers needs no cluster ID and returns the same members and leader everywhere", async () => {
   await using caller = await start();
   await caller.cluster.movePdLeader("pd-2");
   for (const member of ["pd-1", "pd-2", "pd-3"]) {
@@ -57,7 +57,7 @@ test("[PD-006] every member tells the same members and leader, without a cluster
   }
 });
 
-test("[PD-007] a wrong or missing cluster id is refused as PD does", async () => {
+test("[PD-007] a wrong or missing cluster ID is rejected with PD's error", async () => {
   await using caller = await start();
   for (const header of [{ clusterId: 5n }, undefined]) {
     await assert.rejects(caller.call(method.getRegion, { header }), {
@@ -69,7 +69,7 @@ test("[PD-007] a wrong or missing cluster id is refused as PD does", async () =>
   }
 });
 
-test("[PD-012] a follower refuses, unless the caller allows it or names the leader to forward to", async () => {
+test("[PD-012] a follower rejects requests unless follower handling or forwarding is requested", async () => {
   await using caller = await start();
   const at = { member: "pd-2" };
   await assert.rejects(caller.call(method.getRegion, {}, at), {
@@ -89,7 +89,7 @@ test("[PD-012] a follower refuses, unless the caller allows it or names the lead
   assert.equal((await caller.call(method.getStore, { storeId: 1n }, { ...at, metadata })).store?.id, 1n);
 });
 
-test("a member that stops hands the leadership on, the last one leaves none", async () => {
+test("stopping the PD leader elects another member, until none is left", async () => {
   await using caller = await start();
   await caller.cluster.stopPd("pd-1");
   assert.equal(caller.cluster.pdLeader, "pd-2");
@@ -101,7 +101,7 @@ test("a member that stops hands the leadership on, the last one leaves none", as
   assert.equal((await caller.call(method.getMembers)).leader?.name, "pd-2");
 });
 
-test("[PD-050] regions are found by key, by the key after them, and by id", async () => {
+test("[PD-050] GetRegion, GetPrevRegion and GetRegionByID find regions", async () => {
   await using caller = await start({ splitKeys: ["b", "d"] });
   const at = await caller.call(method.getRegion, { regionKey: bytes("c") });
   assert.deepEqual([text(at.region?.startKey ?? bytes("")), text(at.region?.endKey ?? bytes(""))], [
@@ -118,7 +118,7 @@ test("[PD-050] regions are found by key, by the key after them, and by id", asyn
   assert.deepEqual([missing.region, missing.header?.error], [undefined, undefined]);
 });
 
-test("[PD-052] [PD-053] scans take ranges and limits; batch scans join ranges that touch", async () => {
+test("[PD-052] [PD-053] ScanRegions and BatchScanRegions honor ranges and limits, and return each region once", async () => {
   await using caller = await start({ splitKeys: ["b", "d", "f"] });
   const names = (list: readonly { region?: { startKey: Uint8Array } | undefined }[]) =>
     list.map(({ region }) => text(region?.startKey ?? bytes("?")));
@@ -134,7 +134,7 @@ test("[PD-052] [PD-053] scans take ranges and limits; batch scans join ranges th
   assert.deepEqual(await batch([["", ""]], 2), ["", "b"]);
 });
 
-test("[PD-051] a query stream maps keys to ids by position, and leaves unknown ids out", async () => {
+test("[PD-051] QueryRegion maps keys to region IDs by position and omits unknown IDs", async () => {
   await using caller = await start({ splitKeys: ["b"] });
   const { transport } = caller.cluster.connectOptions();
   const stream = openStream(transport, "pd-1.playground:2379", method.queryRegion);
@@ -149,7 +149,7 @@ test("[PD-051] a query stream maps keys to ids by position, and leaves unknown i
   assert.equal((await stream.closed).code, 9);
 });
 
-test("PD goes on telling the last leader of a region that lost it", async () => {
+test("PD keeps reporting the last leader of a leaderless region", async () => {
   await using caller = await start();
   await caller.cluster.moveLeader("k", 3n);
   await caller.cluster.dropLeader("k");
@@ -157,7 +157,7 @@ test("PD goes on telling the last leader of a region that lost it", async () => 
   assert.equal(leader?.storeId, 3n);
 });
 
-test("while its regions are frozen PD tells old ones", async () => {
+test("freezePdRegions() makes PD return stale regions", async () => {
   await using caller = await start();
   caller.cluster.freezePdRegions(true);
   await caller.cluster.split("m");
@@ -177,7 +177,7 @@ test("[PD-057] SplitRegions returns the new regions, and skips existing boundari
   assert.deepEqual([again.splitFinishedPercentage, again.scatterFinishedPercentage], [50n, 100n]);
 });
 
-test("[PD-056] [PD-058] scattering moves leaders, leaves an operator, and names what failed", async () => {
+test("[PD-056] [PD-058] ScatterRegion moves leaders, records an operator and lists failed regions", async () => {
   await using caller = await start({ splitKeys: ["b", "d"] });
   const ids = caller.cluster.regions().map(({ id }) => id);
   const [id = 0n] = ids;
@@ -190,7 +190,7 @@ test("[PD-056] [PD-058] scattering moves leaders, leaves an operator, and names 
   assert.equal(new Set(leaders).size, 3);
 });
 
-test("[PD-055] stores are shown with address and state; tombstones on demand; unknown ids by text", async () => {
+test("[PD-055] stores are listed with address and state, tombstones optionally; an unknown ID is an error", async () => {
   await using caller = await start();
   await caller.cluster.removeStore(2n);
   const removed = await caller.call(method.getStore, { storeId: 2n });
@@ -205,11 +205,11 @@ test("[PD-055] stores are shown with address and state; tombstones on demand; un
   assert.equal(store?.address, "store-1.playground:20160");
 });
 
-test("[PD-032] timestamps: the answer is the last of the batch, all grow, also over the limit of a millisecond", async () => {
+test("[PD-032] Tso returns the last timestamp of a batch and advances physical time on logical overflow", async () => {
   await using caller = await start();
   const { transport } = caller.cluster.connectOptions();
   const stream = openStream(transport, "pd-1.playground:2379", method.tso);
-  const ask = async (count: number) => {
+  const allocate = async (count: number) => {
     const known = stream.replies.length;
     stream.send({ header: { clusterId: caller.cluster.clusterId }, count });
     const reply = (await stream.until(known + 1))[known];
@@ -217,19 +217,19 @@ test("[PD-032] timestamps: the answer is the last of the batch, all grow, also o
     return [reply?.timestamp?.physical ?? 0n, reply?.timestamp?.logical ?? 0n] as const;
   };
   const now = BigInt(caller.clock.wallNow());
-  assert.deepEqual(await ask(3), [now, 3n]);
-  assert.deepEqual(await ask(1), [now, 4n]);
-  assert.deepEqual(await ask(200_000), [now, 200_004n]);
-  assert.deepEqual(await ask(100_000), [now + 1n, 100_000n]);
+  assert.deepEqual(await allocate(3), [now, 3n]);
+  assert.deepEqual(await allocate(1), [now, 4n]);
+  assert.deepEqual(await allocate(200_000), [now, 200_004n]);
+  assert.deepEqual(await allocate(100_000), [now + 1n, 100_000n]);
   await caller.clock.advance(5);
-  assert.deepEqual(await ask(1), [now + 5n, 1n]);
+  assert.deepEqual(await allocate(1), [now + 5n, 1n]);
   caller.cluster.jumpTso(1_000);
-  assert.deepEqual(await ask(1), [now + 1_005n, 1n]);
+  assert.deepEqual(await allocate(1), [now + 1_005n, 1n]);
   caller.cluster.jumpTso(-2_000);
-  assert.equal((await ask(1))[0] < now, true);
+  assert.equal((await allocate(1))[0] < now, true);
 });
 
-test("[PD-034] [TST-008] a stalled oracle answers late and in order", async () => {
+test("[PD-034] [TST-008] a stalled TSO responds late and in order", async () => {
   await using caller = await start();
   const { transport } = caller.cluster.connectOptions();
   const stream = openStream(transport, "pd-1.playground:2379", method.tso);
@@ -244,7 +244,7 @@ test("[PD-034] [TST-008] a stalled oracle answers late and in order", async () =
   assert.deepEqual((await stream.until(3)).map(({ count }) => count), [1, 2, 3]);
 });
 
-test("[PD-035] a follower ends a timestamp stream with a text that says who it is not", async () => {
+test('[PD-035] a former leader closes its TSO stream with a "not leader" error', async () => {
   await using caller = await start();
   const { transport } = caller.cluster.connectOptions();
   const header = { clusterId: caller.cluster.clusterId };
@@ -262,7 +262,7 @@ test("[PD-035] a follower ends a timestamp stream with a text that says who it i
   assert.equal((await forwarded.until(1)).length, 1);
 });
 
-test("[PD-035] calls are handed on to the leader only; a stale one is told apart by the text", async () => {
+test('[PD-035] forwarding to a former PD leader fails with a "not leader" error', async () => {
   await using caller = await start();
   const { transport } = caller.cluster.connectOptions();
   const header = { clusterId: caller.cluster.clusterId };
@@ -272,7 +272,7 @@ test("[PD-035] calls are handed on to the leader only; a stale one is told apart
   stream.send({ header, count: 1 });
   await stream.until(1);
   await caller.cluster.movePdLeader("pd-2");
-  // It was the leader when the stream began.
+  // The target was the leader when the stream opened.
   stream.send({ header, count: 1 });
   const ended = await stream.closed;
   assert.equal(ended.code, 2);
@@ -286,11 +286,11 @@ test("[PD-035] calls are handed on to the leader only; a stale one is told apart
   const status = await next.closed;
   assert.equal(status.code, 3);
   assert.match(status.message, message);
-  // Whom anybody may ask answers by itself.
+  // GetMembers is served locally, without forwarding.
   assert.equal((await caller.call(method.getMembers, {}, at)).leader?.name, "pd-2");
 });
 
-test("[PD-035] a timestamp service without a primary ends the stream with NOT_FOUND", async () => {
+test("[PD-035] a TSO service without a primary closes the stream with NOT_FOUND", async () => {
   await using caller = await start();
   const { transport } = caller.cluster.connectOptions();
   caller.cluster.faults.add({ method: "Tso", times: 1 }, fault.noTsoPrimary());
@@ -309,7 +309,7 @@ test("movePdLeader() with an election leaves PD without a leader for that time",
   assert.equal(caller.cluster.pdLeader, "pd-3");
 });
 
-test("[PD-079] [TXN-009] [ORA-010] the external timestamp only grows, up to the present", async () => {
+test("[PD-079] [TXN-009] [ORA-010] the external timestamp is monotonic and cannot exceed the current TSO", async () => {
   await using caller = await start();
   const set = async (timestamp: bigint) =>
     (await caller.call(method.setExternalTimestamp, { timestamp })).header?.error;
@@ -319,7 +319,7 @@ test("[PD-079] [TXN-009] [ORA-010] the external timestamp only grows, up to the 
   assert.equal((await caller.call(method.getExternalTimestamp)).timestamp, 100n);
 });
 
-test("[KS-013] [PD-075] keyspaces by name and id; unknown names are ENTRY_NOT_FOUND; states follow PD's table", async () => {
+test("[KS-013] [PD-075] keyspaces load by name, unknown names are ENTRY_NOT_FOUND, and state transitions follow PD", async () => {
   await using caller = await start({ apiVersion: "v2", keyspaces: ["orders"] });
   const keyspaces = KeyspaceService.method;
   const load = async (name: string) => await caller.call(keyspaces.loadKeyspace, { name });
@@ -338,7 +338,7 @@ test("[KS-013] [PD-075] keyspaces by name and id; unknown names are ENTRY_NOT_FO
   assert.deepEqual(list.keyspaces.map(({ name }) => name), ["orders"]);
 });
 
-test("[KS-005] a keyspace has regions of its own, at encoded bounds", async () => {
+test("[KS-005] a keyspace has dedicated regions with encoded boundaries", async () => {
   await using caller = await start({ apiVersion: "v2", keyspaces: ["orders"] });
   const { region } = await caller.call(method.getRegion, {
     regionKey: caller.cluster.encodeKey("k", { keyspace: "orders" }),
@@ -347,7 +347,7 @@ test("[KS-005] a keyspace has regions of its own, at encoded bounds", async () =
   assert.deepEqual([region?.startKey, region?.endKey], [encoded(0x72, 1), encoded(0x72, 2)]);
 });
 
-test("ids are handed out once, shared with stores and regions", async () => {
+test("AllocID returns unique IDs from the sequence that regions use", async () => {
   await using caller = await start();
   const first = await caller.call(method.allocID, { count: 3 });
   const second = await caller.call(method.allocID, { count: 1 });
@@ -355,7 +355,7 @@ test("ids are handed out once, shared with stores and regions", async () => {
   assert.equal(caller.cluster.regions().some(({ id }) => id >= first.id - 2n), false);
 });
 
-test("a method that PD does not have answers UNIMPLEMENTED with its name", async () => {
+test("an unknown method returns UNIMPLEMENTED with its name", async () => {
   await using caller = await start();
   await assert.rejects(caller.call(method.putStore), {
     code: 12,

@@ -13,7 +13,7 @@ function start(stores: number): Promise<Playground> {
   return Playground.start({ stores, clock: new ManualClock() });
 }
 
-/** Reads a key from whoever leads its region; undefined stands for a missing one. */
+/** Reads a key from its region's leader. */
 async function get(cluster: Playground, key: string): Promise<string | undefined> {
   const region = cluster.regionOf(key);
   const { transport } = cluster.connectOptions();
@@ -30,7 +30,7 @@ async function put(cluster: Playground, key: string): Promise<void> {
   await unary(transport, leaderAddress(cluster, region), Tikv.method.rawPut, request);
 }
 
-test("[TST-003] a playground starts with what its options say", async () => {
+test("[TST-003] start() creates the configured stores, PD members and regions", async () => {
   await using cluster = await Playground.start({
     stores: 5,
     replicas: 3,
@@ -44,7 +44,7 @@ test("[TST-003] a playground starts with what its options say", async () => {
   assert.deepEqual(cluster.regions().map(({ leader }) => leader?.storeId), [1n, 2n, 3n]);
 });
 
-test("[TST-003] a playground can be large: its regions are on all stores, and change as those of a small one", async () => {
+test("[TST-003] a playground with 20,000 regions spreads them over 200 stores, and can split and merge", async () => {
   const splitKeys = Array.from({ length: 20_000 }, (_, index) => String(index).padStart(5, "0"));
   await using cluster = await Playground.start({
     stores: 200,
@@ -68,7 +68,7 @@ test("[TST-003] a playground can be large: its regions are on all stores, and ch
   assert.equal(cluster.regionOf("12345x"), cluster.regionOf("12345"));
 });
 
-test("a playground takes the API version in each of its forms, and says it in one", async () => {
+test("apiVersion accepts numbers and names, and is normalized to a name", async () => {
   const seen: string[] = [];
   for (const apiVersion of [1, "v1", "v1ttl", 2, "v2"] as const) {
     await using cluster = await Playground.start({ apiVersion });
@@ -77,7 +77,7 @@ test("a playground takes the API version in each of its forms, and says it in on
   assert.deepEqual(seen, ["v1", "v1", "v1ttl", "v2", "v2"]);
 });
 
-test("wrong options are refused before anything starts", async () => {
+test("start() rejects invalid options", async () => {
   for (
     const options of [
       { stores: 0 },
@@ -93,7 +93,7 @@ test("wrong options are refused before anything starts", async () => {
   }
 });
 
-test("[TST-001] data survives splits, merges and moves of leaders", async () => {
+test("[TST-001] data survives splits, merges and leader transfers", async () => {
   await using cluster = await start(3);
   for (const key of ["a", "k", "z"]) await put(cluster, key);
   await cluster.split("k");
@@ -108,14 +108,14 @@ test("[TST-001] data survives splits, merges and moves of leaders", async () => 
   for (const key of ["a", "k", "z"]) assert.equal(await get(cluster, key), key);
 });
 
-test("merge() refuses a key at which no region begins", async () => {
+test("merge() rejects a key that is not a boundary, and moveLeader() an unknown store", async () => {
   await using cluster = await start(1);
   await cluster.split("k");
   await assert.rejects(cluster.merge("m"), RangeError);
   await assert.rejects(cluster.moveLeader("k", 9n), RangeError);
 });
 
-test("[TST-002] a stopped store refuses connections, and its regions elect others", async () => {
+test("[TST-002] a stopped store refuses connections, and its regions elect new leaders", async () => {
   await using cluster = await start(3);
   await put(cluster, "k");
   const { transport } = cluster.connectOptions();
@@ -132,7 +132,7 @@ test("[TST-002] a stopped store refuses connections, and its regions elect other
   assert.notEqual(reply.regionError?.storeNotMatch, undefined);
 });
 
-test("without another store a stopped one leaves no leader until it starts", async () => {
+test("stopping the only store leaves regions leaderless until it restarts", async () => {
   await using cluster = await start(1);
   await put(cluster, "k");
   await cluster.stopStore(1n);
@@ -148,7 +148,7 @@ test("a store may stop without an election, with its peers reported as down", as
   assert.equal(cluster.stores()[0]?.isReportedDown, true);
 });
 
-test("[RAW-024] a store that moves answers at its new address only", async () => {
+test("[RAW-024] a readdressed store responds only at its new address", async () => {
   await using cluster = await start(1);
   await put(cluster, "k");
   await cluster.readdressStore(1n);
@@ -160,7 +160,7 @@ test("[RAW-024] a store that moves answers at its new address only", async () =>
   });
 });
 
-test("[RAW-024] stores are added with peers and removed for good", async () => {
+test("[RAW-024] addStore() adds peers, and removeStore() is permanent", async () => {
   await using cluster = await start(1);
   await put(cluster, "k");
   await assert.rejects(cluster.removeStore(1n), RangeError);
@@ -175,7 +175,7 @@ test("[RAW-024] stores are added with peers and removed for good", async () => {
   assert.equal(cluster.regionOf("k").peers.some(({ storeId }) => storeId === empty), false);
 });
 
-test("[PD-009] stores and members of PD tell that they serve", async () => {
+test("[PD-009] stores and PD members report SERVING to health checks", async () => {
   await using cluster = await start(1);
   const { transport } = cluster.connectOptions();
   for (const address of ["store-1.playground:20160", "pd-1.playground:2379"]) {
@@ -184,7 +184,7 @@ test("[PD-009] stores and members of PD tell that they serve", async () => {
   }
 });
 
-test("[RPC-012] a store forwards calls and streams to the store that the metadata names", async () => {
+test("[RPC-012] a store forwards calls and streams to tikv-forwarded-host", async () => {
   await using cluster = await start(3);
   const region = cluster.regionOf("k");
   const { transport } = cluster.connectOptions();
@@ -206,7 +206,7 @@ test("[RPC-012] a store forwards calls and streams to the store that the metadat
   await assert.rejects(unary(transport, proxy, Tikv.method.rawGet, { context }, metadata), { code: 14 });
 });
 
-test("[TST-005] calls are counted by method and place", async () => {
+test("[TST-005] calls are counted by method and server", async () => {
   await using cluster = await start(1);
   await put(cluster, "k");
   await get(cluster, "k");
@@ -218,7 +218,7 @@ test("[TST-005] calls are counted by method and place", async () => {
   assert.equal(cluster.calls.get("RawPut"), 0);
 });
 
-test("the same seed makes the same cluster, on the network that it is given", async () => {
+test("the same seed creates the same cluster on a supplied network", async () => {
   const clock = new ManualClock();
   const environment = { clock, random: new SeededRandom(1) };
   const network = new MemoryNetwork(environment);
@@ -236,7 +236,7 @@ test("the same seed makes the same cluster, on the network that it is given", as
   assert.deepEqual(await run(), await run());
 });
 
-test("close() ends every call, stops every timer and may be called twice", async () => {
+test("close() ends all calls, cancels all timers and is idempotent", async () => {
   const clock = new ManualClock();
   const cluster = await Playground.start({ clock });
   const { transport } = cluster.connectOptions();

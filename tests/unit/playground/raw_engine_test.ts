@@ -17,7 +17,7 @@ function filled(clock = new ManualClock()): RawEngine {
   return engine;
 }
 
-test("a pair that was put is a copy of what was given", () => {
+test("put() copies the key and value", () => {
   const engine = new RawEngine(new ManualClock());
   const key = bytes("k");
   const value = bytes("v");
@@ -27,7 +27,7 @@ test("a pair that was put is a copy of what was given", () => {
   assert.equal(text(engine.get("default", bytes("k")) ?? key), "v");
 });
 
-test("column families do not see each other", () => {
+test("column families are isolated", () => {
   const engine = new RawEngine(new ManualClock());
   engine.put("lock", { key: bytes("k"), value: bytes("v") }, 0n);
   assert.equal(engine.get("default", bytes("k")), undefined);
@@ -35,7 +35,7 @@ test("column families do not see each other", () => {
   assert.equal(text(engine.get("lock", bytes("k")) ?? bytes("")), "v");
 });
 
-test("[RAW-019] a pair with a TTL stops to exist in its last second, everywhere", async () => {
+test("[RAW-019] an expired pair is invisible to get, ttl, scan and checksum", async () => {
   const clock = new ManualClock();
   const engine = filled(clock);
   engine.put("default", { key: bytes("b"), value: bytes("short") }, 10n);
@@ -52,7 +52,7 @@ test("[RAW-019] a pair with a TTL stops to exist in its last second, everywhere"
   assert.equal(engine.checksum(ALL, (key) => key).pairs, 3n);
 });
 
-test("the largest TTL never passes", async () => {
+test("the maximum TTL never expires", async () => {
   const clock = new ManualClock();
   const engine = new RawEngine(clock);
   engine.put("default", { key: bytes("k"), value: bytes("v") }, 0xffff_ffff_ffff_ffffn);
@@ -60,7 +60,7 @@ test("the largest TTL never passes", async () => {
   assert.notEqual(engine.get("default", bytes("k")), undefined);
 });
 
-test("scan() goes both ways, stops at the limit and may leave values out", () => {
+test("scan() supports both directions, a limit and keys only", () => {
   const engine = filled();
   const keys = (isReverse: boolean, limit: number, start = "", end = "") =>
     engine.scan("default", {
@@ -79,7 +79,7 @@ test("scan() goes both ways, stops at the limit and may leave values out", () =>
   assert.deepEqual(only.map(({ value }) => value.length), [0]);
 });
 
-test("[RAW-016] compareAndSwap() writes only over the expected value, and tells the old one", () => {
+test("[RAW-016] compareAndSwap() writes only if the value matches, and returns the previous value", () => {
   const engine = filled();
   const pair = { key: bytes("n"), value: bytes("1") };
   const options = { ttlSeconds: 0n, deletes: false };

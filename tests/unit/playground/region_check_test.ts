@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// One row per thing that a store refuses before it looks at data, asked through the wire.
+// The request context checks that a store makes before it accesses data.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -18,7 +18,7 @@ async function withCluster(body: (cluster: Playground) => Promise<void>): Promis
   await body(cluster);
 }
 
-/** Reads "k" from the leader of its region as it was before, with changes to the Context. */
+/** Reads "k" from its region's leader, with overrides of the Context. */
 async function read(
   cluster: Playground,
   changes: Changes,
@@ -31,7 +31,7 @@ async function read(
   return await unary(transport, address, Tikv.method.rawGet, request);
 }
 
-async function refusal(
+async function regionErrorOf(
   cluster: Playground,
   changes: Changes,
   at?: { address?: string },
@@ -41,17 +41,19 @@ async function refusal(
   return regionError;
 }
 
-test("a request for another store is refused with both ids", () =>
+test("a request for another store returns StoreNotMatch with both IDs", () =>
   withCluster(async (cluster) => {
     const peer = cluster.regionOf("k").peers.find(({ storeId }) => storeId === 2n);
-    const error = await refusal(cluster, { peer: create(PeerSchema, { id: peer?.id ?? 0n, storeId: 2n }) });
+    const error = await regionErrorOf(cluster, {
+      peer: create(PeerSchema, { id: peer?.id ?? 0n, storeId: 2n }),
+    });
     assert.deepEqual([error.storeNotMatch?.requestStoreId, error.storeNotMatch?.actualStoreId], [2n, 1n]);
     assert.equal(error.message, "to store id 2, mine 1");
   }));
 
-test("a region that the store does not have is refused by its id", () =>
+test("a region that is not on the store returns RegionNotFound", () =>
   withCluster(async (cluster) => {
-    const error = await refusal(cluster, { regionId: 999n });
+    const error = await regionErrorOf(cluster, { regionId: 999n });
     assert.equal(error.regionNotFound?.regionId, 999n);
     const { id } = cluster.regionOf("k");
     await cluster.removePeer(id, 1n);
@@ -64,23 +66,23 @@ test("a region that the store does not have is refused by its id", () =>
     assert.equal(reply.regionError?.regionNotFound?.regionId, id);
   }));
 
-test("a peer id that is not the store's own is refused with both ids", () =>
+test("a wrong peer ID returns MismatchPeerId with both IDs", () =>
   withCluster(async (cluster) => {
     const peer = cluster.regionOf("k").leader;
-    const error = await refusal(cluster, { peer: create(PeerSchema, { id: 77n, storeId: 1n }) });
+    const error = await regionErrorOf(cluster, { peer: create(PeerSchema, { id: 77n, storeId: 1n }) });
     assert.deepEqual([error.mismatchPeerId?.requestPeerId, error.mismatchPeerId?.storePeerId], [
       77n,
       peer?.id,
     ]);
   }));
 
-test("a follower refuses with the leader as hint, and without hint while none is elected", () =>
+test("a follower returns NotLeader with a leader hint, or without one during an election", () =>
   withCluster(async (cluster) => {
     const before = cluster.regionOf("k");
     const context = { peer: create(PeerSchema, { id: before.leader?.id ?? 0n, storeId: 1n }) };
     await cluster.moveLeader("k", 3n);
     const at = { address: "store-1.playground:20160" };
-    const hinted = await refusal(cluster, context, at);
+    const hinted = await regionErrorOf(cluster, context, at);
     assert.equal(hinted.notLeader?.regionId, before.id);
     assert.equal(hinted.notLeader?.leader?.storeId, 3n);
     const { transport } = cluster.connectOptions();
@@ -91,7 +93,7 @@ test("a follower refuses with the leader as hint, and without hint while none is
     assert.equal(regionError?.notLeader?.leader, undefined);
   }));
 
-test("a follower answers a replica read", () =>
+test("a follower serves a replica read", () =>
   withCluster(async (cluster) => {
     const follower = cluster.regionOf("k").peers.find(({ storeId }) => storeId === 2n);
     const peer = create(PeerSchema, { id: follower?.id ?? 0n, storeId: 2n });
@@ -100,7 +102,7 @@ test("a follower answers a replica read", () =>
     assert.notEqual((await read(cluster, { peer }, at)).regionError?.notLeader, undefined);
   }));
 
-test("a stale version is refused with the region and those split off since", () =>
+test("a stale epoch returns EpochNotMatch with the region and those split from it", () =>
   withCluster(async (cluster) => {
     const before = cluster.regionOf("k");
     await cluster.split("b");
@@ -126,7 +128,7 @@ test("a stale version is refused with the region and those split off since", () 
     );
   }));
 
-test("regions that were split off from one that was split off are told as well", () =>
+test("EpochNotMatch includes regions from transitive splits", () =>
   withCluster(async (cluster) => {
     const before = cluster.regionOf("k");
     await cluster.split("f");
@@ -143,7 +145,7 @@ test("regions that were split off from one that was split off are told as well",
     assert.deepEqual(current.map(({ startKey }) => startKey), [bytes("f"), bytes("c"), bytes("")]);
   }));
 
-test("an older split is not told again to a request that knows it", () =>
+test("EpochNotMatch omits splits that precede the request's epoch", () =>
   withCluster(async (cluster) => {
     await cluster.split("b");
     const before = cluster.regionOf("k");
@@ -160,39 +162,39 @@ test("an older split is not told again to a request that knows it", () =>
     assert.deepEqual(current.map(({ startKey }) => startKey), [bytes("d"), bytes("b")]);
   }));
 
-test("a version from the future is refused with the region alone", () =>
+test("a future epoch returns EpochNotMatch with only the region itself", () =>
   withCluster(async (cluster) => {
     await cluster.split("b");
-    const error = await refusal(cluster, {
+    const error = await regionErrorOf(cluster, {
       regionEpoch: create(RegionEpochSchema, { confVer: 1n, version: 9n }),
     });
     assert.equal(error.epochNotMatch?.currentRegions.length, 1);
   }));
 
-test("data requests are not checked for the peers of the region (conf_ver)", () =>
+test("data requests do not check conf_ver", () =>
   withCluster(async (cluster) => {
     const { version } = cluster.regionOf("k");
     const reply = await read(cluster, { regionEpoch: create(RegionEpochSchema, { confVer: 99n, version }) });
     assert.equal(reply.regionError, undefined);
   }));
 
-test("a request without an epoch is refused without a kind", () =>
+test("a missing epoch returns a region error with only a message", () =>
   withCluster(async (cluster) => {
-    const error = await refusal(cluster, { regionEpoch: undefined });
+    const error = await regionErrorOf(cluster, { regionEpoch: undefined });
     assert.equal(error.message, `"missing epoch!"`);
     assert.equal(error.epochNotMatch, undefined);
   }));
 
-test("a term that is two behind is a stale command, one behind is not", () =>
+test("a request two terms behind returns StaleCommand; one term behind is accepted", () =>
   withCluster(async (cluster) => {
     const { term } = cluster.regionOf("k");
     await cluster.moveLeader("k", 2n);
     assert.equal((await read(cluster, { term })).regionError, undefined);
     await cluster.moveLeader("k", 3n);
-    assert.notEqual((await refusal(cluster, { term })).staleCommand, undefined);
+    assert.notEqual((await regionErrorOf(cluster, { term })).staleCommand, undefined);
   }));
 
-test("a read of a key outside the region is refused by a text with the bounds of the region", () =>
+test("reading a key outside the region returns an error string with the region's bounds", () =>
   withCluster(async (cluster) => {
     await cluster.split("c");
     await cluster.split("p");
@@ -205,7 +207,7 @@ test("a read of a key outside the region is refused by a text with the bounds of
     );
   }));
 
-test("the checks come in TiKV's order: store, region, peer, leader, epoch", () =>
+test("checks run in TiKV's order: store, region, peer, leader, epoch", () =>
   withCluster(async (cluster) => {
     const wrong = {
       regionEpoch: create(RegionEpochSchema, { confVer: 1n, version: 9n }),
@@ -214,25 +216,25 @@ test("the checks come in TiKV's order: store, region, peer, leader, epoch", () =
     };
     const { regionId: _region, ...knownRegion } = wrong;
     const rightStore = { ...wrong, peer: create(PeerSchema, { id: 77n, storeId: 1n }) };
-    assert.notEqual((await refusal(cluster, wrong)).storeNotMatch, undefined);
-    assert.notEqual((await refusal(cluster, rightStore)).regionNotFound, undefined);
+    assert.notEqual((await regionErrorOf(cluster, wrong)).storeNotMatch, undefined);
+    assert.notEqual((await regionErrorOf(cluster, rightStore)).regionNotFound, undefined);
     const rightRegion = { ...knownRegion, peer: rightStore.peer };
-    assert.notEqual((await refusal(cluster, rightRegion)).mismatchPeerId, undefined);
+    assert.notEqual((await regionErrorOf(cluster, rightRegion)).mismatchPeerId, undefined);
     const leader = cluster.regionOf("k").leader?.id ?? 0n;
     const rightPeer = { ...knownRegion, peer: create(PeerSchema, { id: leader, storeId: 1n }) };
     await cluster.dropLeader("k");
     const { transport } = cluster.connectOptions();
-    const ask = async () => {
+    const send = async () => {
       const context = { regionId: cluster.regionOf("k").id, ...rightPeer };
       return (await unary(transport, "store-1.playground:20160", Tikv.method.rawGet, { context }))
         .regionError;
     };
-    assert.notEqual((await ask())?.notLeader, undefined);
+    assert.notEqual((await send())?.notLeader, undefined);
     await cluster.moveLeader("k", 1n);
-    assert.notEqual((await ask())?.epochNotMatch, undefined);
+    assert.notEqual((await send())?.epochNotMatch, undefined);
   }));
 
-test("another cluster's id is refused with INVALID_ARGUMENT, none is accepted", () =>
+test("a wrong cluster ID returns INVALID_ARGUMENT, and zero is accepted", () =>
   withCluster(async (cluster) => {
     await assert.rejects(read(cluster, { clusterId: 1n }), {
       code: 3,
@@ -242,7 +244,7 @@ test("another cluster's id is refused with INVALID_ARGUMENT, none is accepted", 
     assert.equal((await read(cluster, { clusterId: 0n })).regionError, undefined);
   }));
 
-test("a full disk refuses writes and answers reads", () =>
+test("a store with a full disk rejects writes and serves reads", () =>
   withCluster(async (cluster) => {
     cluster.fillDisk(1n);
     const region = cluster.regionOf("k");

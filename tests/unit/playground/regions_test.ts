@@ -24,7 +24,7 @@ test("RegionMap starts with one region over all keys, led by the first store", (
   assert.deepEqual(region?.peers.map(({ storeId }) => storeId), [1n, 2n, 3n]);
 });
 
-test("[TST-002] split() keeps the id on the right and gives every part the version plus the cuts", () => {
+test("[TST-002] split() keeps the ID on the right and increases the version by the number of split keys", () => {
   const map = newMap();
   const old = map.byKey(bytes("x"));
   const parts = map.split(old.id, [bytes("m"), bytes("c")]);
@@ -39,7 +39,7 @@ test("[TST-002] split() keeps the id on the right and gives every part the versi
   assert.deepEqual(bounds(map.all()), ["..c", "c..m", "m.."]);
 });
 
-test("on() has the regions of a store, also after they have changed", () => {
+test("on() lists a store's regions after peer changes", () => {
   const map = newMap();
   map.split(map.byKey(bytes("")).id, [bytes("c"), bytes("m")]);
   const middle = map.byKey(bytes("d"));
@@ -55,7 +55,7 @@ test("on() has the regions of a store, also after they have changed", () => {
   assert.deepEqual(map.on(9n), []);
 });
 
-test("split() refuses keys outside the region or on its start", () => {
+test("split() rejects keys outside the region or equal to its start", () => {
   const map = newMap();
   map.split(map.byKey(bytes("")).id, [bytes("m")]);
   const right = map.byKey(bytes("z"));
@@ -72,13 +72,13 @@ test("[TST-002] merge() keeps the target and raises its version above both", () 
   if (left === undefined || right === undefined) throw new Error("two regions expected");
   const merged = map.merge(right.id, left.id);
   assert.equal(merged.id, left.id);
-  // Preparing raises the source from 2 to 3; committing takes the larger of 3 and 2 and adds one.
+  // PrepareMerge raises the source's version from 2 to 3; CommitMerge sets max(3, 2) + 1.
   assert.equal(merged.version, 4n);
   assert.deepEqual(bounds(map.all()), [".."]);
   assert.equal(map.byId(right.id), undefined);
 });
 
-test("merge() joins in both directions and refuses regions that are not neighbours", () => {
+test("merge() merges into the right neighbor and rejects non-adjacent regions", () => {
   const map = newMap();
   map.split(map.byKey(bytes("")).id, [bytes("b"), bytes("d"), bytes("f")]);
   const [first, second, third] = map.all();
@@ -89,7 +89,7 @@ test("merge() joins in both directions and refuses regions that are not neighbou
   assert.equal(map.all()[0]?.id, second.id);
 });
 
-test("setLeader() changes the term and what PD hears of, and nothing else", () => {
+test("setLeader() changes only the leader, the term and the leader reported to PD", () => {
   const map = newMap();
   const before = map.byKey(bytes("k"));
   const after = map.setLeader(before.id, 3n);
@@ -117,7 +117,7 @@ test("addPeer() and removePeer() raise conf_ver, and a removed leader leaves non
   assert.equal(after.version, 1n);
 });
 
-test("byKey() finds the region on both sides of every bound", () => {
+test("byKey() finds the region on both sides of every boundary", () => {
   const map = newMap();
   map.split(map.byKey(bytes("")).id, [bytes("b"), bytes("d")]);
   for (
@@ -130,7 +130,7 @@ test("byKey() finds the region on both sides of every bound", () => {
   }
 });
 
-test("regionsIn() takes regions that touch the range, up to the limit", () => {
+test("regionsIn() returns the regions that overlap the range, up to the limit", () => {
   const map = newMap();
   map.split(map.byKey(bytes("")).id, [bytes("b"), bytes("d"), bytes("f")]);
   const inRange = (start: string, end: string, limit = 0) =>
@@ -141,7 +141,7 @@ test("regionsIn() takes regions that touch the range, up to the limit", () => {
   assert.deepEqual(inRange("", "", 2), ["..b", "b..d"]);
 });
 
-test("clampToRegion() keeps what is inside, with an empty end as the largest", () => {
+test("clampToRegion() intersects a range with the region, treating an empty end as unbounded", () => {
   const map = newMap();
   const [, middle] = map.split(map.byKey(bytes("")).id, [bytes("b"), bytes("d")]);
   if (middle === undefined) throw new Error("region expected");

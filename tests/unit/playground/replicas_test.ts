@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Reads that come to a store that does not lead, as TiKV answers them.
+// Follower reads and stale reads on the playground.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -16,7 +16,7 @@ const LATEST = 0xffff_ffff_ffff_ffffn;
 
 type Fields = Omit<Partial<Context>, "$typeName">;
 
-/** A region on three stores with a value, and reads of it at any of its peers. */
+/** A three-replica region with one value, readable at any peer. */
 class Bench {
   readonly txn: TxnBench;
 
@@ -30,7 +30,6 @@ class Bench {
     return new Bench(txn);
   }
 
-  /** The followers of the region. */
   get followers(): readonly Peer[] {
     const region = this.txn.cluster.regionOf("k");
     return region.peers.filter(({ id }) => id !== region.leader?.id);
@@ -42,7 +41,7 @@ class Bench {
     return leader;
   }
 
-  /** The newest timestamp, which moves with the clock. */
+  /** The timestamp of the manual clock's current time. */
   now(): bigint {
     return at(this.txn.clock.wallNow());
   }
@@ -69,7 +68,6 @@ class Bench {
   }
 }
 
-/** Whether a promise has settled by now. */
 async function isSettled(promise: Promise<unknown>): Promise<boolean> {
   const pending = Symbol();
   return await Promise.race([promise, Promise.resolve(pending)]) !== pending;
@@ -81,7 +79,7 @@ function first<T>(list: readonly T[]): T {
   return one;
 }
 
-test("a store of TiFlash has learners, never leads, and refuses what is asked of stores of TiKV", async () => {
+test("a TiFlash store has only learners and rejects TiKV requests", async () => {
   await using cluster = await Playground.start({ stores: 3 });
   const id = await cluster.addStore({ labels: { engine: "tiflash" } });
   await cluster.split("m");
@@ -108,7 +106,7 @@ test("a store of TiFlash has learners, never leads, and refuses what is asked of
   assert.equal(cluster.calls.get("KvGet", `store-${id}`), 1);
 });
 
-test("[TXN-150] a follower answers a replica read, and no other", async () => {
+test("[TXN-150] a follower serves only replica reads", async () => {
   await using bench = await Bench.start();
   const follower = first(bench.followers);
   const plain = await bench.get(follower, at(20));
@@ -118,7 +116,7 @@ test("[TXN-150] a follower answers a replica read, and no other", async () => {
   }
 });
 
-test("[TXN-150] a replica that is behind answers when it has what the leader had", async () => {
+test("[TXN-150] a lagging follower responds once it reaches the read index", async () => {
   await using bench = await Bench.start();
   const { clock, cluster } = bench.txn;
   const follower = first(bench.followers);
@@ -131,7 +129,7 @@ test("[TXN-150] a replica that is behind answers when it has what the leader had
   assert.equal(text((await reading).value), "1");
 });
 
-test("[TXN-150] a replica that stands still gives up when the client does", async () => {
+test("[TXN-150] a read on a stalled follower fails at maxExecutionDurationMs, or waits without one", async () => {
   await using bench = await Bench.start();
   const { clock, cluster } = bench.txn;
   const follower = first(bench.followers);
@@ -142,14 +140,14 @@ test("[TXN-150] a replica that stands still gives up when the client does", asyn
   assert.equal(await isSettled(reading), false);
   await clock.advance(1);
   assert.equal((await reading).regionError?.serverIsBusy?.reason, "deadline is exceeded");
-  const patient = bench.get(follower, LATEST, { replicaRead: true });
+  const unbounded = bench.get(follower, LATEST, { replicaRead: true });
   await clock.advance(1_000);
   cluster.lagStore(follower.storeId, 0);
   await clock.advance(100);
-  assert.equal(text((await patient).value), "1");
+  assert.equal(text((await unbounded).value), "1");
 });
 
-test("[TXN-150] what a replica is certain to have it answers at once, behind or not", async () => {
+test("[TXN-150] a stalled follower serves a read below its safe-ts immediately", async () => {
   await using bench = await Bench.start();
   const { clock, cluster } = bench.txn;
   const follower = first(bench.followers);
@@ -160,7 +158,7 @@ test("[TXN-150] what a replica is certain to have it answers at once, behind or 
   assert.equal(text((await bench.get(follower, before, { replicaRead: true })).value), "1");
 });
 
-test("[TXN-150] without a leader a replica read is refused, and a stale read is not", async () => {
+test("[TXN-150] without a leader, a replica read fails and a stale read succeeds", async () => {
   await using bench = await Bench.start();
   const { cluster } = bench.txn;
   const follower = first(bench.followers);
@@ -174,10 +172,14 @@ test("[TXN-150] without a leader a replica read is refused, and a stale read is 
   ]);
   assert.equal(text((await bench.get(follower, safeTs, { staleRead: true })).value), "1");
   const late = await bench.get(follower, safeTs + 1n, { staleRead: true });
-  assert.equal(late.regionError?.dataIsNotReady?.safeTs, safeTs, "nobody gets on with it");
+  assert.equal(
+    late.regionError?.dataIsNotReady?.safeTs,
+    safeTs,
+    "the safe-ts does not advance without a leader",
+  );
 });
 
-test("[TXN-150] while its leader does not answer a replica waits, and goes on with the next one", async () => {
+test("[TXN-150] a replica read waits while the leader is down and completes after an election", async () => {
   await using bench = await Bench.start();
   const { clock, cluster } = bench.txn;
   const [follower, other] = bench.followers;
@@ -191,7 +193,7 @@ test("[TXN-150] while its leader does not answer a replica waits, and goes on wi
   assert.equal(text((await reading).value), "1");
 });
 
-test("[TXN-150] a follower whose disk is full cannot follow", async () => {
+test("[TXN-150] a follower with a full disk rejects replica reads", async () => {
   await using bench = await Bench.start();
   const follower = first(bench.followers);
   bench.txn.cluster.fillDisk(follower.storeId);
@@ -200,7 +202,7 @@ test("[TXN-150] a follower whose disk is full cannot follow", async () => {
   assert.equal(text((await bench.get(bench.leader, LATEST)).value), "1");
 });
 
-test("[TXN-151] a follower refuses a stale read of what may still change, its leader never does", async () => {
+test("[TXN-151] a stale read above the safe-ts returns DataIsNotReady on a follower, never on the leader", async () => {
   await using bench = await Bench.start();
   const follower = first(bench.followers);
   await bench.txn.prewrite({ z: "1" }, at(15));
@@ -218,7 +220,7 @@ test("[TXN-151] a follower refuses a stale read of what may still change, its le
   }
 });
 
-test("[TXN-151] [T-56] a stale read can meet a lock that is older than what the replica has everything of", async () => {
+test("[TXN-151] [T-56] a stale read can encounter a lock whose startTs is below the safe-ts", async () => {
   await using bench = await Bench.start();
   const follower = first(bench.followers);
   const safeTs = await bench.storeSafeTs(follower);
@@ -227,14 +229,14 @@ test("[TXN-151] [T-56] a stale read can meet a lock that is older than what the 
   assert.equal(faultName(error), "locked");
 });
 
-test("[TXN-151] what was read at a replica stays true: later commits are later than all that it may show", async () => {
+test("[TXN-151] a later async commit gets a minCommitTs above the followers' safe-ts", async () => {
   await using bench = await Bench.start();
   const safeTs = await bench.storeSafeTs(first(bench.followers));
   const { minCommitTs } = await bench.txn.prewrite({ k: "2" }, at(30), { useAsyncCommit: true });
   assert.ok(minCommitTs > safeTs);
 });
 
-test("[TXN-151] a replica that is behind has everything up to a time that is as far behind", async () => {
+test("[TXN-151] a follower's safe-ts trails by its replication lag", async () => {
   await using bench = await Bench.start();
   const { clock, cluster } = bench.txn;
   const follower = first(bench.followers);
@@ -244,18 +246,22 @@ test("[TXN-151] a replica that is behind has everything up to a time that is as 
   const stale = (peer: Peer, ms: number) => bench.get(peer, at(clock.wallNow() - ms), { staleRead: true });
   assert.equal(text((await stale(follower, 2_001)).value), "1");
   assert.ok((await stale(follower, 1_999)).regionError?.dataIsNotReady !== undefined);
-  assert.equal(text((await stale(bench.followers[1] ?? follower, 1)).value), "1", "others are not");
+  assert.equal(
+    text((await stale(bench.followers[1] ?? follower, 1)).value),
+    "1",
+    "other followers do not lag",
+  );
   cluster.lagStore(follower.storeId, Infinity);
   await clock.advance(5_000);
   assert.ok((await stale(follower, 4_999)).regionError?.dataIsNotReady !== undefined);
   assert.ok(await bench.storeSafeTs(follower) >= then);
   assert.ok(await bench.storeSafeTs(follower) < await bench.storeSafeTs(bench.followers[1] ?? follower));
-  // As a leader it is not behind.
+  // A leader has no lag.
   await cluster.moveLeader("k", follower.storeId);
   assert.equal(text((await stale(follower, 0)).value), "1");
 });
 
-test("[TXN-011] [KV-007] a store tells the least of its regions, of those with keys of a range", async () => {
+test("[TXN-011] [KV-007] GetStoreSafeTS returns the minimum over the store's regions in the range", async () => {
   await using bench = await Bench.start();
   const { cluster } = bench.txn;
   await cluster.split("m");
@@ -270,7 +276,7 @@ test("[TXN-011] [KV-007] a store tells the least of its regions, of those with k
   assert.equal(await bench.storeSafeTs({ id: 0n, storeId: empty, role: "voter" }), 0n);
 });
 
-test("[TXN-152] [REG-039] a busy store refuses reads that do not want to wait for so long, and no others", async () => {
+test("[TXN-152] [REG-039] a busy store rejects only reads whose busyThresholdMs is below its estimated wait", async () => {
   await using bench = await Bench.start();
   const { leader } = bench;
   bench.txn.cluster.setBusy(leader.storeId, 300);
@@ -288,7 +294,7 @@ test("[TXN-152] [REG-039] a busy store refuses reads that do not want to wait fo
   assert.equal((await bench.get(leader, at(20), context)).regionError, undefined);
 });
 
-test("[REG-042] stores carry the labels that they are given", async () => {
+test("[REG-042] GetStore returns the labels set by labelStore()", async () => {
   await using bench = await Bench.start();
   const { cluster } = bench.txn;
   cluster.labelStore(2n, { zone: "b" });

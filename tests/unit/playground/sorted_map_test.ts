@@ -9,7 +9,7 @@ import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 const SEED = 20_260_822;
 const EMPTY = new Uint8Array(0);
 
-test(`SortedMap answers as a sorted list does, through thousands of random changes (seed ${SEED})`, () => {
+test(`SortedMap matches a sorted list model under random operations (seed ${SEED})`, () => {
   const random = new SeededRandom(SEED);
   const map = new SortedMap<number>();
   const model = new Map<string, number>();
@@ -48,7 +48,7 @@ test(`SortedMap answers as a sorted list does, through thousands of random chang
   assert.deepEqual([...map.ascending({ start: EMPTY, end: EMPTY })], expected(EMPTY, EMPTY));
 });
 
-test("SortedMap.clear() leaves nothing", () => {
+test("SortedMap.clear() removes all entries", () => {
   const map = new SortedMap<number>();
   for (let i = 0; i < 2_000; i++) map.set(Uint8Array.from([i >> 8, i & 0xff]), i);
   map.clear();

@@ -21,7 +21,7 @@ interface Bench extends AsyncDisposable {
   put(key: string, value: string): BatchRequest;
   get(key: string): BatchRequest;
   send(...requests: readonly (readonly [bigint, BatchRequest])[]): void;
-  /** Puts a rule in force for the life of the cluster. */
+  /** Injects a fault into the next matching command. */
   fail(method: string, effect: FaultEffect, key?: string): FaultRule;
 }
 
@@ -52,8 +52,8 @@ async function start(): Promise<Bench> {
   };
 }
 
-/** Every answer with its id, in the order of arrival. */
-function answers(replies: readonly BatchCommandsResponse[]): string[] {
+/** Formats every response with its request ID, in arrival order. */
+function summarize(replies: readonly BatchCommandsResponse[]): string[] {
   return replies.flatMap(({ responses, requestIds }) =>
     responses.map(({ cmd }, index) => {
       const shown = cmd.case === "RawGet" ? `=${text(cmd.value.value)}` : "";
@@ -62,13 +62,13 @@ function answers(replies: readonly BatchCommandsResponse[]): string[] {
   );
 }
 
-test("[RPC-014] commands of one batch are answered together, each under its id", async () => {
+test("[RPC-014] the commands of a batch get one response message with matching request IDs", async () => {
   await using bench = await start();
   bench.send([7n, bench.put("a", "1")], [9n, bench.get("a")]);
-  assert.deepEqual(answers(await bench.stream.until(1)), ["7:RawPut", "9:RawGet=1"]);
+  assert.deepEqual(summarize(await bench.stream.until(1)), ["7:RawPut", "9:RawGet=1"]);
 });
 
-test("[RPC-023] health feedback comes with the first answer, and again after a second", async () => {
+test("[RPC-023] health feedback is attached to the first response, and again after a second", async () => {
   await using bench = await start();
   bench.cluster.setSlowScore(1n, 42);
   for (const id of [1n, 2n]) bench.send([id, bench.get("a")]);
@@ -80,22 +80,22 @@ test("[RPC-023] health feedback comes with the first answer, and again after a s
   assert.deepEqual(replies.map(({ healthFeedback }) => healthFeedback?.feedbackSeqNo), [1n, undefined, 2n]);
 });
 
-test("a command that the store does not know is answered with nothing", async () => {
+test("an unknown command gets an empty response", async () => {
   await using bench = await start();
   bench.send([4n, { cmd: { case: undefined } } as BatchRequest], [5n, bench.get("a")]);
-  assert.deepEqual(answers(await bench.stream.until(1)), ["4:nothing", "5:RawGet="]);
+  assert.deepEqual(summarize(await bench.stream.until(1)), ["4:nothing", "5:RawGet="]);
 });
 
-test("an empty command waits for its delay", async () => {
+test("an Empty command responds after its delayTime", async () => {
   await using bench = await start();
   const empty = { cmd: { case: "Empty", value: { testId: 3n, delayTime: 50n } } } as BatchRequest;
   bench.send([1n, empty], [2n, bench.get("a")]);
   await bench.stream.until(1);
   await bench.clock.advance(50);
-  assert.deepEqual(answers(await bench.stream.until(2)), ["2:RawGet=", "1:Empty"]);
+  assert.deepEqual(summarize(await bench.stream.until(2)), ["2:RawGet=", "1:Empty"]);
 });
 
-test("a command of another cluster ends the stream without a word", async () => {
+test("a wrong cluster ID cancels the stream without a message", async () => {
   await using bench = await start();
   const context = contextFor(bench.cluster.regionOf("a"), { clusterId: 3n });
   bench.send([1n, { cmd: { case: "RawGet", value: { context, key: bytes("a") } } } as BatchRequest]);
@@ -103,26 +103,29 @@ test("a command of another cluster ends the stream without a word", async () => 
   assert.deepEqual([status.code, status.message], [1, ""]);
 });
 
-test("a query of TiDB is answered, by what the coprocessor does not have", async () => {
+test("a coprocessor DAG request returns an unsupported-type error", async () => {
   await using bench = await start();
   const context = contextFor(bench.cluster.regionOf("a"));
   bench.send([1n, { cmd: { case: "Coprocessor", value: { context, tp: 103n } } } as BatchRequest]);
   const [reply] = await bench.stream.until(1);
-  const [answer] = reply?.responses ?? [];
-  assert.match(answer?.cmd.case === "Coprocessor" ? answer.cmd.value.otherError : "", /^unsupported tp 103/);
+  const [response] = reply?.responses ?? [];
+  assert.match(
+    response?.cmd.case === "Coprocessor" ? response.cmd.value.otherError : "",
+    /^unsupported tp 103/,
+  );
 });
 
-test("half-closing ends the stream when the last command is answered", async () => {
+test("after a half-close, the stream ends once the last response is sent", async () => {
   await using bench = await start();
   bench.fail("RawGet", fault.delay(10), "slow");
   bench.send([1n, bench.get("slow")]);
   bench.stream.wire.end();
   await bench.clock.advance(10);
   assert.equal((await bench.stream.closed).code, 0);
-  assert.deepEqual(answers(bench.stream.replies), ["1:RawGet="]);
+  assert.deepEqual(summarize(bench.stream.replies), ["1:RawGet="]);
 });
 
-test("a fault hits only its command of a batch", async () => {
+test("a fault affects only the matching command in a batch", async () => {
   await using bench = await start();
   const rule = bench.fail("RawGet", fault.serverIsBusy({ estimatedWaitMs: 80 }), "b");
   bench.send([1n, bench.get("a")], [2n, bench.get("b")], [3n, bench.get("b")]);
@@ -132,7 +135,7 @@ test("a fault hits only its command of a batch", async () => {
   assert.deepEqual([rule.hits, rule.isActive], [1, false]);
 });
 
-test("[TST-010] dropRequest() leaves the command undone and unanswered, dropReply() only unanswered", async () => {
+test("[TST-010] dropRequest() skips execution and the response; dropReply() only the response", async () => {
   await using bench = await start();
   bench.fail("RawPut", fault.dropRequest(), "a");
   bench.fail("RawPut", fault.dropReply(), "b");
@@ -140,10 +143,10 @@ test("[TST-010] dropRequest() leaves the command undone and unanswered, dropRepl
     4n,
     bench.get("b"),
   ]);
-  assert.deepEqual(answers(await bench.stream.until(1)), ["3:RawGet=", "4:RawGet=2"]);
+  assert.deepEqual(summarize(await bench.stream.until(1)), ["3:RawGet=", "4:RawGet=2"]);
 });
 
-test("a command that fails inside is never answered in a batch, whether it was carried out or not", async () => {
+test("an internal failure in a batch gets no response, whether or not the command executed", async () => {
   await using bench = await start();
   bench.fail("RawPut", fault.failInside(), "a");
   bench.fail("RawPut", fault.failInside({ isExecuted: true }), "b");
@@ -152,13 +155,13 @@ test("a command that fails inside is never answered in a batch, whether it was c
     5n,
     bench.get("b"),
   ]);
-  assert.deepEqual(answers(await bench.stream.until(1)), ["4:RawGet=", "5:RawGet=2"]);
-  // The stream does not wait for them either.
+  assert.deepEqual(summarize(await bench.stream.until(1)), ["4:RawGet=", "5:RawGet=2"]);
+  // The stream closes without waiting for them.
   bench.stream.wire.end();
   assert.equal((await bench.stream.closed).code, 0);
 });
 
-test("alone, a command that fails inside ends its call as cancelled, and KvGC as unimplemented", async () => {
+test("a unary call returns CANCELLED on an internal failure, and KvGC returns UNIMPLEMENTED", async () => {
   await using bench = await start();
   const { transport } = bench.cluster.connectOptions();
   const address = bench.cluster.stores()[0]?.address ?? "";
@@ -170,23 +173,23 @@ test("alone, a command that fails inside ends its call as cancelled, and KvGC as
   await assert.rejects(unary(transport, address, Tikv.method.kvGC, { context }), { code: 12 });
 });
 
-test("delay() lets later commands pass", async () => {
+test("delay() lets later commands overtake", async () => {
   await using bench = await start();
   bench.fail("RawPut", fault.delay(30), "a");
   bench.send([1n, bench.put("a", "1")], [2n, bench.get("a")]);
   await bench.stream.until(1);
   await bench.clock.advance(30);
-  assert.deepEqual(answers(await bench.stream.until(2)), ["2:RawGet=", "1:RawPut"]);
+  assert.deepEqual(summarize(await bench.stream.until(2)), ["2:RawGet=", "1:RawPut"]);
 });
 
-test("duplicate() executes and answers twice", async () => {
+test("duplicate() executes and responds twice", async () => {
   await using bench = await start();
   bench.fail("RawGet", fault.duplicate());
   bench.send([1n, bench.get("a")], [2n, bench.get("a")]);
-  assert.deepEqual(answers(await bench.stream.until(1)), ["1:RawGet=", "1:RawGet=", "2:RawGet="]);
+  assert.deepEqual(summarize(await bench.stream.until(1)), ["1:RawGet=", "1:RawGet=", "2:RawGet="]);
 });
 
-test("unknownId() answers under an id that nobody has", async () => {
+test("unknownId() responds with an unknown request ID", async () => {
   await using bench = await start();
   bench.fail("RawGet", fault.unknownId());
   bench.send([1n, bench.get("a")]);
@@ -194,7 +197,7 @@ test("unknownId() answers under an id that nobody has", async () => {
   assert.equal((reply?.requestIds[0] ?? 0n) > 1_000n, true);
 });
 
-test("pad() makes the answer as large as wanted", async () => {
+test("pad() enlarges the response to the given size", async () => {
   await using bench = await start();
   bench.fail("RawGet", fault.pad(5_000));
   bench.send([1n, bench.get("a")]);
@@ -203,7 +206,7 @@ test("pad() makes the answer as large as wanted", async () => {
   assert.equal(cmd?.case === "RawGet" && (cmd.value.$unknown?.[0]?.data.length ?? 0) >= 5_000, true);
 });
 
-test("cutStream() loses the connection, with or without the work done", async () => {
+test("cutStream() drops the connection before or after execution", async () => {
   for (const isExecuted of [false, true]) {
     await using bench = await start();
     bench.fail("RawPut", fault.cutStream({ isExecuted }), "a");
@@ -213,7 +216,7 @@ test("cutStream() loses the connection, with or without the work done", async ()
     const { transport } = bench.cluster.connectOptions();
     const again = openStream(transport, bench.cluster.stores()[0]?.address ?? "", Tikv.method.batchCommands);
     again.send({ requests: [bench.get("a")], requestIds: [1n] });
-    assert.deepEqual(answers(await again.until(1)), [isExecuted ? "1:RawGet=1" : "1:RawGet="]);
+    assert.deepEqual(summarize(await again.until(1)), [isExecuted ? "1:RawGet=1" : "1:RawGet="]);
   }
 });
 

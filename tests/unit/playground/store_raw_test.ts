@@ -12,7 +12,7 @@ const { method } = Tikv;
 
 interface Caller extends AsyncDisposable {
   readonly cluster: Playground;
-  /** Calls the leader of the region of `at` with the right Context. */
+  /** Calls the leader of the region that contains `at`, with a valid Context. */
   call<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     at: string,
@@ -53,7 +53,7 @@ async function filled(options: PlaygroundOptions = {}): Promise<Caller> {
 
 const keysOf = (pairs: readonly { readonly key: Uint8Array }[]) => pairs.map(({ key }) => text(key)).join("");
 
-test("[RAW-004] RawGet tells a missing value from an empty one", async () => {
+test("[RAW-004] RawGet distinguishes a missing value from an empty one", async () => {
   await using caller = await start();
   await caller.call(method.rawPut, "k", { key: bytes("k") });
   const empty = await caller.call(method.rawGet, "k", { key: bytes("k") });
@@ -62,7 +62,7 @@ test("[RAW-004] RawGet tells a missing value from an empty one", async () => {
   assert.equal(missing.notFound, true);
 });
 
-test("[RAW-005] RawBatchGet leaves missing keys out and puts a foreign key's error in its pair", async () => {
+test("[RAW-005] RawBatchGet omits missing keys and reports out-of-region keys per pair", async () => {
   await using caller = await filled();
   const reply = await caller.call(method.rawBatchGet, "b", { keys: ["b", "x", "c", "nope"].map(bytes) });
   assert.equal(reply.regionError, undefined);
@@ -85,7 +85,7 @@ test("[RAW-012] RawScan stays in its region, [start, end), up to the limit", asy
   assert.equal(await scan("b", { startKey: bytes("b"), endKey: bytes("z") }), "bc");
   assert.equal(await scan("b", { startKey: bytes("b"), limit: 1 }), "b");
   assert.equal(await scan("b", { startKey: bytes("b"), limit: 0 }), "");
-  // A scan may begin where the region ends, and not further.
+  // A scan may start at the region's end key, but not beyond it.
   assert.equal(await scan("b", { startKey: bytes("d") }), "");
   assert.equal(await scan("b", { startKey: bytes("d\0") }), "region error");
   assert.equal(await scan("b", { startKey: bytes("a") }), "region error");
@@ -103,13 +103,13 @@ test("[RAW-013] RawScan in reverse goes down from the exclusive start to the inc
   assert.equal(await scan("a", "", ""), "");
 });
 
-test("[RAW-014] RawScan with key_only leaves values out", async () => {
+test("[RAW-014] RawScan with key_only omits values", async () => {
   await using caller = await filled();
   const { kvs } = await caller.call(method.rawScan, "b", { startKey: bytes("b"), limit: 9, keyOnly: true });
   assert.deepEqual(kvs.map(({ value }) => value.length), [0, 0]);
 });
 
-test("[RAW-027] RawBatchScan scans each range, an open end reaches the next start", async () => {
+test("[RAW-027] RawBatchScan scans each range, and an open end extends to the next range's start", async () => {
   await using caller = await filled();
   await caller.cluster.merge("b");
   await caller.cluster.merge("d");
@@ -125,14 +125,14 @@ test("[RAW-027] RawBatchScan scans each range, an open end reaches the next star
   assert.match(refused.kvs[0]?.error?.abort ?? "", /Invalid KeyRanges/);
 });
 
-test("[RAW-011] RawDeleteRange deletes inside its region and refuses to leave it", async () => {
+test("[RAW-011] RawDeleteRange rejects a range that extends beyond its region", async () => {
   await using caller = await filled();
   const remove = async (at: string, startKey: string, endKey: string) =>
     (await caller.call(method.rawDeleteRange, at, { startKey: bytes(startKey), endKey: bytes(endKey) }))
       .regionError;
   assert.equal(await remove("b", "b", "c"), undefined);
   assert.notEqual((await remove("b", "b", "e"))?.keyNotInRegion, undefined);
-  // An empty end is behind every key, so only the last region may be asked for it.
+  // An empty end key is unbounded, so only the last region accepts it.
   assert.notEqual((await remove("b", "b", ""))?.keyNotInRegion, undefined);
   assert.equal(await remove("d", "e", ""), undefined);
   const left = await Promise.all(
@@ -158,13 +158,13 @@ test("[RAW-008] RawBatchPut takes one TTL for all pairs, or one for each", async
   assert.equal(await put([1n, 2n, 3n]), "The length of ttls does not equal to the length of pairs");
 });
 
-test("[RAW-007] [RAW-019] without TTL a store refuses pairs that expire", async () => {
+test("[RAW-007] [RAW-019] RawPut rejects a TTL if TTL is not enabled", async () => {
   await using caller = await start();
   const put = await caller.call(method.rawPut, "k", { key: bytes("k"), ttl: 5n });
   assert.equal(put.error, "ttl is not enabled, but get put request with ttl");
 });
 
-test("[RAW-007] RawGetKeyTTL tells a missing key from one that never expires", async () => {
+test("[RAW-007] RawGetKeyTTL distinguishes a missing key from one without a TTL", async () => {
   await using caller = await start({ apiVersion: "v1ttl" });
   await caller.call(method.rawPut, "k", { key: bytes("k") });
   const forever = await caller.call(method.rawGetKeyTTL, "k", { key: bytes("k") });
@@ -172,7 +172,7 @@ test("[RAW-007] RawGetKeyTTL tells a missing key from one that never expires", a
   assert.equal((await caller.call(method.rawGetKeyTTL, "k", { key: bytes("x") })).notFound, true);
 });
 
-test("a key that is too large is refused, except from atomic writes", async () => {
+test("an oversized key is rejected, except in atomic writes", async () => {
   await using caller = await start({ limits: { maxKeyBytes: 4 } });
   const put = async (key: string, forCas: boolean) =>
     (await caller.call(method.rawPut, "k", { key: bytes(key), forCas })).error;
@@ -181,7 +181,7 @@ test("a key that is too large is refused, except from atomic writes", async () =
   assert.equal(await put("12345", true), "");
 });
 
-test("a write that does not fit in a raft entry is refused and nothing of it is written", async () => {
+test("a write above the Raft entry limit returns RaftEntryTooLarge and writes nothing", async () => {
   await using caller = await start({ limits: { maxEntryBytes: 1_000 } });
   const value = new Uint8Array(600);
   const pairs = ["a", "b"].map((key) => ({ key: bytes(key), value }));
@@ -203,7 +203,7 @@ test("a batch with a key outside the region writes nothing", async () => {
   assert.equal(text((await caller.call(method.rawGet, "b", { key: bytes("b") })).value), "vb");
 });
 
-test("[RAW-010] RawBatchDelete and RawDelete take absent keys in their stride", async () => {
+test("[RAW-010] RawBatchDelete and RawDelete remove keys and ignore missing ones", async () => {
   await using caller = await filled();
   await caller.call(method.rawBatchDelete, "b", { keys: ["b", "bb"].map(bytes) });
   await caller.call(method.rawDelete, "c", { key: bytes("c") });
@@ -211,7 +211,7 @@ test("[RAW-010] RawBatchDelete and RawDelete take absent keys in their stride", 
   assert.equal(keysOf(kvs), "");
 });
 
-test("[RAW-016] RawCompareAndSwap tells what was there", async () => {
+test("[RAW-016] RawCompareAndSwap returns the previous value", async () => {
   await using caller = await start({ apiVersion: "v1ttl" });
   const swap = (request: Record<string, unknown>) =>
     caller.call(method.rawCompareAndSwap, "n", { key: bytes("n"), ...request });
@@ -230,19 +230,19 @@ test("[RAW-016] RawCompareAndSwap tells what was there", async () => {
   assert.equal((await caller.call(method.rawGet, "n", { key: bytes("n") })).notFound, true);
 });
 
-test("[RAW-015] RawChecksum counts what is in the region only", async () => {
+test("[RAW-015] RawChecksum covers only its region", async () => {
   await using caller = await filled();
   const reply = await caller.call(method.rawChecksum, "b", { ranges: [{ startKey: bytes("b") }] });
   assert.deepEqual([reply.totalKvs, reply.totalBytes], [2n, 6n]);
 });
 
-test("[RAW-027] RawCoprocessor answers as a store without plugins", async () => {
+test("[RAW-027] RawCoprocessor reports that plugins are disabled", async () => {
   await using caller = await start();
   const reply = await caller.call(method.rawCoprocessor, "k", { coprName: "x" });
   assert.equal(reply.error, "Coprocessor plugin is disabled!");
 });
 
-test("[RAW-023] in V2 keys carry the keyspace, checksums count it, and regions are found by encoded bounds", async () => {
+test("[RAW-023] in API V2, keys and checksums include the keyspace prefix, and region boundaries are encoded", async () => {
   await using caller = await start({ apiVersion: "v2", keyspaces: ["orders"] });
   const key = (name: string) => bytes(`r\0\0\0${name}`);
   for (const name of ["a", "b"]) {
@@ -264,12 +264,12 @@ test("[RAW-023] in V2 keys carry the keyspace, checksums count it, and regions a
   assert.match((await caller.call(method.rawPut, "a", { key: bytes("a") })).error, /Key mode mismatched/);
 });
 
-test("a command that stores do not have answers UNIMPLEMENTED with its name", async () => {
+test("an unsupported command returns UNIMPLEMENTED with its name", async () => {
   await using caller = await start();
   await assert.rejects(caller.call(method.kvGC, "k", {}), { code: 12, message: /KvGC/ });
 });
 
-test("[TST-002] SplitRegion cuts at plain or encoded keys and shows every part", async () => {
+test("[TST-002] SplitRegion splits at raw or encoded keys and returns all resulting regions", async () => {
   await using caller = await start();
   const plain = await caller.call(method.splitRegion, "k", {
     splitKeys: ["f", "c"].map(bytes),

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What stores check before a transactional command runs, and how it travels.
+// Request validation and batching of transactional commands.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,7 +12,7 @@ import { at, faultName, faults, Op, TxnBench } from "./mvcc/txn_bench.ts";
 
 const { method } = Tikv;
 
-test("every transactional command refuses a stale epoch and a follower", async () => {
+test("every transactional command rejects a stale epoch and a wrong peer ID", async () => {
   await using bench = await TxnBench.start();
   const region = bench.cluster.regionOf("k");
   const stale = contextFor(region);
@@ -57,7 +57,7 @@ test("every transactional command refuses a stale epoch and a follower", async (
   }
 });
 
-test("a key of another region is told by a text, in a batch get beside the others", async () => {
+test("an out-of-region key returns an abort error, per pair in BatchGet", async () => {
   await using bench = await TxnBench.start();
   await bench.cluster.split("m");
   const got = await bench.call(method.kvGet, "a", { key: bytes("z"), version: at(1) });
@@ -78,7 +78,7 @@ test("a key of another region is told by a text, in a batch get beside the other
   ]);
 });
 
-test("a write that is too large, or goes to a full disk, is refused as a whole", async () => {
+test("a write fails atomically on RaftEntryTooLarge or DiskFull", async () => {
   await using bench = await TxnBench.start({ limits: { maxEntryBytes: 1_000 } });
   const large = await bench.prewrite({ k: "v".repeat(2_000) }, at(1));
   assert.ok(large.regionError?.raftEntryTooLarge !== undefined);
@@ -87,14 +87,14 @@ test("a write that is too large, or goes to a full disk, is refused as a whole",
   bench.cluster.fillDisk(storeId);
   assert.ok((await bench.prewrite({ k: "1" }, at(2))).regionError?.diskFull !== undefined);
   assert.ok((await bench.commit(["j"], at(1), at(3))).regionError?.diskFull !== undefined);
-  // What changes nothing is not refused.
+  // A request that writes nothing is not rejected with DiskFull.
   assert.equal(faults(await bench.prewrite({ j: "1" }, at(2))), "locked");
   assert.ok(
     (await bench.prewrite({ k: "1" }, at(2), {}, { diskFullOpt: 2 })).regionError?.diskFull !== undefined,
   );
 });
 
-test("a key that is too long is refused where it would be written", async () => {
+test("an oversized key is rejected by writes but not by reads", async () => {
   await using bench = await TxnBench.start({ limits: { maxKeyBytes: 100 } });
   const long = "k".repeat(120);
   assert.match(faults(await bench.prewrite({ [long]: "1" }, at(1))), /KeyTooLarge/);
@@ -102,7 +102,7 @@ test("a key that is too long is refused where it would be written", async () => 
   assert.equal(await bench.get(long, at(1)), undefined);
 });
 
-test("API V2 takes keys of transactions under their prefix only, V1TTL none", async () => {
+test("API V2 requires the transactional key prefix, and V1TTL rejects transactions", async () => {
   await using v2 = await TxnBench.start({ apiVersion: "v2" });
   const region = v2.cluster.regionOf(new Uint8Array([0x78, 0, 0, 0]), { isEncoded: true });
   const request = { version: at(1) };
@@ -121,7 +121,7 @@ test("API V2 takes keys of transactions under their prefix only, V1TTL none", as
   assert.match(faults(await ttl.prewrite({ k: "1" }, at(1))), /ApiVersionNotMatched/);
 });
 
-test("what a client does with its own buffers afterwards changes nothing", async () => {
+test("the store copies request buffers", async () => {
   await using bench = await TxnBench.start();
   const value = bytes("1");
   const primaryLock = bytes("k");
@@ -134,7 +134,7 @@ test("what a client does with its own buffers afterwards changes nothing", async
 
 type BatchRequest = MessageInitShape<typeof BatchCommandsRequest_RequestSchema>;
 
-test("transactional commands run in a batch, and one that waits does not hold the others up", async () => {
+test("a command waiting for a lock does not block the rest of its batch", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(10));
   const region = bench.cluster.regionOf("k");
@@ -165,7 +165,7 @@ test("transactional commands run in a batch, and one that waits does not hold th
   stream.wire.end();
 });
 
-test("faults hit transactional commands by the keys of their mutations", async () => {
+test("fault rules match transactional commands by their mutation keys", async () => {
   await using bench = await TxnBench.start();
   bench.cluster.faults.add({ method: "KvPrewrite", key: "b", times: 1 }, fault.serverIsBusy());
   assert.equal((await bench.prewrite({ a: "1" }, at(1))).regionError, undefined);
@@ -173,7 +173,7 @@ test("faults hit transactional commands by the keys of their mutations", async (
   assert.equal(text((await bench.locks())[0]?.key ?? bytes("")), "a");
 });
 
-test("a broadcast tells stores of a commit, so that they check late prewrites", async () => {
+test("BroadcastTxnStatus lets a new leader detect a late prewrite of a committed transaction", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ k: "1" }, at(10), at(20));
   const region = bench.cluster.regionOf("k");

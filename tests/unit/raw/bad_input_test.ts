@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the raw client says to arguments that are wrong: each row must be refused before anything is
-// sent, and leave the client usable.
+// Invalid arguments are rejected before any request is sent, and leave the client usable.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -11,24 +10,24 @@ import { bytes, fakeStore } from "../../helpers/fake_store.ts";
 
 type Bad = never;
 
-const REFUSED: readonly [what: string, expected: ErrorConstructor, call: (raw: Raw) => unknown][] = [
+const INVALID_CALLS: readonly [what: string, expected: ErrorConstructor, call: (raw: Raw) => unknown][] = [
   ["a number as a key", TypeError, (raw) => raw.get(5 as Bad)],
   ["no key", TypeError, (raw) => raw.get(undefined as Bad)],
   ["null as a value", TypeError, (raw) => raw.put("k", null as Bad)],
   ["a lone surrogate", TypeError, (raw) => raw.put("\ud800", "v")],
   ["an unknown option", TypeError, (raw) => raw.get("k", { timeout: 5 } as Bad)],
-  ["options that are none", TypeError, (raw) => raw.get("k", 500 as Bad)],
+  ["non-object options", TypeError, (raw) => raw.get("k", 500 as Bad)],
   ["a TTL for a read", TypeError, (raw) => raw.get("k", { ttlSeconds: 5 } as Bad)],
-  ["a time limit as text", TypeError, (raw) => raw.get("k", { timeoutMs: "5" } as Bad)],
-  ["a time limit of 0", RangeError, (raw) => raw.get("k", { timeoutMs: 0 })],
-  ["a time limit below 0", RangeError, (raw) => raw.delete("k", { timeoutMs: -1 })],
-  ["a time limit that is NaN", RangeError, (raw) => raw.put("k", "v", { timeoutMs: NaN })],
-  ["an endless time limit", RangeError, (raw) => raw.get("k", { timeoutMs: Infinity })],
-  ["a signal that is none", TypeError, (raw) => raw.get("k", { signal: {} as Bad })],
+  ["a string as a timeout", TypeError, (raw) => raw.get("k", { timeoutMs: "5" } as Bad)],
+  ["a timeout of 0", RangeError, (raw) => raw.get("k", { timeoutMs: 0 })],
+  ["a timeout below 0", RangeError, (raw) => raw.delete("k", { timeoutMs: -1 })],
+  ["a timeout that is NaN", RangeError, (raw) => raw.put("k", "v", { timeoutMs: NaN })],
+  ["an infinite timeout", RangeError, (raw) => raw.get("k", { timeoutMs: Infinity })],
+  ["an invalid signal", TypeError, (raw) => raw.get("k", { signal: {} as Bad })],
   ["a TTL below 0", RangeError, (raw) => raw.put("k", "v", { ttlSeconds: -1 })],
   ["a TTL that is NaN", RangeError, (raw) => raw.put("k", "v", { ttlSeconds: NaN })],
   ["a TTL with a fraction", RangeError, (raw) => raw.put("k", "v", { ttlSeconds: 1.5 })],
-  ["a TTL as text", TypeError, (raw) => raw.put("k", "v", { ttlSeconds: "60" as Bad })],
+  ["a string as a TTL", TypeError, (raw) => raw.put("k", "v", { ttlSeconds: "60" as Bad })],
   [
     "a TTL of an entry below 0",
     RangeError,
@@ -61,21 +60,21 @@ const REFUSED: readonly [what: string, expected: ErrorConstructor, call: (raw: R
   ["a limit with a fraction", RangeError, (raw) => raw.scan({}, { limit: 2.5 })],
   ["a limit as a bigint", TypeError, (raw) => raw.scan({}, { limit: 10n as Bad })],
   ["a batch size of 0", RangeError, (raw) => raw.scan({}, { batchSize: 0 })],
-  ["reverse as text", TypeError, (raw) => raw.scanKeys({}, { reverse: "yes" as Bad })],
-  ["a scan with a signal that is none", TypeError, (raw) => raw.scan({}, { signal: 5 as Bad })],
-  ["a scan with a time limit of 0", RangeError, (raw) => raw.scan({}, { timeoutMs: 0 })],
+  ["a string as reverse", TypeError, (raw) => raw.scanKeys({}, { reverse: "yes" as Bad })],
+  ["a scan with an invalid signal", TypeError, (raw) => raw.scan({}, { signal: 5 as Bad })],
+  ["a scan with a timeout of 0", RangeError, (raw) => raw.scan({}, { timeoutMs: 0 })],
   ["batchScan without eachLimit", TypeError, (raw) => raw.batchScan([{}], {} as Bad)],
   ["batchScan with eachLimit 0", RangeError, (raw) => raw.batchScan([{}], { eachLimit: 0 })],
   ["a swap without expect", TypeError, (raw) => raw.atomic().compareAndSwap("k", { value: "v" } as Bad)],
   ["a swap without value", TypeError, (raw) => raw.atomic().compareAndSwap("k", { expect: null } as Bad)],
   ["a swap with a bad TTL", RangeError, (raw) => raw.atomic().putIfAbsent("k", "v", { ttlSeconds: -1 })],
-  ["a codec that is none", TypeError, (raw) => raw.sub("p/", { key: "utf8" as Bad })],
+  ["an invalid codec", TypeError, (raw) => raw.sub("p/", { key: "utf8" as Bad })],
   ["codecs under a wrong name", TypeError, (raw) => raw.sub("p/", { keys: utf8 } as Bad)],
   ["a number as a prefix of a view", TypeError, (raw) => raw.sub(5 as Bad)],
   ["a view option that is unknown", TypeError, (raw) => raw.with({ cf: "write" } as Bad)],
-  ["a column family that is no string", TypeError, (raw) => raw.columnFamily(5 as Bad)],
+  ["a non-string column family", TypeError, (raw) => raw.columnFamily(5 as Bad)],
   [
-    "a value that JSON does not have",
+    "a value that JSON cannot encode",
     TypeError,
     (raw) => raw.sub("p/", { value: json<unknown>() }).put("k", undefined),
   ],
@@ -86,8 +85,8 @@ const REFUSED: readonly [what: string, expected: ErrorConstructor, call: (raw: R
   ],
 ];
 
-for (const [what, expected, call] of REFUSED) {
-  test(`raw refuses ${what}`, async () => {
+for (const [what, expected, call] of INVALID_CALLS) {
+  test(`raw rejects ${what}`, async () => {
     const { raw, regions, clock } = fakeStore();
     await assert.rejects(async () => await call(raw), expected);
     assert.equal(regions.sent.length, 0);
@@ -97,7 +96,7 @@ for (const [what, expected, call] of REFUSED) {
   });
 }
 
-test("a promise is rejected and nothing is thrown when an asynchronous call is refused", async () => {
+test("async methods reject instead of throwing synchronously", async () => {
   const { raw } = fakeStore();
   const results = [
     raw.get(5 as Bad),
@@ -108,7 +107,7 @@ test("a promise is rejected and nothing is thrown when an asynchronous call is r
   await Promise.all(results.map((result) => assert.rejects(result, TypeError)));
 });
 
-test("a key or an entry above the limits is too large, and is not sent", async () => {
+test("an oversized key or entry fails with too-large and is not sent", async () => {
   const { raw, regions } = fakeStore({ client: { maxKeyBytes: 8, maxEntryBytes: 16 } });
   const isTooLarge = (error: unknown): boolean => TikvError.is(error) && error.kind === "too-large";
   await assert.rejects(raw.get("123456789"), isTooLarge);
@@ -125,7 +124,7 @@ test("a key or an entry above the limits is too large, and is not sent", async (
   await assert.rejects(v2.raw.get("12345"), isTooLarge);
 });
 
-test("keys do not appear in messages unless the user wants them to", async () => {
+test("keys are redacted in error messages unless revealKeys is set", async () => {
   const key = "account/4711/secret-name";
   const messageOf = async (revealKeys: boolean): Promise<string> => {
     const { raw } = fakeStore({ client: { maxKeyBytes: 8, revealKeys } });

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { TikvError } from "../../../src/errors.ts";
 import { bytes, fakeStore, text } from "../../helpers/fake_store.ts";
 
-test("[RAW-004] get() tells absent from empty", async () => {
+test("[RAW-004] get() distinguishes a missing key from an empty value", async () => {
   const { raw, data } = fakeStore();
   data.set("empty", new Uint8Array(0));
   assert.deepEqual(await raw.get("empty"), new Uint8Array(0));
@@ -13,7 +13,7 @@ test("[RAW-004] get() tells absent from empty", async () => {
   assert.deepEqual([await raw.has("empty"), await raw.has("absent")], [true, false]);
 });
 
-test("[RAW-006] [RAW-019] put() sends the TTL in seconds, and none as 0", async () => {
+test("[RAW-006] [RAW-019] put() sends the TTL in seconds, or 0 for no TTL", async () => {
   const { raw, bodies } = fakeStore();
   await raw.put("k", "v", { ttlSeconds: 90 });
   await raw.put("k", "", { ttlSeconds: Infinity });
@@ -28,7 +28,7 @@ test("[RAW-006] [RAW-019] put() sends the TTL in seconds, and none as 0", async 
   });
 });
 
-test("[RAW-007] ttl() tells never, seconds left, and no such key apart", async () => {
+test("[RAW-007] ttl() returns Infinity without a TTL, the remaining seconds, or undefined for a missing key", async () => {
   const replies: Record<string, object> = {
     "for-ever": { error: "", notFound: false, ttl: 0n },
     "a-while": { error: "", notFound: false, ttl: 42n },
@@ -44,7 +44,7 @@ test("[RAW-007] ttl() tells never, seconds left, and no such key apart", async (
   );
 });
 
-test("[RAW-005] batchGet() is in the order of the request, without what is absent, each key once", async () => {
+test("[RAW-005] batchGet() preserves request order, deduplicates keys and omits missing ones", async () => {
   const { raw, data, bodies } = fakeStore({ splitKeys: ["m"] });
   for (const key of ["z", "a", "b"]) data.set(key, bytes(`${key}!`));
   data.set("empty", new Uint8Array(0));
@@ -57,11 +57,11 @@ test("[RAW-005] batchGet() is in the order of the request, without what is absen
   ]);
   assert.equal(found.has("absent"), false);
   assert.deepEqual(found.get(bytes("a")), bytes("a!"));
-  const asked = bodies("RawBatchGet").map(({ keys }) => keys.map(text));
-  assert.deepEqual(asked, [["b", "absent", "a", "empty"], ["z"]]);
+  const requested = bodies("RawBatchGet").map(({ keys }) => keys.map(text));
+  assert.deepEqual(requested, [["b", "absent", "a", "empty"], ["z"]]);
 });
 
-test("[RAW-005] batchGet() fails when a pair could not be read, trap 42: it is not taken for absent", async () => {
+test("[RAW-005] batchGet() and scan() fail on a per-pair error instead of treating the key as missing", async () => {
   const pair = { key: bytes(""), value: bytes(""), error: { abort: "engine is broken", retryable: "" } };
   const { raw } = fakeStore({ respond: () => ({ pairs: [pair], kvs: [pair] }) });
   const isServer = (error: unknown): boolean =>
@@ -70,7 +70,7 @@ test("[RAW-005] batchGet() fails when a pair could not be read, trap 42: it is n
   await assert.rejects(raw.scan({}).toArray(), isServer);
 });
 
-test("[RAW-008] batchPut() sends one TTL for each pair, and of equal keys the last one only, trap 42", async () => {
+test("[RAW-008] batchPut() sends one TTL per pair and only the last write of a duplicate key", async () => {
   const { raw, bodies, data } = fakeStore();
   await raw.batchPut([["a", "1"], { key: "b", value: "2", ttlSeconds: 7 }, ["a", "3"]], { ttlSeconds: 60 });
   const [body] = bodies("RawBatchPut");
@@ -84,7 +84,7 @@ test("[RAW-008] batchPut() sends one TTL for each pair, and of equal keys the la
   assert.equal(text(data.get("a") ?? bytes("")), "3");
 });
 
-test("[RAW-020] batches are cut at 16 KiB of puts and 512 keys", async () => {
+test("[RAW-020] batches are split at 16 KiB for puts and 512 keys otherwise", async () => {
   const { raw, bodies, bodiesOf } = fakeStore();
   const value = "x".repeat(1020);
   const entries = Array.from(
@@ -104,7 +104,7 @@ test("[RAW-020] batches are cut at 16 KiB of puts and 512 keys", async () => {
   ]);
 });
 
-test("[RAW-009] [RAW-010] delete() and batchDelete() remove, whether the keys are there or not", async () => {
+test("[RAW-009] [RAW-010] delete() and batchDelete() remove keys and ignore missing ones", async () => {
   const { raw, data } = fakeStore();
   for (const key of ["a", "b", "c"]) data.set(key, bytes("1"));
   await raw.delete("a");
@@ -113,7 +113,7 @@ test("[RAW-009] [RAW-010] delete() and batchDelete() remove, whether the keys ar
   assert.deepEqual([...data.keys()].map(text), ["c"]);
 });
 
-test("[RAW-013] a reverse scan swaps the bounds on the wire, trap 43: unbounded is not empty", async () => {
+test("[RAW-013] a reverse scan swaps the bounds on the wire and substitutes a maximum key for an open end", async () => {
   const v1 = fakeStore();
   for (const key of ["a", "b"]) v1.data.set(key, bytes(key));
   const found = await v1.raw.scanKeys({ start: "a" }, { reverse: true }).toArray();
@@ -126,11 +126,11 @@ test("[RAW-013] a reverse scan swaps the bounds on the wire, trap 43: unbounded 
   assert.deepEqual(
     v2.bodies("RawScan")[0]?.startKey,
     new Uint8Array(0),
-    "the keyspace's end is put there later",
+    "the keyspace codec fills in the end key later",
   );
 });
 
-test("[RAW-014] scanKeys() leaves the values at the store", async () => {
+test("[RAW-014] scanKeys() requests keys only", async () => {
   const { raw, data, bodies } = fakeStore();
   data.set("a", bytes("long"));
   assert.deepEqual((await raw.scanKeys({}).toArray()).map(text), ["a"]);
@@ -149,7 +149,7 @@ test("[RAW-026] [RAW-027] batchScan() reads the first entries of each range, in 
   assert.deepEqual(keys.map((list) => list.map(text)), [["c1", "b1", "a3"], ["a3", "a2", "a1"]]);
 });
 
-test("[RAW-016] compareAndSwap() compares with a value or with nothing, and tells what was there", async () => {
+test("[RAW-016] compareAndSwap() expects a value or absence, and returns the previous value", async () => {
   const { raw, bodiesOf } = fakeStore();
   const atomic = raw.atomic();
   assert.deepEqual(await atomic.compareAndSwap("k", { expect: null, value: "1", ttlSeconds: 9 }), {
@@ -169,7 +169,7 @@ test("[RAW-016] compareAndSwap() compares with a value or with nothing, and tell
   assert.deepEqual(sent, [[true, 9n], [false, 0n], [false, 0n], [true, 0n]]);
 });
 
-test("[RAW-017] writes of an atomic view take part in compare-and-swap, trap 45; others do not", async () => {
+test("[RAW-017] only writes of an atomic view set forCas", async () => {
   const { raw, bodies, bodiesOf } = fakeStore();
   for (const view of [raw, raw.atomic(), raw.atomic().sub("x/"), raw.atomic().with({ timeoutMs: 5 })]) {
     await view.put("k", "v");
@@ -203,7 +203,7 @@ test("[RAW-018] columnFamily() sends the name with every request", async () => {
   await assert.rejects(view.checksum({}), (error) => TikvError.is(error) && error.kind === "unsupported");
 });
 
-test("[RAW-015] checksum() combines what the regions answer, trap 44: an error text is not zero", async () => {
+test("[RAW-015] checksum() combines the regions' results and fails on an error string", async () => {
   let sent = 0;
   const { raw } = fakeStore({
     splitKeys: ["m"],
@@ -223,7 +223,7 @@ test("[RAW-015] checksum() combines what the regions answer, trap 44: an error t
   await assert.rejects(broken.raw.checksum({}), (error) => TikvError.is(error) && error.kind === "server");
 });
 
-test("[RAW-011] deletePrefix() removes what begins with the prefix and nothing else", async () => {
+test("[RAW-011] deletePrefix() deletes exactly the prefix range, and an empty range sends no request", async () => {
   const { raw, bodiesOf } = fakeStore();
   await raw.deletePrefix("a");
   await raw.deleteRange({ start: "a", end: "a" });
@@ -232,7 +232,7 @@ test("[RAW-011] deletePrefix() removes what begins with the prefix and nothing e
   ]);
 });
 
-test("[RAW-027] coprocessor() asks each region for its ranges, and answers in their order", async () => {
+test("[RAW-027] coprocessor() sends each region its share of the ranges", async () => {
   const { raw, bodiesOf } = fakeStore({
     splitKeys: ["m"],
     respond: ({ body }) => ({ error: "", data: (body as { data: Uint8Array }).data }),

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import type { ErrorKind } from "../../../src/errors.ts";
 import { assertNoPairError, serverError } from "../../../src/raw/server_error.ts";
 
-// As TiKV writes them: `Display` in the answers to single requests, `Debug` in the pairs of scans.
+// TiKV formats errors with `Display` in point responses and with `Debug` in scan pairs.
 const TEXTS: readonly [text: string, kind: ErrorKind][] = [
   ["ttl is not enabled, but get put request with ttl", "unsupported"],
   ["Error(TtlNotEnabled)", "unsupported"],
@@ -33,20 +33,20 @@ const TEXTS: readonly [text: string, kind: ErrorKind][] = [
     "The plugin 'count' with version '1.0.0' does not satisfy the version constraint '^2'",
     "unsupported",
   ],
-  ["something that nobody has seen", "server"],
+  ["an unknown error", "server"],
 ];
 
-test("[RAW-004] [RAW-022] an error text of a store becomes the kind that a caller can act on", () => {
+test("[RAW-004] [RAW-022] serverError() maps TiKV's error strings to error kinds", () => {
   for (const [text, kind] of TEXTS) assert.equal(serverError("RawGet", text).kind, kind, text);
 });
 
-test("a key in a store's text does not get into the message", () => {
+test("serverError() redacts keys in TiKV's error strings", () => {
   for (const [text] of TEXTS) {
     assert.doesNotMatch(serverError("RawGet", text).message, /7365637265746B6579/, text);
   }
 });
 
-test("[RAW-005] an error of a pair is one whatever field it is in", () => {
+test("[RAW-005] assertNoPairError() throws for an error in any field", () => {
   assert.doesNotThrow(() => assertNoPairError("RawScan", undefined));
   for (const error of [{ abort: "broken" }, { retryable: "broken" }, { abort: "", retryable: "broken" }]) {
     assert.throws(() => assertNoPairError("RawScan", error), /broken/);

@@ -10,7 +10,7 @@ interface User {
   readonly name: string;
 }
 
-test("[RAW-026] a view puts its prefix before keys and takes it off again", async () => {
+test("[RAW-026] a view adds its prefix to keys and strips it from results", async () => {
   const { raw, data } = fakeStore();
   const view = raw.sub("user/");
   await view.put("ada", "1");
@@ -20,22 +20,22 @@ test("[RAW-026] a view puts its prefix before keys and takes it off again", asyn
   assert.deepEqual(await view.get("ada"), bytes("1"));
   assert.deepEqual((await view.scanKeys({}).toArray()).map(text), ["ada", "bob"]);
   assert.deepEqual((await view.scanKeys({ start: "b" }, { reverse: true }).toArray()).map(text), ["bob"]);
-  const found = await view.batchGet(["bob", "nobody"]);
+  const found = await view.batchGet(["bob", "missing"]);
   assert.deepEqual([...found].map(([key, value]) => [text(key), text(value)]), [["bob", "2"]]);
   assert.equal(found.has(bytes("bob")), true);
   await view.deletePrefix("a");
   await view.deleteRange({});
 });
 
-test("a view with codecs takes and gives typed keys and values", async () => {
+test("a view with codecs accepts and returns typed keys and values", async () => {
   const { raw, data } = fakeStore();
   const users = raw.sub("user/", { key: utf8, value: json<User>() });
   await users.put("ada", { name: "Ada" });
   await users.batchPut([["bob", { name: "Bob" }], { key: "cy", value: { name: "Cy" } }]);
   assert.equal(text(data.get("user/ada") ?? bytes("")), '{"name":"Ada"}');
   assert.deepEqual(await users.get("ada"), { name: "Ada" });
-  assert.equal(await users.get("nobody"), undefined);
-  const found = await users.batchGet(["cy", "nobody", "ada"]);
+  assert.equal(await users.get("missing"), undefined);
+  const found = await users.batchGet(["cy", "missing", "ada"]);
   assert.deepEqual([...found], [["cy", { name: "Cy" }], ["ada", { name: "Ada" }]]);
   assert.deepEqual(found.get("ada"), { name: "Ada" });
   const last = await users.scan({ prefix: "" }, { reverse: true, limit: 1 }).toArray();
@@ -47,7 +47,7 @@ test("a view with codecs takes and gives typed keys and values", async () => {
   ]);
 });
 
-test("a view with tuple keys scans by the first items of the tuple", async () => {
+test("a view with tuple keys scans by tuple prefix", async () => {
   const { raw } = fakeStore();
   const events = raw.sub("event/", { key: tuple<[string, bigint]>(), value: utf8 });
   await events.batchPut([[["mon", 10n], "b"], [["mon", 9n], "a"], [["tue", 1n], "c"]]);
@@ -60,7 +60,7 @@ test("a view with tuple keys scans by the first items of the tuple", async () =>
   assert.equal(byKey.get(["tue", 1n]), "c");
 });
 
-test("a view of a view has both prefixes, and the codecs that it was not given", async () => {
+test("a nested view concatenates prefixes and inherits codecs", async () => {
   const { raw, data } = fakeStore();
   const users = raw.sub("user/", { key: utf8, value: json<User>() });
   const german = users.sub("de/");
@@ -72,7 +72,7 @@ test("a view of a view has both prefixes, and the codecs that it was not given",
   assert.deepEqual(await users.get("de/max"), { name: "Max" });
 });
 
-test("a view of a prefix does not follow later changes of the array that it was made with", async () => {
+test("a view copies its prefix", async () => {
   const { raw, data } = fakeStore();
   const prefix = bytes("a/");
   const view = raw.sub(prefix);
@@ -95,7 +95,7 @@ test("atomic() of a typed view compares and swaps typed values", async () => {
   assert.equal(await counters.sub("x/").get("visits"), undefined);
 });
 
-test("a value that the codec did not write is a codec error, and the view goes on", async () => {
+test("an undecodable value throws a codec error and leaves the view usable", async () => {
   const { raw, data } = fakeStore();
   data.set("user/ada", bytes("{"));
   const users = raw.sub("user/", { key: utf8, value: json<User>() });
@@ -106,7 +106,7 @@ test("a value that the codec did not write is a codec error, and the view goes o
   assert.deepEqual(await users.get("ada"), { name: "Ada" });
 });
 
-test("with() makes a view with other defaults and leaves the first one alone", async () => {
+test("with() returns a view with new defaults and does not modify the original", async () => {
   const { raw, regions, clock } = fakeStore();
   const stop = new AbortController();
   const view = raw.with({ timeoutMs: 50, signal: stop.signal }).with({ timeoutMs: 70 });

@@ -4,13 +4,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ManualClock } from "../../../src/testing/mod.ts";
 
-/** Goes on for many turns of the microtask queue, and then notes that it is done. */
+/** Runs 1,000 microtasks, then logs `name`. */
 async function chain(log: string[], name: string): Promise<void> {
   for (let turn = 0; turn < 1_000; turn++) await undefined;
   log.push(name);
 }
 
-test("advance() lets chains of promises of any length settle between two timers", async () => {
+test("advance() drains the microtask queue between timers", async () => {
   const clock = new ManualClock(0);
   const log: string[] = [];
   for (const ms of [1, 2]) {
@@ -23,7 +23,7 @@ test("advance() lets chains of promises of any length settle between two timers"
   assert.deepEqual(log, ["timer 1", "chain 1", "timer 2", "chain 2"]);
 });
 
-test("run() lets a chain of promises settle before it moves on", async () => {
+test("run() drains microtasks before advancing time", async () => {
   const clock = new ManualClock(0);
   const log: string[] = [];
   clock.timer(5, () => log.push("timer"));
@@ -31,7 +31,7 @@ test("run() lets a chain of promises settle before it moves on", async () => {
   assert.deepEqual([log, clock.now()], [["chain"], 0]);
 });
 
-test("run() gives up when the time is over, or when nothing is left to wait for", async () => {
+test("run() rejects at its time limit or when no timer is pending", async () => {
   const clock = new ManualClock(0);
   const never = new Promise<never>(() => {});
   await assert.rejects(clock.run(never), /no timer is left/);

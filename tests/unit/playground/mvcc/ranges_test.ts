@@ -17,7 +17,7 @@ async function advanceGc(bench: TxnBench, target: bigint): Promise<void> {
   await unary(transport, address, PD.method.advanceGCSafePoint, { header, target });
 }
 
-test("[TXN-183] collecting keeps what snapshots at or after the safe point see", async () => {
+test("[TXN-183] GC keeps the versions visible at or after the safe point", async () => {
   await using bench = await TxnBench.start();
   const long = "v".repeat(300);
   await bench.put({ k: long, d: "1" }, at(10), at(11));
@@ -34,7 +34,7 @@ test("[TXN-183] collecting keeps what snapshots at or after the safe point see",
   assert.equal(await bench.writes("k"), "put@30-31");
 });
 
-test("[TXN-181] a range is deleted with all versions and locks, or only announced", async () => {
+test("[TXN-181] DeleteRange removes all versions and locks, unless notifyOnly is set", async () => {
   await using bench = await TxnBench.start();
   await bench.put({ a: "1", b: "1", c: "1" }, at(10), at(11));
   await bench.prewrite({ b: "2" }, at(20));
@@ -48,7 +48,7 @@ test("[TXN-181] a range is deleted with all versions and locks, or only announce
   assert.ok((await remove("c", "a")).regionError !== undefined);
 });
 
-test("[TXN-182] an unsafe destruction does not care for regions", async () => {
+test("[TXN-182] UnsafeDestroyRange ignores region boundaries", async () => {
   await using bench = await TxnBench.start();
   await bench.cluster.split("b");
   await bench.put({ a: "1" }, at(10), at(11));
@@ -58,7 +58,7 @@ test("[TXN-182] an unsafe destruction does not care for regions", async () => {
   assert.equal(await bench.scan("b", { version: at(30) }), "c=1");
 });
 
-test("[TXN-187] a flashback brings old data back, and meanwhile only older data can be read", async () => {
+test("[TXN-187] a flashback restores old versions, and blocks writes and newer reads while prepared", async () => {
   await using bench = await TxnBench.start();
   const long = "v".repeat(300);
   await bench.put({ a: "1", b: long }, at(10), at(11));
@@ -84,7 +84,7 @@ test("[TXN-187] a flashback brings old data back, and meanwhile only older data 
   assert.equal(faults(await bench.prewrite({ a: "3" }, at(40))), "ok");
 });
 
-test("the largest timestamp that any replica serves stays below the oldest lock", async () => {
+test("the safe-ts stays below the oldest prewrite lock", async () => {
   await using bench = await TxnBench.start();
   const safeTs = async () => (await bench.call(method.getStoreSafeTS, "", {})).safeTs;
   await bench.prewrite({ k: "1" }, at(50));
@@ -93,7 +93,7 @@ test("the largest timestamp that any replica serves stays below the oldest lock"
   await bench.rollback(["k"], at(50));
   const free = await safeTs();
   assert.ok(free > at(100));
-  // It never goes back: what is prewritten so late is committed later.
+  // The safe-ts is monotonic: a late prewrite commits above it.
   await bench.prewrite({ k: "1" }, at(60));
   assert.ok(await safeTs() >= free);
 });

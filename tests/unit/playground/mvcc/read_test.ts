@@ -9,7 +9,7 @@ import { at, bytes, faultName, Op, text, TxnBench } from "./txn_bench.ts";
 const { method } = Tikv;
 const LATEST = 0xffff_ffff_ffff_ffffn;
 
-/** Versions 1..3 of `a`, `b` deleted at 30, `c` with records that change nothing. */
+/** Three versions of `a`, a deleted `b`, and `c` with Lock and Rollback records. */
 async function filled(): Promise<TxnBench> {
   const bench = await TxnBench.start();
   await bench.put({ a: "a1", b: "b1", c: "c1" }, at(10), at(11));
@@ -19,7 +19,7 @@ async function filled(): Promise<TxnBench> {
   return bench;
 }
 
-test("[TXN-141] a get sees the newest version that is not after its timestamp", async () => {
+test("[TXN-141] a get returns the newest version at or before its timestamp", async () => {
   await using bench = await filled();
   const seen = async (key: string) =>
     (await Promise.all([at(10), at(11), at(25), at(31), LATEST].map((ts) => bench.get(key, ts)))).join();
@@ -36,20 +36,20 @@ interface LockCase {
   readonly expect: string | undefined;
 }
 
-/** Reads of `k`, which has the value 0 from 5 ms, under a lock of the transaction at 10 ms. */
+/** Reads of `k` (value "0", committed at 5 ms) while a transaction with startTs at 10 ms locks it. */
 const LOCKS: readonly LockCase[] = [
   { name: "a put", before: (b) => b.prewrite({ k: "1" }, at(10)), expect: "<locked>" },
   { name: "a delete", before: (b) => b.prewrite({ k: null }, at(10)), expect: "<locked>" },
-  { name: "a lock", before: (b) => b.prewrite({ k: Op.Lock }, at(10)), expect: "0" },
+  { name: "an Op.Lock prewrite", before: (b) => b.prewrite({ k: Op.Lock }, at(10)), expect: "0" },
   { name: "a pessimistic lock", before: (b) => b.lock(["k"], at(10), at(10)), expect: "0" },
   {
-    name: "a put that starts later",
+    name: "a put with a later startTs",
     before: (b) => b.prewrite({ k: "1" }, at(10)),
     version: at(9),
     expect: "0",
   },
   {
-    name: "a put that commits later",
+    name: "a put with a later minCommitTs",
     before: (b) => b.prewrite({ k: "1" }, at(10), { minCommitTs: at(21) }),
     expect: "0",
   },
@@ -60,43 +60,43 @@ const LOCKS: readonly LockCase[] = [
     expect: "0",
   },
   {
-    name: "a put, at read committed with check",
+    name: "a put, with RCCheckTS",
     before: (b) => b.prewrite({ k: "1" }, at(10)),
     context: { isolationLevel: IsolationLevel.RCCheckTS },
     expect: "<conflict:RcCheckTs>",
   },
   {
-    name: "a put that is known to be rolled back",
+    name: "a put in resolvedLocks",
     before: (b) => b.prewrite({ k: "1" }, at(10)),
     context: { resolvedLocks: [at(10)] },
     expect: "0",
   },
   {
-    name: "a put that is known to be committed",
+    name: "a put in committedLocks",
     before: (b) => b.prewrite({ k: "1" }, at(10)),
     context: { committedLocks: [at(10)] },
     expect: "1",
   },
   {
-    name: "a delete that is known to be committed",
+    name: "a delete in committedLocks",
     before: (b) => b.prewrite({ k: null }, at(10)),
     context: { committedLocks: [at(10)] },
     expect: undefined,
   },
   {
-    name: "an undecided primary, read at last",
+    name: "a 2PC primary, read at the maximum timestamp",
     before: (b) => b.prewrite({ k: "1" }, at(10)),
     version: LATEST,
     expect: "0",
   },
   {
-    name: "a secondary, read at last",
+    name: "a secondary, read at the maximum timestamp",
     before: (b) => b.prewrite({ p: "1", k: "1" }, at(10)),
     version: LATEST,
     expect: "<locked>",
   },
   {
-    name: "an async primary, read at last",
+    name: "an async primary, read at the maximum timestamp",
     before: (b) => b.prewrite({ k: "1" }, at(10), { useAsyncCommit: true }),
     version: LATEST,
     expect: "<locked>",
@@ -104,23 +104,23 @@ const LOCKS: readonly LockCase[] = [
 ];
 
 for (const { name, before, version = at(2_000_000), context = {}, expect } of LOCKS) {
-  test(`[TXN-149] a read under ${name}: ${expect}`, async () => {
+  test(`[TXN-149] get on a key locked by ${name}: ${expect}`, async () => {
     await using bench = await TxnBench.start();
     await bench.put({ k: "0" }, at(4), at(5));
     await before(bench);
-    const at20 = name === "a put that commits later" ? at(20) : version;
+    const at20 = name === "a put with a later minCommitTs" ? at(20) : version;
     assert.equal(await bench.get("k", at20, context), expect);
   });
 }
 
-test("[TXN-148] a checked read refuses when there is something newer", async () => {
+test("[TXN-148] an RCCheckTS read conflicts with a newer version", async () => {
   await using bench = await filled();
   const context = { isolationLevel: IsolationLevel.RCCheckTS };
   assert.equal(await bench.get("a", at(25), context), "<conflict:RcCheckTs>");
   assert.equal(await bench.get("a", at(31), context), "a3");
 });
 
-test("[TXN-145] the commit timestamp is told on demand, and then not read through a lock", async () => {
+test("[TXN-145] needCommitTs returns the commitTs and disables reading through committed locks", async () => {
   await using bench = await filled();
   const get = (needCommitTs: boolean, context = {}) =>
     bench.call(method.kvGet, "a", { key: bytes("a"), version: at(50), needCommitTs }, context);
@@ -137,7 +137,7 @@ test("[TXN-145] the commit timestamp is told on demand, and then not read throug
   assert.equal(batch.pairs[0]?.commitTs, at(11));
 });
 
-test("[TXN-142] a batch leaves missing keys out and puts a lock into its pair", async () => {
+test("[TXN-142] BatchGet omits missing keys and reports locks per pair", async () => {
   await using bench = await filled();
   await bench.prewrite({ d: "d1" }, at(35));
   const reply = await bench.call(method.kvBatchGet, "a", {
@@ -153,7 +153,7 @@ test("[TXN-142] a batch leaves missing keys out and puts a lock into its pair", 
   assert.equal(reply.execDetailsV2?.scanDetailV2?.processedVersions, 2n);
 });
 
-test("[TXN-146] scans go forward and back, stop at the limit, and count locks", async () => {
+test("[TXN-146] Scan supports both directions, and locked keys count toward the limit", async () => {
   await using bench = await filled();
   await bench.put({ d: "d1", e: "e1" }, at(12), at(13));
   const version = at(50);
@@ -172,7 +172,7 @@ test("[TXN-146] scans go forward and back, stop at the limit, and count locks", 
   assert.equal(await bench.scan("", { version }, { committedLocks: [at(45)] }), "a=a3 b=b2 c=c1 d=d2 e=e1");
 });
 
-test("[TXN-146] a scan must stay in its region", async () => {
+test("[TXN-146] Scan rejects a range outside its region", async () => {
   await using bench = await filled();
   await bench.cluster.split("b");
   await bench.cluster.split("d");
@@ -189,7 +189,7 @@ test("[TXN-146] a scan must stay in its region", async () => {
   assert.ok(foreign.regionError?.keyNotInRegion !== undefined);
 });
 
-test("[TXN-183] locks up to a timestamp, in key order, up to a limit", async () => {
+test("[TXN-183] ScanLock returns locks up to maxVersion in key order, up to the limit", async () => {
   await using bench = await TxnBench.start();
   await bench.prewrite({ b: "1", a: "1" }, at(10));
   await bench.lock(["c"], at(20), at(20));
@@ -204,7 +204,7 @@ test("[TXN-183] locks up to a timestamp, in key order, up to a limit", async () 
   assert.equal(await scan({ maxVersion: at(9) }), "");
 });
 
-test("[TXN-094] nothing commits at or below a timestamp that has been read", async () => {
+test("[TXN-094] every kind of read advances max_ts, so async commits go above it", async () => {
   for (const read of ["get", "scan", "batchGet", "scanLock", "checkTxnStatus", "lock"] as const) {
     await using bench = await TxnBench.start({ stores: 1 });
     await bench.prewrite({ s: "1" }, at(1), { useAsyncCommit: true });
@@ -222,7 +222,7 @@ test("[TXN-094] nothing commits at or below a timestamp that has been read", asy
   }
 });
 
-test("[TXN-150] a read at a replica counts for the leader, and a new leader knows of old reads", async () => {
+test("[TXN-150] a follower read advances the leader's max_ts, and a new leader syncs max_ts from PD", async () => {
   await using bench = await TxnBench.start();
   const region = bench.cluster.regionOf("k");
   const oracleTs = (BigInt(bench.clock.wallNow()) << 18n) + 1n;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Transactional commands to a cluster in memory, in short: keys and values are strings, timestamps
-// are made of milliseconds, errors are named by one word. Nothing here belongs to the client.
+// Shorthand for transactional RPCs to a playground, bypassing the client: keys and values are strings,
+// timestamps are given in milliseconds, and errors are reduced to one word.
 
 import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import type {
@@ -33,15 +33,14 @@ const { method } = Tikv;
 type Fields = Record<string, unknown>;
 type ContextFields = Omit<Partial<Context>, "$typeName">;
 
-/** A timestamp at this many milliseconds. */
+/** A timestamp with this physical time. */
 export function at(ms: number, logical: number = 0): bigint {
   return (BigInt(ms) << 18n) + BigInt(logical);
 }
 
-/** What a prewrite does: a string puts, null deletes, an `Op` does what it says. */
+/** Prewrite mutations: a string is a put, null is a delete, and an `Op` is sent as is. */
 export type Writes = Record<string, string | null | Op>;
 
-/** A cluster in memory with short commands. */
 export class TxnBench implements AsyncDisposable {
   readonly cluster: Playground;
   readonly clock: ManualClock;
@@ -53,12 +52,12 @@ export class TxnBench implements AsyncDisposable {
 
   static async start(options: PlaygroundOptions = {}): Promise<TxnBench> {
     const clock = new ManualClock();
-    // PD knows nothing of the timestamps that are made up here.
+    // The tests' timestamps do not come from PD, so the max_ts check must not panic.
     const own: PlaygroundOptions = { stores: 3, dataMode: "txn", clock, maxTsAction: "log" };
     return new TxnBench(await Playground.start({ ...own, ...options }), clock);
   }
 
-  /** Calls the leader of the region of a key. */
+  /** Calls the leader of the key's region. */
   async call<I extends DescMessage, O extends DescMessage>(
     target: DescMethodUnary<I, O>,
     key: string,
@@ -115,7 +114,7 @@ export class TxnBench implements AsyncDisposable {
     });
   }
 
-  /** Writes and commits, and fails when that fails. */
+  /** Prewrites and commits; throws on a key error. */
   async put(writes: Writes, startTs: bigint, commitTs: bigint): Promise<void> {
     const errors = (await this.prewrite(writes, startTs)).errors.map(faultName);
     if (errors.length > 0) throw new Error(`cannot prewrite: ${errors.join()}`);
@@ -194,7 +193,10 @@ export class TxnBench implements AsyncDisposable {
     return info;
   }
 
-  /** The write column of a key as `kind@start-commit`, newest first. */
+  /**
+   * A key's write CF records as `kind@start-commit`, newest first. `!` marks a protected rollback, and `+R`
+   * an overlapped one.
+   */
   async writes(key: string): Promise<string> {
     const { writes } = await this.mvcc(key);
     return writes.map(({ type, startTs, commitTs, hasOverlappedRollback, shortValue }) => {
@@ -224,7 +226,7 @@ function pairName({ error, key, value }: KvPair): string {
   return error === undefined ? `${text(key)}=${text(value)}` : `<${faultName(error)}>`;
 }
 
-/** The kind of an error in a word. */
+/** A short name for a key error, or "ok". */
 export function faultName(error: KeyError | undefined): string {
   if (error === undefined) return "ok";
   if (error.locked !== undefined) return "locked";
@@ -245,7 +247,7 @@ export function faultName(error: KeyError | undefined): string {
   return `abort:${variant}`;
 }
 
-/** The kinds of all errors of an answer. */
+/** The names of a response's key errors, or "ok". */
 export function faults({ errors }: { readonly errors: readonly KeyError[] }): string {
   return errors.map(faultName).join(" ") || "ok";
 }

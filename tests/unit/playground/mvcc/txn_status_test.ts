@@ -19,26 +19,26 @@ function shown(reply: CheckTxnStatusResponse): string {
 interface Case {
   readonly name: string;
   readonly before: (bench: TxnBench) => Promise<unknown>;
-  readonly ask?: Record<string, unknown>;
+  readonly fields?: Record<string, unknown>;
   readonly expect: string;
   readonly writes?: string;
   readonly locks?: number;
 }
 
-/** Questions about the transaction at 10 ms by its primary `k`, whose locks live 3000 ms. */
+/** CheckTxnStatus on primary `k` of the transaction with startTs at 10 ms and a lock TTL of 3000 ms. */
 const CASES: readonly Case[] = [
-  { name: "nothing", before: async () => {}, expect: "txn-not-found", writes: "" },
+  { name: "a missing lock", before: async () => {}, expect: "txn-not-found", writes: "" },
   {
-    name: "nothing, to be rolled back",
+    name: "a missing lock with rollbackIfNotExist",
     before: async () => {},
-    ask: { rollbackIfNotExist: true },
+    fields: { rollbackIfNotExist: true },
     expect: "LockNotExistRollback",
     writes: "rollback!@10-10",
   },
   {
-    name: "nothing, for a pessimistic lock",
+    name: "a missing lock with resolvingPessimisticLock",
     before: async () => {},
-    ask: { rollbackIfNotExist: true, resolvingPessimisticLock: true },
+    fields: { rollbackIfNotExist: true, resolvingPessimisticLock: true },
     expect: "LockNotExistDoNothing",
     writes: "",
   },
@@ -49,13 +49,13 @@ const CASES: readonly Case[] = [
     writes: "put@10-20",
   },
   {
-    name: "a transaction that was rolled back",
+    name: "a rolled-back transaction",
     before: (b) => b.rollback(["k"], at(10)),
     expect: "NoAction",
     writes: "rollback@10-10",
   },
   {
-    name: "a living lock",
+    name: "a live lock",
     before: (b) => b.prewrite({ k: "1" }, at(10)),
     expect: "alive NoAction",
     locks: 1,
@@ -63,56 +63,56 @@ const CASES: readonly Case[] = [
   {
     name: "a lock in its last millisecond",
     before: (b) => b.prewrite({ k: "1" }, at(10)),
-    ask: { currentTs: at(3010) },
+    fields: { currentTs: at(3010) },
     expect: "alive NoAction",
     locks: 1,
   },
   {
     name: "an expired lock",
     before: (b) => b.prewrite({ k: "1" }, at(10)),
-    ask: { currentTs: at(3011) },
+    fields: { currentTs: at(3011) },
     expect: "TTLExpireRollback",
     writes: "rollback!@10-10",
   },
   {
-    name: "a lock, as if for ever later",
+    name: "a lock with the maximum currentTs",
     before: (b) => b.prewrite({ k: "1" }, at(10)),
-    ask: { currentTs: LATEST },
+    fields: { currentTs: LATEST },
     expect: "TTLExpireRollback",
     writes: "rollback!@10-10",
   },
   {
-    name: "a lock that a reader pushes",
+    name: "a lock whose minCommitTs is below callerStartTs",
     before: (b) => b.prewrite({ k: "1" }, at(10), { minCommitTs: at(11) }),
-    ask: { callerStartTs: at(50), currentTs: at(40) },
+    fields: { callerStartTs: at(50), currentTs: at(40) },
     expect: "alive MinCommitTSPushed",
     locks: 1,
   },
   {
-    name: "a lock that cannot be pushed",
+    name: "a lock without minCommitTs",
     before: (b) => b.prewrite({ k: "1" }, at(10)),
-    ask: { callerStartTs: at(50) },
+    fields: { callerStartTs: at(50) },
     expect: "alive NoAction",
     locks: 1,
   },
   {
-    name: "a lock, for a read of the latest data",
+    name: "a lock with the maximum callerStartTs",
     before: (b) => b.prewrite({ k: "1" }, at(10)),
-    ask: { callerStartTs: LATEST },
+    fields: { callerStartTs: LATEST },
     expect: "alive MinCommitTSPushed",
     locks: 1,
   },
   {
     name: "an expired async commit",
     before: (b) => b.prewrite({ k: "1" }, at(10), { useAsyncCommit: true }),
-    ask: { currentTs: LATEST },
+    fields: { currentTs: LATEST },
     expect: "alive NoAction",
     locks: 1,
   },
   {
-    name: "an expired async commit, taken for a plain one",
+    name: "an expired async commit with forceSyncCommit",
     before: (b) => b.prewrite({ k: "1" }, at(10), { useAsyncCommit: true }),
-    ask: { currentTs: LATEST, forceSyncCommit: true },
+    fields: { currentTs: LATEST, forceSyncCommit: true },
     expect: "TTLExpireRollback",
     writes: "rollback!@10-10",
   },
@@ -123,54 +123,54 @@ const CASES: readonly Case[] = [
     locks: 2,
   },
   {
-    name: "a secondary, unverified",
+    name: "a secondary without verifyIsPrimary",
     before: (b) => b.prewrite({ p: "1", k: "1" }, at(10)),
-    ask: { verifyIsPrimary: false },
+    fields: { verifyIsPrimary: false },
     expect: "alive NoAction",
     locks: 2,
   },
   {
     name: "an expired pessimistic lock",
     before: (b) => b.lock(["k"], at(10), at(10)),
-    ask: { currentTs: LATEST },
+    fields: { currentTs: LATEST },
     expect: "TTLExpireRollback",
     writes: "rollback!@10-10",
   },
   {
-    name: "an expired pessimistic lock, for another one",
+    name: "an expired pessimistic lock with resolvingPessimisticLock",
     before: (b) => b.lock(["k"], at(10), at(10)),
-    ask: { currentTs: LATEST, resolvingPessimisticLock: true },
+    fields: { currentTs: LATEST, resolvingPessimisticLock: true },
     expect: "TTLExpirePessimisticRollback",
     writes: "",
   },
   {
     name: "a pessimistic secondary",
     before: (b) => b.lock(["p", "k"], at(10), at(10)),
-    ask: { rollbackIfNotExist: true },
+    fields: { rollbackIfNotExist: true },
     expect: "LockNotExistRollback",
     writes: "rollback!@10-10",
     locks: 1,
   },
   {
-    name: "a pessimistic secondary, for another one",
+    name: "a pessimistic secondary with resolvingPessimisticLock",
     before: (b) => b.lock(["p", "k"], at(10), at(10)),
-    ask: { rollbackIfNotExist: true, resolvingPessimisticLock: true },
+    fields: { rollbackIfNotExist: true, resolvingPessimisticLock: true },
     expect: "primary-mismatch",
     locks: 2,
   },
 ];
 
-for (const { name, before, ask = {}, expect, writes, locks = 0 } of CASES) {
-  test(`[TXN-160] the status of ${name}: ${expect}`, async () => {
+for (const { name, before, fields = {}, expect, writes, locks = 0 } of CASES) {
+  test(`[TXN-160] CheckTxnStatus on ${name}: ${expect}`, async () => {
     await using bench = await TxnBench.start();
     await before(bench);
-    assert.equal(shown(await bench.status("k", at(10), ask)), expect);
+    assert.equal(shown(await bench.status("k", at(10), fields)), expect);
     if (writes !== undefined) assert.equal(await bench.writes("k"), writes);
     assert.equal((await bench.locks()).length, locks);
   });
 }
 
-test("[TXN-160] a living transaction shows its primary lock and secondaries", async () => {
+test("[TXN-160] CheckTxnStatus returns a live async commit lock with its secondaries", async () => {
   await using bench = await TxnBench.start();
   await bench.prewrite({ k: "1" }, at(10), { useAsyncCommit: true, secondaries: ["a", "b"].map(bytes) });
   const { lockInfo, lockTtl } = await bench.status("k", at(10));
@@ -181,7 +181,7 @@ test("[TXN-160] a living transaction shows its primary lock and secondaries", as
   ]);
 });
 
-test("[TXN-149] a pushed transaction commits above the reader, who reads past its lock", async () => {
+test("[TXN-149] after minCommitTs is pushed, the reader bypasses the lock and the commit must be later", async () => {
   await using bench = await TxnBench.start();
   await bench.prewrite({ k: "1" }, at(10), { minCommitTs: at(11) });
   assert.equal(await bench.get("k", at(50)), "<locked>");
@@ -191,7 +191,7 @@ test("[TXN-149] a pushed transaction commits above the reader, who reads past it
   assert.equal(faultName((await bench.commit(["k"], at(10), at(51))).error), "ok");
 });
 
-test("[TXN-123] a heartbeat only ever lengthens the time to live", async () => {
+test("[TXN-123] a heartbeat never shortens the TTL", async () => {
   await using bench = await TxnBench.start();
   const beat = async (adviseLockTtl: bigint, startVersion = at(10)) => {
     const reply = await bench.call(method.kvTxnHeartBeat, "k", {
@@ -207,7 +207,7 @@ test("[TXN-123] a heartbeat only ever lengthens the time to live", async () => {
   assert.equal(await beat(20_000n, at(11)), "txn-not-found");
 });
 
-test("[TXN-165] all secondaries locked, or one that tells how it ended", async () => {
+test("[TXN-165] CheckSecondaryLocks returns all locks, or the outcome if any key is committed or missing", async () => {
   await using bench = await TxnBench.start();
   const check = async (keys: string[]) => {
     const reply = await bench.call(method.kvCheckSecondaryLocks, "k", {
@@ -225,7 +225,7 @@ test("[TXN-165] all secondaries locked, or one that tells how it ended", async (
   assert.equal(await check(["a"]), "a/0");
 });
 
-test("[TXN-165] a pessimistic secondary was never prewritten, so it is rolled back", async () => {
+test("[TXN-165] CheckSecondaryLocks rolls back a pessimistic lock, which was never prewritten", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["k"], at(10), at(10));
   const { locks, commitTs } = await bench.call(method.kvCheckSecondaryLocks, "k", {
@@ -237,21 +237,21 @@ test("[TXN-165] a pessimistic secondary was never prewritten, so it is rolled ba
   assert.deepEqual(await bench.locks(), []);
 });
 
-test("[TXN-124] a shared lock is no primary", async () => {
+test("[TXN-124] CheckTxnStatus on a shared lock returns PrimaryMismatch", async () => {
   await using bench = await TxnBench.start();
   await bench.lock(["p"], at(10), at(10));
   await bench.lock(["k"], at(10), at(10), { op: Op.SharedPessimisticLock, primaryLock: bytes("p") });
   assert.equal(shown(await bench.status("k", at(10))), "primary-mismatch");
 });
 
-test("[TXN-160] a push goes to the present, when that is after the reader", async () => {
+test("[TXN-160] minCommitTs is pushed to currentTs if that is after callerStartTs", async () => {
   await using bench = await TxnBench.start();
   await bench.prewrite({ k: "1" }, at(10), { minCommitTs: at(11) });
   await bench.status("k", at(10), { callerStartTs: at(50), currentTs: at(70) });
   assert.equal((await bench.locks())[0]?.minCommitTs, at(70));
 });
 
-test("[TXN-123] only the heartbeat of a pipelined transaction moves its commit timestamp", async () => {
+test("[TXN-123] a heartbeat advances minCommitTs only for a pipelined transaction", async () => {
   await using bench = await TxnBench.start();
   const beat = async (key: string) => {
     const fields = { startVersion: at(10), adviseLockTtl: 1n, minCommitTs: at(90) };
