@@ -23,7 +23,7 @@ export interface RecordedCall {
 export type ScriptedResponse =
   | Readonly<Record<string, unknown>>
   | "silent"
-  | { readonly refuse: keyof typeof ErrorType; readonly text?: string }
+  | { readonly errorType: keyof typeof ErrorType; readonly text?: string }
   | { readonly grpc: number; readonly text?: string };
 
 /** Returns the response to a call, or undefined for the default. */
@@ -92,12 +92,12 @@ export class ScriptedPd {
     if ("grpc" in response) {
       return call.end({ code: Number(response.grpc), message: String(response.text ?? "") });
     }
-    const fields = "refuse" in response
+    const fields = "errorType" in response
       ? {
         header: {
           ...header,
           error: {
-            type: ErrorType[response.refuse as keyof typeof ErrorType],
+            type: ErrorType[response.errorType as keyof typeof ErrorType],
             message: String(response.text ?? ""),
           },
         },
@@ -161,10 +161,10 @@ export class ScriptedPd {
         if ("grpc" in response) {
           return call.end({ code: Number(response.grpc), message: String(response.text ?? "") });
         }
-        const fields = "refuse" in response
+        const fields = "errorType" in response
           ? {
             header: {
-              error: { type: ErrorType[response.refuse as keyof typeof ErrorType], message: "refused" },
+              error: { type: ErrorType[response.errorType as keyof typeof ErrorType], message: "refused" },
             },
           }
           : { header: { clusterId: this.clusterId }, count, ...response };

@@ -85,14 +85,14 @@ test("[PD-082] [OBS-011] [OBS-039] each PD RPC emits an event with its address, 
 
 test("[PD-013] each PD error maps to the expected error kind and retry behavior", async () => {
   const rows: [ScriptedResponse, string, number][] = [
-    [{ refuse: "UNKNOWN", text: "something" }, "server", 1],
-    [{ refuse: "INVALID_VALUE" }, "misuse", 1],
-    [{ refuse: "INCOMPATIBLE_VERSION" }, "unsupported", 1],
-    [{ refuse: "DUPLICATED_ENTRY" }, "server", 1],
-    [{ refuse: "DATA_COMPACTED" }, "server", 1],
-    [{ refuse: "ALREADY_BOOTSTRAPPED" }, "server", 1],
-    [{ refuse: "NOT_BOOTSTRAPPED" }, "connection", 2],
-    [{ refuse: "REGIONS_NOT_CONTAIN_ALL_KEY_RANGE" }, "connection", 2],
+    [{ errorType: "UNKNOWN", text: "something" }, "server", 1],
+    [{ errorType: "INVALID_VALUE" }, "misuse", 1],
+    [{ errorType: "INCOMPATIBLE_VERSION" }, "unsupported", 1],
+    [{ errorType: "DUPLICATED_ENTRY" }, "server", 1],
+    [{ errorType: "DATA_COMPACTED" }, "server", 1],
+    [{ errorType: "ALREADY_BOOTSTRAPPED" }, "server", 1],
+    [{ errorType: "NOT_BOOTSTRAPPED" }, "connection", 2],
+    [{ errorType: "REGIONS_NOT_CONTAIN_ALL_KEY_RANGE" }, "connection", 2],
     [{ grpc: GRPC.UNKNOWN, text: "something" }, "server", 1],
     [{ grpc: GRPC.UNKNOWN, text: "no leader" }, "connection", 2],
     [{ grpc: GRPC.UNKNOWN, text: "the keyspace is not served by it" }, "connection", 2],
@@ -158,7 +158,7 @@ test("[PD-012] [PD-002] [PD-009] [PD-010] with allowFollowers, region lookups go
   const { clock, cluster, pd } = await pdSetup({ addresses: THREE, pd: { allowFollowers: true } });
   const region = { region: { id: 4n }, leader: { id: 5n, storeId: 1n } };
   cluster.on["GetRegion"] = ({ address }) =>
-    address === "pd-2:2379" ? { refuse: "REGION_NOT_FOUND" } : region;
+    address === "pd-2:2379" ? { errorType: "REGION_NOT_FOUND" } : region;
   for (let n = 0; n < 4; n++) assert.equal((await clock.run(pd.region("k")))?.id, 4n);
   assert.deepEqual(
     cluster.callsOf("GetRegion").map((
@@ -240,7 +240,7 @@ test("NOT_BOOTSTRAPPED from a follower redirects the call to the leader", async 
   const { clock, cluster, pd } = await pdSetup({ addresses: TWO });
   cluster.leader = "pd-2:2379";
   cluster.on["ScatterRegion"] = ({ address }) =>
-    address === "pd-2:2379" ? { finishedPercentage: 100n } : { refuse: "NOT_BOOTSTRAPPED" };
+    address === "pd-2:2379" ? { finishedPercentage: 100n } : { errorType: "NOT_BOOTSTRAPPED" };
   const before = clock.now();
   assert.deepEqual(await clock.run(pd.scatterRegions([5n])), {
     finishedPercentage: 100,
@@ -252,7 +252,7 @@ test("NOT_BOOTSTRAPPED from a follower redirects the call to the leader", async 
 
 test("an etcd timeout is retried for a read and leaves a write undetermined", async () => {
   const { clock, cluster, pd } = await pdSetup();
-  const late = { refuse: "UNKNOWN", text: "[PD:etcd:ErrEtcdKVGet]etcdserver: request timed out" } as const;
+  const late = { errorType: "UNKNOWN", text: "[PD:etcd:ErrEtcdKVGet]etcdserver: request timed out" } as const;
   cluster.on["LoadKeyspace"] = () =>
     cluster.callsOf("LoadKeyspace").length < 3 ? late : { keyspace: { name: "a" } };
   assert.equal((await clock.run(pd.keyspaces.get("a")))?.name, "a");

@@ -102,7 +102,7 @@ test("connect() fails immediately if every address refuses the connection, and r
 test("calls wait for a cluster that is being bootstrapped", async () => {
   const { clock, cluster, pd } = await pdSetup();
   let responses = 0;
-  cluster.on["GetAllStores"] = () => ++responses < 4 ? { refuse: "NOT_BOOTSTRAPPED" } : undefined;
+  cluster.on["GetAllStores"] = () => ++responses < 4 ? { errorType: "NOT_BOOTSTRAPPED" } : undefined;
   assert.deepEqual(await clock.run(pd.stores()), []);
   assert.equal(responses, 4);
   responses = -1_000;

@@ -329,13 +329,13 @@ test("store() includes the stats of the store's last heartbeat", async () => {
 
 test("[TRAP-48] store() returns undefined for an unknown store ID, and throws other UNKNOWN errors", async () => {
   const { clock, cluster, pd } = await pdSetup();
-  cluster.on["GetStore"] = () => ({ refuse: "UNKNOWN", text: "invalid store ID 5, not found" });
+  cluster.on["GetStore"] = () => ({ errorType: "UNKNOWN", text: "invalid store ID 5, not found" });
   assert.equal(await clock.run(pd.store(5n)), undefined);
   cluster.on["GetStore"] = () => ({ grpc: GRPC.UNKNOWN, text: "invalid store ID 5, not found" });
   assert.equal(await clock.run(pd.store(5n)), undefined);
-  cluster.on["GetStore"] = () => ({ refuse: "STORE_TOMBSTONE" });
+  cluster.on["GetStore"] = () => ({ errorType: "STORE_TOMBSTONE" });
   assert.equal(await clock.run(pd.store(5n)), undefined);
-  cluster.on["GetStore"] = () => ({ refuse: "UNKNOWN", text: "the disk was not found" });
+  cluster.on["GetStore"] = () => ({ errorType: "UNKNOWN", text: "the disk was not found" });
   await rejectsKind(clock.run(pd.store(5n)), "server");
   await pd.close();
 });
@@ -366,7 +366,7 @@ test("[PD-056] [PD-058] scatterRegions() returns its progress, and operator() th
     kind: "leader,region",
     status: "running",
   });
-  cluster.on["GetOperator"] = () => ({ refuse: "REGION_NOT_FOUND", text: "Not Found" });
+  cluster.on["GetOperator"] = () => ({ errorType: "REGION_NOT_FOUND", text: "Not Found" });
   assert.equal(await clock.run(pd.operator(2n)), undefined);
   await pd.close();
 });
@@ -384,12 +384,12 @@ test("[PD-075] [KS-013] keyspaces are loaded by name, by ID and as a list", asyn
   cluster.on["LoadKeyspace"] = ({ request }) => {
     const keyspace = all.find(({ name }) => name === request.name);
     return keyspace === undefined
-      ? { refuse: "ENTRY_NOT_FOUND", text: "keyspace does not exist" }
+      ? { errorType: "ENTRY_NOT_FOUND", text: "keyspace does not exist" }
       : { keyspace };
   };
   cluster.on["LoadKeyspaceByID"] = ({ request }) => {
     const keyspace = all[request.keyspace.value];
-    return keyspace === undefined ? { refuse: "UNKNOWN", text: "keyspace does not exist" } : { keyspace };
+    return keyspace === undefined ? { errorType: "UNKNOWN", text: "keyspace does not exist" } : { keyspace };
   };
   cluster.on["GetAllKeyspaces"] = ({ request }) => {
     const from = request.startKeyspace.value;
@@ -455,7 +455,7 @@ test("[PD-075] setState() moves a keyspace to another state", async () => {
     keyspace: { keyspace: request.keyspace, name: "ks", state: request.state },
   });
   assert.equal((await clock.run(pd.keyspaces.setState(3, "archived"))).state, "archived");
-  cluster.on["UpdateKeyspaceState"] = () => ({ refuse: "ENTRY_NOT_FOUND" });
+  cluster.on["UpdateKeyspaceState"] = () => ({ errorType: "ENTRY_NOT_FOUND" });
   await rejectsKind(clock.run(pd.keyspaces.setState(3, "archived")), "keyspace-not-found");
   await assert.rejects(pd.keyspaces.setState(3, "gone" as "archived"), RangeError);
   await assert.rejects(pd.keyspaces.getById(2 ** 24), RangeError);
@@ -479,7 +479,7 @@ test("[PD-079] [TXN-009] [ORA-010] [ORA-002] the external timestamp is read and 
   cluster.on["GetExternalTimestamp"] = () => ({ timestamp: now });
   assert.equal(await clock.run(pd.externalTimestamp()), now);
   cluster.on["SetExternalTimestamp"] = () => ({
-    refuse: "INVALID_VALUE",
+    errorType: "INVALID_VALUE",
     text: "external ts is larger than now",
   });
   await rejectsKind(clock.run(pd.setExternalTimestamp(now)), "misuse");

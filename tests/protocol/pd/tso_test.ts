@@ -178,7 +178,7 @@ test("[PD-035] [PD-030] a broken stream is reopened and its pending requests are
     { grpc: GRPC.UNKNOWN, text: "mismatch callee id" },
     { grpc: GRPC.UNKNOWN, text: "server not started" },
     { grpc: GRPC.UNKNOWN, text: "generate timestamp failed, maximum number of retries exceeded" },
-    { refuse: "NOT_BOOTSTRAPPED" },
+    { errorType: "NOT_BOOTSTRAPPED" },
   ] as const;
   for (const end of ends) {
     const { clock, network, cluster, pd } = await pdSetup();
@@ -307,10 +307,10 @@ test("[PD-040] [ORA-011] [TXN-005] [ORA-002] minTimestamp() calls GetMinTS, and 
   cluster.on["GetMinTS"] = () => ({ timestamp: { physical: 0n, logical: 0n } });
   assert.ok(await clock.run(pd.minTimestamp()) > 1n << 18n);
   cluster.on["GetMinTS"] = () => ({ grpc: GRPC.UNIMPLEMENTED, text: "unknown method GetMinTS" });
-  const asked = cluster.callsOf("GetMinTS").length;
+  const requests = cluster.callsOf("GetMinTS").length;
   await clock.run(pd.minTimestamp());
   await clock.run(pd.minTimestamp());
-  assert.equal(cluster.callsOf("GetMinTS").length, asked + 1);
+  assert.equal(cluster.callsOf("GetMinTS").length, requests + 1);
   await pd.close();
 });
 
