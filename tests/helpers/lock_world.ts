@@ -7,11 +7,12 @@ import type { ClientLayers } from "../../src/client/layers.ts";
 import type { ClientOptions } from "../../src/config/client_options.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
 import { sendToKey } from "../../src/plan/dispatch.ts";
+import type { PlaygroundOptions } from "../../src/playground/mod.ts";
 import type { PessimisticLockBody, PrewriteBody } from "../../src/rpc/commands/bodies.ts";
 import { COMMANDS } from "../../src/rpc/commands/table.ts";
 import type { Transactions } from "../../src/txn/transactions.ts";
 import type { Transaction } from "../../src/txn/mod.ts";
-import type { TxnFixture } from "./txn_world.ts";
+import { startTxnFixture, type TxnFixture } from "./txn_world.ts";
 
 /** One attempt of a request. */
 export interface SentAttempt {
@@ -63,6 +64,14 @@ export async function openRecording(
     sent,
     bodies: (method) => sent.filter((one) => one.method === method).map(({ body }) => body as never),
   };
+}
+
+/** Starts a playground with one recording client. */
+export async function startRecording(
+  options?: PlaygroundOptions,
+): Promise<TxnFixture & { client: RecordingClient }> {
+  const fixture = await startTxnFixture(options);
+  return { ...fixture, client: await openRecording(fixture) };
 }
 
 /** Commits the entries in a separate transaction. */

@@ -4,68 +4,40 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { PD } from "../../../gen/pdpb_pb.ts";
-import { type Client, connect, type Timestamp } from "../../../mod.ts";
-import {
-  fault,
-  ManualClock,
-  Playground,
-  type PlaygroundOptions,
-  SeededRandom,
-} from "../../../src/playground/mod.ts";
+import { connect, type Timestamp } from "../../../mod.ts";
+import { fault, type PlaygroundOptions } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
 import { bytes, text, unary } from "../../helpers/gen_client.ts";
+import { inVirtualTime, type VirtualTimeFixture } from "../../helpers/virtual_world.ts";
 
 const NOW = { waitMs: 0 };
 const ANNOUNCEMENT = "/tidb/store/gcworker/saved_safe_point";
 
-interface Scene {
-  readonly cluster: Playground;
-  readonly client: Client;
-  readonly clock: ManualClock;
-  readonly warnings: readonly string[];
-  sleep(ms: number): Promise<void>;
+interface Fixture extends VirtualTimeFixture {
   /** Sets a service safe point as another program would. */
   setService(id: string, ts: Timestamp): Promise<unknown>;
 }
 
-async function withScene(
-  work: (scene: Scene) => Promise<void>,
+function withFixture(
+  work: (fixture: Fixture) => Promise<void>,
   options: PlaygroundOptions = {},
 ): Promise<void> {
-  const clock = new ManualClock(Date.UTC(2026, 0, 1));
-  const environment = { clock, random: new SeededRandom(1) };
-  const cluster = await clock.run(
-    Playground.start({ version: "8.5", dataMode: "txn", environment, ...options }),
-  );
-  const warnings: string[] = [];
-  const client = await clock.run(
-    connect(cluster, { observe: (event) => void (event.type === "warning" && warnings.push(event.message)) }),
-  );
-  const { transport, pd: [address = ""] } = cluster.connectOptions();
-  try {
-    await clock.run(work({
-      cluster,
-      client,
-      clock,
-      warnings,
-      sleep: (ms) => new Promise((resolve) => void clock.timer(ms, resolve)),
-      setService: (id, safePoint) =>
-        unary(transport, address, PD.method.updateServiceGCSafePoint, {
-          header: { clusterId: cluster.clusterId },
-          serviceId: bytes(id),
-          TTL: 2n ** 63n - 1n,
-          safePoint,
-        }),
-    }));
-  } finally {
-    await clock.run(client.close());
-    await clock.run(cluster.close());
-  }
+  return inVirtualTime({ version: "8.5", startMs: Date.UTC(2026, 0, 1), ...options }, (base) => {
+    const { transport, pd: [address = ""] } = base.cluster.connectOptions();
+    const setService: Fixture["setService"] = (id, safePoint) =>
+      unary(transport, address, PD.method.updateServiceGCSafePoint, {
+        header: { clusterId: base.cluster.clusterId },
+        serviceId: bytes(id),
+        TTL: 2n ** 63n - 1n,
+        safePoint,
+      });
+    return work({ ...base, setService });
+  });
 }
 
 test("[KV-006] a safe point that TiDB announces in etcd stops older reads and commits", () =>
-  withScene(async ({ client, sleep }) => {
+  withFixture(async ({ client, sleep }) => {
     const txn = await client.begin();
     await txn.get("a");
     txn.put("a", "1");
@@ -77,7 +49,7 @@ test("[KV-006] a safe point that TiDB announces in etcd stops older reads and co
   }));
 
 test("a malformed announcement does not fail reads, and gc() replaces it", () =>
-  withScene(async ({ client }) => {
+  withFixture(async ({ client }) => {
     await client.pd.storage.put(ANNOUNCEMENT, "yesterday");
     assert.equal(await (await client.snapshot()).get("a"), undefined);
     const { safePoint } = await client.gc({ keepMs: 0 }, NOW);
@@ -85,7 +57,7 @@ test("a malformed announcement does not fail reads, and gc() replaces it", () =>
   }));
 
 test("gc() does not follow a gc_worker safe point that is ahead of its target", () =>
-  withScene(async ({ client, setService, sleep }) => {
+  withFixture(async ({ client, setService, sleep }) => {
     const ts = await client.pd.timestamp();
     await sleep(60_000);
     await setService("gc_worker", await client.pd.timestamp());
@@ -95,14 +67,14 @@ test("gc() does not follow a gc_worker safe point that is ahead of its target", 
   }));
 
 test("gc() stops at a barrier even if a later safe point was announced", () =>
-  withScene(async ({ client }) => {
+  withFixture(async ({ client }) => {
     await using history = await client.holdHistory();
     await client.pd.storage.put(ANNOUNCEMENT, String(await client.pd.timestamp()));
     assert.equal((await client.gc({ keepMs: 3_600_000 }, NOW)).safePoint, history.ts);
   }));
 
 test("concurrent collectors never leave the announcement below a granted safe point", () =>
-  withScene(async ({ client, cluster, sleep }) => {
+  withFixture(async ({ client, cluster, sleep }) => {
     const [early, late] = [await client.pd.timestamp(), await client.pd.timestamp()];
     const rule = cluster.faults.add({ method: "Put", times: 1 }, fault.delay(500));
     const slow = client.pd.safePoints.advanceTxnSafePoint(early);
@@ -114,7 +86,7 @@ test("concurrent collectors never leave the announcement below a granted safe po
   }));
 
 test("gc() announces and waits again if its announcement was overwritten during the wait", () =>
-  withScene(async ({ client, sleep }) => {
+  withFixture(async ({ client, sleep }) => {
     const wanted = await client.pd.timestamp();
     const run = client.gc(wanted);
     await sleep(1_000);
@@ -126,7 +98,7 @@ test("gc() announces and waits again if its announcement was overwritten during 
   }));
 
 test("a rejected setBarrier() leaves the barrier of that name in place", () =>
-  withScene(async ({ client: { pd } }) => {
+  withFixture(async ({ client: { pd } }) => {
     const [early, announced, ts] = [await pd.timestamp(), await pd.timestamp(), await pd.timestamp()];
     await pd.safePoints.setBarrier({ name: "job", ts, ttlMs: Infinity });
     await pd.storage.put(ANNOUNCEMENT, String(announced));
@@ -138,14 +110,14 @@ test("a rejected setBarrier() leaves the barrier of that name in place", () =>
   }));
 
 test("a hold whose name escapes PD's service safe point prefix still blocks GC", () =>
-  withScene(async ({ client }) => {
+  withFixture(async ({ client }) => {
     await using history = await client.holdHistory({ name: "../exports/today" });
     const { safePoint, blocker } = await client.gc(await client.pd.timestamp(), NOW);
     assert.deepEqual([safePoint, blocker], [history.ts, "../exports/today"], "GC passed the hold");
   }));
 
 test("deleteBarrier() removes a barrier whose path-like name was stored unescaped", () =>
-  withScene(async ({ client: { pd }, setService }) => {
+  withFixture(async ({ client: { pd }, setService }) => {
     const ts = await pd.timestamp();
     await setService("/jobs/export", ts);
     await pd.safePoints.setBarrier({ name: "other", ts, ttlMs: Infinity });
@@ -155,7 +127,7 @@ test("deleteBarrier() removes a barrier whose path-like name was stored unescape
   }));
 
 test("state() measures TTLs by the clock of PD, and lists expired barriers separately", () =>
-  withScene(async ({ client: { pd }, cluster }) => {
+  withFixture(async ({ client: { pd }, cluster }) => {
     const ts = await pd.timestamp();
     await pd.safePoints.setBarrier({ name: "short", ts, ttlMs: 10_000 });
     await pd.safePoints.setBarrier({ name: "long", ts, ttlMs: 100_000 });
@@ -166,7 +138,7 @@ test("state() measures TTLs by the clock of PD, and lists expired barriers separ
   }));
 
 test("without HTTP access to PD, GC works and state() warns that it lists no barriers", () =>
-  withScene(async ({ cluster }) => {
+  withFixture(async ({ cluster }) => {
     const { transport, pd, environment } = cluster.connectOptions();
     const warnings: string[] = [];
     await using client = await connect(pd, {
@@ -189,7 +161,7 @@ test("without HTTP access to PD, GC works and state() warns that it lists no bar
 
 for (const version of ["8.5", "latest"] as const) {
   test(`a read waits for the safe point through a PD election until its own timeout (${version})`, () =>
-    withScene(async ({ client, cluster, clock, sleep }) => {
+    withFixture(async ({ client, cluster, clock, sleep }) => {
       const snapshot = await client.snapshot();
       await snapshot.get("a");
       await sleep(100_000);
@@ -204,7 +176,7 @@ for (const version of ["8.5", "latest"] as const) {
 }
 
 test("a read fails immediately if PD denies access to the safe point", () =>
-  withScene(async ({ client, cluster, clock }) => {
+  withFixture(async ({ client, cluster, clock }) => {
     cluster.faults.add({ method: "GetGCSafePoint" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
     const start = clock.now();
     await assert.rejects((await client.snapshot()).get("a"), { code: GRPC.PERMISSION_DENIED });
@@ -212,7 +184,7 @@ test("a read fails immediately if PD denies access to the safe point", () =>
   }));
 
 test("a reader uses GC states again after PD was upgraded", () =>
-  withScene(async ({ client, cluster, sleep }) => {
+  withFixture(async ({ client, cluster, sleep }) => {
     const old = cluster.faults.add({ method: "GetGCState" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
     await (await client.snapshot()).get("a");
     old.remove();
@@ -223,7 +195,7 @@ test("a reader uses GC states again after PD was upgraded", () =>
   }, { version: "latest" }));
 
 test("gc() rejects a keyspace with safe point v2 on PD 9 and leaves the shared safe point unchanged", () =>
-  withScene(async ({ client, cluster }) => {
+  withFixture(async ({ client, cluster }) => {
     cluster.createKeyspace("old", { config: { safe_point_version: "v2" } });
     await using own = await connect(cluster, { keyspace: "old" });
     await assert.rejects(own.gc({ keepMs: 0 }, NOW), hasKind("unsupported"));

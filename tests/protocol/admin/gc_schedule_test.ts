@@ -12,7 +12,7 @@ import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 const MINUTE = 60_000;
 const GC = { keepMs: 60 * MINUTE };
 
-interface Scene {
+interface Fixture {
   readonly cluster: Playground;
   readonly clock: ManualClock;
   readonly warnings: readonly string[];
@@ -20,7 +20,10 @@ interface Scene {
   pass(minutes: number): Promise<void>;
 }
 
-async function withScene(options: PlaygroundOptions, work: (scene: Scene) => Promise<void>): Promise<void> {
+async function withFixture(
+  options: PlaygroundOptions,
+  work: (fixture: Fixture) => Promise<void>,
+): Promise<void> {
   const clock = new ManualClock(Date.UTC(2026, 0, 1));
   const environment = { clock, random: new SeededRandom(1) };
   const cluster = await clock.run(Playground.start({ stores: 1, dataMode: "txn", environment, ...options }));
@@ -50,7 +53,7 @@ async function ageInMinutes({ pd }: Client): Promise<number> {
 }
 
 test("many clients run GC about once per interval, and the last open client continues", () =>
-  withScene({}, async ({ cluster, warnings, open, pass }) => {
+  withFixture({}, async ({ cluster, warnings, open, pass }) => {
     const reader = await open();
     const clients = await Promise.all(Array.from({ length: 8 }, () => open({ gcSchedule: GC })));
     const assertFresh = async (): Promise<void> => {
@@ -67,7 +70,7 @@ test("many clients run GC about once per interval, and the last open client cont
   }));
 
 test("short jobs that start GC and exit do not starve the scheduled GC of a service", () =>
-  withScene({}, async ({ open, pass }) => {
+  withFixture({}, async ({ open, pass }) => {
     const gc = { ...GC, everyMs: 3 * MINUTE };
     const reader = await open();
     for (let round = 0; round < 7; round++) {
@@ -82,7 +85,7 @@ test("short jobs that start GC and exit do not starve the scheduled GC of a serv
 
 for (const version of ["8.5", "latest"] as const) {
   test(`blocked and failed scheduled runs are reported and retried (${version})`, () =>
-    withScene({ version }, async ({ cluster, warnings, open, pass }) => {
+    withFixture({ version }, async ({ cluster, warnings, open, pass }) => {
       cluster.faults.add(
         { method: version === "8.5" ? "UpdateGCSafePoint" : "AdvanceGCSafePoint", times: 1 },
         fault.grpcStatus(GRPC.PERMISSION_DENIED),
@@ -114,7 +117,7 @@ test("scheduled GC is skipped if TiDB manages the safe point", async () => {
     { keyspace: "own", tidbOf: undefined, collects: true },
   ];
   for (const { keyspace, tidbOf, collects } of cases) {
-    await withScene({ apiVersion: 2 }, async ({ cluster, warnings, open, pass }) => {
+    await withFixture({ apiVersion: 2 }, async ({ cluster, warnings, open, pass }) => {
       for (const name of ["own", "other"]) {
         cluster.createKeyspace(name, { config: { gc_management_type: "keyspace_level" } });
       }
@@ -134,7 +137,7 @@ test("scheduled GC is skipped if TiDB manages the safe point", async () => {
 });
 
 test("close() does not wait for a scheduled run", () =>
-  withScene({}, async ({ cluster, clock, warnings, open, pass }) => {
+  withFixture({}, async ({ cluster, clock, warnings, open, pass }) => {
     const client = await open({ gcSchedule: GC });
     await pass(1.1);
     assert.equal(cluster.calls.get("AdvanceTxnSafePoint"), 1);
@@ -146,7 +149,7 @@ test("close() does not wait for a scheduled run", () =>
   }));
 
 test("gcSchedule requires keepMs, a positive interval and transactional mode", () =>
-  withScene({}, async ({ open }) => {
+  withFixture({}, async ({ open }) => {
     await assert.rejects(open({ gcSchedule: {} as never }), /"gcSchedule.keepMs"/);
     await assert.rejects(open({ gcSchedule: true as never }), TypeError);
     await assert.rejects(open({ gcSchedule: { ...GC, everyMs: 0 } }), RangeError);

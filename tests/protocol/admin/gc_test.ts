@@ -17,10 +17,9 @@ import {
 import { utf8Decode } from "../../../src/bytes/utf8.ts";
 import { fault, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
-import { ManualClock } from "../../../src/testing/manual_clock.ts";
-import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
 import { leaveLock } from "../../helpers/left_locks.ts";
+import { inVirtualTime } from "../../helpers/virtual_world.ts";
 
 const NOW = { waitMs: 0 };
 
@@ -28,30 +27,9 @@ async function withCluster(
   work: (client: Client, cluster: Playground) => Promise<void>,
   options: PlaygroundOptions = {},
 ): Promise<void> {
-  const cluster = await Playground.start({ stores: 1, ...options });
-  const client = await connect(cluster, { dataMode: "txn" });
-  try {
-    await work(client, cluster);
-  } finally {
-    await client.close();
-    await cluster.close();
-  }
-}
-
-/** Like `withCluster`, in virtual time. */
-async function withClock(
-  work: (client: Client, cluster: Playground, sleep: (ms: number) => Promise<void>) => Promise<void>,
-): Promise<void> {
-  const clock = new ManualClock();
-  const environment = { clock, random: new SeededRandom(1) };
-  const cluster = await clock.run(Playground.start({ stores: 1, environment }));
-  const client = await clock.run(connect(cluster, { dataMode: "txn" }));
-  try {
-    await clock.run(work(client, cluster, (ms) => new Promise((resolve) => clock.timer(ms, resolve))));
-  } finally {
-    await clock.run(client.close());
-    await clock.run(cluster.close());
-  }
+  await using cluster = await Playground.start({ stores: 1, ...options });
+  await using client = await connect(cluster, { dataMode: "txn" });
+  await work(client, cluster);
 }
 
 async function put(client: Client, value: string, keys: readonly string[] = ["a"]): Promise<void> {
@@ -79,14 +57,14 @@ function makeOld(cluster: Playground): void {
   for (const method of NEW_CALLS) cluster.faults.add({ method }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
 }
 
-test("[TXN-183] [KV-010] gc() resolves locks below the safe point in all regions and advances both safe points", async () => {
-  await withCluster(async (client) => {
+test("[TXN-183] [KV-010] gc() resolves locks below the safe point in all regions and advances both safe points", () =>
+  withCluster(async (client) => {
     await client.pd.splitRegions(["g", "n", "t"]);
     const keys = Array.from({ length: 26 }, (_, index) => String.fromCharCode(97 + index));
     await put(client, "1", keys);
     // A live transaction whose lock has not expired.
-    const living = await client.begin({ mode: "pessimistic" });
-    await living.getForUpdate("h");
+    const live = await client.begin({ mode: "pessimistic" });
+    await live.getForUpdate("h");
     await put(client, "2", ["a", "z"]);
     const safePoint = await client.pd.timestamp();
     const result = await client.gc(safePoint, NOW);
@@ -96,11 +74,10 @@ test("[TXN-183] [KV-010] gc() resolves locks below the safe point in all regions
     assert.deepEqual([txnSafePoint, gcSafePoint], [safePoint, safePoint]);
     const left = await (await client.snapshot()).batchGet(keys);
     assert.deepEqual([...left.values()].map((value) => utf8Decode(value)).join(""), `2${"1".repeat(24)}2`);
-  });
-});
+  }));
 
-test("[TXN-183] gc() resolves and counts locks in many regions concurrently", async () => {
-  await withCluster(async (client) => {
+test("[TXN-183] gc() resolves and counts locks in many regions concurrently", () =>
+  withCluster(async (client) => {
     const keys = Array.from({ length: 20 }, (_, index) => String.fromCharCode(97 + index));
     await client.pd.splitRegions(keys);
     const txns = await Promise.all(keys.map(() => client.begin({ mode: "pessimistic" })));
@@ -108,11 +85,10 @@ test("[TXN-183] gc() resolves and counts locks in many regions concurrently", as
     const { locks, regions } = await client.gc(await client.pd.timestamp(), { ...NOW, concurrency: 7 });
     assert.deepEqual([locks, regions], [20, 21]);
     for (const txn of txns) await txn.rollback();
-  });
-});
+  }));
 
-test("[TXN-183] [T-34] locks.scan() groups the shared locks of a key, even at a page boundary", async () => {
-  await withCluster(async (client) => {
+test("[TXN-183] [T-34] locks.scan() groups the shared locks of a key, even at a page boundary", () =>
+  withCluster(async (client) => {
     const before = Array.from({ length: 1_020 }, (_, index) => `a${1_000 + index}`);
     const holder = await client.begin({ mode: "pessimistic" });
     await holder.lock([...before, "c"]);
@@ -129,20 +105,18 @@ test("[TXN-183] [T-34] locks.scan() groups the shared locks of a key, even at a 
     }
     assert.deepEqual(found, [...before.map((key) => [key, 0]), ["b", 10], ["c", 0]]);
     await Promise.all([holder, ...sharers].map((txn) => txn.rollback()));
-  });
-});
+  }));
 
-test("[TXN-168] [TXN-183] gc() commits a leftover secondary lock whose primary is committed", async () => {
-  await withCluster(async (client, cluster) => {
+test("[TXN-168] [TXN-183] gc() commits a leftover secondary lock whose primary is committed", () =>
+  withCluster(async (client, cluster) => {
     await leaveLock(cluster, ["a", "z"]);
     const { locks } = await client.gc(await client.pd.timestamp(), NOW);
     assert.equal(locks, 1);
     assert.equal(await read(await client.snapshot(), "z"), "1");
-  });
-});
+  }));
 
-test("[TXN-183] gc() rejects a safe point in the future or below the current one", async () => {
-  await withCluster(async (client) => {
+test("[TXN-183] gc() rejects a safe point in the future or below the current one", () =>
+  withCluster(async (client) => {
     const early = await client.pd.timestamp();
     const safePoint = await client.pd.timestamp();
     const future = timestampOf((safePoint >> 18n) + 3_600_000n, 0n);
@@ -155,11 +129,10 @@ test("[TXN-183] gc() rejects a safe point in the future or below the current one
     assert.deepEqual((await client.gc(safePoint, NOW)).safePoint, safePoint);
     await assert.rejects(client.gc(0n as Timestamp, NOW), RangeError);
     await assert.rejects(client.gc(1 as never, NOW), TypeError);
-  });
-});
+  }));
 
-test("[TXN-183] gc() aborted during the wait for readers does not advance the GC safe point", async () => {
-  await withCluster(async (client) => {
+test("[TXN-183] gc() aborted during the wait for readers does not advance the GC safe point", () =>
+  withCluster(async (client) => {
     const safePoint = await client.pd.timestamp();
     const controller = new AbortController();
     const reason = new Error("enough");
@@ -170,21 +143,20 @@ test("[TXN-183] gc() aborted during the wait for readers does not advance the GC
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, 0n);
     await client.gc(safePoint, NOW);
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, safePoint);
-  });
-});
+  }));
 
-test("[TXN-184] [PD-070] holdHistory() blocks gc(), which reports the blocker", async () => {
-  await withCluster(async (client) => {
+test("[TXN-184] [PD-070] holdHistory() blocks gc(), which reports the blocker", () =>
+  withCluster(async (client) => {
     await put(client, "1");
     const history = await client.holdHistory({ name: "export" });
-    const living = await client.begin({ mode: "pessimistic" });
-    await living.getForUpdate("b");
+    const live = await client.begin({ mode: "pessimistic" });
+    await live.getForUpdate("b");
     await put(client, "2");
     const wanted = await client.pd.timestamp();
     const held = await client.gc(wanted, NOW);
     // Only locks below the granted safe point are resolved; this transaction started after it.
     assert.deepEqual([held.safePoint, held.locks], [history.ts, 0]);
-    await living.commit();
+    await live.commit();
     assert.match(held.blocker ?? "", /export/);
     const snapshot = await client.snapshot({ ts: history.ts });
     assert.equal(await read(snapshot, "a", history.signal), "1");
@@ -195,11 +167,10 @@ test("[TXN-184] [PD-070] holdHistory() blocks gc(), which reports the blocker", 
     assert.ok(history.signal.aborted);
     assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
     assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
-  });
-});
+  }));
 
-test("[TXN-184] close() releases held history", async () => {
-  await withCluster(async (client, cluster) => {
+test("[TXN-184] close() releases held history", () =>
+  withCluster(async (client, cluster) => {
     const other = await connect(cluster, { dataMode: "txn" });
     const history = await other.holdHistory({ name: "export" });
     assert.deepEqual((await client.pd.safePoints.state()).barriers.map(({ name }) => name), ["export"]);
@@ -207,11 +178,10 @@ test("[TXN-184] close() releases held history", async () => {
     assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
     assert.ok(hasKind("closed")(history.signal.reason));
     await history.release();
-  });
-});
+  }));
 
-test("[TXN-184] a failed release() rejects and can be retried, and the barrier expires after its TTL", async () => {
-  await withCluster(async (client, cluster) => {
+test("[TXN-184] a failed release() rejects and can be retried, and the barrier expires after its TTL", () =>
+  withCluster(async (client, cluster) => {
     const history = await client.holdHistory({ name: "export", ttlMs: 1000 });
     const rule = cluster.faults.add({ method: "DeleteGCBarrier" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
     await assert.rejects(history.release());
@@ -224,32 +194,26 @@ test("[TXN-184] a failed release() rejects and can be retried, and the barrier e
     await assert.rejects(other.release());
     await other.release();
     assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
-  });
-});
+  }));
 
 test("[TXN-184] disposing of held history releases it and reports a failure as a warning", async () => {
-  const cluster = await Playground.start({ stores: 1 });
+  await using cluster = await Playground.start({ stores: 1 });
   const warnings: string[] = [];
   const observe = (event: ClientEvent): void => {
     if (event.type === "warning") warnings.push(event.message);
   };
-  const client = await connect(cluster, { dataMode: "txn", observe });
-  try {
-    const one = await client.holdHistory({ name: "one" });
-    await one[Symbol.asyncDispose]();
-    assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
-    const two = await client.holdHistory({ name: "two" });
-    cluster.faults.add({ method: "DeleteGCBarrier" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
-    await two[Symbol.asyncDispose]();
-    assert.deepEqual(warnings, ['Failed to release GC barrier "two"; it remains until its TTL expires']);
-  } finally {
-    await client.close();
-    await cluster.close();
-  }
+  await using client = await connect(cluster, { dataMode: "txn", observe });
+  const one = await client.holdHistory({ name: "one" });
+  await one[Symbol.asyncDispose]();
+  assert.deepEqual((await client.pd.safePoints.state()).barriers, []);
+  const two = await client.holdHistory({ name: "two" });
+  cluster.faults.add({ method: "DeleteGCBarrier" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
+  await two[Symbol.asyncDispose]();
+  assert.deepEqual(warnings, ['Failed to release GC barrier "two"; it remains until its TTL expires']);
 });
 
-test("[TXN-183] gc() reports its progress", async () => {
-  await withCluster(async (client) => {
+test("[TXN-183] gc() reports its progress", () =>
+  withCluster(async (client) => {
     await client.pd.splitRegions(["m"]);
     const steps: string[] = [];
     const safePoint = await client.pd.timestamp();
@@ -258,11 +222,10 @@ test("[TXN-183] gc() reports its progress", async () => {
     assert.deepEqual(steps, ["wait 0", "locks 0", "locks 1", "locks 2", "done 2"]);
     await client.gc(safePoint, { ...NOW, onProgress });
     assert.deepEqual(steps.slice(5), ["done 0"]);
-  });
-});
+  }));
 
-test("[TXN-183] gc({ keepMs }) uses TSO time and resumes an interrupted run", async () => {
-  await withCluster(async (client) => {
+test("[TXN-183] gc({ keepMs }) uses TSO time and resumes an interrupted run", () =>
+  withCluster(async (client) => {
     const { safePoint } = await client.gc({ keepMs: 3_600_000 }, NOW);
     const now = await client.pd.timestamp();
     assert.ok(Math.abs(physicalMsOf(now) - physicalMsOf(safePoint) - 3_600_000) < 60_000);
@@ -274,12 +237,11 @@ test("[TXN-183] gc({ keepMs }) uses TSO time and resumes an interrupted run", as
       await assert.rejects(client.gc(bad as never, NOW), TypeError);
     }
     for (const keepMs of [-1, NaN, Infinity]) await assert.rejects(client.gc({ keepMs }, NOW), RangeError);
-  });
-});
+  }));
 
 test("[TXN-183] gc({ keepMs }) succeeds if a concurrent run advances the safe point first", async () => {
   for (const isOld of [false, true]) {
-    await withClock(async (client, cluster, sleep) => {
+    await inVirtualTime({ stores: 1 }, async ({ client, cluster, sleep }) => {
       if (isOld) makeOld(cluster);
       const method = isOld ? "UpdateServiceGCSafePoint" : "AdvanceTxnSafePoint";
       const rule = cluster.faults.add({ method, times: 1 }, fault.delay(1_000));
@@ -293,8 +255,8 @@ test("[TXN-183] gc({ keepMs }) succeeds if a concurrent run advances the safe po
   }
 });
 
-test("[TXN-183] on PD 8.5, gc() resumes at the safe point granted to a failed run, even with a larger keepMs", async () => {
-  await withCluster(async (client, cluster) => {
+test("[TXN-183] on PD 8.5, gc() resumes at the safe point granted to a failed run, even with a larger keepMs", () =>
+  withCluster(async (client, cluster) => {
     makeOld(cluster);
     await put(client, "1");
     const granted = await client.pd.timestamp();
@@ -307,11 +269,10 @@ test("[TXN-183] on PD 8.5, gc() resumes at the safe point granted to a failed ru
     const { safePoint } = await client.gc({ keepMs: 60_000 }, NOW);
     assert.equal(safePoint, granted);
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, granted);
-  });
-});
+  }));
 
-test("[TXN-184] holdHistory() rejects a timestamp below the safe point, a reserved name and a short TTL", async () => {
-  await withCluster(async (client) => {
+test("[TXN-184] holdHistory() rejects a timestamp below the safe point, a reserved name and a short TTL", () =>
+  withCluster(async (client) => {
     const ts = await client.pd.timestamp();
     const safePoint = await client.pd.timestamp();
     await client.gc(safePoint, NOW);
@@ -322,29 +283,27 @@ test("[TXN-184] holdHistory() rejects a timestamp below the safe point, a reserv
     });
     await assert.rejects(client.holdHistory({ name: "gc_worker" }), RangeError);
     await assert.rejects(client.holdHistory({ ttlMs: 1 }), RangeError);
-  });
-});
+  }));
 
-test("[TXN-184] holdHistory() renews its barrier, and aborts its signal if GC passes the expired barrier", async () => {
-  await withClock(async (client, cluster, sleep) => {
+test("[TXN-184] holdHistory() renews its barrier, and aborts its signal if GC passes the expired barrier", () =>
+  inVirtualTime({ stores: 1 }, async ({ client, cluster, sleep }) => {
     const history = await client.holdHistory({ ttlMs: 30_000 });
     await sleep(300_000);
     const wanted = await client.pd.timestamp();
     assert.equal((await client.gc(wanted, NOW)).safePoint, history.ts);
     // Renewals fail for longer than the TTL.
-    const away = cluster.faults.add({ method: "SetGCBarrier" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
+    const outage = cluster.faults.add({ method: "SetGCBarrier" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
     await sleep(60_000);
     assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
     assert.ok(!history.signal.aborted);
-    away.remove();
+    outage.remove();
     await sleep(30_000);
     assert.ok(history.signal.reason instanceof SnapshotTooOldError);
     await history.release();
-  });
-});
+  }));
 
-test("[PD-070] [PD-073] gc() and holdHistory() fall back to service safe points on a PD without GC states", async () => {
-  await withCluster(async (client, cluster) => {
+test("[PD-070] [PD-073] gc() and holdHistory() fall back to service safe points on a PD without GC states", () =>
+  withCluster(async (client, cluster) => {
     makeOld(cluster);
     await put(client, "1");
     const history = await client.holdHistory({ name: "export" });
@@ -357,14 +316,13 @@ test("[PD-070] [PD-073] gc() and holdHistory() fall back to service safe points 
     assert.equal((await client.gc(wanted, NOW)).safePoint, wanted);
     await assert.rejects(client.holdHistory({ ts: history.ts }), hasKind("snapshot-too-old"));
     await assert.rejects(client.gc(history.ts, NOW), RangeError);
-  });
-});
+  }));
 
-test("[TXN-183] gc() does not advance the GC safe point if lock resolution fails, and can be retried", async () => {
-  await withCluster(async (client, cluster) => {
+test("[TXN-183] gc() does not advance the GC safe point if lock resolution fails, and can be retried", () =>
+  withCluster(async (client, cluster) => {
     await put(client, "1");
-    const living = await client.begin({ mode: "pessimistic" });
-    await living.getForUpdate("b");
+    const live = await client.begin({ mode: "pessimistic" });
+    await live.getForUpdate("b");
     await put(client, "2");
     const safePoint = await client.pd.timestamp();
     const rule = cluster.faults.add({ method: "KvCheckTxnStatus" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
@@ -375,8 +333,7 @@ test("[TXN-183] gc() does not advance the GC safe point if lock resolution fails
     const { locks } = await client.gc(safePoint, NOW);
     assert.equal(locks, 1);
     assert.equal((await client.pd.safePoints.state()).gcSafePoint, safePoint);
-  });
-});
+  }));
 
 test("[TXN-183] gc() is undetermined if PD's response is lost, and a retry completes it", async () => {
   for (const method of ["AdvanceTxnSafePoint", "AdvanceGCSafePoint"]) {
@@ -400,8 +357,8 @@ test("[KS-014] [TXN-183] keyspaces with unified GC are collected together", asyn
   const [one, two] = clients as [Client, Client];
   try {
     for (const client of clients) {
-      const living = await client.begin({ mode: "pessimistic" });
-      await living.getForUpdate("a");
+      const live = await client.begin({ mode: "pessimistic" });
+      await live.getForUpdate("a");
     }
     const safePoint = await one.pd.timestamp();
     const result = await one.gc(safePoint, NOW);
@@ -418,47 +375,35 @@ test("[KS-014] [TXN-183] keyspaces with unified GC are collected together", asyn
 });
 
 test("[KS-014] [TXN-183] a client without a keyspace collects for all keyspaces", async () => {
-  const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one"] });
-  const one = await connect(cluster, { keyspace: "one", dataMode: "txn" });
+  await using cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["one"] });
+  await using one = await connect(cluster, { keyspace: "one", dataMode: "txn" });
   const { pd, transport, environment } = cluster.connectOptions();
-  const plain = await connect(pd, { transport, environment, apiVersion: 1, dataMode: "txn" });
-  try {
-    const living = await one.begin({ mode: "pessimistic" });
-    await living.getForUpdate("a");
-    const safePoint = await one.pd.timestamp();
-    assert.equal((await plain.gc(safePoint, NOW)).locks, 1);
-    assert.equal((await one.pd.safePoints.state()).gcSafePoint, safePoint);
-  } finally {
-    await one.close();
-    await plain.close();
-    await cluster.close();
-  }
+  await using plain = await connect(pd, { transport, environment, apiVersion: 1, dataMode: "txn" });
+  const live = await one.begin({ mode: "pessimistic" });
+  await live.getForUpdate("a");
+  const safePoint = await one.pd.timestamp();
+  assert.equal((await plain.gc(safePoint, NOW)).locks, 1);
+  assert.equal((await one.pd.safePoints.state()).gcSafePoint, safePoint);
 });
 
 test("[KS-014] [PD-072] a keyspace with keyspace-level GC is collected independently", async () => {
-  const cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["two"] });
+  await using cluster = await Playground.start({ stores: 1, apiVersion: 2, keyspaces: ["two"] });
   cluster.createKeyspace("one", { config: { gc_management_type: "keyspace_level" } });
-  const one = await connect(cluster, { keyspace: "one", dataMode: "txn" });
-  const two = await connect(cluster, { keyspace: "two", dataMode: "txn" });
-  try {
-    const keyspace = await one.pd.keyspaces.get("one");
-    assert.equal(keyspace?.hasOwnGc, true);
-    const living = await two.begin({ mode: "pessimistic" });
-    await living.getForUpdate("a");
-    const safePoint = await one.pd.timestamp();
-    const { locks, regions } = await one.gc(safePoint, NOW);
-    assert.deepEqual([locks, regions], [0, 1]);
-    assert.equal((await one.pd.safePoints.state()).keyspaceId, keyspace.id);
-    assert.equal((await two.pd.safePoints.state()).gcSafePoint, 0n);
-    const { states } = await two.pd.safePoints.states();
-    assert.deepEqual(
-      states.map(({ keyspaceId, gcSafePoint }) => [keyspaceId, gcSafePoint]),
-      [[undefined, 0n], [keyspace.id, safePoint]],
-    );
-    await living.rollback();
-  } finally {
-    await one.close();
-    await two.close();
-    await cluster.close();
-  }
+  await using one = await connect(cluster, { keyspace: "one", dataMode: "txn" });
+  await using two = await connect(cluster, { keyspace: "two", dataMode: "txn" });
+  const keyspace = await one.pd.keyspaces.get("one");
+  assert.equal(keyspace?.hasOwnGc, true);
+  const live = await two.begin({ mode: "pessimistic" });
+  await live.getForUpdate("a");
+  const safePoint = await one.pd.timestamp();
+  const { locks, regions } = await one.gc(safePoint, NOW);
+  assert.deepEqual([locks, regions], [0, 1]);
+  assert.equal((await one.pd.safePoints.state()).keyspaceId, keyspace.id);
+  assert.equal((await two.pd.safePoints.state()).gcSafePoint, 0n);
+  const { states } = await two.pd.safePoints.states();
+  assert.deepEqual(
+    states.map(({ keyspaceId, gcSafePoint }) => [keyspaceId, gcSafePoint]),
+    [[undefined, 0n], [keyspace.id, safePoint]],
+  );
+  await live.rollback();
 });

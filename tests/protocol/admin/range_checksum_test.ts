@@ -31,31 +31,26 @@ async function fill(client: Client): Promise<void> {
 }
 
 test("checksum() matches the entries across splits, merges and leader transfers", async () => {
-  const cluster = await Playground.start({ stores: 3 });
-  const client = await connect(cluster, { dataMode: "txn" });
-  try {
-    await fill(client);
-    const ranges: readonly RangeInput[] = [{}, { prefix: "key/" }, { start: "key/05", end: "key/31" }];
-    const wanted = await Promise.all(ranges.map((range) => sumOf(client, range)));
-    const moves = [
-      () => cluster.split("key/10"),
-      () => cluster.split("key/30"),
-      () => cluster.moveLeader("key/30"),
-      () => cluster.split("key/20"),
-      () => cluster.merge("key/10"),
-      () => cluster.moveLeader("key/05"),
-    ];
-    for (const move of moves) {
-      // The client's region cache is now stale.
-      await move();
-      for (const [index, range] of ranges.entries()) {
-        const { ts: _, ...sum } = await client.ranges.checksum(range);
-        assert.deepEqual({ ...sum }, wanted[index]);
-      }
+  await using cluster = await Playground.start({ stores: 3 });
+  await using client = await connect(cluster, { dataMode: "txn" });
+  await fill(client);
+  const ranges: readonly RangeInput[] = [{}, { prefix: "key/" }, { start: "key/05", end: "key/31" }];
+  const wanted = await Promise.all(ranges.map((range) => sumOf(client, range)));
+  const moves = [
+    () => cluster.split("key/10"),
+    () => cluster.split("key/30"),
+    () => cluster.moveLeader("key/30"),
+    () => cluster.split("key/20"),
+    () => cluster.merge("key/10"),
+    () => cluster.moveLeader("key/05"),
+  ];
+  for (const move of moves) {
+    // The client's region cache is now stale.
+    await move();
+    for (const [index, range] of ranges.entries()) {
+      const { ts: _, ...sum } = await client.ranges.checksum(range);
+      assert.deepEqual({ ...sum }, wanted[index]);
     }
-  } finally {
-    await client.close();
-    await cluster.close();
   }
 });
 
@@ -85,24 +80,19 @@ test("[KS-007] checksum() is the same in every keyspace and on API V1", async ()
 });
 
 test("checksum() reads one snapshot and ignores uncommitted and later writes", async () => {
-  const cluster = await Playground.start({ stores: 1 });
-  const client = await connect(cluster, { dataMode: "txn" });
-  try {
-    await fill(client);
-    const before = await client.ranges.checksum({});
-    const open = await client.begin({ mode: "pessimistic" });
-    await open.getForUpdate("key/07");
-    open.put("key/07", "new");
-    assert.equal((await client.ranges.checksum({})).checksum, before.checksum);
-    await open.commit();
-    const after = await client.ranges.checksum({});
-    assert.notEqual(after.checksum, before.checksum);
-    const again = await client.ranges.checksum({}, { ts: before.ts });
-    assert.deepEqual({ ...again }, { ...before });
-  } finally {
-    await client.close();
-    await cluster.close();
-  }
+  await using cluster = await Playground.start({ stores: 1 });
+  await using client = await connect(cluster, { dataMode: "txn" });
+  await fill(client);
+  const before = await client.ranges.checksum({});
+  const open = await client.begin({ mode: "pessimistic" });
+  await open.getForUpdate("key/07");
+  open.put("key/07", "new");
+  assert.equal((await client.ranges.checksum({})).checksum, before.checksum);
+  await open.commit();
+  const after = await client.ranges.checksum({});
+  assert.notEqual(after.checksum, before.checksum);
+  const again = await client.ranges.checksum({}, { ts: before.ts });
+  assert.deepEqual({ ...again }, { ...before });
 });
 
 test("checksum() resolves a leftover lock and includes its committed write", async () => {
@@ -129,20 +119,15 @@ test("checksum() resolves a leftover lock and includes its committed write", asy
 });
 
 test("checksum() is zero for an empty range and rejects invalid arguments and raw mode", async () => {
-  const cluster = await Playground.start({ stores: 1 });
-  const client = await connect(cluster, { dataMode: "txn" });
-  try {
-    const { ts: _, ...none } = await client.ranges.checksum({});
-    assert.deepEqual({ ...none }, { checksum: 0n, keys: 0, bytes: 0 });
-    await assert.rejects(client.ranges.checksum({ start: "m", end: "b" }), RangeError);
-    await assert.rejects(client.ranges.checksum({}, { ts: "latest" as never }), hasKind("misuse"));
-    await assert.rejects(client.ranges.checksum({}, { at: 1n } as never), TypeError);
-    await assert.rejects(client.ranges.checksum({}, { ts: 5 as never }), TypeError);
-    const raw = await connect(cluster, { dataMode: "raw" });
-    await assert.rejects(raw.ranges.checksum({}), hasKind("unsupported"));
-    await raw.close();
-  } finally {
-    await client.close();
-    await cluster.close();
-  }
+  await using cluster = await Playground.start({ stores: 1 });
+  await using client = await connect(cluster, { dataMode: "txn" });
+  const { ts: _, ...none } = await client.ranges.checksum({});
+  assert.deepEqual({ ...none }, { checksum: 0n, keys: 0, bytes: 0 });
+  await assert.rejects(client.ranges.checksum({ start: "m", end: "b" }), RangeError);
+  await assert.rejects(client.ranges.checksum({}, { ts: "latest" as never }), hasKind("misuse"));
+  await assert.rejects(client.ranges.checksum({}, { at: 1n } as never), TypeError);
+  await assert.rejects(client.ranges.checksum({}, { ts: 5 as never }), TypeError);
+  const raw = await connect(cluster, { dataMode: "raw" });
+  await assert.rejects(raw.ranges.checksum({}), hasKind("unsupported"));
+  await raw.close();
 });

@@ -4,7 +4,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
-  type Client,
   connect,
   type FlashbackProgress,
   type Timestamp,
@@ -13,18 +12,13 @@ import {
   UnfinishedFlashbackError,
 } from "../../../mod.ts";
 import { utf8Decode } from "../../../src/bytes/utf8.ts";
-import { fault, Playground } from "../../../src/playground/mod.ts";
-import { ManualClock } from "../../../src/testing/mod.ts";
+import { fault } from "../../../src/playground/mod.ts";
 import { hasKind, rejectsKind } from "../../helpers/error_kind.ts";
+import { type CallScene, startScene } from "../txn/call_fixture.ts";
 
 const RANGE = { prefix: "r/" };
 
-interface Scene extends AsyncDisposable {
-  readonly cluster: Playground;
-  readonly client: Client;
-  readonly clock: ManualClock;
-  /** Advances the clock until the promise settles. */
-  run<T>(promise: Promise<T>): Promise<T>;
+interface Fixture extends CallScene {
   put(entries: Readonly<Record<string, string | null>>): Promise<void>;
   /** Returns all entries as one string. */
   read(ts?: Timestamp): Promise<string>;
@@ -32,16 +26,11 @@ interface Scene extends AsyncDisposable {
   barriers(): Promise<string[]>;
 }
 
-async function scene({ apiVersion = 1 }: { readonly apiVersion?: 1 | 2 } = {}): Promise<Scene> {
-  const clock = new ManualClock();
-  const cluster = await Playground.start({ stores: 3, clock, seed: 1, apiVersion, dataMode: "txn" });
-  const client = await clock.run(connect(cluster, { dataMode: "txn" }));
-  const run = <T>(promise: Promise<T>): Promise<T> => clock.run(promise);
+async function setUp({ apiVersion = 1 }: { readonly apiVersion?: 1 | 2 } = {}): Promise<Fixture> {
+  const base = await startScene({}, { apiVersion });
+  const { client, run } = base;
   return {
-    cluster,
-    client,
-    clock,
-    run,
+    ...base,
     put: (entries) =>
       run(client.transaction((txn) => {
         for (const [key, value] of Object.entries(entries)) {
@@ -63,16 +52,12 @@ async function scene({ apiVersion = 1 }: { readonly apiVersion?: 1 | 2 } = {}): 
       const { states } = await run(client.pd.safePoints.states());
       return states.flatMap(({ barriers }) => barriers.map(({ name }) => name));
     },
-    async [Symbol.asyncDispose](): Promise<void> {
-      await run(client.close());
-      await cluster.close();
-    },
   };
 }
 
 /** Splits the range into four regions, writes twice, and returns a timestamp between the writes. */
-async function changed(world: Scene): Promise<Timestamp> {
-  const { client, put, run, now } = world;
+async function changed(fixture: Fixture): Promise<Timestamp> {
+  const { client, put, run, now } = fixture;
   await run(client.pd.splitRegions(["r/3", "r/5", "r/7"]));
   await put({ "a": "1", "r/1": "1", "r/2": "1", "r/4": "x".repeat(500), "r/6": "1", "r/8": "1", "z": "1" });
   const to = await now();
@@ -86,9 +71,9 @@ const RESTORED = "a=2 r/1=1 r/2=1 r/4=500 r/6=1 r/8=1 z=2";
 
 for (const apiVersion of [1, 2] as const) {
   test(`[TXN-187] flashback() restores old data and can be undone with beforeTs (API version ${apiVersion})`, async () => {
-    await using world = await scene({ apiVersion });
-    const { client, run, read, put } = world;
-    const to = await changed(world);
+    await using fixture = await setUp({ apiVersion });
+    const { client, run, read, put } = fixture;
+    const to = await changed(fixture);
     const steps: string[] = [];
     const onProgress = ({ step, regions }: FlashbackProgress): void => void steps.push(`${step} ${regions}`);
     const { regions, beforeTs } = await run(client.ranges.flashback(RANGE, { to, onProgress }));
@@ -99,7 +84,7 @@ for (const apiVersion of [1, 2] as const) {
     );
     assert.equal(await read(), RESTORED);
     assert.equal(await read(beforeTs), CHANGED);
-    assert.deepEqual(await world.barriers(), []);
+    assert.deepEqual(await fixture.barriers(), []);
     await put({ "r/5": "later" });
     assert.equal((await run(client.ranges.flashback(RANGE, { to: beforeTs }))).regions, 4);
     assert.equal(await read(), CHANGED);
@@ -107,9 +92,9 @@ for (const apiVersion of [1, 2] as const) {
 }
 
 test("[TXN-187] a range in flashback serves only older snapshots, and adjacent ranges stay writable", async () => {
-  await using world = await scene();
-  const { client, cluster, run, put } = world;
-  const to = await changed(world);
+  await using fixture = await setUp();
+  const { client, cluster, run, put } = fixture;
+  const to = await changed(fixture);
   const before = await run(client.snapshot());
   const slow = cluster.faults.add({ method: "KvFlashbackToVersion" }, fault.delay(60_000));
   let isClosed = false;
@@ -130,13 +115,13 @@ test("[TXN-187] a range in flashback serves only older snapshots, and adjacent r
   });
   assert.ok(slow.hits > 0);
   await run(flashback);
-  assert.equal(await world.read(), RESTORED.replace("a=2", "a=3").replace("z=2", "z=3"));
+  assert.equal(await fixture.read(), RESTORED.replace("a=2", "a=3").replace("z=2", "z=3"));
 });
 
 test("[TXN-187] flashback() survives lost responses, leader transfers and region splits", async () => {
-  await using world = await scene();
-  const { client, cluster, run } = world;
-  const to = await changed(world);
+  await using fixture = await setUp();
+  const { client, cluster, run } = fixture;
+  const to = await changed(fixture);
   // Makes the client's region cache stale.
   await cluster.split("r/11");
   await cluster.split("r/81");
@@ -148,13 +133,13 @@ test("[TXN-187] flashback() survives lost responses, leader transfers and region
   };
   await run(client.ranges.flashback(RANGE, { to, concurrency: 2, onProgress }));
   assert.deepEqual(lost.map(({ hits }) => hits), [2, 2]);
-  assert.equal(await world.read(), RESTORED);
+  assert.equal(await fixture.read(), RESTORED);
 });
 
 test("[TXN-187] a flashback request retried after a lost response keeps later writes to the region", async () => {
-  await using world = await scene();
-  const { client, cluster, run, put } = world;
-  const to = await changed(world);
+  await using fixture = await setUp();
+  const { client, cluster, run, put } = fixture;
+  const to = await changed(fixture);
   const lost = cluster.faults.add(
     { method: "KvFlashbackToVersion", times: 1 },
     fault.dropReply(),
@@ -164,13 +149,13 @@ test("[TXN-187] a flashback request retried after a lost response keeps later wr
   // Sorts before all changed keys, so the store's idempotency check does not see the restored ones.
   await put({ "r/0": "later" });
   await run(flashback);
-  assert.equal(await world.read(), RESTORED.replace("r/1", "r/0=later r/1"));
+  assert.equal(await fixture.read(), RESTORED.replace("r/1", "r/0=later r/1"));
 });
 
 test("[TXN-187] an interrupted flashback resumes from its cursor and keeps later writes", async () => {
-  await using world = await scene();
-  const { client, cluster, run, put } = world;
-  const to = await changed(world);
+  await using fixture = await setUp();
+  const { client, cluster, run, put } = fixture;
+  const to = await changed(fixture);
   const broken = cluster.faults.add({ method: "KvFlashbackToVersion", skip: 2 }, fault.serverIsBusy());
   const error = await run(client.ranges.flashback(RANGE, { to, concurrency: 1 }).catch((error) => error));
   assert.ok(error instanceof UnfinishedFlashbackError, String(error));
@@ -179,7 +164,7 @@ test("[TXN-187] an interrupted flashback resumes from its cursor and keeps later
   // A new flashback is rejected and leaves the first one's GC barrier in place.
   const restart = rejectsKind(run(client.ranges.flashback(RANGE, { to })), "region-unavailable");
   assert.match((await restart).message, /Another flashback has closed regions/);
-  const [held = "", ...others] = await world.barriers();
+  const [held = "", ...others] = await fixture.barriers();
   assert.match(held, /^flashback-\d+$/);
   assert.deepEqual(others, []);
   await put({ "r/0": "later", "r/1": "later" });
@@ -187,17 +172,17 @@ test("[TXN-187] an interrupted flashback resumes from its cursor and keeps later
   await assert.rejects(client.ranges.flashback({ prefix: "r" }, { to, cursor }), RangeError);
   await assert.rejects(client.ranges.flashback(RANGE, { to: to - 1n as Timestamp, cursor }), RangeError);
   await run(client.ranges.flashback(RANGE, { to, cursor }));
-  assert.equal(await world.read(), RESTORED.replace("r/1=1", "r/0=later r/1=later"));
-  assert.deepEqual(await world.barriers(), []);
+  assert.equal(await fixture.read(), RESTORED.replace("r/1=1", "r/0=later r/1=later"));
+  assert.deepEqual(await fixture.barriers(), []);
   // Resuming a finished flashback changes nothing.
   await run(client.ranges.flashback(RANGE, { to, cursor }));
-  assert.equal(await world.read(), RESTORED.replace("r/1=1", "r/0=later r/1=later"));
+  assert.equal(await fixture.read(), RESTORED.replace("r/1=1", "r/0=later r/1=later"));
 });
 
 test("[TXN-187] reopen() unlocks the regions of an abandoned flashback, whose cursor is then rejected", async () => {
-  await using world = await scene();
-  const { client, run } = world;
-  const to = await changed(world);
+  await using fixture = await setUp();
+  const { client, run } = fixture;
+  const to = await changed(fixture);
   const stop = new AbortController();
   const onProgress = ({ step, regions }: FlashbackProgress): void => {
     if (step === "restore" && regions === 1) stop.abort(new Error("enough"));
@@ -209,23 +194,23 @@ test("[TXN-187] reopen() unlocks the regions of an abandoned flashback, whose cu
   const { regions } = await run(client.ranges.reopen({}));
   assert.ok(regions === 2 || regions === 3, `${regions} regions`);
   assert.equal((await run(client.ranges.reopen({}))).regions, 0);
-  const mixed = await world.read();
+  const mixed = await fixture.read();
   assert.match(mixed, /^a=2 r\/1=1 r\/2=1 .* r\/8=2 r\/9=new z=2$/);
-  await world.put({ "r/8": "later" });
+  await fixture.put({ "r/8": "later" });
   await assert.rejects(run(client.ranges.flashback(RANGE, { to, cursor: error.cursor })), (again) => {
     assert.match(String(again), /not closed by this flashback any more/);
     return again instanceof UnfinishedFlashbackError;
   });
-  assert.equal(await world.read(), mixed.replace("r/8=2", "r/8=later"));
-  assert.deepEqual(world.cluster.crashes, []);
+  assert.equal(await fixture.read(), mixed.replace("r/8=2", "r/8=later"));
+  assert.deepEqual(fixture.cluster.crashes, []);
   await run(client.ranges.flashback(RANGE, { to }));
-  assert.equal(await world.read(), RESTORED);
+  assert.equal(await fixture.read(), RESTORED);
 });
 
 test("[TXN-187] a flashback that fails in the prepare phase changes no data and reopens its regions", async () => {
-  await using world = await scene();
-  const { client, cluster, run } = world;
-  const to = await changed(world);
+  await using fixture = await setUp();
+  const { client, cluster, run } = fixture;
+  const to = await changed(fixture);
   const reason = new Error("enough");
   const stop = new AbortController();
   const onProgress = ({ regions }: FlashbackProgress): void => {
@@ -233,8 +218,8 @@ test("[TXN-187] a flashback that fails in the prepare phase changes no data and 
   };
   const aborted = client.ranges.flashback(RANGE, { to, signal: stop.signal, onProgress });
   await assert.rejects(run(aborted), (error) => error === reason);
-  await world.put({ "r/1": "2", "r/8": "2" });
-  assert.equal(await world.read(), CHANGED);
+  await fixture.put({ "r/1": "2", "r/8": "2" });
+  assert.equal(await fixture.read(), CHANGED);
 
   // An in-flight prepare is not canceled: it could lock its region after the others were reopened.
   const leaving = new AbortController();
@@ -261,32 +246,32 @@ test("[TXN-187] a flashback that fails in the prepare phase changes no data and 
   const failed = await rejectsKind(run(client.ranges.flashback(RANGE, { to })), "timeout", "server-busy");
   assert.match(failed.message, /without changing data/);
   broken.remove();
-  await world.put({ "r/1": "2", "r/8": "2" });
-  assert.equal(await world.read(), CHANGED);
-  assert.deepEqual(await world.barriers(), []);
+  await fixture.put({ "r/1": "2", "r/8": "2" });
+  assert.equal(await fixture.read(), CHANGED);
+  assert.deepEqual(await fixture.barriers(), []);
 });
 
 test("[TXN-187] flashback() fully restores a transaction committed before the target with secondaries still locked", async () => {
-  await using world = await scene();
-  const { client, cluster, run } = world;
+  await using fixture = await setUp();
+  const { client, cluster, run } = fixture;
   await run(client.pd.splitRegions(["r/5"]));
   const stuck = cluster.faults.add({ method: "KvCommit", skip: 1 }, fault.serverIsBusy());
   await run(client.transaction((txn) => {
     txn.put("r/1", "whole");
     txn.put("r/9", "whole");
   }, { commit: "2pc" }));
-  const to = await world.now();
+  const to = await fixture.now();
   await run(client.ranges.flashback(RANGE, { to }));
   assert.ok(stuck.hits > 0);
   stuck.remove();
-  assert.equal(await world.read(), "r/1=whole r/9=whole");
+  assert.equal(await fixture.read(), "r/1=whole r/9=whole");
 });
 
 for (const commit of ["async", "2pc"] as const) {
   test(`[TXN-187] a transaction (${commit}) that commits during the prepare phase stays atomic`, async () => {
-    await using world = await scene();
-    const { client, cluster, run } = world;
-    const to = await changed(world);
+    await using fixture = await setUp();
+    const { client, cluster, run } = fixture;
+    const to = await changed(fixture);
     const writer = await run(client.begin({ commit }));
     for (const key of ["r/8", "r/81", "z"]) writer.put(key, "whole");
     // The secondaries remain locked.
@@ -305,16 +290,16 @@ for (const commit of ["async", "2pc"] as const) {
     const { beforeTs } = await run(other.ranges.flashback(RANGE, { to, concurrency: 1 }));
     stuck.remove();
     await run(other.close());
-    assert.equal(await world.read(), RESTORED.replace("z=2", "z=whole"));
+    assert.equal(await fixture.read(), RESTORED.replace("z=2", "z=whole"));
     const before = CHANGED.replace("r/8=2", "r/8=whole r/81=whole").replace("z=2", "z=whole");
-    assert.equal(await world.read(beforeTs), before);
+    assert.equal(await fixture.read(beforeTs), before);
   });
 }
 
 test("[TXN-187] a commit is undetermined, not failed, if its response is lost and flashback then locks the region", async () => {
-  await using world = await scene();
-  const { client, cluster, run, put } = world;
-  const to = await changed(world);
+  await using fixture = await setUp();
+  const { client, cluster, run, put } = fixture;
+  const to = await changed(fixture);
   const lost = cluster.faults.add({ method: "KvCommit", times: 1 }, fault.dropReply());
   const slow = cluster.faults.add({ method: "KvFlashbackToVersion" }, fault.delay(60_000));
   const commit = client.transaction((txn) => txn.put("r/1", "3"), { commit: "2pc" });
@@ -327,13 +312,13 @@ test("[TXN-187] a commit is undetermined, not failed, if its response is lost an
   await run(flashback);
   assert.equal((await run(error.resolve())).state, "committed");
   await put({ "r/0": "open" });
-  assert.equal(await world.read(), RESTORED.replace("r/1", "r/0=open r/1"));
+  assert.equal(await fixture.read(), RESTORED.replace("r/1", "r/0=open r/1"));
 });
 
 test("[TXN-187] closing the client during the prepare phase reports that regions remain locked", async () => {
-  await using world = await scene();
-  const { client, cluster, run } = world;
-  const to = await changed(world);
+  await using fixture = await setUp();
+  const { client, cluster, run } = fixture;
+  const to = await changed(fixture);
   const other = await run(connect(cluster, { dataMode: "txn" }));
   let closing: Promise<void> | undefined;
   const flashback = other.ranges.flashback(RANGE, {
@@ -347,13 +332,13 @@ test("[TXN-187] closing the client during the prepare phase reports that regions
   assert.match(error.message, /without changing data: Some regions refuse/);
   await run(closing ?? Promise.reject(new Error("it was not closed")));
   assert.ok((await run(client.ranges.reopen(RANGE))).regions >= 2);
-  assert.equal(await world.read(), CHANGED);
+  assert.equal(await fixture.read(), CHANGED);
 });
 
 test("[TXN-187] flashback() rejects an invalid timestamp, range or cursor before it prepares any region", async () => {
-  await using world = await scene();
-  const { client, cluster, run } = world;
-  const to = await changed(world);
+  await using fixture = await setUp();
+  const { client, cluster, run } = fixture;
+  const to = await changed(fixture);
   const { ranges } = client;
   await assert.rejects(ranges.flashback({ start: "r" }, { to }), RangeError);
   await assert.rejects(ranges.flashback({ end: "r" }, { to }), RangeError);
@@ -363,10 +348,10 @@ test("[TXN-187] flashback() rejects an invalid timestamp, range or cursor before
   await assert.rejects(ranges.flashback(RANGE, { to, cursor: "x" }), RangeError);
   const future = timestampOf(BigInt(Date.now()) * 2n, 0n);
   await assert.rejects(run(ranges.flashback(RANGE, { to: future })), RangeError);
-  const now = await world.now();
+  const now = await fixture.now();
   await run(client.gc(now, { waitMs: 0 }));
   await assert.rejects(run(ranges.flashback(RANGE, { to })), hasKind("snapshot-too-old"));
   assert.equal(cluster.calls.get("KvPrepareFlashbackToVersion"), 0);
   assert.equal((await run(ranges.flashback({ start: "r", end: "r" }, { to: now }))).regions, 0);
-  assert.equal(await world.read(), CHANGED);
+  assert.equal(await fixture.read(), CHANGED);
 });

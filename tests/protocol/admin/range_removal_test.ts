@@ -17,24 +17,19 @@ async function withCluster(
   options: PlaygroundOptions = {},
   clientOptions: ConnectOptions = {},
 ): Promise<void> {
-  const cluster = await Playground.start({ stores: 3, ...options });
-  const client = await connect(cluster, { dataMode: "txn", ...clientOptions });
-  try {
-    await client.transaction((txn) => KEYS.forEach((key) => txn.put(key, "1")));
-    await client.pd.splitRegions(["c", "e"]);
-    await work(client, cluster);
-  } finally {
-    await client.close();
-    await cluster.close();
-  }
+  await using cluster = await Playground.start({ stores: 3, ...options });
+  await using client = await connect(cluster, { dataMode: "txn", ...clientOptions });
+  await client.transaction((txn) => KEYS.forEach((key) => txn.put(key, "1")));
+  await client.pd.splitRegions(["c", "e"]);
+  await work(client, cluster);
 }
 
 async function keysOf(client: Client): Promise<string> {
   return (await (await client.snapshot()).scanKeys({}).toArray()).map((key) => utf8Decode(key)).join("");
 }
 
-test("[TXN-182] [KV-012] unsafeDestroy() removes data and locks on every store and notifies the regions", async () => {
-  await withCluster(async (client, cluster) => {
+test("[TXN-182] [KV-012] unsafeDestroy() removes data and locks on every store and notifies the regions", () =>
+  withCluster(async (client, cluster) => {
     const left = await client.begin({ mode: "pessimistic" });
     await left.getForUpdate("c");
     const result = await client.ranges.unsafeDestroy({ start: "b", end: "f" });
@@ -43,11 +38,10 @@ test("[TXN-182] [KV-012] unsafeDestroy() removes data and locks on every store a
     for await (const lock of client.locks.scan({})) assert.fail(`${lock.lockVersion} has a lock`);
     assert.deepEqual(["UnsafeDestroyRange", "KvDeleteRange"].map((name) => cluster.calls.get(name)), [3, 3]);
     await left.rollback();
-  });
-});
+  }));
 
-test("[KV-013] [TXN-181] delete() removes a range region by region, and removes nothing with notifyOnly", async () => {
-  await withCluster(async (client, cluster) => {
+test("[KV-013] [TXN-181] delete() removes a range region by region, and removes nothing with notifyOnly", () =>
+  withCluster(async (client, cluster) => {
     const range = { start: "b", end: "d" };
     assert.deepEqual({ ...await client.ranges.delete(range, { notifyOnly: true }) }, { regions: 2 });
     assert.equal(await keysOf(client), "abcdef");
@@ -55,8 +49,7 @@ test("[KV-013] [TXN-181] delete() removes a range region by region, and removes 
     assert.equal(await keysOf(client), "adef");
     assert.deepEqual({ ...await client.ranges.delete({ start: "d", end: "d" }) }, { regions: 0 });
     assert.equal(cluster.calls.get("UnsafeDestroyRange"), 0);
-  });
-});
+  }));
 
 test("[TXN-181] [TXN-182] an unbounded range or invalid option is rejected before any request", async () => {
   for (const options of [{}, { apiVersion: 2 }] as const) {
@@ -80,8 +73,8 @@ test("[TXN-181] [TXN-182] an unbounded range or invalid option is rejected befor
   }
 });
 
-test("[TXN-182] unsafeDestroy() names the store that failed, still reaches the others, and can be retried", async () => {
-  await withCluster(async (client, cluster) => {
+test("[TXN-182] unsafeDestroy() names the store that failed, still reaches the others, and can be retried", () =>
+  withCluster(async (client, cluster) => {
     const range = { start: "b", end: "f" };
     const rule = cluster.faults.add(
       { method: "UnsafeDestroyRange", storeId: 2n },
@@ -89,19 +82,17 @@ test("[TXN-182] unsafeDestroy() names the store that failed, still reaches the o
     );
     const error = await rejectsKind(client.ranges.unsafeDestroy(range, { concurrency: 1 }), "server");
     assert.match(error.message, /on 1 of 3 stores.*store 2: .*gc worker is too busy/);
-    assert.deepEqual([1, 2, 3].map((id) => cluster.calls.get("UnsafeDestroyRange", `store-${id}`)), [
-      1,
-      1,
-      1,
-    ]);
+    assert.deepEqual(
+      [1, 2, 3].map((id) => cluster.calls.get("UnsafeDestroyRange", `store-${id}`)),
+      [1, 1, 1],
+    );
     assert.equal(cluster.calls.get("KvDeleteRange"), 0);
     rule.remove();
     assert.equal((await client.ranges.unsafeDestroy(range)).stores, 3);
-  });
-});
+  }));
 
-test("[TXN-182] unsafeDestroy() is undetermined if a store's response is lost or the call is aborted", async () => {
-  await withCluster(async (client, cluster) => {
+test("[TXN-182] unsafeDestroy() is undetermined if a store's response is lost or the call is aborted", () =>
+  withCluster(async (client, cluster) => {
     const range = { start: "b", end: "f" };
     cluster.faults.add(
       { method: "UnsafeDestroyRange", storeId: 2n, times: 1 },
@@ -116,11 +107,10 @@ test("[TXN-182] unsafeDestroy() is undetermined if a store's response is lost or
     await until(() => rule.hits > 0, "store 2 receives the request");
     controller.abort(new Error("enough"));
     await assert.rejects(call, hasKind("undetermined"));
-  });
-});
+  }));
 
-test("[TXN-181] delete() retries region errors and fails on other errors", async () => {
-  await withCluster(async (client, cluster) => {
+test("[TXN-181] delete() retries region errors and fails on other errors", () =>
+  withCluster(async (client, cluster) => {
     cluster.faults.add({ method: "KvDeleteRange", times: 2 }, fault.epochNotMatch());
     cluster.faults.add({ method: "KvDeleteRange", skip: 2, times: 1 }, fault.notLeader());
     await client.ranges.delete({ start: "a", end: "f" });
@@ -128,11 +118,10 @@ test("[TXN-181] delete() retries region errors and fails on other errors", async
     cluster.faults.add({ method: "KvDeleteRange" }, fault.grpcStatus(GRPC.PERMISSION_DENIED));
     await assert.rejects(client.ranges.delete({ start: "a", end: "z" }));
     assert.equal(await keysOf(client), "f");
-  });
-});
+  }));
 
-test("[TXN-181] [TXN-182] range deletion affects only its keyspace and is unsupported in raw mode", async () => {
-  await withCluster(async (client, cluster) => {
+test("[TXN-181] [TXN-182] range deletion affects only its keyspace and is unsupported in raw mode", () =>
+  withCluster(async (client, cluster) => {
     const other = await connect(cluster, { keyspace: "other", dataMode: "txn" });
     await other.transaction((txn) => KEYS.forEach((key) => txn.put(key, "1")));
     await client.ranges.unsafeDestroy({ start: "a", end: "c" });
@@ -143,8 +132,7 @@ test("[TXN-181] [TXN-182] range deletion affects only its keyspace and is unsupp
     await assert.rejects(raw.ranges.delete({ prefix: "a" }), hasKind("unsupported"));
     await raw.close();
     await other.close();
-  }, { apiVersion: 2, keyspaces: ["other"] });
-});
+  }, { apiVersion: 2, keyspaces: ["other"] }));
 
 test("close() lets a range deletion that has started finish without a warning", async () => {
   for (const method of ["delete", "destroy"] as const) {
@@ -160,8 +148,8 @@ test("close() lets a range deletion that has started finish without a warning", 
   }
 });
 
-test("empty, corrupt or log-less backup records in PD do not block a deletion", async () => {
-  await withCluster(async (client) => {
+test("empty, corrupt or log-less backup records in PD do not block a deletion", () =>
+  withCluster(async (client) => {
     const heldUntilTs = `${await client.pd.timestamp() * 2n}`;
     const early = { name: "early", startHex: "", endHex: "", checkpointTs: "0", seenTs: "0", heldUntilTs };
     for (const [name, value] of Object.entries({ empty: "", damaged: "{", early: JSON.stringify(early) })) {
@@ -169,11 +157,10 @@ test("empty, corrupt or log-less backup records in PD do not block a deletion", 
     }
     await client.ranges.delete({ prefix: "b" });
     assert.equal(await keysOf(client), "acdef");
-  });
-});
+  }));
 
-test("a deletion proceeds without PD's meta storage only if it is unimplemented or ignoreBackups is set", async () => {
-  await withCluster(async (client, cluster) => {
+test("a deletion proceeds without PD's meta storage only if it is unimplemented or ignoreBackups is set", () =>
+  withCluster(async (client, cluster) => {
     const rule = cluster.faults.add({ method: "Get" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
     await client.ranges.delete({ prefix: "a" });
     rule.remove();
@@ -181,5 +168,4 @@ test("a deletion proceeds without PD's meta storage only if it is unimplemented 
     await assert.rejects(client.ranges.delete({ prefix: "b" }), /backups.*"ignoreBackups"/);
     await client.ranges.delete({ prefix: "c" }, { ignoreBackups: true });
     assert.equal(await keysOf(client), "bdef");
-  });
-});
+  }));

@@ -13,23 +13,18 @@ async function withRegions(
   work: (client: Client) => Promise<void>,
   options: { readonly clusterId?: bigint } = {},
 ): Promise<void> {
-  const cluster = await Playground.start({ stores: 1, ...options });
-  const client = await connect(cluster, { dataMode: "txn" });
-  try {
-    await client.pd.splitRegions(SPLIT_KEYS);
-    await work(client);
-  } finally {
-    await client.close();
-    await cluster.close();
-  }
+  await using cluster = await Playground.start({ stores: 1, ...options });
+  await using client = await connect(cluster, { dataMode: "txn" });
+  await client.pd.splitRegions(SPLIT_KEYS);
+  await work(client);
 }
 
 function nameOf({ range }: RangeTask): string {
   return `${utf8Decode(range.start)}-${utf8Decode(range.end)}`;
 }
 
-test("[TXN-180] [KV-014] [OBS-022] ranges.run() runs one task per region, clipped to the range, and reports progress", async () => {
-  await withRegions(async (client) => {
+test("[TXN-180] [KV-014] [OBS-022] ranges.run() runs one task per region, clipped to the range, and reports progress", () =>
+  withRegions(async (client) => {
     const seen: string[] = [];
     const last: (RangeProgress | undefined)[] = [];
     const report = await client.ranges.run({ start: "b", end: "m" }, (task) => {
@@ -51,11 +46,10 @@ test("[TXN-180] [KV-014] [OBS-022] ranges.run() runs one task per region, clippe
     assert.equal(last.length, 4);
     assert.ok(last.slice(0, 3).every((progress) => typeof progress?.cursor === "string"));
     assert.equal(last.at(-1)?.cursor, undefined);
-  });
-});
+  }));
 
-test("[TXN-180] regionsPerTask groups regions, and an empty range has no tasks", async () => {
-  await withRegions(async (client) => {
+test("[TXN-180] regionsPerTask groups regions, and an empty range has no tasks", () =>
+  withRegions(async (client) => {
     const seen: string[] = [];
     const { regions, tasks } = await client.ranges.run({}, (task) => {
       seen.push(`${nameOf(task)}:${task.regions}`);
@@ -63,11 +57,10 @@ test("[TXN-180] regionsPerTask groups regions, and an empty range has no tasks",
     assert.deepEqual({ seen, regions, tasks }, { seen: ["-p:4", "p-:2"], regions: 6, tasks: 2 });
     const none = await client.ranges.run({ start: "c", end: "c" }, () => assert.fail("there is no key"));
     assert.deepEqual({ tasks: none.tasks, cursor: none.cursor }, { tasks: 0, cursor: undefined });
-  });
-});
+  }));
 
-test("[TXN-180] the first failure aborts the other tasks, and the cursor resumes after the completed prefix", async () => {
-  await withRegions(async (client) => {
+test("[TXN-180] the first failure aborts the other tasks, and the cursor resumes after the completed prefix", () =>
+  withRegions(async (client) => {
     const failure = new Error("the disk is full");
     const aborted: unknown[] = [];
     let cursor: string | undefined;
@@ -88,11 +81,10 @@ test("[TXN-180] the first failure aborts the other tasks, and the cursor resumes
     const again: string[] = [];
     await client.ranges.run({}, (task) => again.push(nameOf(task)), { cursor, concurrency: 1 });
     assert.deepEqual(again, ["c-f", "f-k", "k-p", "p-t", "t-"]);
-  });
-});
+  }));
 
-test("[TXN-180] a task that ignores its signal does not delay an abort, a timeout or close()", async () => {
-  await withRegions(async (client) => {
+test("[TXN-180] a task that ignores its signal does not delay an abort, a timeout or close()", () =>
+  withRegions(async (client) => {
     const controller = new AbortController();
     const reason = new Error("enough");
     const started = Promise.withResolvers<void>();
@@ -108,11 +100,10 @@ test("[TXN-180] a task that ignores its signal does not delay an abort, a timeou
     const closed = assert.rejects(client.ranges.run({}, never), hasKind("closed"));
     await client.close();
     await closed;
-  });
-});
+  }));
 
-test("[TXN-180] tasks have no gaps or overlaps if regions split during the run", async () => {
-  await withRegions(async (client) => {
+test("[TXN-180] tasks have no gaps or overlaps if regions split during the run", () =>
+  withRegions(async (client) => {
     const seen: string[] = [];
     await client.ranges.run({}, async (task) => {
       if (seen.length === 0) await client.pd.splitRegions(["a", "d", "g", "q", "x"]);
@@ -124,8 +115,7 @@ test("[TXN-180] tasks have no gaps or overlaps if regions split during the run",
     for (const [index, [start]] of ends.entries()) {
       if (index > 0) assert.equal(start, ends[index - 1]?.[1]);
     }
-  });
-});
+  }));
 
 test("[TXN-180] a cursor from another range or cluster is rejected before any task runs", async () => {
   const fail = (): never => assert.fail("nothing is to be done");
@@ -168,8 +158,8 @@ test("[TXN-180] a cursor from another keyspace is rejected", async () => {
   }
 });
 
-test("[TXN-180] ranges.run() rejects invalid arguments", async () => {
-  await withRegions(async (client) => {
+test("[TXN-180] ranges.run() rejects invalid arguments", () =>
+  withRegions(async (client) => {
     const work = () => {};
     await assert.rejects(client.ranges.run({ start: "m", end: "b" }, work), RangeError);
     await assert.rejects(client.ranges.run({}, undefined as never), TypeError);
@@ -180,5 +170,4 @@ test("[TXN-180] ranges.run() rejects invalid arguments", async () => {
       await assert.rejects(client.ranges.run({}, (task) => task.count(count as never)), TypeError);
     }
     await assert.rejects(client.ranges.run({}, (task) => task.count({ bytes: NaN })), RangeError);
-  });
-});
+  }));

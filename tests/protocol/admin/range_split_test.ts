@@ -3,47 +3,22 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect, type RangeInput } from "../../../mod.ts";
+import { connect, type RangeInput } from "../../../mod.ts";
 import { utf8Decode } from "../../../src/bytes/utf8.ts";
-import { fault, Playground } from "../../../src/playground/mod.ts";
-import { ManualClock } from "../../../src/testing/mod.ts";
+import { fault } from "../../../src/playground/mod.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
+import { type CallScene, startScene } from "../txn/call_fixture.ts";
 
-interface Scene extends AsyncDisposable {
-  readonly cluster: Playground;
-  readonly client: Client;
-  /** Advances the clock until the promise settles. */
-  run<T>(promise: Promise<T>): Promise<T>;
-  /** Returns the start keys of the range's regions, according to PD. */
-  startKeys(range?: RangeInput): Promise<string[]>;
-}
-
-async function scene({ apiVersion = 1 }: { readonly apiVersion?: 1 | 2 } = {}): Promise<Scene> {
-  const clock = new ManualClock();
-  const cluster = await Playground.start({ stores: 3, clock, seed: 1, apiVersion, dataMode: "txn" });
-  const client = await clock.run(connect(cluster, { dataMode: "txn" }));
-  return {
-    cluster,
-    client,
-    run: (promise) => clock.run(promise),
-    startKeys: (range = {}) =>
-      clock.run((async () => {
-        const starts: string[] = [];
-        for await (const { start } of client.pd.regions(range)) starts.push(utf8Decode(start));
-        return starts;
-      })()),
-    async [Symbol.asyncDispose](): Promise<void> {
-      await clock.run(client.close());
-      await cluster.close();
-    },
-  };
+/** Returns the start keys of the range's regions, according to PD. */
+async function startKeys({ client, run }: CallScene, range: RangeInput = {}): Promise<string[]> {
+  return (await run(Array.fromAsync(client.pd.regions(range)))).map(({ start }) => utf8Decode(start));
 }
 
 function numbered(prefix: string, count: number): string[] {
   return Array.from({ length: count }, (_, index) => `${prefix}${String(index).padStart(5, "0")}`);
 }
 
-async function fill({ client, run }: Scene, keys: readonly string[], value = "v"): Promise<void> {
+async function fill({ client, run }: CallScene, keys: readonly string[], value = "v"): Promise<void> {
   await run(client.transaction((txn) => {
     for (const key of keys) txn.put(key, value);
   }));
@@ -51,48 +26,44 @@ async function fill({ client, run }: Scene, keys: readonly string[], value = "v"
 
 for (const apiVersion of [1, 2] as const) {
   test(`[TXN-185] split() creates regions with equal entry counts (API version ${apiVersion})`, async () => {
-    await using world = await scene({ apiVersion });
-    const { client, cluster, run } = world;
-    await fill(world, [...numbered("a/", 50), ...numbered("b/", 60), ...numbered("c/", 50)]);
+    await using fixture = await startScene({}, { apiVersion });
+    const { client, cluster, run } = fixture;
+    await fill(fixture, [...numbered("a/", 50), ...numbered("b/", 60), ...numbered("c/", 50)]);
     const { boundaries, ...rest } = await run(client.ranges.split({ prefix: "b/" }, { regions: 4 }));
     const wanted = ["b/", "b/00015", "b/00030", "b/00045", "b0"];
     assert.deepEqual(boundaries.map(utf8Decode), wanted);
     assert.deepEqual({ ...rest }, { borders: boundaries, regions: 5, failedRegionIds: [] });
-    assert.deepEqual(await world.startKeys(), ["", ...wanted]);
+    assert.deepEqual(await startKeys(fixture), ["", ...wanted]);
     // Repeating the call changes nothing and sends no split request.
-    const asked = cluster.calls.get("SplitRegion");
+    const splits = cluster.calls.get("SplitRegion");
     await run(client.ranges.split({ prefix: "b/" }, { regions: 4 }, { scatter: false }));
-    assert.deepEqual(await world.startKeys(), ["", ...wanted]);
-    assert.deepEqual([asked, cluster.calls.get("SplitRegion")], [1, 1]);
+    assert.deepEqual(await startKeys(fixture), ["", ...wanted]);
+    assert.deepEqual([splits, cluster.calls.get("SplitRegion")], [1, 1]);
   });
 }
 
 test("[TXN-185] split() creates regions of regionBytes, regardless of existing boundaries", async () => {
-  await using world = await scene();
-  const { client, cluster, run } = world;
-  await fill(world, numbered("small/", 100));
-  await fill(world, numbered("tall/", 20), "v".repeat(990));
+  await using fixture = await startScene();
+  const { client, cluster, run } = fixture;
+  await fill(fixture, numbered("small/", 100));
+  await fill(fixture, numbered("tall/", 20), "v".repeat(990));
   await cluster.split("tall/00007");
   const split = client.ranges.split({ start: "small/", end: "tall0" }, { regionBytes: 5_000 });
   const { boundaries } = await run(split);
-  assert.deepEqual(boundaries.map(utf8Decode), [
-    "small/",
-    "tall/00003",
-    "tall/00008",
-    "tall/00013",
-    "tall/00018",
-    "tall0",
-  ]);
+  assert.deepEqual(
+    boundaries.map(utf8Decode),
+    ["small/", "tall/00003", "tall/00008", "tall/00013", "tall/00018", "tall0"],
+  );
 });
 
 test("[TXN-185] split() divides a large range about evenly with few scans", async () => {
-  await using world = await scene();
-  const { client, cluster, run } = world;
+  await using fixture = await startScene();
+  const { client, cluster, run } = fixture;
   const keys = numbered("n/", 10_000);
-  await fill(world, keys, "v".repeat(20));
+  await fill(fixture, keys, "v".repeat(20));
   await cluster.split("n/00500");
   await run(client.ranges.split({ prefix: "n/" }, { regions: 10 }, { scatter: false }));
-  const boundaries = (await world.startKeys({ prefix: "n/" })).filter((key) => key !== "n/00500");
+  const boundaries = (await startKeys(fixture, { prefix: "n/" })).filter((key) => key !== "n/00500");
   assert.equal(boundaries.length, 10);
   for (const [index, key] of boundaries.slice(1).entries()) {
     const seen = keys.indexOf(key);
@@ -100,24 +71,24 @@ test("[TXN-185] split() divides a large range about evenly with few scans", asyn
   }
   assert.ok((cluster.calls.get("KvScan") ?? 0) < 20);
   // A size in the wrong unit is rejected instead of creating a region per sample.
-  const before = await world.startKeys();
+  const before = await startKeys(fixture);
   await assert.rejects(run(client.ranges.split({ prefix: "n/" }, { regionBytes: 1 })), RangeError);
-  assert.deepEqual(await world.startKeys(), before);
+  assert.deepEqual(await startKeys(fixture), before);
 });
 
 test("[TXN-185] split() retries after a lost response until every split key is a boundary", async () => {
-  await using world = await scene();
-  const { client, cluster, run } = world;
-  await fill(world, numbered("k/", 10));
+  await using fixture = await startScene();
+  const { client, cluster, run } = fixture;
+  await fill(fixture, numbered("k/", 10));
   const lost = cluster.faults.add({ method: "SplitRegion", times: 1 }, fault.dropReply());
   const { boundaries } = await run(client.ranges.split({ prefix: "k/" }, { regions: 2 }));
   assert.equal(lost.hits, 1);
-  assert.deepEqual(await world.startKeys(), ["", ...boundaries.map(utf8Decode)]);
+  assert.deepEqual(await startKeys(fixture), ["", ...boundaries.map(utf8Decode)]);
 });
 
 test("[TXN-185] [KV-008] [KV-009] scatter() spreads region leaders evenly across stores", async () => {
-  await using world = await scene();
-  const { client, run } = world;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   await run(client.pd.splitRegions(numbered("s/", 300)));
   const { regions, failedRegionIds } = await run(client.ranges.scatter({ prefix: "s/" }));
   assert.deepEqual([regions, failedRegionIds], [301, []]);
@@ -132,8 +103,8 @@ test("[TXN-185] [KV-008] [KV-009] scatter() spreads region leaders evenly across
 });
 
 test("[TXN-185] split() and scatter() reject invalid arguments, and an empty range is not split", async () => {
-  await using world = await scene();
-  const { client, run } = world;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   const { ranges } = client;
   await assert.rejects(ranges.split({ start: "m", end: "b" }, { regions: 2 }), RangeError);
   await assert.rejects(ranges.split({}, { regions: 0 }), RangeError);
@@ -146,7 +117,7 @@ test("[TXN-185] split() and scatter() reject invalid arguments, and an empty ran
   assert.deepEqual((await run(ranges.split({ start: "c", end: "c" }, { regions: 2 }))).boundaries, []);
   // Without data there are no split keys.
   assert.deepEqual((await run(ranges.split({}, { regions: 8 }))).boundaries, []);
-  const raw = await run(connect(world.cluster, { dataMode: "raw" }));
+  const raw = await run(connect(fixture.cluster, { dataMode: "raw" }));
   await assert.rejects(raw.ranges.split({}, { regions: 2 }), hasKind("unsupported"));
   await run(raw.close());
 });

@@ -72,8 +72,8 @@ const INTENTS: readonly (readonly [steps: readonly Verb[], absent: End, present:
 for (const mode of ["optimistic", "pessimistic"] as const) {
   for (const [steps, absent, present] of INTENTS) {
     test(`[TXN-034] [TXN-057] ${steps.join(", ")} on one key gives the expected result for an absent and an existing key (${mode})`, async () => {
-      await using scene = await startScene();
-      const { client, run } = scene;
+      await using fixture = await startScene();
+      const { client, run } = fixture;
       for (const [end, before] of [[absent, undefined], [present, "old"]] as const) {
         if (before === undefined) await run(client.transaction((txn) => txn.delete("k")));
         else await run(client.transaction((txn) => txn.put("k", before)));
@@ -98,31 +98,31 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
           // Only the step is rejected; the transaction stays usable.
           assert.equal(txn.state, "active");
           await run(txn.rollback());
-          assert.equal(await scene.valueOf("k"), before);
+          assert.equal(await fixture.valueOf("k"), before);
         } else if ("error" in end) {
           // A pessimistic lock may report the error before the commit does.
           failed ??= await run(txn.commit()).then(() => undefined, (error) => error);
           assert.equal(TikvError.is(failed) && failed.kind, end.error, String(failed));
           await run(txn.rollback());
-          assert.equal(await scene.valueOf("k"), before);
-          assert.notEqual(await scene.valueOf("other"), String(before));
+          assert.equal(await fixture.valueOf("k"), before);
+          assert.notEqual(await fixture.valueOf("other"), String(before));
         } else {
           assert.equal(failed, undefined);
           await run(txn.commit());
-          assert.equal(await scene.valueOf("k"), end.value);
-          assert.equal(await scene.valueOf("other"), String(before));
+          assert.equal(await fixture.valueOf("k"), end.value);
+          assert.equal(await fixture.valueOf("other"), String(before));
         }
         await run(client.transaction((again) => again.delete("other")));
-        await scene.clock.advance(1_000);
-        assert.deepEqual(await scene.lockedKeys(), []);
+        await fixture.clock.advance(1_000);
+        assert.deepEqual(await fixture.lockedKeys(), []);
       }
     });
   }
 }
 
 test("[TXN-033] [T-74] writing an empty value throws a RangeError, also if a codec produced it", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   await run(client.transaction((txn) => txn.put("k", "old")));
   await run(client.transaction((txn) => {
     const texts = txn.sub("", { key: codec.utf8, value: codec.utf8 });
@@ -134,12 +134,12 @@ test("[TXN-033] [T-74] writing an empty value throws a RangeError, also if a cod
     }
     assert.deepEqual([txn.keyCount, txn.sizeBytes, txn.isReadOnly], [0, 0, true]);
   }));
-  assert.equal(await scene.valueOf("k"), "old");
+  assert.equal(await fixture.valueOf("k"), "old");
 });
 
 test("an object value or a RawKV option throws a TypeError that names the alternative", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   const txn = await run(client.begin());
   assert.throws(() => txn.put("k", { n: 1 } as never), (error) => {
     return error instanceof TypeError && error.message.includes("codec.json()");
@@ -153,8 +153,8 @@ test("an object value or a RawKV option throws a TypeError that names the altern
 });
 
 test("a codec that returns no Uint8Array throws a TypeError and writes nothing", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   for (const wrong of ["text", undefined, 7, new ArrayBuffer(3)]) {
     const encode = (): Uint8Array => wrong as unknown as Uint8Array;
     const broken = { encode, decode: (bytes: Uint8Array) => bytes, ordered: true };
@@ -167,13 +167,13 @@ test("a codec that returns no Uint8Array throws a TypeError and writes nothing",
 });
 
 test("the empty key can be written and read", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   await run(client.transaction(async (txn) => {
     txn.put("", "v");
     assert.deepEqual(await txn.get(""), new TextEncoder().encode("v"));
   }));
-  assert.equal(await scene.valueOf(""), "v");
+  assert.equal(await fixture.valueOf(""), "v");
 });
 
 const TOO_LARGE:
@@ -193,8 +193,8 @@ const TOO_LARGE:
 
 for (const [name, options, write] of TOO_LARGE) {
   test(`[TXN-051] [T-67] exceeding the limit on ${name} rejects the write and leaves the transaction usable`, async () => {
-    await using scene = await startScene();
-    const { client, run } = scene;
+    await using fixture = await startScene();
+    const { client, run } = fixture;
     const txn = await run(client.begin(options));
     txn.put("a", "1");
     txn.put("b", "2");
@@ -203,14 +203,14 @@ for (const [name, options, write] of TOO_LARGE) {
     assert.deepEqual([txn.keyCount, txn.sizeBytes], before);
     assert.equal(await run(txn.get("k")), undefined);
     await run(txn.commit());
-    assert.equal(await scene.valueOf("a"), "1");
-    assert.equal(await scene.valueOf("k"), undefined);
+    assert.equal(await fixture.valueOf("a"), "1");
+    assert.equal(await fixture.valueOf("k"), undefined);
   });
 }
 
 test("[TXN-051] size limits apply by default, and Infinity disables one", async () => {
-  await using scene = await startScene({ maxEntryBytes: 1_000 });
-  const { client, run } = scene;
+  await using fixture = await startScene({ maxEntryBytes: 1_000 });
+  const { client, run } = fixture;
   const MIB = 1024 * 1024;
   const txn = await run(client.begin());
   throwsKind(() => txn.put("k", "x".repeat(1_000)), "too-large");
@@ -229,20 +229,20 @@ test("[TXN-051] size limits apply by default, and Infinity disables one", async 
 });
 
 test("lock() beyond maxKeys is rejected before the lock is acquired", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   const txn = await run(client.begin({ mode: "pessimistic", maxKeys: 2 }));
   await run(txn.lock(["a", "b"]));
   await assert.rejects(run(txn.lock(["c"])), { kind: "too-large" });
   assert.equal(txn.keyCount, 2);
-  assert.deepEqual(await scene.lockedKeys(), ["a", "b"]);
+  assert.deepEqual(await fixture.lockedKeys(), ["a", "b"]);
   await run(txn.rollback());
-  assert.deepEqual(await scene.lockedKeys(), []);
+  assert.deepEqual(await fixture.lockedKeys(), []);
 });
 
 test("[TXN-036] calls on a finished transaction are misuse errors, but repeating commit or rollback is idempotent", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   const ends: Record<string, [end: (txn: Transaction) => Promise<unknown>, words: RegExp]> = {
     committed: [(txn) => txn.commit(), /the transaction was committed$/],
     "rolled-back": [(txn) => txn.rollback(), /the transaction was rolled back$/],
@@ -288,12 +288,12 @@ test("[TXN-036] calls on a finished transaction are misuse errors, but repeating
     await txn[Symbol.asyncDispose]();
     assert.equal(txn.state, state);
   }
-  assert.equal(await scene.valueOf("k"), "committed");
+  assert.equal(await fixture.valueOf("k"), "committed");
 });
 
 test("[T-73] [TXN-061] writes and rollback are rejected during a commit", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const txn = await run(client.begin({ mode, commit: "2pc" }));
     txn.put("a", mode);
@@ -301,14 +301,14 @@ test("[T-73] [TXN-061] writes and rollback are rejected during a commit", async 
     throwsKind(() => txn.put("b", mode), "misuse");
     await assert.rejects(txn.rollback(), { kind: "misuse" });
     await run(committing);
-    assert.equal(await scene.valueOf("a"), mode);
-    assert.equal(await scene.valueOf("b"), undefined);
+    assert.equal(await fixture.valueOf("a"), mode);
+    assert.equal(await fixture.valueOf("b"), undefined);
   }
 });
 
 test("[TXN-052] a failed statement discards its writes and keeps earlier ones", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   await run(client.transaction(async (txn) => {
     txn.put("a", "before");
     await assert.rejects(
@@ -323,13 +323,13 @@ test("[TXN-052] a failed statement discards its writes and keeps earlier ones", 
     assert.deepEqual([txn.keyCount], [1]);
     assert.equal(await txn.statement(() => (txn.put("d", "kept"), 7)), 7);
   }));
-  const all = await Promise.all(["a", "b", "c", "d"].map((key) => scene.valueOf(key)));
+  const all = await Promise.all(["a", "b", "c", "d"].map((key) => fixture.valueOf(key)));
   assert.deepEqual(all, ["before", undefined, undefined, "kept"]);
 });
 
 test("[TXN-052] concurrent statements fail the transaction with a misuse error", async () => {
-  await using scene = await startScene();
-  const { client, clock, run } = scene;
+  await using fixture = await startScene();
+  const { client, clock, run } = fixture;
   const unhandled = await unhandledDuring(async () => {
     const running = client.transaction(async (txn) => {
       const slow = txn.statement(async () => {
@@ -349,12 +349,12 @@ test("[TXN-052] concurrent statements fail the transaction with a misuse error",
     });
   });
   assert.deepEqual(unhandled, []);
-  assert.equal(await scene.valueOf("a"), undefined);
+  assert.equal(await fixture.valueOf("a"), undefined);
 });
 
 test("[TXN-053] [T-75] rollbackTo() undoes a same-length overwrite and rejects another transaction's savepoint", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   const other = await run(client.begin());
   await run(client.transaction((txn) => {
     txn.put("k", "v1");
@@ -372,13 +372,13 @@ test("[TXN-053] [T-75] rollbackTo() undoes a same-length overwrite and rejects a
     throwsKind(() => other.rollbackTo(savepoint), "misuse");
   }));
   await run(other.rollback());
-  assert.equal(await scene.valueOf("k"), "v1");
-  assert.equal(await scene.valueOf("new"), undefined);
+  assert.equal(await fixture.valueOf("k"), "v1");
+  assert.equal(await fixture.valueOf("new"), undefined);
 });
 
 test("[TXN-004] invalid options are rejected by name before any request", async () => {
-  await using scene = await startScene();
-  const { client, calls, run } = scene;
+  await using fixture = await startScene();
+  const { client, calls, run } = fixture;
   const types: readonly Record<string, unknown>[] = [
     { mod: "pessimistic" },
     { mode: 1 },

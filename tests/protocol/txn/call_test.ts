@@ -16,12 +16,13 @@ import { defineCollection } from "../../../src/collection/mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { unhandledDuring } from "../../helpers/unhandled.ts";
 import { startScene } from "./call_fixture.ts";
+import { hasKind } from "../../helpers/error_kind.ts";
 
 const numbers = { key: codec.utf8, value: codec.uint64 };
 
 test("a write conflict reruns the callback in a new transaction, and the old one reports the conflict", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   const handles: Transaction[] = [];
   const value = await run(client.transaction(async (txn) => {
     handles.push(txn);
@@ -48,12 +49,12 @@ test("a write conflict reruns the callback in a new transaction, and the old one
   // `commit()` is idempotent and returns the same error.
   await assert.rejects(run(first.commit()), { kind: "write-conflict" });
   await run(first.rollback());
-  assert.deepEqual(await scene.lockedKeys(), []);
+  assert.deepEqual(await fixture.lockedKeys(), []);
 });
 
 test("a write conflict wrapped as the cause of another error is retried", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   let runs = 0;
   const value = await run(client.transaction(async () => {
     runs++;
@@ -72,8 +73,8 @@ test("a write conflict wrapped as the cause of another error is retried", async 
 
 for (const commit of ["auto", "2pc"] as const) {
   test(`[T-01] a commit (${commit}) whose response is lost is not retried, and resolve() returns its outcome`, async () => {
-    await using scene = await startScene();
-    const { client, cluster, clock, run } = scene;
+    await using fixture = await startScene();
+    const { client, cluster, clock, run } = fixture;
     await run(client.transaction((txn) => txn.put("a", "old")));
     let runs = 0;
     const method = commit === "2pc" ? "KvCommit" : "KvPrewrite";
@@ -89,15 +90,15 @@ for (const commit of ["auto", "2pc"] as const) {
     _lost.remove();
     const outcome = await run(error.resolve({ timeoutMs: 60_000 }));
     assert.equal(outcome.state, "committed");
-    assert.equal(await scene.valueOf("a"), "new");
-    assert.equal(await scene.valueOf("z"), "new");
+    assert.equal(await fixture.valueOf("a"), "new");
+    assert.equal(await fixture.valueOf("z"), "new");
     assert.ok(clock.now() > 0);
   });
 }
 
 test("[T-01] a callback that has committed is not rerun after a conflict in another transaction", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   let runs = 0;
   const running = client.transaction(async (txn) => {
     runs++;
@@ -110,12 +111,12 @@ test("[T-01] a callback that has committed is not rerun after a conflict in anot
   });
   await assert.rejects(run(running), { kind: "write-conflict" });
   assert.equal(runs, 1);
-  assert.equal(await scene.valueOf("orders"), "1");
+  assert.equal(await fixture.valueOf("orders"), "1");
 });
 
 test("transaction() honors a commit or rollback made by the callback", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   assert.equal(
     await run(client.transaction(async (txn) => {
       txn.put("a", "1");
@@ -131,18 +132,18 @@ test("transaction() honors a commit or rollback made by the callback", async () 
     })),
     "rolled-back",
   );
-  assert.equal(await scene.valueOf("a"), "1");
+  assert.equal(await fixture.valueOf("a"), "1");
   // `transaction()` awaits a commit or rollback that the callback did not await.
   await run(client.transaction((txn) => {
     txn.put("a", "3");
     void txn.commit();
   }));
-  assert.equal(await scene.valueOf("a"), "3");
+  assert.equal(await fixture.valueOf("a"), "3");
   await run(client.transaction((txn) => {
     txn.put("a", "4");
     void txn.rollback();
   }));
-  assert.equal(await scene.valueOf("a"), "3");
+  assert.equal(await fixture.valueOf("a"), "3");
   // A commit error that the callback swallows still causes a retry.
   let runs = 0;
   const unhandled = await unhandledDuring(async () => {
@@ -155,7 +156,7 @@ test("transaction() honors a commit or rollback made by the callback", async () 
   });
   assert.equal(runs, 2);
   assert.deepEqual(unhandled, []);
-  assert.equal(await scene.valueOf("a"), "mine");
+  assert.equal(await fixture.valueOf("a"), "mine");
 });
 
 const people = defineCollection({
@@ -192,8 +193,8 @@ const AWAITED = {
 
 for (const [forgotten, call] of Object.entries(AWAITED)) {
   test(`a missing await of ${forgotten} fails with a misuse error that names it, and writes nothing`, async () => {
-    await using scene = await startScene();
-    const { client, run } = scene;
+    await using fixture = await startScene();
+    const { client, run } = fixture;
     await run(client.transaction((txn) => txn.put("k", "old")));
     let runs = 0;
     const unhandled = await unhandledDuring(async () => {
@@ -214,14 +215,14 @@ for (const [forgotten, call] of Object.entries(AWAITED)) {
     });
     assert.deepEqual(unhandled, []);
     assert.equal(runs, 1);
-    assert.equal(await scene.valueOf("k"), "old");
-    assert.deepEqual(await scene.lockedKeys(), []);
+    assert.equal(await fixture.valueOf("k"), "old");
+    assert.deepEqual(await fixture.lockedKeys(), []);
   });
 }
 
 test("a callback that never settles times out and releases its locks", async () => {
-  await using scene = await startScene();
-  const { client, clock, run } = scene;
+  await using fixture = await startScene();
+  const { client, clock, run } = fixture;
   let handle: Transaction | undefined;
   const begin = clock.now();
   const unhandled = await unhandledDuring(async () => {
@@ -236,12 +237,12 @@ test("a callback that never settles times out and releases its locks", async () 
   assert.equal(clock.now() - begin, 5_000);
   assert.equal(handle?.state, "rolled-back");
   await clock.advance(100);
-  assert.deepEqual(await scene.lockedKeys(), []);
+  assert.deepEqual(await fixture.lockedKeys(), []);
 });
 
 test("[T-18] [TXN-013] an abort rejects immediately during a wait, read or lock, and releases the locks", async () => {
-  await using scene = await startScene();
-  const { client, cluster, clock, run } = scene;
+  await using fixture = await startScene();
+  const { client, cluster, clock, run } = fixture;
   const reason = new Error("the caller went away");
   const bodies: Record<string, (txn: Transaction, abort: () => void) => Promise<unknown>> = {
     "while it waits for something else": (_, abort) => {
@@ -272,15 +273,15 @@ test("[T-18] [TXN-013] an abort rejects immediately during a wait, read or lock,
     });
     assert.deepEqual(unhandled, [], where);
     await clock.advance(1_000);
-    assert.deepEqual(await scene.lockedKeys(), [], where);
-    assert.equal(await scene.valueOf("a"), undefined, where);
+    assert.deepEqual(await fixture.lockedKeys(), [], where);
+    assert.equal(await fixture.valueOf("a"), undefined, where);
   }
 });
 
 test("[TXN-002] close() during the callback rejects with a closed error and releases the locks", async () => {
-  await using scene = await startScene();
-  const { clock, run } = scene;
-  const client = await scene.open();
+  await using fixture = await startScene();
+  const { clock, run } = fixture;
+  const client = await fixture.open();
   let handle: Transaction | undefined;
   const unhandled = await unhandledDuring(async () => {
     const running = client.transaction(async (txn) => {
@@ -289,9 +290,9 @@ test("[TXN-002] close() during the callback rejects with a closed error and rele
       txn.put("a", "1");
       await new Promise(() => {});
     }, { mode: "pessimistic" });
-    const failed = assert.rejects(running, (error) => TikvError.is(error) && error.kind === "closed");
+    const failed = assert.rejects(running, hasKind("closed"));
     await clock.advance(1_000);
-    assert.equal((await scene.lockedKeys()).length, 2);
+    assert.equal((await fixture.lockedKeys()).length, 2);
     await run(client.close());
     await run(failed);
   });
@@ -301,24 +302,24 @@ test("[TXN-002] close() during the callback rejects with a closed error and rele
     return TikvError.is(error) && error.kind === "misuse" && TikvError.is(error.cause) &&
       error.cause.kind === "closed";
   });
-  assert.deepEqual(await scene.lockedKeys(), []);
+  assert.deepEqual(await fixture.lockedKeys(), []);
 });
 
 test("[TXN-002] close() releases the locks of an open transaction", async () => {
-  await using scene = await startScene();
-  const { run } = scene;
-  const client = await scene.open();
+  await using fixture = await startScene();
+  const { run } = fixture;
+  const client = await fixture.open();
   const txn = await run(client.begin({ mode: "pessimistic" }));
   await run(txn.lock(["a"]));
   await run(client.close());
-  assert.deepEqual(await scene.lockedKeys(), []);
+  assert.deepEqual(await fixture.lockedKeys(), []);
   await assert.rejects(run(txn.commit()), { kind: "misuse" });
 });
 
 test("[TXN-110] after a conflict the retry locks the keys up front and does not conflict again", async () => {
-  await using scene = await startScene();
-  const { client, clock, calls, run } = scene;
-  const other = await scene.open();
+  await using fixture = await startScene();
+  const { client, clock, calls, run } = fixture;
+  const other = await fixture.open();
   const modes: string[] = [];
   const increment = (by: typeof client) =>
     by.transaction(async (txn) => {
@@ -338,12 +339,12 @@ test("[TXN-110] after a conflict the retry locks the keys up front and does not 
   // One optimistic and one pessimistic attempt each; a third would mean that locking up front failed.
   assert.ok(modes.length <= 24, `${modes.length} runs`);
   assert.ok(calls.some(({ method }) => method === "KvPessimisticLock"));
-  assert.deepEqual(await scene.lockedKeys(), []);
+  assert.deepEqual(await fixture.lockedKeys(), []);
 });
 
 test("[TXN-110] leftover locks of a committed transaction do not cause a retry", async () => {
-  await using scene = await startScene({}, { splitKeys: ["m"] });
-  const { client, cluster, run } = scene;
+  await using fixture = await startScene({}, { splitKeys: ["m"] });
+  const { client, cluster, run } = fixture;
   cluster.faults.add({ method: "KvCommit", key: "z" }, fault.delay(100));
   let runs = 0;
   for (const commit of ["2pc", "async"] as const) {
@@ -359,8 +360,8 @@ test("[TXN-110] leftover locks of a committed transaction do not cause a retry",
 });
 
 test("[TXN-110] an optimistic attempt that can retry pessimistically does not wait for a lock while it holds others", async () => {
-  await using scene = await startScene({}, { splitKeys: ["m"] });
-  const { client, clock, run } = scene;
+  await using fixture = await startScene({}, { splitKeys: ["m"] });
+  const { client, clock, run } = fixture;
   const locking = await run(client.begin({ mode: "pessimistic" }));
   await run(locking.getForUpdate("z"));
   locking.put("z", "first");
@@ -379,13 +380,13 @@ test("[TXN-110] an optimistic attempt that can retry pessimistically does not wa
   assert.deepEqual(modes, ["optimistic", "pessimistic"]);
   const end = await run(client.snapshot());
   assert.deepEqual(await run(end.get("z")), new TextEncoder().encode("second"));
-  assert.deepEqual(await scene.lockedKeys(), []);
+  assert.deepEqual(await fixture.lockedKeys(), []);
 });
 
 for (const commit of ["1pc", "async"] as const) {
   test(`[TXN-092] [TXN-098] a causally consistent commit (${commit}) has a commitTs above every version that it read`, async () => {
-    await using scene = await startScene({}, { splitKeys: ["m"] });
-    const { client, cluster, run } = scene;
+    await using fixture = await startScene({}, { splitKeys: ["m"] });
+    const { client, cluster, run } = fixture;
     await run(cluster.moveLeader("z", cluster.stores().at(-1)?.id));
     // The new leader syncs its max_ts with PD now, and not again.
     await run(client.transaction((other) => other.put("y", "1")));
@@ -404,8 +405,8 @@ for (const commit of ["1pc", "async"] as const) {
 }
 
 test("a function that takes a Reader accepts transactions, views and snapshots", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   const users = { key: codec.utf8, value: codec.json<{ name: string }>() };
   const nameOf = async (kv: Reader<typeof users.key, typeof users.value>, id: string) => {
     assert.equal(await kv.has(id), (await kv.get(id)) !== undefined);
@@ -428,8 +429,8 @@ test("a function that takes a Reader accepts transactions, views and snapshots",
 });
 
 test("[TXN-004] await using rolls back an uncommitted transaction and releases its locks", async () => {
-  await using scene = await startScene();
-  const { client, clock, run } = scene;
+  await using fixture = await startScene();
+  const { client, clock, run } = fixture;
   let left: Transaction | undefined;
   await run((async () => {
     await using txn = await client.begin({ mode: "pessimistic" });
@@ -438,7 +439,7 @@ test("[TXN-004] await using rolls back an uncommitted transaction and releases i
     txn.put("a", "1");
   })());
   assert.equal(left?.state, "rolled-back");
-  assert.deepEqual(await scene.lockedKeys(), []);
+  assert.deepEqual(await fixture.lockedKeys(), []);
   const kept = await run((async () => {
     await using txn = await client.begin();
     txn.put("a", "2");
@@ -446,19 +447,19 @@ test("[TXN-004] await using rolls back an uncommitted transaction and releases i
     return txn;
   })());
   assert.equal(kept.state, "committed");
-  assert.equal(await scene.valueOf("a"), "2");
+  assert.equal(await fixture.valueOf("a"), "2");
   await clock.advance(1_000);
-  assert.deepEqual(await scene.lockedKeys(), []);
+  assert.deepEqual(await fixture.lockedKeys(), []);
 });
 
 test("update() waits for a promise that is not an instance of the global Promise", async () => {
-  await using scene = await startScene();
+  await using fixture = await startScene();
   const later = (value: unknown): Promise<unknown> => runInNewContext("Promise.resolve(value)", { value });
-  await scene.run(scene.client.transaction(async (txn) => {
+  await fixture.run(fixture.client.transaction(async (txn) => {
     const documents = txn.sub("", { value: codec.json() });
     await documents.update("promised", () => later({ count: 1 }));
     await documents.update("plain", () => ({ then: "a field" }));
   }));
-  assert.equal(await scene.valueOf("promised"), '{"count":1}');
-  assert.equal(await scene.valueOf("plain"), '{"then":"a field"}');
+  assert.equal(await fixture.valueOf("promised"), '{"count":1}');
+  assert.equal(await fixture.valueOf("plain"), '{"then":"a field"}');
 });

@@ -22,18 +22,18 @@ import { CommitFixture } from "../../helpers/commit_world.ts";
 import { startScene } from "./call_fixture.ts";
 
 test("[KV-016] [TXN-001] keyspaces isolate transactions, and connect() rejects an unknown keyspace", async () => {
-  await using scene = await startScene({}, { apiVersion: "v2" });
-  const { cluster, run } = scene;
+  await using fixture = await startScene({}, { apiVersion: "v2" });
+  const { cluster, run } = fixture;
   cluster.createKeyspace("orders");
-  const orders = await scene.open({ keyspace: "orders" });
-  await run(scene.client.transaction((txn) => txn.put("k", "default")));
+  const orders = await fixture.open({ keyspace: "orders" });
+  await run(fixture.client.transaction((txn) => txn.put("k", "default")));
   await run(orders.transaction((txn) => txn.put("k", "orders")));
-  assert.equal(await scene.valueOf("k"), "default");
+  assert.equal(await fixture.valueOf("k"), "default");
   await run(orders.transaction(async (txn) => {
     assert.deepEqual(await txn.scan({}).toArray(), [{ key: utf8Encode("k"), value: utf8Encode("orders") }]);
     txn.delete("k");
   }));
-  assert.equal(await scene.valueOf("k"), "default");
+  assert.equal(await fixture.valueOf("k"), "default");
   await assert.rejects(run(connect(cluster, { keyspace: "unknown" })), { kind: "keyspace-not-found" });
 });
 
@@ -81,10 +81,10 @@ test("[TXN-002] close() waits for secondary commits, releases locks and leaks no
 });
 
 test("[TXN-002] a commit in flight during close() settles with an outcome that matches the data", async () => {
-  await using scene = await startScene();
-  const { cluster, clock, run } = scene;
+  await using fixture = await startScene();
+  const { cluster, clock, run } = fixture;
   for (const delayMs of [100, 10_000]) {
-    const client = await scene.open();
+    const client = await fixture.open();
     using _slow = cluster.faults.add({ method: "KvPrewrite" }, fault.delay(delayMs));
     const txn = await run(client.begin());
     txn.put(`k${delayMs}`, "v");
@@ -95,7 +95,7 @@ test("[TXN-002] a commit in flight during close() settles with an outcome that m
     assert.ok(["committed", "undetermined", "closed"].includes(end), end);
     _slow.remove();
     await clock.advance(30_000);
-    const value = await scene.valueOf(`k${delayMs}`);
+    const value = await fixture.valueOf(`k${delayMs}`);
     if (end === "committed") assert.equal(value, "v");
     if (end === "closed") assert.equal(value, undefined);
   }
@@ -106,18 +106,18 @@ test("[TXN-003] background tasks beyond the limit are dropped with a warning", a
   const clock = new ManualClock();
   const failures: string[] = [];
   const background = new Background((name) => failures.push(name));
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   const session = {
-    ...world.base.session,
-    settings: { ...world.base.session.settings, observe: (event: ClientEvent) => void events.push(event) },
+    ...fixture.base.session,
+    settings: { ...fixture.base.session.settings, observe: (event: ClientEvent) => void events.push(event) },
     background,
   };
-  const told: unknown[] = [];
+  const reported: unknown[] = [];
   const ends: (() => void)[] = [];
   const work = (): Promise<void> => new Promise((resolve) => ends.push(resolve));
   const start = (): Promise<void> =>
     startInBackground(
-      { session, onBackground: (task) => told.push(task) },
+      { session, onBackground: (task) => reported.push(task) },
       { kind: "commit", budgetMs: 1 },
       work,
     );
@@ -126,7 +126,7 @@ test("[TXN-003] background tasks beyond the limit are dropped with a warning", a
   // A dropped task resolves immediately, skips `onBackground` and emits a warning.
   await start();
   assert.equal(ends.length, 4_096);
-  assert.equal(told.length, 4_096);
+  assert.equal(reported.length, 4_096);
   assert.equal(events.filter(({ type }) => type === "warning").length, 1);
   for (const end of ends) end();
   await clock.advance(0);
@@ -141,8 +141,8 @@ test("[TXN-003] background tasks beyond the limit are dropped with a warning", a
 });
 
 test("[TXN-005] begin() waits out a TSO outage, bounded by its timeout and signal", async () => {
-  await using scene = await startScene();
-  const { client, cluster, clock, run } = scene;
+  await using fixture = await startScene();
+  const { client, cluster, clock, run } = fixture;
   const before = await run(client.begin());
   cluster.stallTso(2_000);
   const begin = clock.now();
@@ -180,8 +180,8 @@ test("[TXN-006] timestamps convert losslessly to and from physical and logical p
 });
 
 test("[TXN-004] the startTs option sets the read timestamp, and the transaction gets a new start timestamp", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   await run(client.transaction((txn) => txn.put("k", "1")));
   const ts = await run(client.pd.timestamp());
   await run(client.transaction((txn) => txn.put("k", "2")));
@@ -212,18 +212,18 @@ const MOVED = new Set(["epoch not match", "region not found", "recovery in progr
 
 for (const [name, error] of Object.entries(TRANSIENT)) {
   test(`[TXN-015] each write phase retries after "${name}" and sets is_retry_request`, async () => {
-    await using world = await CommitFixture.start();
+    await using fixture = await CommitFixture.start();
     for (const mode of ["optimistic", "pessimistic"] as const) {
-      const txn = await world.beginWithWrites([], { mode, commit: "2pc" });
+      const txn = await fixture.beginWithWrites([], { mode, commit: "2pc" });
       const isLocked = mode === "pessimistic";
       const requests = [...(isLocked ? ["PessimisticLock"] as const : []), "Prewrite", "Commit"] as const;
-      for (const request of requests) world.fault(`Kv${request}`, { type: "region-error", error });
-      if (isLocked) await world.run(txn.lock(["a"]));
+      for (const request of requests) fixture.fault(`Kv${request}`, { type: "region-error", error });
+      if (isLocked) await fixture.run(txn.lock(["a"]));
       txn.put("a", mode);
-      await world.run(txn.commit());
-      assert.deepEqual(await world.read("a"), [mode]);
+      await fixture.run(txn.commit());
+      assert.deepEqual(await fixture.read("a"), [mode]);
       for (const request of requests) {
-        const [first, ...rest] = world.contexts(request).map(({ isRetryRequest }) => isRetryRequest);
+        const [first, ...rest] = fixture.contexts(request).map(({ isRetryRequest }) => isRetryRequest);
         assert.equal(first, false);
         // Nothing was written yet, so a prewrite that is regrouped by region is not a retry.
         const isMarked = request !== "Prewrite" || !MOVED.has(name);
@@ -240,23 +240,23 @@ const FINAL: Readonly<Record<string, RegionErrorInit>> = {
 
 for (const [name, error] of Object.entries(FINAL)) {
   test(`[TXN-015] "${name}" fails the commit without a retry`, async () => {
-    await using world = await CommitFixture.start();
-    const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
-    const rule = world.fault({ method: "KvPrewrite" }, { type: "region-error", error });
-    const begin = world.clock.now();
+    await using fixture = await CommitFixture.start();
+    const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
+    const rule = fixture.fault({ method: "KvPrewrite" }, { type: "region-error", error });
+    const begin = fixture.clock.now();
     await assert.rejects(
-      world.run(txn.commit()),
+      fixture.run(txn.commit()),
       (thrown) => TikvError.is(thrown) && thrown.kind !== "timeout",
     );
     assert.equal(rule.hits, 1);
-    assert.ok(world.clock.now() - begin < 100);
+    assert.ok(fixture.clock.now() - begin < 100);
     assert.equal(txn.state, "rolled-back");
   });
 }
 
 test("[KV-004] [KV-021] [TXN-186] [TXN-016] [TXN-019] [REG-050] [RPC-028] a plan sends a raw command to every transactional region at a given timestamp", async () => {
-  await using scene = await startScene({}, { splitKeys: ["m"] });
-  const { client, run } = scene;
+  await using fixture = await startScene({}, { splitKeys: ["m"] });
+  const { client, run } = fixture;
   await run(client.transaction((txn) => (txn.put("a", "1"), txn.put("z", "2"))));
   const version = await run(client.pd.timestamp());
   const scan = client.plan(Rpc.kvScan, { version, limit: 10 });
@@ -269,16 +269,16 @@ test("[KV-004] [KV-021] [TXN-186] [TXN-016] [TXN-019] [REG-050] [RPC-028] a plan
   const regions = [];
   for await (const region of client.pd.regions({})) regions.push(region.id);
   assert.equal(regions.length, 2);
-  assert.equal(client.clusterId, scene.cluster.clusterId);
+  assert.equal(client.clusterId, fixture.cluster.clusterId);
 });
 
 test("[TXN-020] a request carries its attempt timeout as max_execution_duration_ms and is retried after it", async () => {
-  await using world = await CommitFixture.start({ client: { attemptTimeoutMs: 700, timeoutMs: 10_000 } });
-  const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
-  world.fault("KvPrewrite", fault.dropRequest());
-  const begin = world.clock.now();
-  await world.run(txn.commit());
-  assert.ok(world.clock.now() - begin >= 700 && world.clock.now() - begin < 5_000);
-  const limits = world.contexts("Prewrite").map(({ maxExecutionDurationMs }) => maxExecutionDurationMs);
+  await using fixture = await CommitFixture.start({ client: { attemptTimeoutMs: 700, timeoutMs: 10_000 } });
+  const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
+  fixture.fault("KvPrewrite", fault.dropRequest());
+  const begin = fixture.clock.now();
+  await fixture.run(txn.commit());
+  assert.ok(fixture.clock.now() - begin >= 700 && fixture.clock.now() - begin < 5_000);
+  const limits = fixture.contexts("Prewrite").map(({ maxExecutionDurationMs }) => maxExecutionDurationMs);
   assert.deepEqual(limits, [700n, 700n]);
 });

@@ -26,8 +26,8 @@ async function collect({ cluster, client, run }: CallScene): Promise<void> {
 
 test("[TXN-160] the outcome of a transaction below the safe point is unknown, not rolled back", async () => {
   for (const isCollected of [false, true]) {
-    await using scene = await startScene();
-    const { client, cluster, run } = scene;
+    await using fixture = await startScene();
+    const { client, cluster, run } = fixture;
     const txn = await run(client.begin({ commit: "2pc" }));
     txn.put("k", "1");
     using _lost = cluster.faults.add({ method: "KvCommit" }, fault.dropReply());
@@ -38,9 +38,9 @@ test("[TXN-160] the outcome of a transaction below the safe point is unknown, no
     assert.equal(error.kind, "undetermined");
     _lost.remove();
     await run(client.transaction((other) => other.put("k", "2")));
-    if (isCollected) await collect(scene);
+    if (isCollected) await collect(fixture);
     // A client without a cached safe point, as after a restart.
-    const later = await scene.open();
+    const later = await fixture.open();
     const wanted = isCollected ? "unknown" : "committed";
     assert.equal((await run(error.resolve())).state, wanted);
     const query = { startTs: txn.startTs, primary: "k" };
@@ -55,21 +55,21 @@ test("[TXN-160] the outcome of a transaction below the safe point is unknown, no
 });
 
 test("[TXN-160] outcome() uses the cached safe point while PD is unreachable", async () => {
-  await using scene = await startScene();
-  const { client, cluster, run, clock } = scene;
+  await using fixture = await startScene();
+  const { client, cluster, run, clock } = fixture;
   await run(client.transaction((txn) => txn.put("k", "1")));
   const startTs = await run(client.pd.timestamp());
-  using _away = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
+  using _outage = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
   const beganAt = clock.now();
   assert.deepEqual(await run(client.locks.outcome({ startTs, primary: "k" })), { state: "rolled-back" });
   assert.ok(clock.now() - beganAt <= 1_100);
 });
 
 test("[TXN-160] resolve() returns the outcome of a recent transaction even without a safe point", async () => {
-  await using scene = await startScene();
-  const { cluster, run, clock } = scene;
+  await using fixture = await startScene();
+  const { cluster, run, clock } = fixture;
   using _silent = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
-  const client = await scene.open();
+  const client = await fixture.open();
   const txn = await run(client.begin({ commit: "2pc" }));
   txn.put("k", "1");
   const lost = cluster.faults.add({ method: "KvCommit" }, fault.dropRequest());
@@ -87,44 +87,44 @@ test("[TXN-160] resolve() returns the outcome of a recent transaction even witho
 for (const mode of ["optimistic", "pessimistic"] as const) {
   test(`[TXN-012] [TXN-083] a transaction below the safe point cannot overwrite a collected delete (${mode})`, async () => {
     for (const isOlder of [false, true]) {
-      await using scene = await startScene();
-      const { client, run, clock } = scene;
+      await using fixture = await startScene();
+      const { client, run, clock } = fixture;
       await run(client.transaction((txn) => txn.put("licence", "valid")));
       const snapshot = await run(client.snapshot());
       const txn = await run(client.begin({ mode, startTs: isOlder ? snapshot.ts : undefined }));
       assert.deepEqual(await run(txn.get("licence")), utf8Encode("valid"));
       await clock.advance(2_000);
       await run(client.transaction((other) => other.delete("licence")));
-      await collect(scene);
+      await collect(fixture);
       txn.put("licence", "valid, and used");
       await assert.rejects(run(txn.commit()), { kind: "snapshot-too-old", ts: txn.readTs });
       assert.equal(txn.state, "rolled-back");
-      assert.equal(await scene.valueOf("licence"), undefined);
+      assert.equal(await fixture.valueOf("licence"), undefined);
       await clock.advance(0);
-      assert.deepEqual(await scene.lockedKeys(), []);
+      assert.deepEqual(await fixture.lockedKeys(), []);
     }
   });
 }
 
 test("[TXN-012] [TXN-083] a transaction suspended past the safe point cannot overwrite a collected delete", async () => {
-  await using scene = await startScene();
-  const { client, run, clock } = scene;
+  await using fixture = await startScene();
+  const { client, run, clock } = fixture;
   await run(client.transaction((txn) => txn.put("licence", "valid")));
-  const other = await scene.open();
+  const other = await fixture.open();
   const txn = await run(client.begin());
   assert.deepEqual(await run(txn.get("licence")), utf8Encode("valid"));
   // The monotonic clock does not advance during a suspend.
   clock.jumpWall(3_600_000);
   await run(other.transaction((of) => of.delete("licence")));
-  await collect(scene);
+  await collect(fixture);
   txn.put("licence", "valid, and used");
   await assert.rejects(run(txn.commit()), { kind: "snapshot-too-old", ts: txn.readTs });
-  assert.equal(await scene.valueOf("licence"), undefined);
+  assert.equal(await fixture.valueOf("licence"), undefined);
 });
 
 test("[KV-005] [TXN-012] only long transactions fetch the safe point from PD before they commit", async () => {
-  await using scene = await startScene();
-  const { client, cluster, run, clock } = scene;
+  await using fixture = await startScene();
+  const { client, cluster, run, clock } = fixture;
   await run(client.transaction((txn) => txn.put("k", "1")));
   cluster.calls.clear();
   for (let index = 0; index < 5; index++) {
@@ -140,8 +140,8 @@ test("[KV-005] [TXN-012] only long transactions fetch the safe point from PD bef
 });
 
 test("[KV-005] [TXN-012] a long transaction commits with the cached safe point while PD is unreachable", async () => {
-  await using scene = await startScene();
-  const { client, cluster, run, clock } = scene;
+  await using fixture = await startScene();
+  const { client, cluster, run, clock } = fixture;
   const txn = await run(client.begin());
   assert.equal(await run(txn.get("k")), undefined);
   await clock.advance(2_000);
@@ -151,16 +151,16 @@ test("[KV-005] [TXN-012] a long transaction commits with the cached safe point w
   await run(txn.commit());
   assert.ok(clock.now() - beganAt <= 1_100);
   slow.remove();
-  assert.equal(await scene.valueOf("k"), "1");
+  assert.equal(await fixture.valueOf("k"), "1");
 });
 
 test("[TXN-012] a short write-only transaction does not wait for the safe point", async () => {
-  await using scene = await startScene();
-  const { client, cluster, run, clock } = scene;
+  await using fixture = await startScene();
+  const { client, cluster, run, clock } = fixture;
   using silent = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
   const beganAt = clock.now();
   await run(client.transaction((txn) => txn.put("k", "1")));
   assert.ok(clock.now() - beganAt < 100);
   silent.remove();
-  assert.equal(await scene.valueOf("k"), "1");
+  assert.equal(await fixture.valueOf("k"), "1");
 });

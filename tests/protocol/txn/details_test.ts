@@ -9,8 +9,8 @@ import { CommitFixture } from "../../helpers/commit_world.ts";
 import { startScene } from "./call_fixture.ts";
 
 test("[TXN-042] [ORA-012] [OBS-027] [OBS-066] [OBS-001] [OBS-060] [OBS-062] details record a transaction's steps, requests and regions, including background commits", async () => {
-  await using scene = await startScene({}, { splitKeys: ["m"] });
-  const { client, cluster, clock, run } = scene;
+  await using fixture = await startScene({}, { splitKeys: ["m"] });
+  const { client, cluster, clock, run } = fixture;
   using _far = cluster.faults.add({}, fault.delay(2));
   await run(client.transaction((txn) => (txn.put("a", "0"), txn.put("z", "0"))));
   const details = new TransactionDetails();
@@ -27,12 +27,10 @@ test("[TXN-042] [ORA-012] [OBS-027] [OBS-066] [OBS-001] [OBS-060] [OBS-062] deta
   assert.deepEqual(requests, [["KvPessimisticLock", 2, 2], ["KvPrewrite", 2, 2], ["KvCommit", 2, 2]]);
   assert.equal(details.reads.requests.get("KvGet")?.count, 1);
   assert.equal(details.reads.cacheHits, 1);
-  assert.deepEqual([...details.steps].map(([step, { count }]) => [step, count]).sort(), [
-    ["begin", 1],
-    ["commit", 1],
-    ["lock", 1],
-    ["timestamp", 3],
-  ]);
+  assert.deepEqual(
+    [...details.steps].map(([step, { count }]) => [step, count]).sort(),
+    [["begin", 1], ["commit", 1], ["lock", 1], ["timestamp", 3]],
+  );
   for (const { busyMs, totalMs, slowest } of details.requests.values()) {
     assert.ok(slowest.ms > 0 && busyMs >= slowest.ms && totalMs >= busyMs);
   }
@@ -42,8 +40,8 @@ test("[TXN-042] [ORA-012] [OBS-027] [OBS-066] [OBS-001] [OBS-060] [OBS-062] deta
 });
 
 test("[TXN-042] [OBS-062] details accumulate attempts, backoffs and encountered locks across retries", async () => {
-  await using scene = await startScene();
-  const { client, cluster, run } = scene;
+  await using fixture = await startScene();
+  const { client, cluster, run } = fixture;
   const details = new TransactionDetails();
   let runs = 0;
   await run(client.transaction(async (txn) => {
@@ -53,12 +51,12 @@ test("[TXN-042] [OBS-062] details accumulate attempts, backoffs and encountered 
   assert.deepEqual([details.attempts, details.writtenKeys], [2, 2]);
   assert.equal(details.requests.get("KvPrewrite")?.count, 2);
   assert.equal(details.locks, 0);
-  const other = await scene.open();
+  const other = await fixture.open();
   const holder = await run(other.begin({ mode: "pessimistic" }));
   await run(holder.lock(["k"]));
   using _busy = cluster.faults.add({ method: "KvCommit", times: 1 }, fault.delay(1));
   const committing = client.transaction((txn) => txn.put("k", "again"), { details });
-  await scene.clock.advance(300);
+  await fixture.clock.advance(300);
   await run(holder.rollback());
   await run(committing);
   assert.equal(details.attempts, 3);
@@ -67,8 +65,8 @@ test("[TXN-042] [OBS-062] details accumulate attempts, backoffs and encountered 
 });
 
 test("[TXN-042] details record the wait for a local latch as a step", async () => {
-  await using scene = await startScene({ localLatches: 16 });
-  const { client, cluster, run } = scene;
+  await using fixture = await startScene({ localLatches: 16 });
+  const { client, cluster, run } = fixture;
   const details = new TransactionDetails();
   using _slow = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(40));
   const [one, two] = [await run(client.begin({ details })), await run(client.begin({ details }))];
@@ -82,15 +80,15 @@ test("[TXN-042] details record the wait for a local latch as a step", async () =
 });
 
 test("[TXN-042] a details option that is not a TransactionDetails is rejected", async () => {
-  await using scene = await startScene();
+  await using fixture = await startScene();
   const wrong = {} as unknown as TransactionDetails;
-  await assert.rejects(scene.run(scene.client.begin({ details: wrong })), TypeError);
+  await assert.rejects(fixture.run(fixture.client.begin({ details: wrong })), TypeError);
 });
 
 test("[TXN-041] onMemoryChange reports buffer growth, and its exceptions become warnings", async () => {
   const events: ClientEvent[] = [];
-  await using scene = await startScene({ observe: (event) => events.push(event) });
-  const { client, run } = scene;
+  await using fixture = await startScene({ observe: (event) => events.push(event) });
+  const { client, run } = fixture;
   const reported: number[] = [];
   const txn = await run(client.begin({ onMemoryChange: (memoryBytes) => reported.push(memoryBytes) }));
   assert.equal(txn.memoryBytes, 0);
@@ -107,24 +105,24 @@ test("[TXN-041] onMemoryChange reports buffer growth, and its exceptions become 
   }));
   broken.put("k", "v");
   await run(broken.commit());
-  assert.equal(await scene.valueOf("k"), "v");
+  assert.equal(await fixture.valueOf("k"), "v");
   assert.ok(events.some((event) => event.type === "warning" && /onMemoryChange/.test(event.message)));
 });
 
 test("[TXN-038] [TXN-017] [OBS-067] [OBS-068] heartbeats and rollbacks carry the transaction's priority, request source and resource group", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.begin({
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.begin({
     mode: "pessimistic",
     priority: "low",
     requestSource: "nightly",
     resourceGroup: "reports",
     resourceGroupTag: bytes("tag"),
   });
-  await world.run(txn.lock(["a", "z"]));
-  await world.clock.advance(11_000);
-  await world.run(txn.rollback());
+  await fixture.run(txn.lock(["a", "z"]));
+  await fixture.clock.advance(11_000);
+  await fixture.run(txn.rollback());
   for (const name of ["PessimisticLock", "TxnHeartBeat", "PessimisticRollback"] as const) {
-    const contexts = world.contexts(name);
+    const contexts = fixture.contexts(name);
     assert.ok(contexts.length > 0, name);
     for (const { priority, requestSource, resourceControlContext, resourceGroupTag } of contexts) {
       const group = resourceControlContext?.resourceGroupName;
@@ -133,15 +131,15 @@ test("[TXN-038] [TXN-017] [OBS-067] [OBS-068] heartbeats and rollbacks carry the
       ], name);
     }
   }
-  const lost = await world.beginWithWrites(["b", "y"], {
+  const lost = await fixture.beginWithWrites(["b", "y"], {
     commit: "2pc",
     requestSource: "nightly",
     priority: "low",
   });
-  await world.base.put("y");
-  await assert.rejects(world.run(lost.commit()), { kind: "write-conflict" });
-  await world.settle();
-  const ofLost = [...world.contexts("Prewrite"), ...world.contexts("BatchRollback")]
+  await fixture.base.put("y");
+  await assert.rejects(fixture.run(lost.commit()), { kind: "write-conflict" });
+  await fixture.settle();
+  const ofLost = [...fixture.contexts("Prewrite"), ...fixture.contexts("BatchRollback")]
     .filter(({ requestSource }) => requestSource !== "");
   assert.equal(ofLost.length, 4);
   for (const { priority, requestSource } of ofLost) {

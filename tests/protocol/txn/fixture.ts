@@ -54,12 +54,12 @@ export class Regions extends FakeRegions {
   }
 }
 
-export interface Scene {
+export interface ScriptedFixture {
   readonly clock: ManualClock;
   readonly regions: Regions;
   readonly events: ClientEvent[];
-  readonly timestamps: { asked: number; fails: boolean };
-  readonly safePoint: { ts: bigint; asked: number; fails: boolean; isCollecting: boolean };
+  readonly timestamps: { requests: number; fails: boolean };
+  readonly safePoint: { ts: bigint; requests: number; fails: boolean; isCollecting: boolean };
   readonly locks: LockResolver;
   /** Dependencies for `Transactions`. */
   readonly parts: SnapshotDependencies & { readonly session: TxnSession };
@@ -71,10 +71,10 @@ export const START_MS = 1_000_000n;
 export const READ_TS = timestampOf(START_MS, 500n);
 export const LOCK_TS = timestampOf(START_MS, 1n);
 
-export function scene(
+export function scriptedFixture(
   respond: (sent: SentRequest, round: number) => unknown,
   client: ClientOptions = {},
-): Scene {
+): ScriptedFixture {
   const clock = new ManualClock(Number(START_MS));
   const events: ClientEvent[] = [];
   let round = 0;
@@ -87,18 +87,18 @@ export function scene(
   const background = new Background((_, cause) =>
     events.push({ type: "warning", message: "background", cause })
   );
-  const timestamps = { asked: 0, fails: false };
+  const timestamps = { requests: 0, fails: false };
   const lockClock = new LockClock({
     timestamp: () => {
-      timestamps.asked++;
+      timestamps.requests++;
       if (timestamps.fails) return Promise.reject(new TikvError("connection", "PD is unreachable"));
       return Promise.resolve(timestampOf(BigInt(Math.floor(clock.now())), 1_000n));
     },
   }, settings.observe);
-  const point = { ts: 0n, asked: 0, fails: false, isCollecting: false };
+  const point = { ts: 0n, requests: 0, fails: false, isCollecting: false };
   const safePoint = new SafePoint({
     load: () => {
-      point.asked++;
+      point.requests++;
       if (point.fails) return Promise.reject(new TikvError("connection", "PD is unreachable"));
       return Promise.resolve({ ts: point.ts as Timestamp, isCollecting: point.isCollecting });
     },

@@ -3,39 +3,17 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect, Rpc, type Transaction } from "../../../mod.ts";
+import { Rpc, type Transaction } from "../../../mod.ts";
 import { EMPTY } from "../../../src/bytes/concat.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
-import { fault, Playground } from "../../../src/playground/mod.ts";
-import { ManualClock } from "../../../src/testing/mod.ts";
+import { fault } from "../../../src/playground/mod.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
-
-interface Scene extends AsyncDisposable {
-  readonly cluster: Playground;
-  readonly client: Client;
-  /** Advances the clock until the promise settles. */
-  run<T>(promise: Promise<T>): Promise<T>;
-}
-
-async function scene(apiVersion: 1 | 2 = 1): Promise<Scene> {
-  const clock = new ManualClock();
-  const cluster = await Playground.start({ stores: 1, clock, seed: 1, apiVersion });
-  const client = await clock.run(connect(cluster, { dataMode: "txn" }));
-  return {
-    cluster,
-    client,
-    run: (promise) => clock.run(promise),
-    async [Symbol.asyncDispose](): Promise<void> {
-      await clock.run(client.close());
-      await cluster.close();
-    },
-  };
-}
+import { startScene } from "./call_fixture.ts";
 
 for (const apiVersion of [1, 2] as const) {
   test(`[TXN-188] keyHistory() returns every version, newest first (API version ${apiVersion})`, async () => {
-    await using world = await scene(apiVersion);
-    const { client, run } = world;
+    await using fixture = await startScene({}, { stores: 1, apiVersion });
+    const { client, run } = fixture;
     const done: unknown[] = [];
     const write = async (
       kind: string,
@@ -64,8 +42,8 @@ for (const apiVersion of [1, 2] as const) {
 }
 
 test("[TXN-188] keyHistory() returns the lock and its pending value", async () => {
-  await using world = await scene();
-  const { client, cluster, run } = world;
+  await using fixture = await startScene({}, { stores: 1 });
+  const { client, cluster, run } = fixture;
   const open = await run(client.begin({ mode: "pessimistic" }));
   await run(open.lock(["first", "k"]));
   const { lock: held } = await run(client.keyHistory("k"));
@@ -84,8 +62,8 @@ test("[TXN-188] keyHistory() returns the lock and its pending value", async () =
 });
 
 test("[TXN-188] keyHistory() returns rollbacks, including an overlapped rollback", async () => {
-  await using world = await scene();
-  const { client, run } = world;
+  await using fixture = await startScene({}, { stores: 1 });
+  const { client, run } = fixture;
   const txn = await run(client.begin());
   txn.put("k", "1");
   const { commitTs } = await run(txn.commit());
@@ -107,8 +85,8 @@ test("[TXN-188] keyHistory() returns rollbacks, including an overlapped rollback
 });
 
 test("[TXN-188] keyHistory() serializes to JSON, retries region errors and rejects invalid input", async () => {
-  await using world = await scene();
-  const { client, cluster, run } = world;
+  await using fixture = await startScene({}, { stores: 1 });
+  const { client, cluster, run } = fixture;
   await run(client.transaction((txn) => txn.put("k", "1")));
   cluster.faults.add({ method: "MvccGetByKey", times: 2 }, fault.epochNotMatch());
   const history = JSON.parse(JSON.stringify(await run(client.keyHistory("k"))));
@@ -121,8 +99,8 @@ test("[TXN-188] keyHistory() serializes to JSON, retries region errors and rejec
 });
 
 test("[TXN-188] plan() can send GetLockWaitInfo and MvccGetByStartTs", async () => {
-  await using world = await scene();
-  const { client, run } = world;
+  await using fixture = await startScene({}, { stores: 1 });
+  const { client, run } = fixture;
   const holder = await run(client.begin({ mode: "pessimistic" }));
   await run(holder.lock(["k"]));
   const waiter = await run(client.begin({ mode: "pessimistic" }));

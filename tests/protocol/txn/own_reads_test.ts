@@ -7,9 +7,9 @@ import { startTxnFixture } from "../../helpers/txn_world.ts";
 const TEXT = new TextDecoder();
 
 test("[TXN-031] batchGet() omits a key deleted in the transaction, even if it is listed repeatedly", async () => {
-  await using world = await startTxnFixture({ splitKeys: ["m"] });
-  const { clock } = world;
-  const { txns } = await world.open();
+  await using fixture = await startTxnFixture({ splitKeys: ["m"] });
+  const { clock } = fixture;
+  const { txns } = await fixture.open();
   await clock.run(txns.run((txn) => ["a", "b", "m"].forEach((key) => txn.put(key, "old"))));
   const txn = await clock.run(txns.begin());
   txn.delete("a");

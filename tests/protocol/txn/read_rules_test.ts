@@ -14,14 +14,25 @@ import { ReadDetails } from "../../../src/txn/snapshot/read_details.ts";
 import { type Timestamp, timestampOf } from "../../../src/types.ts";
 import { bytes, text } from "../../helpers/fake_store.ts";
 import type { SentRequest } from "../../helpers/fake_regions.ts";
-import { COMMITTED, FOUND, LOCK_TS, locked, NOTHING, pair, READ_TS, scene, START_MS } from "./fixture.ts";
+import {
+  COMMITTED,
+  FOUND,
+  LOCK_TS,
+  locked,
+  NOTHING,
+  pair,
+  READ_TS,
+  scriptedFixture,
+  START_MS,
+} from "./fixture.ts";
+import { hasKind } from "../../helpers/error_kind.ts";
 
 function keysOf({ body }: SentRequest): string[] {
   return (body as { keys: Uint8Array[] }).keys.map(text);
 }
 
 test("[TXN-141] [TXN-144] an empty value differs from a missing key, and both are cached", async () => {
-  const { snapshot, clock, regions } = scene(({ body }) => {
+  const { snapshot, clock, regions } = scriptedFixture(({ body }) => {
     const notFound = text((body as { key: Uint8Array }).key) === "missing";
     return { ...FOUND, value: bytes(""), notFound };
   });
@@ -37,7 +48,7 @@ test("[TXN-141] [TXN-144] an empty value differs from a missing key, and both ar
 
 test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to batches retried after a split", async () => {
   let isSplit = false;
-  const { snapshot, clock, regions } = scene((sent) => {
+  const { snapshot, clock, regions } = scriptedFixture((sent) => {
     if (isSplit) return { ...NOTHING, pairs: keysOf(sent).map((key) => pair(key)) };
     isSplit = true;
     regions.splitAt(["m"]);
@@ -52,7 +63,7 @@ test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to batches retried a
 });
 
 test("[T-57] [TXN-153] firstAttemptTimeoutMs applies to each scan page but not to its retries", async () => {
-  const { snapshot, clock, regions } = scene((_, round) => {
+  const { snapshot, clock, regions } = scriptedFixture((_, round) => {
     if (round === 1) return STALE;
     return { ...NOTHING, pairs: round === 2 ? [pair("a"), pair("b")] : [pair("c")] };
   });
@@ -66,7 +77,7 @@ test("[T-57] [TXN-153] firstAttemptTimeoutMs applies to each scan page but not t
 test('[T-48] [T-50] [TXN-149] locks ignored by one "latest" read are not ignored by the next', async () => {
   const other = LOCK_TS + 1n;
   const alive = { ...NOTHING, lockTtl: 60_000n, commitVersion: 0n, action: Action.NoAction };
-  const { snapshot, clock, regions } = scene(({ method }, round) => {
+  const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return alive;
     if (round === 1) return { ...FOUND, error: locked("k") };
     return round === 3 ? { ...FOUND, error: locked("k", { lockVersion: other }) } : FOUND;
@@ -92,13 +103,13 @@ test("[TXN-149] ResolvedLocks is bounded and evicts the oldest entry", () => {
 });
 
 test("[TXN-010] [ORA-009] a future timestamp is rejected when the snapshot opens or at its first read", async () => {
-  const { snapshot, clock, timestamps, regions } = scene(() => FOUND);
+  const { snapshot, clock, timestamps, regions } = scriptedFixture(() => FOUND);
   const future = timestampOf(START_MS + 10_000n, 0n);
   await assert.rejects(snapshot({ ts: future }), RangeError);
-  assert.equal(timestamps.asked, 1);
+  assert.equal(timestamps.requests, 1);
   const now = await snapshot();
   // A timestamp below one already seen needs no TSO request.
-  assert.equal(timestamps.asked, 1);
+  assert.equal(timestamps.requests, 1);
   const ahead = now.at(future);
   await assert.rejects(clock.run(ahead.get("k")), RangeError);
   await assert.rejects(clock.run(ahead.batchGet(["k"])), RangeError);
@@ -106,27 +117,24 @@ test("[TXN-010] [ORA-009] a future timestamp is rejected when the snapshot opens
   assert.equal(regions.sent.length, 0);
   await clock.advance(10_000);
   assert.equal(text(await clock.run(ahead.get("k")) ?? bytes("")), "v");
-  const asked = timestamps.asked;
+  const requests = timestamps.requests;
   await clock.run(ahead.get("l"));
   const latest = await snapshot({ ts: "latest" });
   await clock.run(latest.get("k"));
-  assert.equal(timestamps.asked, asked);
+  assert.equal(timestamps.requests, requests);
 });
 
 test("[TXN-010] [ORA-009] concurrent reads share one TSO request to validate their timestamp", async () => {
-  const { snapshot, clock, timestamps } = scene(() => FOUND);
+  const { snapshot, clock, timestamps } = scriptedFixture(() => FOUND);
   const one = await snapshot();
   await clock.run(Promise.all(["a", "b", "c"].map((key) => one.get(key))));
-  assert.equal(timestamps.asked, 1);
+  assert.equal(timestamps.requests, 1);
   timestamps.fails = true;
-  await assert.rejects(
-    snapshot({ ts: timestampOf(START_MS, 2_000n) }),
-    (error) => TikvError.is(error) && error.kind === "connection",
-  );
+  await assert.rejects(snapshot({ ts: timestampOf(START_MS, 2_000n) }), hasKind("connection"));
 });
 
 test("[TXN-154] ReadDetails counts a backoff once, regardless of the number of requests", async () => {
-  const { snapshot, clock, regions } = scene(({ method }, round) => {
+  const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") {
       return { ...NOTHING, lockTtl: 40n, commitVersion: 0n, action: Action.NoAction };
     }
@@ -158,17 +166,16 @@ test("[TXN-154] ReadDetails sums the stores' exec details and formats them in on
       },
     }),
   );
-  const { snapshot, clock } = scene(() => ({ ...FOUND, execDetailsV2Bytes }));
+  const { snapshot, clock } = scriptedFixture(() => ({ ...FOUND, execDetailsV2Bytes }));
   const details = new ReadDetails();
   const one = await snapshot({ details });
   await clock.run(one.get("a"));
   await clock.run(one.get("b"));
   await clock.run(one.get("b"));
-  assert.deepEqual([details.scan.processedVersions, details.scan.totalVersions, details.scan.blockReads], [
-    2n,
-    6n,
-    4n,
-  ]);
+  assert.deepEqual(
+    [details.scan.processedVersions, details.scan.totalVersions, details.scan.blockReads],
+    [2n, 6n, 4n],
+  );
   assert.deepEqual([details.time.processMs, details.time.waitMs], [4, 1]);
   assert.deepEqual(details.pool, { polls: 4, wallMs: 6, queueMs: 2, maxQueueMs: 0.7, cpuMs: 3 });
   assert.equal(
@@ -180,7 +187,7 @@ test("[TXN-154] ReadDetails sums the stores' exec details and formats them in on
 
 test("[TXN-149] a transaction committed after the read goes in resolved_locks, not committed_locks", async () => {
   const later = { ...COMMITTED, commitVersion: READ_TS + 1n };
-  const { snapshot, clock, regions } = scene(({ method }, round) => {
+  const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return later;
     return method === "KvGet" && round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
   });
@@ -190,7 +197,7 @@ test("[TXN-149] a transaction committed after the read goes in resolved_locks, n
 });
 
 test("[TXN-149] getVersioned() sets need_commit_ts and resolves a committed lock before it retries", async () => {
-  const { snapshot, clock, regions } = scene(({ method }, round) => {
+  const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     if (method === "KvResolveLock") return NOTHING;
     return round === 1 ? { ...FOUND, error: locked("k") } : { ...FOUND, commitTs: LOCK_TS + 1n };
@@ -203,7 +210,7 @@ test("[TXN-149] getVersioned() sets need_commit_ts and resolves a committed lock
 });
 
 test("[TXN-155] [TXN-153] [TXN-148] every request of a snapshot carries its context options", async () => {
-  const { snapshot, clock, regions } = scene(({ method }) =>
+  const { snapshot, clock, regions } = scriptedFixture(({ method }) =>
     method === "KvGet" ? FOUND : { ...NOTHING, pairs: [pair("a")] }
   );
   const tag = Buffer.from("tag");
@@ -239,7 +246,7 @@ test("[TXN-155] [TXN-153] [TXN-148] every request of a snapshot carries its cont
 });
 
 test("[TXN-155] context options of the wrong type are rejected", async () => {
-  const { snapshot } = scene(() => FOUND);
+  const { snapshot } = scriptedFixture(() => FOUND);
   for (
     const wrong of [{ resourceGroupTag: "tag" }, { requestSource: 5 }, { resourceGroup: {} }, { taskId: 1 }]
   ) {
@@ -248,7 +255,7 @@ test("[TXN-155] context options of the wrong type are rejected", async () => {
 });
 
 test("[TXN-154] ReadDetails counts attempts that fail or get a region error", async () => {
-  const { snapshot, clock } = scene(({ method }, round) => {
+  const { snapshot, clock } = scriptedFixture(({ method }, round) => {
     if (method === "KvBatchGet") throw new TikvError("connection", "away");
     return round === 1 ? STALE : FOUND;
   });
@@ -262,9 +269,9 @@ test("[TXN-154] ReadDetails counts attempts that fail or get a region error", as
 
 test("[TXN-163] the locks of several transactions are resolved concurrently", async () => {
   let most = 0;
-  const world = scene(async ({ method, operation }) => {
+  const fixture = scriptedFixture(async ({ method, operation }) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
-    most = Math.max(most, world.regions.inFlight);
+    most = Math.max(most, fixture.regions.inFlight);
     await operation.deadline.sleep(10, "resolve the lock");
     return NOTHING;
   });
@@ -272,10 +279,10 @@ test("[TXN-163] the locks of several transactions are resolved concurrently", as
     const { locked: lock } = locked(`k${index}`, { lockVersion: LOCK_TS - BigInt(index) });
     return lock === undefined ? [] : [lock];
   });
-  const before = world.clock.now();
-  await world.clock.run(
-    world.locks.resolve(locks.flat(), { callerTs: 0n, mode: "write" }, world.operation()),
+  const before = fixture.clock.now();
+  await fixture.clock.run(
+    fixture.locks.resolve(locks.flat(), { callerTs: 0n, mode: "write" }, fixture.operation()),
   );
   assert.equal(most, 4);
-  assert.equal(world.clock.now() - before, 20);
+  assert.equal(fixture.clock.now() - before, 20);
 });

@@ -5,14 +5,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
 import { KeyErrorSchema } from "../../../gen/kvrpcpb_pb.ts";
-import { TikvError } from "../../../src/errors.ts";
 import { STALE } from "../../../src/region/send.ts";
 import type { Timestamp } from "../../../src/types.ts";
 import { bytes, text } from "../../helpers/fake_store.ts";
-import { COMMITTED, FOUND, LOCK_TS, locked, NOTHING, pair, READ_TS, scene } from "./fixture.ts";
+import { COMMITTED, FOUND, LOCK_TS, locked, NOTHING, pair, READ_TS, scriptedFixture } from "./fixture.ts";
+import { hasKind } from "../../helpers/error_kind.ts";
 
 test("[TXN-149] a read retried after resolving a committed lock sends committed_locks", async () => {
-  const { snapshot, regions, clock } = scene(({ method }, round) => {
+  const { snapshot, regions, clock } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     if (method === "KvGet") return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
     return NOTHING;
@@ -24,7 +24,7 @@ test("[TXN-149] a read retried after resolving a committed lock sends committed_
 });
 
 test("[T-49] [T-50] at() does not inherit the resolved locks of another timestamp", async () => {
-  const { snapshot, regions, clock } = scene(({ method }, round) => {
+  const { snapshot, regions, clock } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     if (method === "KvGet") return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
     return NOTHING;
@@ -36,7 +36,7 @@ test("[T-49] [T-50] at() does not inherit the resolved locks of another timestam
 });
 
 test("[T-51] [TXN-142] batchGet() retries all keys after a response-level lock, and one key after a pair-level lock", async () => {
-  const { snapshot, regions, clock } = scene(({ method, body }, round) => {
+  const { snapshot, regions, clock } = scriptedFixture(({ method, body }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     if (method !== "KvBatchGet") return NOTHING;
     const keys = (body as { keys: Uint8Array[] }).keys.map(text);
@@ -55,7 +55,7 @@ test("[T-51] [TXN-142] batchGet() retries all keys after a response-level lock, 
 });
 
 test("[T-54] [TXN-146] a scan resolves a response-level lock and retries the same page", async () => {
-  const { snapshot, regions, clock } = scene(({ method }, round) => {
+  const { snapshot, regions, clock } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     if (method !== "KvScan") return NOTHING;
     return round === 1 ? { ...NOTHING, error: locked("b"), pairs: [pair("a")] } : {
@@ -72,23 +72,17 @@ test("[T-54] [TXN-146] a scan resolves a response-level lock and retries the sam
 
 test("[TXN-146] a pair with an error other than a lock fails the scan", async () => {
   const broken = create(KeyErrorSchema, { abort: "engine is broken" });
-  const { snapshot, clock } = scene(() => ({ ...NOTHING, pairs: [pair("a"), pair("b", broken)] }));
-  await assert.rejects(
-    clock.run((await snapshot()).scan({}).toArray()),
-    (error) => TikvError.is(error) && error.kind === "server",
-  );
+  const { snapshot, clock } = scriptedFixture(() => ({ ...NOTHING, pairs: [pair("a"), pair("b", broken)] }));
+  await assert.rejects(clock.run((await snapshot()).scan({}).toArray()), hasKind("server"));
 });
 
 test("[T-58] [TXN-145] getVersioned() is unsupported if the store returns no commitTs", async () => {
-  const { snapshot, clock } = scene(() => FOUND);
-  await assert.rejects(
-    clock.run((await snapshot()).getVersioned("k")),
-    (error) => TikvError.is(error) && error.kind === "unsupported",
-  );
+  const { snapshot, clock } = scriptedFixture(() => FOUND);
+  await assert.rejects(clock.run((await snapshot()).getVersioned("k")), hasKind("unsupported"));
 });
 
 test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to the retry after a lock", async () => {
-  const { snapshot, regions, clock } = scene(({ method }, round) => {
+  const { snapshot, regions, clock } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     return method === "KvGet" && round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
   });
@@ -101,7 +95,7 @@ test("[T-57] [TXN-153] firstAttemptTimeoutMs does not apply to the retry after a
 });
 
 test("[TXN-141] a read backs off and times out if the store keeps returning the same lock", async () => {
-  const { snapshot, regions, clock } = scene(({ method }) =>
+  const { snapshot, regions, clock } = scriptedFixture(({ method }) =>
     method === "KvGet"
       ? { ...FOUND, error: locked("k") }
       : method === "KvCheckTxnStatus"
@@ -109,7 +103,7 @@ test("[TXN-141] a read backs off and times out if the store keeps returning the 
       : NOTHING
   );
   const reading = (await snapshot()).get("k", { timeoutMs: 2_000 });
-  const failed = assert.rejects(reading, (error) => TikvError.is(error) && error.kind === "timeout");
+  const failed = assert.rejects(reading, hasKind("timeout"));
   // The first retries have no backoff and need more event loop turns than one clock step runs.
   for (let turn = 0; turn < 20; turn++) await clock.advance(0);
   await clock.run(failed);
@@ -118,18 +112,15 @@ test("[TXN-141] a read backs off and times out if the store keeps returning the 
 
 test("[TXN-160] PrimaryMismatch for a prewrite lock is a protocol error", async () => {
   const mismatch = create(KeyErrorSchema, { primaryMismatch: {} });
-  const { snapshot, clock } = scene(({ method }) =>
+  const { snapshot, clock } = scriptedFixture(({ method }) =>
     method === "KvGet" ? { ...FOUND, error: locked("k") } : { ...COMMITTED, error: mismatch }
   );
-  await assert.rejects(
-    clock.run((await snapshot()).get("k")),
-    (error) => TikvError.is(error) && error.kind === "protocol",
-  );
+  await assert.rejects(clock.run((await snapshot()).get("k")), hasKind("protocol"));
 });
 
 test("[TXN-163] CheckTxnStatus is retried after a region error", async () => {
   let isMoved = false;
-  const { snapshot, clock, regions } = scene(({ method }, round) => {
+  const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method === "KvGet") return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
     if (method !== "KvCheckTxnStatus") return NOTHING;
     if (isMoved) return COMMITTED;
@@ -142,7 +133,7 @@ test("[TXN-163] CheckTxnStatus is retried after a region error", async () => {
 
 test("[T-31] [TXN-164] a failed background ResolveLock is a warning, not a read error", async () => {
   const failed = { ...NOTHING, error: create(KeyErrorSchema, { abort: "no" }) };
-  const { snapshot, clock, events } = scene(({ method }, round) => {
+  const { snapshot, clock, events } = scriptedFixture(({ method }, round) => {
     if (method === "KvResolveLock") return failed;
     if (method === "KvCheckTxnStatus") return COMMITTED;
     return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
@@ -153,13 +144,13 @@ test("[T-31] [TXN-164] a failed background ResolveLock is a warning, not a read 
 });
 
 test("[TXN-007] [ORA-006] lock expiry uses the last known timestamp while PD is unreachable", async () => {
-  const { snapshot, clock, timestamps, events } = scene(({ method }, round) => {
+  const { snapshot, clock, timestamps, events } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     return method === "KvGet" && round % 4 === 1 ? { ...FOUND, error: locked("k") } : FOUND;
   });
   const one = await snapshot({ cacheBytes: 0 });
   await clock.run(one.get("k"));
-  assert.equal(timestamps.asked, 1);
+  assert.equal(timestamps.requests, 1);
   await clock.advance(1_000);
   timestamps.fails = true;
   await clock.run((await snapshot({ cacheBytes: 0 })).get("k"));
@@ -167,35 +158,29 @@ test("[TXN-007] [ORA-006] lock expiry uses the last known timestamp while PD is 
 });
 
 test("[TXN-012] the safe point is cached, refreshed in the background, and awaited once it is too stale", async () => {
-  const { snapshot, clock, safePoint } = scene(() => FOUND);
+  const { snapshot, clock, safePoint } = scriptedFixture(() => FOUND);
   const one = await snapshot({ cacheBytes: 0 });
   await clock.run(Promise.all([one.get("a"), one.get("b"), one.get("c")]));
-  assert.equal(safePoint.asked, 1);
+  assert.equal(safePoint.requests, 1);
   await clock.advance(9_000);
   await clock.run(one.get("a"));
-  assert.equal(safePoint.asked, 1);
+  assert.equal(safePoint.requests, 1);
   await clock.advance(2_000);
   safePoint.fails = true;
   // Stale but usable: the read neither waits for PD nor fails with it.
   await clock.run(one.get("a"));
-  assert.equal(safePoint.asked, 2);
+  assert.equal(safePoint.requests, 2);
   await clock.advance(90_000);
-  await assert.rejects(
-    clock.run(one.get("a")),
-    (error) => TikvError.is(error) && error.kind === "connection",
-  );
+  await assert.rejects(clock.run(one.get("a")), hasKind("connection"));
   safePoint.fails = false;
   safePoint.ts = READ_TS + 1n;
-  await assert.rejects(
-    clock.run(one.get("a")),
-    (error) => TikvError.is(error) && error.kind === "snapshot-too-old",
-  );
+  await assert.rejects(clock.run(one.get("a")), hasKind("snapshot-too-old"));
   const latest = await snapshot({ ts: "latest" });
   assert.equal(text(await clock.run(latest.get("a")) ?? bytes("")), "v");
 });
 
 test("[TXN-147] [TXN-146] scans send key_only, sample_step and limit, and a reverse scan sends an upper bound", async () => {
-  const { snapshot, regions, clock } = scene(() => ({ ...NOTHING, pairs: [] }), { maxKeyBytes: 4 });
+  const { snapshot, regions, clock } = scriptedFixture(() => ({ ...NOTHING, pairs: [] }), { maxKeyBytes: 4 });
   const one = await snapshot();
   await clock.run(one.scanKeys({ start: "a", end: "c" }, { sampleStep: 10, batchSize: 7 }).toArray());
   await clock.run(one.scan({}, { reverse: true }).toArray());

@@ -59,9 +59,9 @@ for (const [kind, way] of Object.entries(WAYS)) {
   for (const revealKeys of [false, true]) {
     test(`[TXN-191] [OBS-073] a "${kind}" error shows keys only with revealKeys (${revealKeys})`, async () => {
       const events: ClientEvent[] = [];
-      await using scene = await startScene({ revealKeys, observe: (event) => events.push(event) });
-      await scene.run(scene.client.transaction((txn) => txn.put(SECRET, "before")));
-      const error: unknown = await scene.run(way(scene.client)).then(() => undefined, (thrown) => thrown);
+      await using fixture = await startScene({ revealKeys, observe: (event) => events.push(event) });
+      await fixture.run(fixture.client.transaction((txn) => txn.put(SECRET, "before")));
+      const error: unknown = await fixture.run(way(fixture.client)).then(() => undefined, (thrown) => thrown);
       assert.ok(TikvError.is(error), `${error}`);
       assert.equal(error.kind, kind);
       const shown = [inspect(error, { depth: 10 }), JSON.stringify(error), String(error), inspect(events)]

@@ -7,14 +7,14 @@ import type { ReadRoute } from "../../../src/region/replica/selector.ts";
 import type { SnapshotOptions } from "../../../src/txn/mod.ts";
 import { checkBeginOptions } from "../../../src/txn/transaction/options.ts";
 import { text } from "../../helpers/fake_store.ts";
-import { COMMITTED, FOUND, LOCK_TS, locked, NOTHING, pair, READ_TS, scene } from "./fixture.ts";
+import { COMMITTED, FOUND, LOCK_TS, locked, NOTHING, pair, READ_TS, scriptedFixture } from "./fixture.ts";
 
 const SHARED = { isStale: false, labels: new Map(), storeIds: new Set(), busyThresholdMs: 0 };
 const CLIENT = { labels: { zone: "a" } };
 const ZONE = new Map([["zone", "a"]]);
 
 async function routeWith(options: SnapshotOptions, client = {}): Promise<ReadRoute | undefined> {
-  const { snapshot, clock, regions } = scene(() => FOUND, client);
+  const { snapshot, clock, regions } = scriptedFixture(() => FOUND, client);
   const one = await clock.run(snapshot(options));
   await clock.run(one.get("k"));
   return regions.optionsOf[0]?.route;
@@ -68,7 +68,7 @@ test("[TXN-150] a replicaRead function chooses per request by the number of keys
     keyCounts.push(keys);
     return keys > 1 ? "closest" : "leader";
   };
-  const { snapshot, clock, regions } = scene(
+  const { snapshot, clock, regions } = scriptedFixture(
     ({ method }) => method === "KvGet" ? FOUND : { ...NOTHING, pairs: [pair("a"), pair("b")] },
     CLIENT,
   );
@@ -97,7 +97,7 @@ test("[TXN-151] stale reads go to the closest replica, or to any if the client h
 });
 
 test("[T-56] [TXN-151] a stale get retries on the leader after a lock, without the busy threshold", async () => {
-  const { snapshot, clock, regions } = scene(({ method }, round) => {
+  const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus" || method === "KvResolveLock") return COMMITTED;
     return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
   });
@@ -112,7 +112,7 @@ test("[T-56] [TXN-151] a stale get retries on the leader after a lock, without t
 });
 
 test("[T-56] [TXN-151] a stale batchGet retries its locked keys on the leader", async () => {
-  const { snapshot, clock, regions } = scene(({ method }, round) => {
+  const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method !== "KvBatchGet") return COMMITTED;
     if (round === 1) return { ...NOTHING, pairs: [pair("a"), pair("", locked("b"))] };
     return { ...NOTHING, pairs: [pair("b")] };
@@ -126,7 +126,7 @@ test("[T-56] [TXN-151] a stale batchGet retries its locked keys on the leader", 
 
 test("[T-56] [TXN-151] a stale scan retries a locked key or page on the leader", async () => {
   for (const isWhole of [true, false]) {
-    const { snapshot, clock, regions } = scene(({ method }, round) => {
+    const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
       if (method === "KvBatchGet") return { ...NOTHING, pairs: [pair("b")] };
       if (method !== "KvScan") return COMMITTED;
       if (round > 1) return { ...NOTHING, pairs: [pair("a"), pair("b")] };
@@ -144,7 +144,7 @@ test("[T-56] [TXN-151] a stale scan retries a locked key or page on the leader",
 });
 
 test("[TXN-150] a follower read stays on followers after a lock", async () => {
-  const { snapshot, clock, regions } = scene(({ method }, round) => {
+  const { snapshot, clock, regions } = scriptedFixture(({ method }, round) => {
     if (method !== "KvGet") return COMMITTED;
     return round === 1 ? { ...FOUND, error: locked("k") } : FOUND;
   });
@@ -153,7 +153,7 @@ test("[TXN-150] a follower read stays on followers after a lock", async () => {
 });
 
 test("[TXN-151] at() on a stale snapshot stays stale and rejects the maximum timestamp", async () => {
-  const { snapshot, clock, regions } = scene(() => FOUND);
+  const { snapshot, clock, regions } = scriptedFixture(() => FOUND);
   const one = await snapshot({ staleRead: true });
   await clock.run(one.at(LOCK_TS).get("k"));
   assert.equal(regions.optionsOf[0]?.route?.isStale, true);
@@ -186,7 +186,7 @@ test("[TXN-150] [TXN-151] [TXN-152] invalid replica and stale read options are r
     [{ staleRead: "yes" }, TypeError],
   ];
   for (const [options, error] of wrong) {
-    const { snapshot, clock, regions } = scene(() => FOUND);
+    const { snapshot, clock, regions } = scriptedFixture(() => FOUND);
     const reading = (async () => await (await snapshot(options as SnapshotOptions)).get("k"))();
     await assert.rejects(clock.run(reading), error, JSON.stringify(options, (_, v) => `${v}`));
     assert.equal(regions.sent.length, 0);

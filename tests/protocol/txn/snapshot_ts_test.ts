@@ -23,9 +23,9 @@ async function seedOldData({ client, run }: CallScene): Promise<Timestamp> {
 for (const mode of MODES) {
   test(`[TXN-004] two transactions with the same read timestamp conflict instead of losing a write (${mode})`, async () => {
     for (const commit of PATHS) {
-      await using scene = await startScene();
-      const { client, run } = scene;
-      const startTs = await seedOldData(scene);
+      await using fixture = await startScene();
+      const { client, run } = fixture;
+      const startTs = await seedOldData(fixture);
       const [one, two] = [
         await run(client.begin({ startTs, mode, commit })),
         await run(client.begin({ startTs, mode, commit })),
@@ -38,8 +38,8 @@ for (const mode of MODES) {
       const { commitTs, path } = await run(one.commit());
       assert.equal(path, commit);
       await assert.rejects(run(two.commit()), { kind: "write-conflict", key: utf8Encode("k") });
-      assert.equal(await scene.valueOf("k"), "one");
-      assert.deepEqual(await scene.lockedKeys(), []);
+      assert.equal(await fixture.valueOf("k"), "one");
+      assert.deepEqual(await fixture.lockedKeys(), []);
       assert.deepEqual(await run(client.locks.outcome({ startTs: one.startTs, primary: "k" })), {
         state: "committed",
         commitTs,
@@ -52,9 +52,9 @@ for (const mode of MODES) {
 }
 
 test("[TXN-004] transactions with the same read timestamp do not share an exclusive lock", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
-  const startTs = await seedOldData(scene);
+  await using fixture = await startScene();
+  const { client, run } = fixture;
+  const startTs = await seedOldData(fixture);
   const one = await run(client.begin({ startTs, mode: "pessimistic" }));
   const two = await run(client.begin({ startTs, mode: "pessimistic" }));
   await run(one.lock(["k"]));
@@ -65,9 +65,9 @@ test("[TXN-004] transactions with the same read timestamp do not share an exclus
 });
 
 test("[TXN-004] the lock TTL counts from the real start, not from the read timestamp", async () => {
-  await using scene = await startScene();
-  const { client, clock, run } = scene;
-  const startTs = await seedOldData(scene);
+  await using fixture = await startScene();
+  const { client, clock, run } = fixture;
+  const startTs = await seedOldData(fixture);
   await clock.advance(60_000);
   const one = await run(client.begin({ startTs, mode: "pessimistic" }));
   await run(one.lock(["k"]));
@@ -76,7 +76,7 @@ test("[TXN-004] the lock TTL counts from the real start, not from the read times
   one.put("k", "one");
   await run(one.commit());
   await run(other.rollback());
-  assert.equal(await scene.valueOf("k"), "one");
+  assert.equal(await fixture.valueOf("k"), "one");
 });
 
 /** Changes by other transactions between the read timestamp and the start. */
@@ -103,9 +103,9 @@ const USES: Readonly<Record<string, (txn: Transaction, key: string) => unknown>>
 for (const [change, make] of Object.entries(CHANGES)) {
   for (const [use, write] of Object.entries(USES)) {
     test(`[TXN-004] a transaction that ${use} a key conflicts if another ${change} after its read timestamp`, async () => {
-      await using scene = await startScene({}, { splitKeys: ["n"] });
-      const { client, run } = scene;
-      const startTs = await seedOldData(scene);
+      await using fixture = await startScene({}, { splitKeys: ["n"] });
+      const { client, run } = fixture;
+      const startTs = await seedOldData(fixture);
       await run(make(client));
       const key = change.startsWith("created") ? "new" : "k";
       for (const options of [{}, { commit: "2pc" }, { causalConsistency: true }] satisfies BeginOptions[]) {
@@ -120,17 +120,17 @@ for (const [change, make] of Object.entries(CHANGES)) {
         write(txn, key);
         await assert.rejects(run(txn.commit()), { kind: "write-conflict", key: utf8Encode(key) });
       }
-      await scene.clock.advance(0);
-      assert.deepEqual(await scene.lockedKeys(), []);
+      await fixture.clock.advance(0);
+      assert.deepEqual(await fixture.lockedKeys(), []);
     });
   }
 }
 
 test("[TXN-004] keys unchanged since the read timestamp commit, including inserts and assertions", async () => {
   for (const mode of MODES) {
-    await using scene = await startScene({ localLatches: 64 }, { splitKeys: ["n"] });
-    const { client, run } = scene;
-    const startTs = await seedOldData(scene);
+    await using fixture = await startScene({ localLatches: 64 }, { splitKeys: ["n"] });
+    const { client, run } = fixture;
+    const startTs = await seedOldData(fixture);
     await run(client.transaction((txn) => txn.put("unrelated", "1")));
     const txn = await run(client.begin({ startTs, mode }));
     txn.put("k", "mine");
@@ -143,9 +143,9 @@ test("[TXN-004] keys unchanged since the read timestamp commit, including insert
     await run(txn.lock(["z"]));
     await run(txn.commit());
     const values = [];
-    for (const key of ["k", "new", "lazy", "brief", "gone"]) values.push(await scene.valueOf(key));
+    for (const key of ["k", "new", "lazy", "brief", "gone"]) values.push(await fixture.valueOf(key));
     assert.deepEqual(values, ["mine", "1", "1", undefined, undefined], mode);
-    assert.deepEqual(await scene.lockedKeys(), []);
+    assert.deepEqual(await fixture.lockedKeys(), []);
     for (
       const wrong of [(one: Transaction) => one.insert("k", "1"), (one: Transaction) => {
         one.insert("k", "1");
@@ -161,9 +161,9 @@ test("[TXN-004] keys unchanged since the read timestamp commit, including insert
 
 test("[TXN-004] a write committed before the start is detected even if the pessimistic lock was lost", async () => {
   for (const mode of MODES) {
-    await using scene = await startScene();
-    const { client, cluster, run, clock } = scene;
-    const startTs = await seedOldData(scene);
+    await using fixture = await startScene();
+    const { client, cluster, run, clock } = fixture;
+    const startTs = await seedOldData(fixture);
     // With causal consistency and 1PC, the rival's commitTs is below the other transaction's startTs.
     const rival = await run(client.begin({ commit: "1pc", causalConsistency: true }));
     rival.put("k", "rival");
@@ -187,14 +187,14 @@ test("[TXN-004] a write committed before the start is detected even if the pessi
     assert.ok(commitTs > startTs && commitTs < txn.startTs);
     await clock.advance(1_000);
     await failing;
-    assert.equal(await scene.valueOf("k"), "rival", mode);
+    assert.equal(await fixture.valueOf("k"), "rival", mode);
   }
 });
 
 test('[TXN-004] with onLock "conflict" and an older read timestamp, a lock is an immediate conflict', async () => {
-  await using scene = await startScene();
-  const { client, run, clock } = scene;
-  const startTs = await seedOldData(scene);
+  await using fixture = await startScene();
+  const { client, run, clock } = fixture;
+  const startTs = await seedOldData(fixture);
   const holder = await run(client.begin({ mode: "pessimistic" }));
   await run(holder.lock(["k"]));
   const txn = await run(client.begin({ startTs, onLock: "conflict" }));
@@ -206,9 +206,9 @@ test('[TXN-004] with onLock "conflict" and an older read timestamp, a lock is an
 });
 
 test("[TXN-004] a read-only transaction at an older timestamp sends no extra store request", async () => {
-  await using scene = await startScene();
-  const { client, run, calls } = scene;
-  const startTs = await seedOldData(scene);
+  await using fixture = await startScene();
+  const { client, run, calls } = fixture;
+  const startTs = await seedOldData(fixture);
   calls.length = 0;
   const txn = await run(client.begin({ startTs }));
   assert.deepEqual(await run(txn.get("k")), utf8Encode("old"));

@@ -12,8 +12,8 @@ type Texts = Reader<typeof texts.key, typeof texts.value>;
 /** Returns all entries, and asserts that every read method agrees. */
 async function contentOf(kv: Texts): Promise<string> {
   const entries = await kv.scan({}).toArray();
-  const back = await kv.scan({}, { reverse: true, batchSize: 1 }).toArray();
-  assert.deepEqual(back.reverse(), entries);
+  const reversed = await kv.scan({}, { reverse: true, batchSize: 1 }).toArray();
+  assert.deepEqual(reversed.reverse(), entries);
   assert.deepEqual(await kv.scanKeys({}).toArray(), entries.map(({ key }) => key));
   const all = await kv.batchGet([..."abcdef"]);
   assert.deepEqual([...all].map(([key, value]) => ({ key, value })), entries);
@@ -26,8 +26,8 @@ async function contentOf(kv: Texts): Promise<string> {
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
   test(`[TXN-056] a statement's reader sees the state at the start of the statement (${mode})`, async () => {
-    await using scene = await startScene({}, { splitKeys: ["c"] });
-    const { client, run } = scene;
+    await using fixture = await startScene({}, { splitKeys: ["c"] });
+    const { client, run } = fixture;
     await run(client.transaction((txn) => {
       const kv = txn.sub("", texts);
       for (const key of "abc") kv.put(key, "0");
@@ -61,8 +61,8 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
 }
 
 test("[TXN-056] a scan through a statement's reader skips keys that the statement writes", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   await run(client.transaction(async (txn) => {
     const kv = txn.sub("", texts);
     for (let index = 0; index < 300; index++) kv.put(`k${String(index).padStart(3, "0")}`, "x");
@@ -79,8 +79,8 @@ test("[TXN-056] a scan through a statement's reader skips keys that the statemen
 });
 
 test("[TXN-056] a statement's reader is invalid after the statement succeeds or fails", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   await run(client.transaction(async (txn) => {
     const kv = txn.sub("", texts);
     const readers: Texts[] = [];
@@ -100,8 +100,8 @@ test("[TXN-056] a statement's reader is invalid after the statement succeeds or 
 });
 
 test("[TXN-056] [TXN-121] in a current-read statement, the reader sees the latest data without the statement's writes", async () => {
-  await using scene = await startScene();
-  const { client, run } = scene;
+  await using fixture = await startScene();
+  const { client, run } = fixture;
   await run(client.transaction((txn) => txn.put("a", "0")));
   await run(client.transaction(async (txn) => {
     const kv = txn.sub("", texts);

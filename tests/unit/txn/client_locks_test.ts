@@ -17,105 +17,107 @@ import { begin, openRecording } from "../../helpers/lock_world.ts";
 import { SnapshotFixture } from "../../helpers/snapshot_world.ts";
 import { startTxnFixture } from "../../helpers/txn_world.ts";
 
-function locksOf(world: SnapshotFixture): Locks {
-  return createLocks(world.dependencies, {});
+function locksOf(fixture: SnapshotFixture): Locks {
+  return createLocks(fixture.dependencies, {});
 }
 
 /** Scans the locks of the first region. */
-async function found(world: SnapshotFixture): Promise<LockInfo[]> {
-  const { routing } = world.session;
+async function scanLocks(fixture: SnapshotFixture): Promise<LockInfo[]> {
+  const { routing } = fixture.session;
   const request = routing.sender.request(COMMANDS.KvScanLock, {
     maxVersion: 0xffff_ffff_ffff_ffffn,
     startKey: utf8Encode(""),
     endKey: utf8Encode(""),
     limit: 100,
   });
-  const reply = await world.run(
-    sendToKey(routing, utf8Encode(""), { request, operation: world.operation() }),
+  const reply = await fixture.run(
+    sendToKey(routing, utf8Encode(""), { request, operation: fixture.operation() }),
   );
   return reply.locks;
 }
 
 test("[TXN-170] resolve() removes the locks of finished transactions and returns the remaining TTL of live ones", async () => {
-  await using world = await SnapshotFixture.start();
-  const locks = locksOf(world);
-  const over = await world.ts();
-  await world.prewrite(["p", "s"], { startTs: over });
-  await world.commit(["p"], over);
-  const alive = await world.ts();
-  await world.prewrite(["x", "y"], { startTs: alive, ttlMs: 60_000n });
-  const result = await world.run(locks.resolve(await found(world)));
+  await using fixture = await SnapshotFixture.start();
+  const locks = locksOf(fixture);
+  const finished = await fixture.ts();
+  await fixture.prewrite(["p", "s"], { startTs: finished });
+  await fixture.commit(["p"], finished);
+  const alive = await fixture.ts();
+  await fixture.prewrite(["x", "y"], { startTs: alive, ttlMs: 60_000n });
+  const result = await fixture.run(locks.resolve(await scanLocks(fixture)));
   assert.deepEqual([result.ignored, result.readThrough], [[], []]);
   assert.ok(result.waitMs > 59_000 && result.waitMs <= 60_001, String(result.waitMs));
-  assert.deepEqual(await world.lockedKeys(), ["x", "y"]);
-  assert.deepEqual(await world.run(locks.resolve([])), { waitMs: 0, ignored: [], readThrough: [] });
+  assert.deepEqual(await fixture.lockedKeys(), ["x", "y"]);
+  assert.deepEqual(await fixture.run(locks.resolve([])), { waitMs: 0, ignored: [], readThrough: [] });
 });
 
 test("[TXN-170] resolve() with readTs returns the transactions to ignore and to read through", async () => {
-  await using world = await SnapshotFixture.start();
-  const locks = locksOf(world);
-  const over = await world.ts();
-  await world.prewrite(["p", "s"], { startTs: over });
-  await world.commit(["p"], over);
-  const alive = await world.ts();
-  await world.prewrite(["x"], { startTs: alive, ttlMs: 60_000n });
-  const readTs = await world.ts();
-  const result = await world.run(locks.resolve(await found(world), { readTs, requestSource: "tool" }));
-  assert.deepEqual(result, { waitMs: 0, ignored: [alive], readThrough: [over] });
+  await using fixture = await SnapshotFixture.start();
+  const locks = locksOf(fixture);
+  const finished = await fixture.ts();
+  await fixture.prewrite(["p", "s"], { startTs: finished });
+  await fixture.commit(["p"], finished);
+  const alive = await fixture.ts();
+  await fixture.prewrite(["x"], { startTs: alive, ttlMs: 60_000n });
+  const readTs = await fixture.ts();
+  const result = await fixture.run(
+    locks.resolve(await scanLocks(fixture), { readTs, requestSource: "tool" }),
+  );
+  assert.deepEqual(result, { waitMs: 0, ignored: [alive], readThrough: [finished] });
 });
 
 test("[TXN-170] resolve() with lite leaves the other locks of a large transaction", async () => {
-  await using world = await SnapshotFixture.start();
-  const locks = locksOf(world);
-  const startTs = await world.ts();
-  await world.prewrite(["p", "s", "t"], { startTs, txnSize: 1_000n });
-  await world.commit(["p"], startTs);
+  await using fixture = await SnapshotFixture.start();
+  const locks = locksOf(fixture);
+  const startTs = await fixture.ts();
+  await fixture.prewrite(["p", "s", "t"], { startTs, txnSize: 1_000n });
+  await fixture.commit(["p"], startTs);
   const of = async (key: string): Promise<LockInfo[]> =>
-    (await found(world)).filter((lock) => text(lock.key) === key);
-  await world.run(locks.resolve(await of("s"), { lite: true }));
-  assert.deepEqual(await world.lockedKeys(), ["t"]);
-  const other = await world.ts();
-  await world.prewrite(["u", "v", "w"], { startTs: other, txnSize: 1_000n });
-  await world.commit(["u"], other);
-  await world.run(locks.resolve(await of("v")));
-  assert.deepEqual(await world.lockedKeys(), ["t"]);
+    (await scanLocks(fixture)).filter((lock) => text(lock.key) === key);
+  await fixture.run(locks.resolve(await of("s"), { lite: true }));
+  assert.deepEqual(await fixture.lockedKeys(), ["t"]);
+  const other = await fixture.ts();
+  await fixture.prewrite(["u", "v", "w"], { startTs: other, txnSize: 1_000n });
+  await fixture.commit(["u"], other);
+  await fixture.run(locks.resolve(await of("v")));
+  assert.deepEqual(await fixture.lockedKeys(), ["t"]);
 });
 
 test("[TXN-170] outcome() returns a commit, waits for a live transaction and rolls back an unknown one", async () => {
-  await using world = await SnapshotFixture.start();
-  const locks = locksOf(world);
-  const committed = await world.ts();
-  await world.prewrite(["a"], { startTs: committed });
-  const commitTs = await world.commit(["a"], committed);
-  assert.deepEqual(await world.run(locks.outcome({ startTs: committed, primary: "a" })), {
+  await using fixture = await SnapshotFixture.start();
+  const locks = locksOf(fixture);
+  const committed = await fixture.ts();
+  await fixture.prewrite(["a"], { startTs: committed });
+  const commitTs = await fixture.commit(["a"], committed);
+  assert.deepEqual(await fixture.run(locks.outcome({ startTs: committed, primary: "a" })), {
     state: "committed",
     commitTs: commitTs as Timestamp,
   });
-  const alive = await world.ts();
-  await world.prewrite(["b"], { startTs: alive, ttlMs: 2_000n });
+  const alive = await fixture.ts();
+  await fixture.prewrite(["b"], { startTs: alive, ttlMs: 2_000n });
   await assert.rejects(
-    world.run(locks.outcome({ startTs: alive, primary: "b" }, { timeoutMs: 500 })),
+    fixture.run(locks.outcome({ startTs: alive, primary: "b" }, { timeoutMs: 500 })),
     (error) => TikvError.is(error) && error.kind === "timeout" && error.context.operation === "locks.endOf",
   );
-  assert.deepEqual(await world.lockedKeys(), ["b"]);
-  assert.deepEqual(await world.run(locks.outcome({ startTs: alive, primary: "b" })), {
+  assert.deepEqual(await fixture.lockedKeys(), ["b"]);
+  assert.deepEqual(await fixture.run(locks.outcome({ startTs: alive, primary: "b" })), {
     state: "rolled-back",
   });
-  const never = await world.ts();
-  assert.deepEqual(await world.run(locks.outcome({ startTs: never, primary: "c" })), {
+  const never = await fixture.ts();
+  assert.deepEqual(await fixture.run(locks.outcome({ startTs: never, primary: "c" })), {
     state: "rolled-back",
   });
-  assert.equal((await world.prewrite(["c"], { startTs: never })).length, 1);
+  assert.equal((await fixture.prewrite(["c"], { startTs: never })).length, 1);
 });
 
 test("[TXN-169] waiting() lists blocked readers and is empty after they finish", async () => {
-  await using world = await SnapshotFixture.start();
-  const locks = locksOf(world);
-  const startTs = await world.ts();
-  await world.prewrite(["p", "s"], { startTs, secondaries: ["s"], ttlMs: 1_000n });
-  const [one, other] = [await world.snapshot(), await world.snapshot()];
+  await using fixture = await SnapshotFixture.start();
+  const locks = locksOf(fixture);
+  const startTs = await fixture.ts();
+  await fixture.prewrite(["p", "s"], { startTs, secondaries: ["s"], ttlMs: 1_000n });
+  const [one, other] = [await fixture.snapshot(), await fixture.snapshot()];
   const reading = Promise.all([one.get("s"), other.batchGet(["p", "s"])]);
-  await world.clock.advance(100);
+  await fixture.clock.advance(100);
   const shown = locks.waiting().map(({ callerTs, lockTs, key, primary }) => [
     callerTs,
     lockTs,
@@ -127,19 +129,19 @@ test("[TXN-169] waiting() lists blocked readers and is empty after they finish",
     [other.ts, startTs, "p", "p"],
     [other.ts, startTs, "s", "p"],
   ]);
-  await world.run(reading);
+  await fixture.run(reading);
   assert.deepEqual(locks.waiting(), []);
 });
 
 test("[TXN-169] waiting() also lists blocked prewrites and lock calls", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
+  const client = await openRecording(fixture);
   const { locks } = client.parts.txn();
-  const holder = await begin(world, client);
+  const holder = await begin(fixture, client);
   await clock.run(holder.lock(["a", "b"]));
-  const locking = await begin(world, client);
-  const writing = await begin(world, client, { mode: "optimistic" });
+  const locking = await begin(fixture, client);
+  const writing = await begin(fixture, client, { mode: "optimistic" });
   const call = locking.lock(["b"]);
   writing.put("a", "1");
   const commit = writing.commit();
@@ -161,8 +163,8 @@ test("[TXN-169] waiting() also lists blocked prewrites and lock calls", async ()
 });
 
 test("[TXN-171] resolve() and outcome() reject invalid locks, options and timestamps", async () => {
-  await using world = await SnapshotFixture.start();
-  const locks = locksOf(world);
+  await using fixture = await SnapshotFixture.start();
+  const locks = locksOf(fixture);
   await assert.rejects(locks.resolve([{ key: "a" } as unknown as LockInfo]), TypeError);
   await assert.rejects(locks.resolve([], { readTS: 1n } as object), /did you mean "readTs"/);
   await assert.rejects(locks.outcome({ startTs: 0n as Timestamp, primary: "a" }), RangeError);
@@ -187,8 +189,8 @@ test("[KV-011] [KV-019] [TXN-163] [TXN-170] locks in a keyspace are resolved and
   assert.equal(text(await clock.run(snapshot.get("z")) ?? utf8Encode("")), "2");
   const entries = await clock.run(snapshot.scan({}).toArray());
   assert.deepEqual(entries.map(({ key, value }) => [text(key), text(value)]), [["a", "1"], ["z", "2"]]);
-  const fate = await clock.run(client.locks.outcome({ startTs: txn.startTs, primary: "a" }));
-  assert.deepEqual(fate, { state: "committed", commitTs });
+  const outcome = await clock.run(client.locks.outcome({ startTs: txn.startTs, primary: "a" }));
+  assert.deepEqual(outcome, { state: "committed", commitTs });
   assert.deepEqual(client.locks.waiting(), []);
   await clock.run(client.close());
 });

@@ -11,6 +11,7 @@ import {
   openRecording,
   type RecordingClient,
   seed,
+  startRecording,
   text,
   valueOf,
 } from "../../helpers/lock_world.ts";
@@ -24,10 +25,9 @@ function beats(client: RecordingClient): [string | undefined, bigint][] {
 }
 
 test("[TXN-123] heartbeats start with the primary lock and each extends its TTL by 18 s", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client);
   await clock.advance(30_000);
   assert.deepEqual(beats(client), []);
   await clock.run(txn.lock(["b", "a"]));
@@ -46,34 +46,34 @@ test("[TXN-123] heartbeats start with the primary lock and each extends its TTL 
 });
 
 test("[TXN-123] heartbeats stop on commit, rollback, failure and close()", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
   for (const how of ["rollback", "commit", "no writes", "failure", "close"]) {
-    const client = await openRecording(world);
-    const txn = await begin(world, client);
+    const client = await openRecording(fixture);
+    const txn = await begin(fixture, client);
     await clock.run(txn.lock(["a"]));
     await clock.advance(11_000);
     if (how !== "no writes") txn.put("a", "1");
     if (how === "rollback") await clock.run(txn.rollback());
     if (how === "commit" || how === "no writes") await clock.run(txn.commit());
     if (how === "failure") {
-      world.cluster.losePessimisticLocks("a");
-      await seed(world, await openRecording(world), { a: "2" });
+      fixture.cluster.losePessimisticLocks("a");
+      await seed(fixture, await openRecording(fixture), { a: "2" });
       await assert.rejects(clock.run(txn.commit()));
     }
     if (how === "close") await clock.run(client.parts.close());
     await clock.advance(60_000);
     assert.equal(beats(client).length, 1, how);
-    assert.deepEqual(await locksIn(world, await openRecording(world)), [], how);
+    assert.deepEqual(await locksIn(fixture, await openRecording(fixture)), [], how);
   }
 });
 
 test("[TXN-123] a lock response that arrives after the transaction ends starts no heartbeat", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  let letGo = (): void => {};
-  const held = new Promise<void>((resolve) => letGo = resolve);
-  const client = await openRecording(world, {
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
+  let unblock = (): void => {};
+  const held = new Promise<void>((resolve) => unblock = resolve);
+  const client = await openRecording(fixture, {
     interceptors: [async (call, next) => {
       const reply = await next(call);
       if (call.method === "KvPessimisticLock") await held;
@@ -83,15 +83,15 @@ test("[TXN-123] a lock response that arrives after the transaction ends starts n
   // The callback times out while its lock request is in flight.
   const running = client.txns.run((txn) => txn.lock(["a"]), { mode: "pessimistic", timeoutMs: 500 });
   await assert.rejects(clock.run(running));
-  letGo();
+  unblock();
   await clock.advance(120_000);
   assert.deepEqual(beats(client), []);
-  assert.deepEqual(await locksIn(world, client), []);
+  assert.deepEqual(await locksIn(fixture, client), []);
 });
 
 test("[TXN-123] [T-38] a heartbeat can switch primaries, stop and restart, but not restart after close()", async () => {
-  await using world = await startTxnFixture();
-  const { heartbeat, locks, heartbeats, lock } = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const { heartbeat, locks, heartbeats, lock } = await openLocks(fixture);
   await lock(["a", "b"]);
   heartbeat.start(utf8Encode("a"));
   assert.deepEqual(await heartbeats(10_500), ["a"]);
@@ -109,27 +109,25 @@ test("[TXN-123] [T-38] a heartbeat can switch primaries, stop and restart, but n
 });
 
 test("[TXN-123] a failed heartbeat is retried before the lock expires", async () => {
-  await using world = await startTxnFixture();
-  const { clock, cluster } = world;
-  const client = await openRecording(world);
-  const other = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock, cluster } = fixture;
+  const other = await openRecording(fixture);
+  const txn = await begin(fixture, client);
   await clock.run(txn.lock(["a"]));
   cluster.faults.add({ method: "KvTxnHeartBeat", times: 2 }, fault.dropRequest());
   await clock.advance(30_000);
-  const waiter = await begin(world, other);
+  const waiter = await begin(fixture, other);
   await assert.rejects(clock.run(waiter.lock(["a"], { waitMs: 0 })), LockWaitTimeoutError);
   txn.put("a", "1");
   await clock.run(txn.commit());
-  assert.equal(await valueOf(world, other, "a"), "1");
+  assert.equal(await valueOf(fixture, other, "a"), "1");
   await clock.run(waiter.rollback());
 });
 
 test("[TXN-123] heartbeats resume after a TSO outage, unlike in client-go", async () => {
-  await using world = await startTxnFixture();
-  const { clock, cluster } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock, cluster } = fixture;
+  const txn = await begin(fixture, client);
   await clock.run(txn.lock(["a"]));
   cluster.faults.add({ method: "Tso" }, fault.dropRequest());
   await clock.advance(60_000);
@@ -142,10 +140,9 @@ test("[TXN-123] heartbeats resume after a TSO outage, unlike in client-go", asyn
 });
 
 test("[TXN-123] heartbeats stop after prolonged failures, and the next lock call aborts the transaction", async () => {
-  await using world = await startTxnFixture();
-  const { clock, cluster } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock, cluster } = fixture;
+  const txn = await begin(fixture, client);
   await clock.run(txn.lock(["a"]));
   cluster.faults.add({ method: "KvTxnHeartBeat" }, fault.dropRequest());
   await clock.advance(90_000);
@@ -164,9 +161,8 @@ test("[TXN-123] heartbeats stop after prolonged failures, and the next lock call
 });
 
 test("[TXN-123] a heartbeat that finds no primary lock aborts the transaction at its next lock call", async () => {
-  await using world = await startTxnFixture();
-  const { clock, cluster } = world;
-  const client = await openRecording(world);
+  await using fixture = await startRecording();
+  const { client, clock, cluster } = fixture;
   let attempts = 0;
   await clock.run(client.txns.run(async (txn) => {
     await txn.lock(["a"]);
@@ -180,15 +176,14 @@ test("[TXN-123] a heartbeat that finds no primary lock aborts the transaction at
   // The first attempt failed before its prewrite.
   assert.equal(attempts, 2);
   assert.equal(client.bodies("KvPrewrite").length, 1);
-  assert.equal(await valueOf(world, client, "a"), "2");
+  assert.equal(await valueOf(fixture, client, "a"), "2");
 });
 
 test("[TXN-123] [CFG-023] heartbeats stop after one hour", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { a: "1" });
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { a: "1" });
+  const txn = await begin(fixture, client);
   await clock.run(txn.lock(["a"]));
   await clock.advance(3_600_000);
   assert.equal(beats(client).length, 400);
@@ -196,17 +191,16 @@ test("[TXN-123] [CFG-023] heartbeats stop after one hour", async () => {
   assert.equal(beats(client).length, 400);
   await assert.rejects(clock.run(txn.lock(["b"])), TxnAbortedError);
   // The lock has expired.
-  const other = await begin(world, await openRecording(world));
+  const other = await begin(fixture, await openRecording(fixture));
   await clock.run(other.lock(["a"], { waitMs: 0 }));
   await clock.run(other.rollback());
   await clock.run(txn.rollback());
 });
 
 test("[TXN-123] a transaction whose heartbeats failed cannot commit, even without writes", async () => {
-  await using world = await startTxnFixture();
-  const { clock, cluster } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock, cluster } = fixture;
+  const txn = await begin(fixture, client);
   await clock.run(txn.lock(["a"]));
   cluster.faults.add({ method: "KvTxnHeartBeat" }, fault.dropRequest());
   await clock.advance(150_000);

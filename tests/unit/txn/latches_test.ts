@@ -13,7 +13,7 @@ import { type Timestamp, timestampOf } from "../../../src/types.ts";
 const keysOf = (text: string): Uint8Array[] => Array.from(text, utf8Encode);
 const at = (seconds: number): Timestamp => timestampOf(BigInt(seconds) * 1_000n, 0n);
 
-function scene(slots = 16): {
+function setUp(slots = 16): {
   readonly clock: ManualClock;
   readonly latches: Latches;
   take(keys: string, startTs: Timestamp, signal?: AbortSignal): Promise<LatchHold>;
@@ -41,7 +41,7 @@ async function stateOf(clock: ManualClock, promise: Promise<unknown>): Promise<s
 }
 
 test("[TXN-088] latches on different keys do not block, and waiters on one key are served in FIFO order", async () => {
-  const { clock, take } = scene(1);
+  const { clock, take } = setUp(1);
   const first = await take("ab", at(1));
   await take("cd", at(1));
   const order: string[] = [];
@@ -59,7 +59,7 @@ test("[TXN-088] latches on different keys do not block, and waiters on one key a
 });
 
 test("[TXN-088] acquire() fails if the key was committed after startTs, and succeeds otherwise", async () => {
-  const { clock, take } = scene();
+  const { clock, take } = setUp();
   const holder = await take("k", at(1));
   const early = take("k", at(2));
   const late = take("k", at(5));
@@ -79,7 +79,7 @@ test("[TXN-088] acquire() fails if the key was committed after startTs, and succ
 });
 
 test("[T-68] [TXN-088] a release without a commitTs makes no waiter stale", async () => {
-  const { clock, take, latches } = scene();
+  const { clock, take, latches } = setUp();
   const failed = await take("k", at(1));
   const waiting = take("k", at(0));
   failed.release();
@@ -90,7 +90,7 @@ test("[T-68] [TXN-088] a release without a commitTs makes no waiter stale", asyn
 });
 
 test("[TXN-088] release() records no commitTs for keys that were only checked", async () => {
-  const { clock, take } = scene();
+  const { clock, take } = setUp();
   const hold = await take("ab", at(1));
   hold.release(at(5), new KeySet(["b"]));
   // `release()` is idempotent.
@@ -101,14 +101,14 @@ test("[TXN-088] release() records no commitTs for keys that were only checked", 
 });
 
 test("[TXN-088] a later release with a lower commitTs keeps the higher one", async () => {
-  const { clock, take } = scene();
+  const { clock, take } = setUp();
   (await take("k", at(1))).release(at(8));
   (await take("k", at(9))).release(at(7));
   assert.equal(await stateOf(clock, take("k", at(7))), "local-latch");
 });
 
 test("[TXN-088] an abort or timeout cancels a wait, and the latch passes to the next waiter", async () => {
-  const { clock, take } = scene();
+  const { clock, take } = setUp();
   const holder = await take("k", at(1));
   const reason = new Error("canceled");
   const controller = new AbortController();
@@ -139,7 +139,7 @@ test("[TXN-088] an abort or timeout cancels a wait, and the latch passes to the 
 });
 
 test("[TXN-088] old commits are evicted by TSO time, and held or recent ones are kept", async () => {
-  const { clock, take, latches } = scene(1);
+  const { clock, take, latches } = setUp(1);
   for (const key of "abcd") (await take(key, at(1))).release(at(2));
   const inUse = await take("u", at(1));
   assert.equal(latches.size, 5);
@@ -155,7 +155,7 @@ test("[TXN-088] old commits are evicted by TSO time, and held or recent ones are
 });
 
 test("[TXN-088] all slots are swept once per minute of TSO time", async () => {
-  const { take, latches } = scene(1024);
+  const { take, latches } = setUp(1024);
   for (const key of "abcdefgh") (await take(key, at(1_000))).release(at(1_000));
   assert.equal(latches.size, 8);
   (await take("x", at(1_030))).release(at(1_030));
@@ -165,7 +165,7 @@ test("[TXN-088] all slots are swept once per minute of TSO time", async () => {
 });
 
 test("[TXN-088] the number of slots bounds memory under a burst of commits", async () => {
-  const { take, latches } = scene(3);
+  const { take, latches } = setUp(3);
   const random = new SeededRandom(3);
   for (let index = 0; index < 2_000; index++) {
     const key = String.fromCodePoint(0x4e00 + Math.floor(random.next() * 5_000));
@@ -176,7 +176,7 @@ test("[TXN-088] the number of slots bounds memory under a burst of commits", asy
 });
 
 test("[TXN-088] concurrent multi-key acquisitions never deadlock and are mutually exclusive", async () => {
-  const { clock, take } = scene(4);
+  const { clock, take } = setUp(4);
   const random = new SeededRandom(11);
   const holders = new Map<string, number>();
   let ended = 0;

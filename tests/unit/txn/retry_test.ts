@@ -34,7 +34,7 @@ interface OwnOptions extends Partial<RetryOptions<number>> {
   readonly signal?: AbortSignal;
 }
 
-interface Scene {
+interface Fixture {
   readonly clock: ManualClock;
   readonly plans: AttemptPlan[];
   /** The calls made on each attempt, in order. */
@@ -43,9 +43,9 @@ interface Scene {
   run<T>(body: (attempt: number) => Promise<T> | T, own?: OwnOptions): Promise<T>;
 }
 
-function scene(
+function setUp(
   { finish = () => {}, isUndone = true }: { finish?: (attempt: number) => void; isUndone?: boolean } = {},
-): Scene {
+): Fixture {
   const clock = new ManualClock();
   const environment = { clock, random: new SeededRandom(7) };
   const [plans, steps, retries]: [AttemptPlan[], string[], string[]] = [[], [], []];
@@ -91,7 +91,7 @@ function scene(
 }
 
 test("each attempt gets a new handle after the failed one is abandoned", async () => {
-  const { run, steps, retries, plans } = scene();
+  const { run, steps, retries, plans } = setUp();
   const seen: number[] = [];
   const value = await run((attempt) => {
     seen.push(attempt);
@@ -127,7 +127,7 @@ const KINDS: Readonly<Record<string, boolean>> = {
 
 for (const [kind, isRetried] of Object.entries(KINDS)) {
   test(`[TXN-190] an error of kind "${kind}" ${isRetried ? "is retried" : "is not retried"}`, async () => {
-    const { run, plans } = scene();
+    const { run, plans } = setUp();
     const error = new TikvError(kind as ErrorKind, "x");
     const running = run((attempt) => {
       if (attempt === 1) throw error;
@@ -151,13 +151,13 @@ test("retryReasonOf() uses the first TikvError in the cause chain", () => {
   for (const other of [undefined, null, "conflict", 7, {}, new Error("x")]) {
     assert.equal(retryReasonOf(other), undefined);
   }
-  const circle: { cause?: unknown } = {};
-  circle.cause = circle;
-  assert.equal(retryReasonOf(circle), undefined);
+  const cycle: { cause?: unknown } = {};
+  cycle.cause = cycle;
+  assert.equal(retryReasonOf(cycle), undefined);
 });
 
 test("after maxAttempts, the last error is thrown with the attempt count", async () => {
-  const { run, plans } = scene();
+  const { run, plans } = setUp();
   const thrown: unknown = await run(() => {
     throw conflict("k");
   }, { maxAttempts: 4 }).catch((error) => error);
@@ -167,7 +167,7 @@ test("after maxAttempts, the last error is thrown with the attempt count", async
 });
 
 test("retries stop within the timeout, with the last conflict as the cause", async () => {
-  const { run, clock, plans } = scene();
+  const { run, clock, plans } = setUp();
   const begin = clock.now();
   const thrown: unknown = await run(() => {
     throw conflict("k");
@@ -182,7 +182,7 @@ test("retries stop within the timeout, with the last conflict as the cause", asy
 
 test("[TXN-013] an abort interrupts both the callback and the backoff", async () => {
   const reason = new Error("the caller went away");
-  const never = scene();
+  const never = setUp();
   const whileRunning = new AbortController();
   await assert.rejects(
     never.run((): Promise<void> => {
@@ -193,11 +193,11 @@ test("[TXN-013] an abort interrupts both the callback and the backoff", async ()
   );
   assert.deepEqual(never.steps, ["prepare 1", "abandon 1"]);
 
-  const between = scene();
-  const inTheWait = new AbortController();
+  const between = setUp();
+  const duringBackoff = new AbortController();
   const running = between.run(() => {
     throw conflict("k");
-  }, { signal: inTheWait.signal, onRetry: () => queueMicrotask(() => inTheWait.abort(reason)) });
+  }, { signal: duringBackoff.signal, onRetry: () => queueMicrotask(() => duringBackoff.abort(reason)) });
   await assert.rejects(running, (error) => error === reason);
   assert.equal(between.plans.length, 1);
   assert.equal(between.clock.pendingTimers, 0);
@@ -205,7 +205,7 @@ test("[TXN-013] an abort interrupts both the callback and the backoff", async ()
 
 test("the backoff between attempts grows and has jitter", async () => {
   const waits: number[] = [];
-  const { run } = scene();
+  const { run } = setUp();
   await run(() => {
     throw conflict("k");
   }, {
@@ -219,7 +219,7 @@ test("the backoff between attempts grows and has jitter", async () => {
 });
 
 test("after pessimisticAfter conflicts, attempts are pessimistic and receive the conflictKeys keys", async () => {
-  const { run, plans } = scene();
+  const { run, plans } = setUp();
   const errors = [
     conflict("a"),
     new TikvError("txn-aborted", "x"),
@@ -245,7 +245,7 @@ test("after pessimisticAfter conflicts, attempts are pessimistic and receive the
 });
 
 test("an explicitly pessimistic transaction locks no keys up front on retry", async () => {
-  const { run, plans } = scene();
+  const { run, plans } = setUp();
   await run((attempt) => {
     if (attempt === 1) throw conflict("a");
   }, { isPessimistic: true });
@@ -257,7 +257,7 @@ test("an explicitly pessimistic transaction locks no keys up front on retry", as
 
 test("[T-01] an undetermined commit is never retried, even if its cause is retryable", async () => {
   const lost = new UndeterminedError("lost", { cause: conflict("k") });
-  const { run, plans } = scene({
+  const { run, plans } = setUp({
     finish: () => {
       throw lost;
     },
@@ -267,7 +267,7 @@ test("[T-01] an undetermined commit is never retried, even if its cause is retry
 });
 
 test("[T-01] a callback that has committed is never retried, even after a conflict", async () => {
-  const { run, plans } = scene({ isUndone: false });
+  const { run, plans } = setUp({ isUndone: false });
   const error = conflict("k");
   await assert.rejects(
     run(() => {
@@ -280,7 +280,7 @@ test("[T-01] a callback that has committed is never retried, even after a confli
 
 for (const thrown of [undefined, null, 0, "", "text", 7n, Symbol("s"), {}, false]) {
   test(`a thrown ${String(thrown)} of type ${typeof thrown} is rethrown unchanged`, async () => {
-    const { run, steps } = scene();
+    const { run, steps } = setUp();
     const outcome = await run(() => {
       throw thrown;
     }).then(() => ["value"], (error: unknown) => ["error", error]);
@@ -291,14 +291,14 @@ for (const thrown of [undefined, null, 0, "", "text", 7n, Symbol("s"), {}, false
 
 test("a sync or async callback that returns undefined is committed", async () => {
   for (const body of [() => undefined, async () => {}]) {
-    const { run, steps } = scene();
+    const { run, steps } = setUp();
     assert.equal(await run(body), undefined);
     assert.deepEqual(steps, ["prepare 1", "finish 1"]);
   }
 });
 
 test("an attempt whose prepare() fails is abandoned and retried", async () => {
-  const { run, plans, steps } = scene();
+  const { run, plans, steps } = setUp();
   let prepared = 0;
   const value = await run((attempt) => attempt, {
     begin: (plan) => {

@@ -8,11 +8,11 @@ import { flattenSpans, spanNames } from "../../helpers/span_tree.ts";
 import { startTxnFixture } from "../../helpers/txn_world.ts";
 
 test("[OBS-050] [CFG-028] [OBS-075] a transaction's calls, store RPCs and TSO requests nest under its span", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
   const tracer = new SpanRecorder();
-  const client = await openRecording(world, { tracer });
-  await seed(world, client, { a: "1" });
+  const client = await openRecording(fixture, { tracer });
+  await seed(fixture, client, { a: "1" });
   tracer.roots.length = 0;
   await clock.run(client.txns.run(async (txn) => {
     await txn.get("a");
@@ -35,12 +35,12 @@ test("[OBS-050] [CFG-028] [OBS-075] a transaction's calls, store RPCs and TSO re
 });
 
 test("[OBS-050] a lock wait timeout marks its spans as failed, and no span contains a key", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
   const tracer = new SpanRecorder();
-  const client = await openRecording(world, { tracer });
-  const other = await openRecording(world);
-  const holder = await begin(world, other, { mode: "pessimistic" });
+  const client = await openRecording(fixture, { tracer });
+  const other = await openRecording(fixture);
+  const holder = await begin(fixture, other, { mode: "pessimistic" });
   await clock.run(holder.getForUpdate("secret"));
   tracer.roots.length = 0;
   const waiting = client.txns.run((txn) => txn.lock(["secret"], { waitMs: 50 }), { mode: "pessimistic" });
@@ -58,15 +58,15 @@ test("[OBS-050] a lock wait timeout marks its spans as failed, and no span conta
 });
 
 test("background refreshes create no spans", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
   const tracer = new SpanRecorder();
-  const client = await openRecording(world, { tracer, storesRefreshMs: 1_000 });
+  const client = await openRecording(fixture, { tracer, storesRefreshMs: 1_000 });
   await clock.run(client.txns.run((txn) => txn.get("a")));
   await clock.advance(100);
-  const asked = flattenSpans(tracer.roots).length;
+  const spanCount = flattenSpans(tracer.roots).length;
   const events = client.events.length;
   await clock.advance(10_000);
   assert.ok(client.events.slice(events).some((event) => event.type === "rpc"), "a refresh was sent");
-  assert.equal(flattenSpans(tracer.roots).length, asked);
+  assert.equal(flattenSpans(tracer.roots).length, spanCount);
 });

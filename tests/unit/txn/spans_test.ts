@@ -32,11 +32,11 @@ function recorder(): { readonly spans: Span[]; readonly tracer: TracerLike } {
 }
 
 test("[CFG-028] [OBS-050] each transaction call and scan page has a span without keys", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
   const { spans, tracer } = recorder();
-  await seed(world, await openRecording(world), { secret1: "1", secret2: "2", secret3: "3" });
-  const client = await openRecording(world, { tracer });
+  await seed(fixture, await openRecording(fixture), { secret1: "1", secret2: "2", secret3: "3" });
+  const client = await openRecording(fixture, { tracer });
   await clock.run(client.txns.run(async (txn) => {
     await txn.get("secret1");
     await txn.getForUpdate("secret2");
@@ -60,14 +60,14 @@ test("[CFG-028] [OBS-050] each transaction call and scan page has a span without
 });
 
 test("a call that fails ends its span with an error", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
   const { spans, tracer } = recorder();
-  const client = await openRecording(world, { tracer });
-  const other = await openRecording(world);
-  const txn = await begin(world, client, { mode: "optimistic" });
+  const client = await openRecording(fixture, { tracer });
+  const other = await openRecording(fixture);
+  const txn = await begin(fixture, client, { mode: "optimistic" });
   txn.put("a", "1");
-  await seed(world, other, { a: "2" });
+  await seed(fixture, other, { a: "2" });
   await assert.rejects(clock.run(txn.commit()));
   assert.deepEqual(spans.map(({ name, isError, ends }) => [name, isError, ends]), [
     ["begin", false, 1],

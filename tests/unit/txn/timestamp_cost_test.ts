@@ -19,14 +19,14 @@ interface Counted {
   take(): number;
 }
 
-async function counted(world: TxnFixture): Promise<Counted> {
-  const { parts, txns } = await world.open();
+async function counted(fixture: TxnFixture): Promise<Counted> {
+  const { parts, txns } = await fixture.open();
   const layers = parts.txn();
   const { oracle } = layers.session;
   const timestamp = oracle.timestamp.bind(oracle);
-  let asked = 0;
+  let requests = 0;
   oracle.timestamp = (operation) => {
-    asked++;
+    requests++;
     return timestamp(operation);
   };
   return {
@@ -36,13 +36,13 @@ async function counted(world: TxnFixture): Promise<Counted> {
         defaults: {},
         timestamp: (operation) => oracle.timestamp(operation),
       });
-      const snapshot = await world.clock.run(opening);
-      await world.clock.run(snapshot.get("a"));
+      const snapshot = await fixture.clock.run(opening);
+      await fixture.clock.run(snapshot.get("a"));
       return snapshot.ts;
     },
     take: () => {
-      const taken = asked;
-      asked = 0;
+      const taken = requests;
+      requests = 0;
       return taken;
     },
   };
@@ -66,25 +66,25 @@ const COMMITS: readonly {
 
 for (const { name, options, lock = 0, commit } of COMMITS) {
   test(`[TXN-021] ${name} makes the expected TSO requests at begin, lock and commit`, async () => {
-    await using world = await startTxnFixture();
-    const { txns, take } = await counted(world);
-    const txn = await world.clock.run(txns.begin(options));
+    await using fixture = await startTxnFixture();
+    const { txns, take } = await counted(fixture);
+    const txn = await fixture.clock.run(txns.begin(options));
     assert.equal(take(), 1);
-    await world.clock.run(txn.get("a"));
-    await world.clock.run(txn.batchGet(["a", "b"]));
-    await world.clock.run(txn.scan({}).toArray());
+    await fixture.clock.run(txn.get("a"));
+    await fixture.clock.run(txn.batchGet(["a", "b"]));
+    await fixture.clock.run(txn.scan({}).toArray());
     assert.equal(take(), 0);
     txn.put("a", "1");
-    if (lock > 0) await world.clock.run(txn.lock(["a"]));
+    if (lock > 0) await fixture.clock.run(txn.lock(["a"]));
     assert.equal(take(), lock);
-    await world.clock.run(txn.commit());
+    await fixture.clock.run(txn.commit());
     assert.equal(take(), commit);
   });
 }
 
 test('[TXN-021] a snapshot with an explicit or "latest" timestamp makes no TSO request', async () => {
-  await using world = await startTxnFixture();
-  const { snapshot, take } = await counted(world);
+  await using fixture = await startTxnFixture();
+  const { snapshot, take } = await counted(fixture);
   const ts = await snapshot({});
   assert.equal(take(), 1);
   await snapshot({ ts });
@@ -93,61 +93,61 @@ test('[TXN-021] a snapshot with an explicit or "latest" timestamp makes no TSO r
 });
 
 test("[TXN-021] a read-only commit and a rollback make no TSO request", async () => {
-  await using world = await startTxnFixture();
-  const { txns, take } = await counted(world);
-  const reader = await world.clock.run(txns.begin());
-  await world.clock.run(reader.get("a"));
-  await world.clock.run(reader.commit());
-  const quitter = await world.clock.run(txns.begin());
-  quitter.put("a", "1");
-  await world.clock.run(quitter.rollback());
+  await using fixture = await startTxnFixture();
+  const { txns, take } = await counted(fixture);
+  const reader = await fixture.clock.run(txns.begin());
+  await fixture.clock.run(reader.get("a"));
+  await fixture.clock.run(reader.commit());
+  const aborted = await fixture.clock.run(txns.begin());
+  aborted.put("a", "1");
+  await fixture.clock.run(aborted.rollback());
   assert.equal(take(), 2);
 });
 
 test("[TXN-021] an async commit that falls back to 2PC makes one extra TSO request", async () => {
-  await using world = await startTxnFixture();
-  const { txns, take } = await counted(world);
-  const others = await counted(world);
-  const txn = await world.clock.run(txns.begin({ commit: "async" }));
+  await using fixture = await startTxnFixture();
+  const { txns, take } = await counted(fixture);
+  const others = await counted(fixture);
+  const txn = await fixture.clock.run(txns.begin({ commit: "async" }));
   txn.put("a", "1");
   take();
-  using _slow = world.cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(3_000));
+  using _slow = fixture.cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(3_000));
   const committing = txn.commit();
-  await world.clock.advance(2_900);
+  await fixture.clock.advance(2_900);
   // This read raises max_ts above the prewrite's max_commit_ts, which forces the fallback.
   await others.snapshot({});
-  assert.equal((await world.clock.run(committing)).path, "2pc");
+  assert.equal((await fixture.clock.run(committing)).path, "2pc");
   assert.equal(take(), 2);
 });
 
 test("[TXN-021] [TXN-010] [ORA-009] a transaction with the startTs option makes a single TSO request", async () => {
-  await using world = await startTxnFixture();
-  const { txns, take } = await counted(world);
-  const other = await counted(world);
+  await using fixture = await startTxnFixture();
+  const { txns, take } = await counted(fixture);
+  const other = await counted(fixture);
   const startTs = await other.snapshot({});
-  const txn = await world.clock.run(txns.begin({ startTs }));
+  const txn = await fixture.clock.run(txns.begin({ startTs }));
   assert.equal(take(), 1);
-  await world.clock.run(txn.get("a"));
-  await world.clock.run(txn.get("b"));
+  await fixture.clock.run(txn.get("a"));
+  await fixture.clock.run(txn.get("b"));
   assert.equal(take(), 0);
-  await world.clock.run(txn.rollback());
+  await fixture.clock.run(txn.rollback());
 });
 
 test("[TXN-021] [TXN-007] [ORA-006] one timestamp serves the expiry checks of all locks in a batch", async () => {
-  await using world = await SnapshotFixture.start();
-  const startTs = await world.ts();
+  await using fixture = await SnapshotFixture.start();
+  const startTs = await fixture.ts();
   const keys = Array.from({ length: 20 }, (_, index) => `k${index}`);
-  for (const key of keys) await world.prewrite([key], { startTs: await world.ts(), ttlMs: 60_000n });
-  const { oracle } = world.session;
+  for (const key of keys) await fixture.prewrite([key], { startTs: await fixture.ts(), ttlMs: 60_000n });
+  const { oracle } = fixture.session;
   const timestamp = oracle.timestamp.bind(oracle);
-  let asked = 0;
+  let requests = 0;
   oracle.timestamp = (operation) => {
-    asked++;
+    requests++;
     return timestamp(operation);
   };
-  const snapshot = await world.snapshot();
-  assert.equal(asked, 1);
-  await world.run(snapshot.batchGet(keys));
+  const snapshot = await fixture.snapshot();
+  assert.equal(requests, 1);
+  await fixture.run(snapshot.batchGet(keys));
   assert.ok(startTs < snapshot.ts);
-  assert.equal(asked, 1);
+  assert.equal(requests, 1);
 });

@@ -21,7 +21,7 @@ type End =
 interface Phase {
   readonly what: string;
   /** Stalls the commit in this phase. */
-  readonly stall: (world: CommitFixture) => void;
+  readonly stall: (fixture: CommitFixture) => void;
   readonly ends: Readonly<Partial<Record<Commit, End>>>;
   /** Whether readers see the writes afterwards. */
   readonly isCommitted?: Readonly<Partial<Record<Commit, boolean>>>;
@@ -41,26 +41,26 @@ const PHASES: readonly Phase[] = [
   },
   {
     what: "while the prewrite is in flight",
-    stall: (world) => world.fault({ method: "KvPrewrite" }, fault.delay(STALL_MS)),
+    stall: (fixture) => fixture.fault({ method: "KvPrewrite" }, fault.delay(STALL_MS)),
     ends: { "2pc": "rolled-back", "async": "undetermined", "1pc": "undetermined" },
     // The delayed prewrite is still applied.
     isCommitted: { "async": true, "1pc": true },
   },
   {
     what: "while it awaits the prewrite response",
-    stall: (world) => world.fault({ method: "KvPrewrite" }, fault.dropReply()),
+    stall: (fixture) => fixture.fault({ method: "KvPrewrite" }, fault.dropReply()),
     ends: { "2pc": "rolled-back", "async": "undetermined", "1pc": "undetermined" },
     isCommitted: { "async": true, "1pc": true },
   },
   {
     what: "while the primary's commit is in flight",
-    stall: (world) => world.fault({ method: "KvCommit" }, fault.delay(STALL_MS)),
+    stall: (fixture) => fixture.fault({ method: "KvCommit" }, fault.delay(STALL_MS)),
     ends: { "2pc": "undetermined", "async": "committed", "1pc": "committed" },
     isCommitted: { "2pc": true, "async": true, "1pc": true },
   },
   {
     what: "while it awaits the primary's commit response",
-    stall: (world) => world.fault({ method: "KvCommit" }, fault.dropReply()),
+    stall: (fixture) => fixture.fault({ method: "KvCommit" }, fault.dropReply()),
     ends: { "2pc": "undetermined", "async": "committed", "1pc": "committed" },
     isCommitted: { "2pc": true, "async": true, "1pc": true },
   },
@@ -75,13 +75,13 @@ const PHASES: readonly Phase[] = [
 /** Starts a commit and aborts it with `reason` one second later. */
 async function abortWith(
   reason: unknown,
-  world: CommitFixture,
+  fixture: CommitFixture,
   commit: (options: { signal: AbortSignal }) => Promise<unknown>,
 ): Promise<{ readonly committing: Promise<unknown>; readonly isReason: (error: unknown) => boolean }> {
   const caller = new AbortController();
   const committing = commit({ signal: caller.signal });
   committing.catch(() => {});
-  await world.settle(1_000);
+  await fixture.settle(1_000);
   caller.abort(reason);
   return { committing, isReason: (error) => error === reason };
 }
@@ -90,9 +90,9 @@ type Commits = (options: { signal: AbortSignal }) => Promise<unknown>;
 
 /** Ways to interrupt a commit, each with a predicate for the resulting error or cause. */
 const TRIGGERS = {
-  "an abort": (world: CommitFixture, commit: Commits) => abortWith(new Error("gone"), world, commit),
-  "an abort with a TikvError": (world: CommitFixture, commit: Commits) =>
-    abortWith(new TikvError("server-busy", "something else has failed"), world, commit),
+  "an abort": (fixture: CommitFixture, commit: Commits) => abortWith(new Error("gone"), fixture, commit),
+  "an abort with a TikvError": (fixture: CommitFixture, commit: Commits) =>
+    abortWith(new TikvError("server-busy", "something else has failed"), fixture, commit),
   "a timeout": (_: CommitFixture, commit: (options: { timeoutMs: number }) => Promise<unknown>) => {
     const committing = commit({ timeoutMs: 1_000 });
     committing.catch(() => {});
@@ -109,22 +109,22 @@ for (const [trigger, interrupt] of Object.entries(TRIGGERS)) {
       for (const mode of ["optimistic", "pessimistic"] as const) {
         const ids = end === "undetermined" ? "[TXN-070] [T-01] [T-03]" : "[TXN-070] [T-18]";
         test(`${ids} a commit interrupted by ${trigger} ${what} is ${end} (${commit}, ${mode})`, async () => {
-          await using world = await CommitFixture.start(PLAIN);
-          const txn = await open(world, { commit, mode });
-          stall(world);
-          const { committing, isReason } = await interrupt(world, (options) => txn.commit(options));
-          const failure = await world.run(committing.then(() => undefined, (error: unknown) => error));
+          await using fixture = await CommitFixture.start(PLAIN);
+          const txn = await open(fixture, { commit, mode });
+          stall(fixture);
+          const { committing, isReason } = await interrupt(fixture, (options) => txn.commit(options));
+          const failure = await fixture.run(committing.then(() => undefined, (error: unknown) => error));
           assert.equal(txn.state, end);
           if (end === "committed") assert.equal(failure, undefined);
           else if (end === "rolled-back") assert.ok(isReason(failure), String(failure));
           else assert.ok(failure instanceof UndeterminedError && isReason(failure.cause), String(failure));
           // Lets delayed requests arrive and background cleanup finish.
-          await world.settle(STALL_MS);
-          world.cluster.faults.clear();
-          await world.settle(60_000);
-          if (end === "rolled-back") assert.deepEqual(await world.locked(), []);
+          await fixture.settle(STALL_MS);
+          fixture.cluster.faults.clear();
+          await fixture.settle(60_000);
+          if (end === "rolled-back") assert.deepEqual(await fixture.locked(), []);
           const value = isCommitted[commit] === true ? "b" : undefined;
-          assert.deepEqual(await world.read("a", "b"), [value === undefined ? undefined : "a", value]);
+          assert.deepEqual(await fixture.read("a", "b"), [value === undefined ? undefined : "a", value]);
         });
       }
     }
@@ -132,42 +132,42 @@ for (const [trigger, interrupt] of Object.entries(TRIGGERS)) {
 }
 
 /** Begins a transaction that writes two keys of one region, and locks them if it is pessimistic. */
-async function open(world: CommitFixture, options: BeginOptions): Promise<Transaction> {
-  const txn = await world.beginWithWrites(["a", "b"], options);
-  if (options.mode === "pessimistic") await world.run(txn.lock(["a", "b"]));
-  world.clearSent();
+async function open(fixture: CommitFixture, options: BeginOptions): Promise<Transaction> {
+  const txn = await fixture.beginWithWrites(["a", "b"], options);
+  if (options.mode === "pessimistic") await fixture.run(txn.lock(["a", "b"]));
+  fixture.clearSent();
   return txn;
 }
 
 for (const commit of ["2pc", "async", "1pc"] as const) {
   test(`[TXN-070] [T-03] an aborted commit is undetermined regardless of the abort reason's error kind (${commit})`, async () => {
     for (const reason of abortReasons()) {
-      await using world = await CommitFixture.start(PLAIN);
-      const txn = await open(world, { commit });
-      world.fault({ method: commit === "2pc" ? "KvCommit" : "KvPrewrite" }, fault.dropReply());
-      const { committing } = await abortWith(reason, world, (options) => txn.commit(options));
-      const failure = await failureOf(world.run(committing));
+      await using fixture = await CommitFixture.start(PLAIN);
+      const txn = await open(fixture, { commit });
+      fixture.fault({ method: commit === "2pc" ? "KvCommit" : "KvPrewrite" }, fault.dropReply());
+      const { committing } = await abortWith(reason, fixture, (options) => txn.commit(options));
+      const failure = await failureOf(fixture.run(committing));
       assert.ok(failure instanceof UndeterminedError && failure !== reason, String(reason));
       assert.equal(failure.cause, reason);
       assert.equal(txn.state, "undetermined");
-      world.cluster.faults.clear();
-      assert.equal((await world.run(failure.resolve())).state, "committed");
+      fixture.cluster.faults.clear();
+      assert.equal((await fixture.run(failure.resolve())).state, "committed");
     }
   });
 }
 
 test("[TXN-070] transaction() does not retry because of a retryable abort reason", async () => {
   for (const reason of abortReasons()) {
-    await using world = await CommitFixture.start(PLAIN);
+    await using fixture = await CommitFixture.start(PLAIN);
     const caller = new AbortController();
     let runs = 0;
-    const running = world.txns.run(async (txn) => {
+    const running = fixture.txns.run(async (txn) => {
       runs++;
       caller.abort(reason);
       await txn.get("a");
     }, { signal: caller.signal });
     const context = TikvError.is(reason) ? reason.context : undefined;
-    assert.equal(await failureOf(world.run(running)), reason);
+    assert.equal(await failureOf(fixture.run(running)), reason);
     assert.equal(runs, 1);
     // The reason belongs to the caller and must not be modified.
     assert.equal(TikvError.is(reason) ? reason.context : undefined, context);
@@ -175,17 +175,17 @@ test("[TXN-070] transaction() does not retry because of a retryable abort reason
 });
 
 test("[TXN-070] commit() with an aborted signal sends no prewrite", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   const reason = new Error("gone");
   for (const mode of ["optimistic", "pessimistic"] as const) {
-    const txn = await open(world, { mode });
-    assert.equal(await failureOf(world.run(txn.commit({ signal: AbortSignal.abort(reason) }))), reason);
-    await world.settle();
-    assert.deepEqual([txn.state, world.order()], [
+    const txn = await open(fixture, { mode });
+    assert.equal(await failureOf(fixture.run(txn.commit({ signal: AbortSignal.abort(reason) }))), reason);
+    await fixture.settle();
+    assert.deepEqual([txn.state, fixture.order()], [
       "rolled-back",
       mode === "optimistic" ? [] : ["PessimisticRollback"],
     ]);
-    assert.deepEqual(await world.locked(), []);
+    assert.deepEqual(await fixture.locked(), []);
   }
 });
 
@@ -193,7 +193,7 @@ for (const commit of ["2pc", "async"] as const) {
   test(`[TXN-070] [TXN-096] an abort between two prewrite batches rolls back, because one key was never locked (${commit})`, async () => {
     const caller = new AbortController();
     const reason = new Error("gone");
-    await using world = await CommitFixture.start({
+    await using fixture = await CommitFixture.start({
       client: {
         regionConcurrency: 1,
         interceptors: [async (call, next) => {
@@ -203,59 +203,59 @@ for (const commit of ["2pc", "async"] as const) {
         }],
       },
     });
-    const txn = await world.beginWithWrites(["a", "x"], { commit });
-    assert.equal(await failureOf(world.run(txn.commit({ signal: caller.signal }))), reason);
-    await world.settle();
-    assert.deepEqual(world.order(), ["Prewrite", "BatchRollback", "BatchRollback"]);
+    const txn = await fixture.beginWithWrites(["a", "x"], { commit });
+    assert.equal(await failureOf(fixture.run(txn.commit({ signal: caller.signal }))), reason);
+    await fixture.settle();
+    assert.deepEqual(fixture.order(), ["Prewrite", "BatchRollback", "BatchRollback"]);
     assert.equal(txn.state, "rolled-back");
-    assert.deepEqual(await world.locked(), []);
-    assert.deepEqual(await world.read("a", "x"), [undefined, undefined]);
+    assert.deepEqual(await fixture.locked(), []);
+    assert.deepEqual(await fixture.read("a", "x"), [undefined, undefined]);
   });
 }
 
 test("[TXN-070] transaction() does not retry an undetermined commit", async () => {
-  await using world = await CommitFixture.start({ client: { attemptTimeoutMs: 1_000 } });
+  await using fixture = await CommitFixture.start({ client: { attemptTimeoutMs: 1_000 } });
   let runs = 0;
-  const rule = world.fault({ method: "KvPrewrite" }, fault.dropReply());
-  const error = await failureOf(world.run(world.txns.run((txn) => {
+  const rule = fixture.fault({ method: "KvPrewrite" }, fault.dropReply());
+  const error = await failureOf(fixture.run(fixture.txns.run((txn) => {
     runs++;
     txn.put("a", String(runs));
   }, { timeoutMs: 10_000 })));
   rule.remove();
   assert.ok(error instanceof UndeterminedError);
   assert.equal(runs, 1);
-  assert.equal((await world.run(error.resolve())).state, "committed");
-  assert.deepEqual(await world.read("a"), ["1"]);
+  assert.equal((await fixture.run(error.resolve())).state, "committed");
+  assert.deepEqual(await fixture.read("a"), ["1"]);
 });
 
 test("[TXN-070] calls during and after a commit are misuse errors", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
-  world.fault({ method: "KvCommit" }, fault.delay(100));
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
+  fixture.fault({ method: "KvCommit" }, fault.delay(100));
   const committing = txn.commit();
   for (const early of [() => txn.put("b", "1"), () => txn.delete("a"), () => txn.savepoint()]) {
     assert.throws(early, { kind: "misuse" });
   }
   await assert.rejects(txn.rollback(), { kind: "misuse" });
   await assert.rejects(txn.get("a"), { kind: "misuse" });
-  await world.run(committing);
+  await fixture.run(committing);
   await assert.rejects(txn.rollback(), { kind: "misuse" });
   assert.throws(() => txn.put("b", "1"), { kind: "misuse" });
-  assert.deepEqual(await world.read("a", "b"), ["a", undefined]);
+  assert.deepEqual(await fixture.read("a", "b"), ["a", undefined]);
 });
 
 test("[TXN-070] calls after a failed or undetermined commit have the commit error as their cause", async () => {
-  await using world = await CommitFixture.start();
-  const failed = await world.beginWithWrites(["a"], { commit: "2pc" });
-  await world.base.put("a");
-  const error = await failureOf(world.run(failed.commit()));
+  await using fixture = await CommitFixture.start();
+  const failed = await fixture.beginWithWrites(["a"], { commit: "2pc" });
+  await fixture.base.put("a");
+  const error = await failureOf(fixture.run(failed.commit()));
   const misuse = await failureOf(failed.get("a")) as { kind: string; cause: unknown };
   assert.deepEqual([misuse.kind, misuse.cause], ["misuse", error]);
   await failed.rollback();
 
-  const lost = await world.beginWithWrites(["b"], { commit: "2pc" });
-  world.fault("KvCommit", fault.undeterminedResult());
-  const undetermined = await failureOf(world.run(lost.commit()));
+  const lost = await fixture.beginWithWrites(["b"], { commit: "2pc" });
+  fixture.fault("KvCommit", fault.undeterminedResult());
+  const undetermined = await failureOf(fixture.run(lost.commit()));
   const rejected = await failureOf(lost.rollback()) as { kind: string; cause: unknown };
   assert.deepEqual([rejected.kind, rejected.cause], ["misuse", undetermined]);
   await lost[Symbol.asyncDispose]();
@@ -270,16 +270,16 @@ const CLOSED: readonly (readonly [what: string, method: string, commit: Commit, 
 
 for (const [what, method, commit, end] of CLOSED) {
   test(`[TXN-070] close() during ${what} leaves the transaction ${end}`, async () => {
-    await using world = await CommitFixture.start();
-    const txn = await world.beginWithWrites(["a", "b"], { commit });
-    world.fault({ method }, fault.dropReply());
+    await using fixture = await CommitFixture.start();
+    const txn = await fixture.beginWithWrites(["a", "b"], { commit });
+    fixture.fault({ method }, fault.dropReply());
     const committing = failureOf(txn.commit());
-    await world.settle(100);
-    const before = world.clock.now();
-    const closing = world.base.parts.close();
-    const error = await world.run(committing) as { kind: string; cause: { kind: string } };
-    await world.run(closing);
-    assert.ok(world.clock.now() - before <= 10_000);
+    await fixture.settle(100);
+    const before = fixture.clock.now();
+    const closing = fixture.base.parts.close();
+    const error = await fixture.run(committing) as { kind: string; cause: { kind: string } };
+    await fixture.run(closing);
+    assert.ok(fixture.clock.now() - before <= 10_000);
     assert.equal(txn.state, end);
     assert.equal(error.kind, end === "undetermined" ? "undetermined" : "closed");
     if (end === "undetermined") assert.equal(error.cause.kind, "closed");
@@ -287,40 +287,40 @@ for (const [what, method, commit, end] of CLOSED) {
 }
 
 test("[TXN-080] close() waits for secondaries that are being committed", async () => {
-  await using world = await CommitFixture.start();
-  await using other = await CommitFixture.start({ joins: world });
-  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
-  world.fault({ method: "KvCommit", key: "x" }, fault.delay(2_000));
-  await world.run(txn.commit());
-  await world.run(world.base.parts.close());
+  await using fixture = await CommitFixture.start();
+  await using other = await CommitFixture.start({ joins: fixture });
+  const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
+  fixture.fault({ method: "KvCommit", key: "x" }, fault.delay(2_000));
+  await fixture.run(txn.commit());
+  await fixture.run(fixture.base.parts.close());
   assert.deepEqual(await other.locked(), []);
   assert.deepEqual(await other.read("a", "x"), ["a", "x"]);
 });
 
 test("[TXN-080] close() waits for secondaries for a bounded time, and readers resolve the remaining locks", async () => {
-  await using world = await CommitFixture.start();
-  await using other = await CommitFixture.start({ joins: world });
+  await using fixture = await CommitFixture.start();
+  await using other = await CommitFixture.start({ joins: fixture });
   for (const commit of ["2pc", "async"] as const) {
-    const txn = await world.beginWithWrites(["a", "x"], { commit });
-    if (commit === "async") world.fault({ method: "KvCommit" }, fault.dropRequest());
-    await world.run(txn.commit());
+    const txn = await fixture.beginWithWrites(["a", "x"], { commit });
+    if (commit === "async") fixture.fault({ method: "KvCommit" }, fault.dropRequest());
+    await fixture.run(txn.commit());
   }
-  const before = world.clock.now();
-  await world.run(world.base.parts.close());
-  assert.ok(world.clock.now() - before <= 10_000);
-  world.cluster.faults.clear();
+  const before = fixture.clock.now();
+  await fixture.run(fixture.base.parts.close());
+  assert.ok(fixture.clock.now() - before <= 10_000);
+  fixture.cluster.faults.clear();
   assert.deepEqual(await other.locked(), ["a", "x"]);
-  world.cluster.jumpTso(60_000);
+  fixture.cluster.jumpTso(60_000);
   assert.deepEqual(await other.read("a", "x"), ["a", "x"]);
 });
 
 test("[TXN-081] close() right after a failed commit waits for the rollback", async () => {
-  await using world = await CommitFixture.start();
-  await using other = await CommitFixture.start({ joins: world });
-  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
-  await world.base.put("x");
-  world.fault({ method: "KvBatchRollback" }, fault.delay(500));
-  await assert.rejects(world.run(txn.commit()), { kind: "write-conflict" });
-  await world.run(world.base.parts.close());
+  await using fixture = await CommitFixture.start();
+  await using other = await CommitFixture.start({ joins: fixture });
+  const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
+  await fixture.base.put("x");
+  fixture.fault({ method: "KvBatchRollback" }, fault.delay(500));
+  await assert.rejects(fixture.run(txn.commit()), { kind: "write-conflict" });
+  await fixture.run(fixture.base.parts.close());
   assert.deepEqual(await other.locked(), []);
 });

@@ -5,19 +5,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sharding } from "../../../helpers/shard.ts";
-import { type EventName, EVENTS, type Fate, PATHS, play, type Point } from "./fault_points.ts";
+import { type EventName, EVENTS, type Outcome, PATHS, type Point, runPoint } from "./fault_points.ts";
 
-const fates = new Map<Fate, number>();
+const outcomes = new Map<Outcome, number>();
 const isInShard = sharding();
-let played = 0;
+let pointCount = 0;
 let committed = 0;
 
 /** Runs one fault point and returns the number of requests that it made. */
 async function count(point: Point): Promise<number> {
-  const { requests, fate, isCommitted } = await play(point);
-  played++;
+  const { requests, outcome, isCommitted } = await runPoint(point);
+  pointCount++;
   if (isCommitted) committed++;
-  fates.set(fate, (fates.get(fate) ?? 0) + 1);
+  outcomes.set(outcome, (outcomes.get(outcome) ?? 0) + 1);
   return requests;
 }
 
@@ -34,14 +34,18 @@ for (const path of Object.keys(PATHS)) {
     if (!isInShard()) continue;
     test(`[T-01] [T-02] [T-03] [T-20] [T-21] ${path} is atomic wherever the client crashes (${event})`, async () => {
       const isOfRequest = !("act" in EVENTS[event]);
-      const all = await count({ path, diesAfter: Infinity, event: "nothing", eventAt: 0 });
+      const all = await count({ path, crashesAfter: Infinity, event: "nothing", eventAt: 0 });
       assert.ok(all > 0);
       for (let eventAt = 0; eventAt < (event === "nothing" ? 1 : all); eventAt++) {
-        const requests = await count({ path, diesAfter: Infinity, event, eventAt });
+        const requests = await count({ path, crashesAfter: Infinity, event, eventAt });
         // A crash before the event is the same as having no event.
         const first = event === "nothing" ? 0 : isOfRequest ? eventAt + 1 : eventAt;
-        for (let diesAfter = first; diesAfter < requests; diesAfter += stepAfter(diesAfter - first)) {
-          await count({ path, diesAfter, event, eventAt });
+        for (
+          let crashesAfter = first;
+          crashesAfter < requests;
+          crashesAfter += stepAfter(crashesAfter - first)
+        ) {
+          await count({ path, crashesAfter, event, eventAt });
         }
       }
     });
@@ -49,9 +53,11 @@ for (const path of Object.keys(PATHS)) {
 }
 
 test("the fault points are numerous and cover every outcome", () => {
-  console.log(`${played} points were played, ${committed} were committed: ${JSON.stringify([...fates])}`);
-  assert.ok(played > 1_000 && committed > 100);
-  for (const fate of ["committed", "failed", "undetermined"] as const) {
-    assert.ok((fates.get(fate) ?? 0) > 50, `${fate} is rare`);
+  console.log(
+    `${pointCount} fault points were run, ${committed} were committed: ${JSON.stringify([...outcomes])}`,
+  );
+  assert.ok(pointCount > 1_000 && committed > 100);
+  for (const outcome of ["committed", "failed", "undetermined"] as const) {
+    assert.ok((outcomes.get(outcome) ?? 0) > 50, `${outcome} is rare`);
   }
 });

@@ -17,16 +17,16 @@ import { CommitFixture, failureOf, textOf } from "../../../helpers/commit_world.
 const HOUR = 3_600_000n << 18n;
 
 test("[TXN-070] [TXN-021] 2PC prewrites, fetches a timestamp, and commits the primary and then the secondaries", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
-  const asked = world.timestamps();
-  const { commitTs, path } = await world.run(txn.commit());
-  assert.equal(world.timestamps() - asked, 1);
-  await world.settle();
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
+  const tsoBefore = fixture.timestamps();
+  const { commitTs, path } = await fixture.run(txn.commit());
+  assert.equal(fixture.timestamps() - tsoBefore, 1);
+  await fixture.settle();
   assert.equal(path, "2pc");
   assert.ok(commitTs !== undefined && commitTs > txn.startTs);
-  assert.deepEqual(world.order(), ["Prewrite", "Prewrite", "Commit", "Commit"]);
-  const commits = world.bodies("Commit").map((one) => ({
+  assert.deepEqual(fixture.order(), ["Prewrite", "Prewrite", "Commit", "Commit"]);
+  const commits = fixture.bodies("Commit").map((one) => ({
     keys: textOf(one.keys),
     role: one.commitRole,
     primary: textOf([one.primaryKey])[0],
@@ -39,70 +39,69 @@ test("[TXN-070] [TXN-021] 2PC prewrites, fetches a timestamp, and commits the pr
     { ...common, keys: ["a"], role: CommitRole.Primary },
     { ...common, keys: ["x"], role: CommitRole.Secondary },
   ]);
-  assert.deepEqual(await world.read("a", "x"), ["a", "x"]);
+  assert.deepEqual(await fixture.read("a", "x"), ["a", "x"]);
 });
 
 test("[TXN-070] [TXN-039] a read-only transaction commits without a request or an onCommit call", async () => {
-  await using world = await CommitFixture.start();
-  const told: CommitInfo[] = [];
+  await using fixture = await CommitFixture.start();
+  const reported: CommitInfo[] = [];
   for (const mode of ["optimistic", "pessimistic"] as const) {
-    const txn = await world.beginWithWrites([], { mode, onCommit: (info) => told.push(info) });
-    assert.deepEqual(await world.run(txn.commit()), { commitTs: undefined, path: "none" });
-    assert.deepEqual([world.order(), txn.state], [[], "committed"]);
+    const txn = await fixture.beginWithWrites([], { mode, onCommit: (info) => reported.push(info) });
+    assert.deepEqual(await fixture.run(txn.commit()), { commitTs: undefined, path: "none" });
+    assert.deepEqual([fixture.order(), txn.state], [[], "committed"]);
   }
-  assert.deepEqual(told, []);
+  assert.deepEqual(reported, []);
 });
 
 test("[TXN-070] repeated and concurrent commit() calls share one commit", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
-  const [first, second] = await world.run(Promise.all([txn.commit(), txn.commit()]));
-  const third = await world.run(txn.commit());
-  await world.settle();
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
+  const [first, second] = await fixture.run(Promise.all([txn.commit(), txn.commit()]));
+  const third = await fixture.run(txn.commit());
+  await fixture.settle();
   assert.deepEqual([second, third], [first, first]);
-  assert.equal(world.bodies("Commit").length, 2);
-  const failing = await world.beginWithWrites(["a"]);
-  await world.base.put("a");
-  const errors = await Promise.all([failureOf(world.run(failing.commit())), failureOf(failing.commit())]);
+  assert.equal(fixture.bodies("Commit").length, 2);
+  const failing = await fixture.beginWithWrites(["a"]);
+  await fixture.base.put("a");
+  const errors = await Promise.all([failureOf(fixture.run(failing.commit())), failureOf(failing.commit())]);
   assert.equal(errors[0], errors[1]);
 });
 
 test("[TXN-072] [TXN-080] secondaries are committed in the background after the primary", async () => {
-  await using world = await CommitFixture.start({ limits: { batchBytes: 1 } });
-  const txn = await world.beginWithWrites(["b", "a", "x"], { commit: "2pc" });
-  world.fault({ method: "KvCommit" }, fault.delay(100));
-  const before = world.clock.now();
-  await world.run(txn.commit());
-  const took = world.clock.now() - before;
+  await using fixture = await CommitFixture.start({ limits: { batchBytes: 1 } });
+  const txn = await fixture.beginWithWrites(["b", "a", "x"], { commit: "2pc" });
+  fixture.fault({ method: "KvCommit" }, fault.delay(100));
+  const before = fixture.clock.now();
+  await fixture.run(txn.commit());
+  const took = fixture.clock.now() - before;
   assert.ok(took >= 100 && took < 200, String(took));
-  await world.settle(1_000);
-  const sent = world.sent("Commit");
+  await fixture.settle(1_000);
+  const sent = fixture.sent("Commit");
   // The primary's batch goes first, then the others concurrently.
-  assert.deepEqual(sent.map(({ body, at }) => [textOf(body.keys)[0], at - before >= 100]), [
-    ["a", false],
-    ["b", true],
-    ["x", true],
-  ]);
-  assert.deepEqual(await world.locked(), []);
+  assert.deepEqual(
+    sent.map(({ body, at }) => [textOf(body.keys)[0], at - before >= 100]),
+    [["a", false], ["b", true], ["x", true]],
+  );
+  assert.deepEqual(await fixture.locked(), []);
 });
 
 test("[TXN-080] [T-20] a failed secondary batch affects neither the commit nor the other batches", async () => {
-  await using world = await CommitFixture.start({ limits: { batchBytes: 1 } });
-  const txn = await world.beginWithWrites(["a", "b", "x", "y"], { commit: "2pc" });
-  world.fault({ method: "KvCommit", key: "b" }, fault.requestError("no"));
-  await world.run(txn.commit());
+  await using fixture = await CommitFixture.start({ limits: { batchBytes: 1 } });
+  const txn = await fixture.beginWithWrites(["a", "b", "x", "y"], { commit: "2pc" });
+  fixture.fault({ method: "KvCommit", key: "b" }, fault.requestError("no"));
+  await fixture.run(txn.commit());
   assert.equal(txn.state, "committed");
-  await world.settle(50_000);
-  assert.deepEqual(await world.locked(), ["b"]);
-  const warnings = world.base.events.filter(({ type }) => type === "warning");
+  await fixture.settle(50_000);
+  assert.deepEqual(await fixture.locked(), ["b"]);
+  const warnings = fixture.base.events.filter(({ type }) => type === "warning");
   assert.ok(warnings.length >= 1);
   // A reader commits the leftover lock.
-  assert.deepEqual(await world.read("a", "b", "x", "y"), ["a", "b", "x", "y"]);
+  assert.deepEqual(await fixture.read("a", "b", "x", "y"), ["a", "b", "x", "y"]);
 });
 
 test("[TXN-080] [T-20] with regionConcurrency 1, secondary batches after a failed one are still sent", async () => {
   const gone = create(KeyErrorSchema, { txnLockNotFound: { key: bytes("b") } });
-  await using world = await CommitFixture.start({
+  await using fixture = await CommitFixture.start({
     limits: { batchBytes: 1 },
     client: {
       regionConcurrency: 1,
@@ -115,15 +114,15 @@ test("[TXN-080] [T-20] with regionConcurrency 1, secondary batches after a faile
       }],
     },
   });
-  const txn = await world.beginWithWrites(["a", "b", "x", "y"], { commit: "2pc" });
-  await world.run(txn.commit());
-  await world.settle();
-  assert.deepEqual(await world.locked(), ["b"]);
+  const txn = await fixture.beginWithWrites(["a", "b", "x", "y"], { commit: "2pc" });
+  await fixture.run(txn.commit());
+  await fixture.settle();
+  assert.deepEqual(await fixture.locked(), ["b"]);
 });
 
 test("[CFG-023] regionConcurrency bounds the prewrites in flight", async () => {
   let [now, most] = [0, 0];
-  await using world = await CommitFixture.start({
+  await using fixture = await CommitFixture.start({
     limits: { batchBytes: 1 },
     client: {
       regionConcurrency: 2,
@@ -134,53 +133,53 @@ test("[CFG-023] regionConcurrency bounds the prewrites in flight", async () => {
       }],
     },
   });
-  const txn = await world.beginWithWrites(["a", "b", "c", "x", "y", "z"], { commit: "2pc" });
-  await world.run(txn.commit());
-  await world.settle();
+  const txn = await fixture.beginWithWrites(["a", "b", "c", "x", "y", "z"], { commit: "2pc" });
+  await fixture.run(txn.commit());
+  await fixture.settle();
   assert.deepEqual([now, most], [0, 2]);
 });
 
 test("[TXN-080] [T-17] secondaries are still committed after the caller aborts", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   const caller = new AbortController();
-  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
-  world.fault({ method: "KvCommit", key: "x" }, fault.delay(5_000));
-  await world.run(txn.commit({ signal: caller.signal, timeoutMs: 1_000 }));
+  const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
+  fixture.fault({ method: "KvCommit", key: "x" }, fault.delay(5_000));
+  await fixture.run(txn.commit({ signal: caller.signal, timeoutMs: 1_000 }));
   caller.abort(new Error("gone"));
-  await world.settle(10_000);
-  assert.deepEqual(await world.locked(), []);
+  await fixture.settle(10_000);
+  assert.deepEqual(await fixture.locked(), []);
 });
 
 test("[TXN-079] [TXN-078] [T-19] CommitTsExpired on the primary retries with a new commitTs, which all keys use", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   let reading: Promise<unknown> | undefined;
   const accepted: Timestamp[] = [];
-  const told: Timestamp[] = [];
-  const other = await world.begin({
+  const reported: Timestamp[] = [];
+  const other = await fixture.begin({
     commit: "2pc",
     acceptsCommitTs: (ts) => {
       accepted.push(ts);
       return true;
     },
     checkSchema: async (ts) => {
-      told.push(ts);
+      reported.push(ts);
       // A read after the commitTs was fetched pushes the lock's min_commit_ts.
-      reading ??= world.base.snapshot().then((snapshot) => snapshot.get("a"));
+      reading ??= fixture.base.snapshot().then((snapshot) => snapshot.get("a"));
       await reading;
     },
   });
-  await world.run(txn.rollback());
+  await fixture.run(txn.rollback());
   other.put("a", "1");
   other.put("x", "2");
-  const { commitTs } = await world.run(other.commit());
-  await world.settle();
-  const versions = world.bodies("Commit").map(({ commitVersion }) => commitVersion);
+  const { commitTs } = await fixture.run(other.commit());
+  await fixture.settle();
+  const versions = fixture.bodies("Commit").map(({ commitVersion }) => commitVersion);
   assert.equal(versions.length, 3);
   assert.ok(versions[0] !== undefined && commitTs !== undefined && versions[0] < commitTs);
   assert.deepEqual(versions.slice(1), [commitTs, commitTs]);
   // Both timestamps were validated.
-  assert.deepEqual([accepted, told], [[versions[0], commitTs], [versions[0], commitTs]]);
+  assert.deepEqual([accepted, reported], [[versions[0], commitTs], [versions[0], commitTs]]);
 });
 
 /** Starts a fixture that rewrites the first Commit response. */
@@ -207,10 +206,10 @@ function expired(key: string, ahead: bigint): (reply: CommitReply) => CommitRepl
 }
 
 test("[TXN-079] [T-19] CommitTsExpired for a key other than the primary aborts the transaction", async () => {
-  await using world = await withCommitResponse(expired("b", 1n));
-  const txn = await world.beginWithWrites(["a", "b"], { commit: "2pc" });
-  await assert.rejects(world.run(txn.commit()), { kind: "txn-aborted" });
-  assert.equal(world.bodies("Commit").length, 1);
+  await using fixture = await withCommitResponse(expired("b", 1n));
+  const txn = await fixture.beginWithWrites(["a", "b"], { commit: "2pc" });
+  await assert.rejects(fixture.run(txn.commit()), { kind: "txn-aborted" });
+  assert.equal(fixture.bodies("Commit").length, 1);
 });
 
 test("[TXN-079] [T-19] CommitTsExpired with a min_commit_ts more than an hour ahead is a protocol error", async () => {
@@ -224,139 +223,139 @@ test("[TXN-079] [T-19] CommitTsExpired with a min_commit_ts more than an hour ah
 });
 
 test("[TXN-081] [TXN-072] [T-21] a failed commit rolls back the primary first, then the secondaries", async () => {
-  await using world = await CommitFixture.start({ limits: { batchBytes: 1 } });
-  const txn = await world.beginWithWrites(["b", "a", "x"], { commit: "2pc" });
-  await world.base.put("x");
-  world.clearSent();
-  world.fault({ method: "KvBatchRollback" }, fault.delay(100));
-  await assert.rejects(world.run(txn.commit()), { kind: "write-conflict" });
-  await world.settle(1_000);
-  const sent = world.sent("BatchRollback");
+  await using fixture = await CommitFixture.start({ limits: { batchBytes: 1 } });
+  const txn = await fixture.beginWithWrites(["b", "a", "x"], { commit: "2pc" });
+  await fixture.base.put("x");
+  fixture.clearSent();
+  fixture.fault({ method: "KvBatchRollback" }, fault.delay(100));
+  await assert.rejects(fixture.run(txn.commit()), { kind: "write-conflict" });
+  await fixture.settle(1_000);
+  const sent = fixture.sent("BatchRollback");
   assert.deepEqual(sent.map(({ body }) => textOf(body.keys)), [["a"], ["b"], ["x"]]);
   const [first, ...rest] = sent.map(({ at }) => at);
   assert.ok(rest.every((at) => first !== undefined && at - first >= 100));
   assert.deepEqual(sent.map(({ body }) => body.startVersion), [txn.startTs, txn.startTs, txn.startTs]);
-  assert.deepEqual(await world.locked(), []);
+  assert.deepEqual(await fixture.locked(), []);
 });
 
 test("[TXN-081] [T-21] secondaries are not rolled back if the primary's rollback fails", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a", "b", "x"], { commit: "2pc" });
-  await world.base.put("b");
-  world.clearSent();
-  world.fault({ method: "KvBatchRollback", key: "a" }, fault.requestError("no"));
-  await assert.rejects(world.run(txn.commit()), { kind: "write-conflict" });
-  await world.settle(30_000);
-  const tried = new Set(world.bodies("BatchRollback").map(({ keys }) => textOf(keys).join("")));
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a", "b", "x"], { commit: "2pc" });
+  await fixture.base.put("b");
+  fixture.clearSent();
+  fixture.fault({ method: "KvBatchRollback", key: "a" }, fault.requestError("no"));
+  await assert.rejects(fixture.run(txn.commit()), { kind: "write-conflict" });
+  await fixture.settle(30_000);
+  const tried = new Set(fixture.bodies("BatchRollback").map(({ keys }) => textOf(keys).join("")));
   assert.deepEqual(tried, new Set(["ab"]));
 });
 
 test("[TXN-081] a commit that fails before any prewrite only releases its pessimistic locks", async () => {
-  await using world = await CommitFixture.start({ client: { timeoutMs: 2_000 } });
+  await using fixture = await CommitFixture.start({ client: { timeoutMs: 2_000 } });
   for (const mode of ["optimistic", "pessimistic"] as const) {
-    const txn = await world.begin({ mode, commit: "2pc" });
-    if (mode === "pessimistic") await world.run(txn.lock(["a"]));
+    const txn = await fixture.begin({ mode, commit: "2pc" });
+    if (mode === "pessimistic") await fixture.run(txn.lock(["a"]));
     txn.put("a", "1");
     txn.insert("x", "2", { lazy: true });
     // The region lookup for the second key times out.
-    const rule = world.fault(
+    const rule = fixture.fault(
       { method: ["GetRegion", "ScanRegions", "BatchScanRegions"] },
       fault.dropRequest(),
     );
-    const { regions } = world.base.session.routing;
+    const { regions } = fixture.base.session.routing;
     const region = regions.peek(bytes("x"));
     if (region !== undefined) (regions as RegionCache).invalidate(region, "other");
-    world.clearSent();
-    await assert.rejects(world.run(txn.commit()));
+    fixture.clearSent();
+    await assert.rejects(fixture.run(txn.commit()));
     rule.remove();
-    await world.settle(1_000);
-    assert.deepEqual(world.order(), mode === "optimistic" ? [] : ["PessimisticRollback"]);
-    assert.deepEqual(await world.locked(), []);
+    await fixture.settle(1_000);
+    assert.deepEqual(fixture.order(), mode === "optimistic" ? [] : ["PessimisticRollback"]);
+    assert.deepEqual(await fixture.locked(), []);
   }
 });
 
 test("[TXN-081] [T-18] [REG-054] the rollback continues after the caller aborts", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   const caller = new AbortController();
-  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
-  world.fault({ method: "KvPrewrite", key: "x" }, fault.delay(10_000));
-  world.fault({ method: "KvBatchRollback" }, fault.delay(1_000));
+  const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
+  fixture.fault({ method: "KvPrewrite", key: "x" }, fault.delay(10_000));
+  fixture.fault({ method: "KvBatchRollback" }, fault.delay(1_000));
   const committing = failureOf(txn.commit({ signal: caller.signal }));
-  await world.settle(100);
+  await fixture.settle(100);
   const reason = new Error("gone");
   caller.abort(reason);
-  assert.equal(await world.run(committing), reason);
-  await world.settle(15_000);
-  assert.deepEqual(world.bodies("BatchRollback").map(({ keys }) => textOf(keys)), [["a"], ["x"]]);
-  assert.deepEqual(await world.locked(), []);
+  assert.equal(await fixture.run(committing), reason);
+  await fixture.settle(15_000);
+  assert.deepEqual(fixture.bodies("BatchRollback").map(({ keys }) => textOf(keys)), [["a"], ["x"]]);
+  assert.deepEqual(await fixture.locked(), []);
 });
 
 test("[TXN-081] a failed 1PC only releases its pessimistic locks", async () => {
-  await using world = await CommitFixture.start();
-  const optimistic = await world.beginWithWrites(["a"], { commit: "1pc" });
-  await world.base.put("a");
-  world.clearSent();
-  await assert.rejects(world.run(optimistic.commit()), { kind: "write-conflict" });
-  await world.settle();
-  assert.deepEqual(world.order(), ["Prewrite"]);
+  await using fixture = await CommitFixture.start();
+  const optimistic = await fixture.beginWithWrites(["a"], { commit: "1pc" });
+  await fixture.base.put("a");
+  fixture.clearSent();
+  await assert.rejects(fixture.run(optimistic.commit()), { kind: "write-conflict" });
+  await fixture.settle();
+  assert.deepEqual(fixture.order(), ["Prewrite"]);
 
-  const pessimistic = await world.begin({ mode: "pessimistic", commit: "1pc" });
-  await world.run(pessimistic.lock(["b", "c"]));
+  const pessimistic = await fixture.begin({ mode: "pessimistic", commit: "1pc" });
+  await fixture.run(pessimistic.lock(["b", "c"]));
   for (const key of ["b", "c"]) pessimistic.put(key, "1");
   pessimistic.insert("a", "1", { lazy: true });
-  world.clearSent();
-  await assert.rejects(world.run(pessimistic.commit()), { kind: "key-exists" });
-  await world.settle();
-  assert.deepEqual(world.order(), ["Prewrite", "PessimisticRollback"]);
-  assert.deepEqual(textOf(world.bodies("PessimisticRollback")[0]?.keys ?? []), ["b", "c"]);
-  assert.deepEqual(await world.locked(), []);
+  fixture.clearSent();
+  await assert.rejects(fixture.run(pessimistic.commit()), { kind: "key-exists" });
+  await fixture.settle();
+  assert.deepEqual(fixture.order(), ["Prewrite", "PessimisticRollback"]);
+  assert.deepEqual(textOf(fixture.bodies("PessimisticRollback")[0]?.keys ?? []), ["b", "c"]);
+  assert.deepEqual(await fixture.locked(), []);
 });
 
 test("[TXN-084] acceptsCommitTs forces 2PC and aborts the commit if it returns false", async () => {
-  await using world = await CommitFixture.start();
-  let asked: Timestamp | undefined;
-  const txn = await world.beginWithWrites(["a"], {
+  await using fixture = await CommitFixture.start();
+  let offered: Timestamp | undefined;
+  const txn = await fixture.beginWithWrites(["a"], {
     acceptsCommitTs: (ts) => {
-      asked = ts;
+      offered = ts;
       return false;
     },
   });
-  await assert.rejects(world.run(txn.commit()), { kind: "txn-aborted", startTs: txn.startTs });
-  await world.settle();
-  assert.ok(asked !== undefined && asked > txn.startTs);
-  assert.deepEqual(world.order(), ["Prewrite", "BatchRollback"]);
+  await assert.rejects(fixture.run(txn.commit()), { kind: "txn-aborted", startTs: txn.startTs });
+  await fixture.settle();
+  assert.ok(offered !== undefined && offered > txn.startTs);
+  assert.deepEqual(fixture.order(), ["Prewrite", "BatchRollback"]);
   assert.deepEqual(
-    world.bodies("Prewrite").map(({ tryOnePc, useAsyncCommit }) => tryOnePc || useAsyncCommit),
+    fixture.bodies("Prewrite").map(({ tryOnePc, useAsyncCommit }) => tryOnePc || useAsyncCommit),
     [false],
   );
-  assert.deepEqual(await world.read("a"), [undefined]);
+  assert.deepEqual(await fixture.read("a"), [undefined]);
 });
 
 test("[TXN-085] an error thrown by checkSchema at commitTs rolls back and is rethrown", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   const reason = new Error("the schema has changed");
   const seen: Timestamp[] = [];
-  const txn = await world.beginWithWrites(["a", "x"], {
+  const txn = await fixture.beginWithWrites(["a", "x"], {
     commit: "2pc",
     checkSchema: (ts) => {
       seen.push(ts);
       throw reason;
     },
   });
-  assert.equal(await failureOf(world.run(txn.commit())), reason);
-  await world.settle();
-  assert.deepEqual(world.order(), ["Prewrite", "Prewrite", "BatchRollback", "BatchRollback"]);
+  assert.equal(await failureOf(fixture.run(txn.commit())), reason);
+  await fixture.settle();
+  assert.deepEqual(fixture.order(), ["Prewrite", "Prewrite", "BatchRollback", "BatchRollback"]);
   const [ts] = seen;
   assert.ok(seen.length === 1 && ts !== undefined && ts > txn.startTs);
   assert.equal(txn.state, "rolled-back");
 });
 
 test("[TXN-085] [TXN-086] [TXN-021] a schema change takes precedence over a failed assertion", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   const reason = new Error("the schema has changed");
   for (const isChanged of [false, true]) {
     const seen: Timestamp[] = [];
-    const txn = await world.beginWithWrites(["a"], {
+    const txn = await fixture.beginWithWrites(["a"], {
       commit: "2pc",
       checkSchema: (ts) => {
         seen.push(ts);
@@ -364,9 +363,9 @@ test("[TXN-085] [TXN-086] [TXN-021] a schema change takes precedence over a fail
       },
     });
     txn.assertExists("a");
-    const asked = world.timestamps();
-    const error = await failureOf(world.run(txn.commit()));
-    assert.equal(world.timestamps() - asked, 1);
+    const tsoBefore = fixture.timestamps();
+    const error = await failureOf(fixture.run(txn.commit()));
+    assert.equal(fixture.timestamps() - tsoBefore, 1);
     assert.ok(seen.length === 1 && seen[0] !== undefined && seen[0] > txn.startTs);
     if (isChanged) assert.equal(error, reason);
     else assert.equal((error as { kind: string }).kind, "assertion-failed");
@@ -374,33 +373,33 @@ test("[TXN-085] [TXN-086] [TXN-021] a schema change takes precedence over a fail
 });
 
 test("[TXN-083] a transaction older than 24 hours is aborted before the prewrite", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
-  await world.settle(24 * 3_600_000 + 1);
-  world.clearSent();
-  await assert.rejects(world.run(txn.commit()), { kind: "txn-aborted", startTs: txn.startTs });
-  assert.deepEqual(world.order(), []);
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
+  await fixture.settle(24 * 3_600_000 + 1);
+  fixture.clearSent();
+  await assert.rejects(fixture.run(txn.commit()), { kind: "txn-aborted", startTs: txn.startTs });
+  assert.deepEqual(fixture.order(), []);
 });
 
 test("[TXN-083] the age of a transaction is measured by the TSO, not the local clock", async () => {
-  await using world = await CommitFixture.start();
-  const old = await world.begin({ commit: "2pc" });
+  await using fixture = await CommitFixture.start();
+  const old = await fixture.begin({ commit: "2pc" });
   old.put("a", "1");
   // The client only notices the TSO jump when it fetches the commitTs.
-  world.cluster.jumpTso(24 * 3_600_000);
-  await assert.rejects(world.run(old.commit()), { kind: "txn-aborted" });
-  await world.settle();
-  assert.deepEqual(world.order(), ["Prewrite", "BatchRollback"]);
-  const young = await world.beginWithWrites(["a"], { commit: "2pc" });
-  world.cluster.jumpTso(24 * 3_600_000 - 120_000);
-  await world.run(young.commit());
+  fixture.cluster.jumpTso(24 * 3_600_000);
+  await assert.rejects(fixture.run(old.commit()), { kind: "txn-aborted" });
+  await fixture.settle();
+  assert.deepEqual(fixture.order(), ["Prewrite", "BatchRollback"]);
+  const young = await fixture.beginWithWrites(["a"], { commit: "2pc" });
+  fixture.cluster.jumpTso(24 * 3_600_000 - 120_000);
+  await fixture.run(young.commit());
 });
 
 test("[TXN-039] [OBS-042] [OBS-043] onCommit receives the outcome of each commit, and its exceptions are ignored", async () => {
-  await using world = await CommitFixture.start();
-  const told: CommitInfo[] = [];
+  await using fixture = await CommitFixture.start();
+  const reported: CommitInfo[] = [];
   const onCommit = (info: CommitInfo): void => {
-    told.push(info);
+    reported.push(info);
     throw new Error("ignored");
   };
   const txns = [];
@@ -410,14 +409,14 @@ test("[TXN-039] [OBS-042] [OBS-043] onCommit receives the outcome of each commit
       "2pc",
     ]] as const
   ) {
-    const txn = await world.beginWithWrites(keys, { commit, onCommit });
-    txns.push([txn.startTs, (await world.run(txn.commit())).commitTs]);
+    const txn = await fixture.beginWithWrites(keys, { commit, onCommit });
+    txns.push([txn.startTs, (await fixture.run(txn.commit())).commitTs]);
   }
-  const failing = await world.beginWithWrites(["a", "x"], { onCommit });
-  await world.base.put("a");
-  const error = await failureOf(world.run(failing.commit()));
+  const failing = await fixture.beginWithWrites(["a", "x"], { onCommit });
+  await fixture.base.put("a");
+  const error = await failureOf(fixture.run(failing.commit()));
   const base = { hasAsyncFallback: false, hasOnePcFallback: false, lag: undefined, error: undefined };
-  assert.deepEqual(told, [
+  assert.deepEqual(reported, [
     { ...base, startTs: txns[0]?.[0], commitTs: txns[0]?.[1], path: "1pc" },
     { ...base, startTs: txns[1]?.[0], commitTs: txns[1]?.[1], path: "async", hasOnePcFallback: true },
     { ...base, startTs: txns[2]?.[0], commitTs: txns[2]?.[1], path: "2pc", hasOnePcFallback: true },
@@ -425,33 +424,33 @@ test("[TXN-039] [OBS-042] [OBS-043] onCommit receives the outcome of each commit
     { ...base, startTs: failing.startTs, commitTs: undefined, path: "async", hasOnePcFallback: true, error },
   ]);
   // The exceptions only surface as warnings.
-  const ignored = world.base.events.filter(({ type }) => type === "warning");
+  const ignored = fixture.base.events.filter(({ type }) => type === "warning");
   assert.equal(ignored.length, 5);
 });
 
 test("[TXN-040] onBackground receives each task before it starts, with a promise for its completion", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   const tasks: BackgroundTask[] = [];
   const sentBefore: string[][] = [];
   const ended: BackgroundTask["kind"][] = [];
   const onBackground = (task: BackgroundTask): void => {
     tasks.push(task);
-    sentBefore.push(world.order());
+    sentBefore.push(fixture.order());
     void task.done.then(() => ended.push(task.kind));
   };
-  const async = await world.beginWithWrites(["a", "x"], { commit: "async", onBackground });
-  await world.run(async.commit());
-  const twoPhase = await world.beginWithWrites(["a", "x"], { commit: "2pc", onBackground });
-  world.fault({ method: "KvCommit", key: "x" }, fault.delay(100));
-  await world.run(twoPhase.commit());
+  const async = await fixture.beginWithWrites(["a", "x"], { commit: "async", onBackground });
+  await fixture.run(async.commit());
+  const twoPhase = await fixture.beginWithWrites(["a", "x"], { commit: "2pc", onBackground });
+  fixture.fault({ method: "KvCommit", key: "x" }, fault.delay(100));
+  await fixture.run(twoPhase.commit());
   assert.deepEqual(ended, ["commit"]);
-  await world.settle(200);
+  await fixture.settle(200);
   assert.deepEqual(ended, ["commit", "commit"]);
-  const failing = await world.beginWithWrites(["a", "x"], { commit: "2pc", onBackground });
-  await world.base.put("x");
-  world.clearSent();
-  await assert.rejects(world.run(failing.commit()), { kind: "write-conflict" });
-  await world.settle();
+  const failing = await fixture.beginWithWrites(["a", "x"], { commit: "2pc", onBackground });
+  await fixture.base.put("x");
+  fixture.clearSent();
+  await assert.rejects(fixture.run(failing.commit()), { kind: "write-conflict" });
+  await fixture.settle();
   assert.deepEqual([tasks.map(({ kind }) => kind), ended], [["commit", "commit", "clean-up"], [
     "commit",
     "commit",
@@ -465,98 +464,102 @@ test("[TXN-040] onBackground receives each task before it starts, with a promise
 });
 
 test("[TXN-040] done resolves for a failed task, and an exception from onBackground is ignored", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   let hasEnded = false;
-  const txn = await world.beginWithWrites(["a", "x"], {
+  const txn = await fixture.beginWithWrites(["a", "x"], {
     commit: "2pc",
     onBackground: ({ done }) => {
       void done.then(() => hasEnded = true);
       throw new Error("ignored");
     },
   });
-  world.fault({ method: "KvCommit", key: "x" }, fault.requestError("no"));
-  await world.run(txn.commit());
-  await world.settle(50_000);
+  fixture.fault({ method: "KvCommit", key: "x" }, fault.requestError("no"));
+  await fixture.run(txn.commit());
+  await fixture.settle(50_000);
   assert.equal(hasEnded, true);
 });
 
 test("[TXN-040] [TXN-080] [T-31] a commit succeeds without background tasks while the client is closing", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   const tasks: BackgroundTask[] = [];
   for (const commit of ["2pc", "async"] as const) {
-    const txn = await world.beginWithWrites(["a", "x"], { commit, onBackground: (task) => tasks.push(task) });
-    const { background } = world.base.session;
+    const txn = await fixture.beginWithWrites(["a", "x"], {
+      commit,
+      onBackground: (task) => tasks.push(task),
+    });
+    const { background } = fixture.base.session;
     const start = background.start;
     // Simulates a closing client.
     background.start = () => false;
-    const { path } = await world.run(txn.commit());
+    const { path } = await fixture.run(txn.commit());
     background.start = start;
     assert.equal(path, commit);
   }
   assert.deepEqual(tasks, []);
-  assert.deepEqual(await world.read("a", "x"), ["a", "x"]);
+  assert.deepEqual(await fixture.read("a", "x"), ["a", "x"]);
 });
 
 test("[TXN-073] a large transaction pre-splits and scatters the regions that it writes heavily", async () => {
   const limits = { preSplitKeys: 6, preSplitBytes: 20 };
-  await using world = await CommitFixture.start({ limits });
-  const txn = await world.beginWithWrites([], { commit: "2pc" });
+  await using fixture = await CommitFixture.start({ limits });
+  const txn = await fixture.beginWithWrites([], { commit: "2pc" });
   for (const key of ["a", "b", "c", "d", "e", "f", "n", "o", "p"]) txn.put(key, key.repeat(9));
-  await world.run(txn.commit());
-  await world.settle();
+  await fixture.run(txn.commit());
+  await fixture.settle();
   // Entries are 10 bytes, so every second key starts a region. The other region has too few keys.
-  assert.deepEqual(world.regionStarts(), ["", "b", "d", "f", "m"]);
-  const batches = world.bodies("Prewrite").map(({ mutations, txnSize }) => [
+  assert.deepEqual(fixture.regionStarts(), ["", "b", "d", "f", "m"]);
+  const batches = fixture.bodies("Prewrite").map(({ mutations, txnSize }) => [
     textOf(mutations.map(({ key }) => key)).join(""),
     txnSize,
   ]);
   assert.deepEqual(batches.sort(), [["a", 1n], ["bc", 2n], ["de", 2n], ["f", 1n], ["nop", 3n]]);
-  assert.ok(world.cluster.calls.get("GetOperator") >= 3);
+  assert.ok(fixture.cluster.calls.get("GetOperator") >= 3);
 });
 
 test("[TXN-034] a large-commit event is emitted above 10,000 keys or 4 MiB", async () => {
-  await using world = await CommitFixture.start();
-  const told = (): unknown[] => world.base.events.splice(0).filter(({ type }) => type === "large-commit");
+  await using fixture = await CommitFixture.start();
+  const reported = (): unknown[] =>
+    fixture.base.events.splice(0).filter(({ type }) => type === "large-commit");
   const many = async (keys: number): Promise<Timestamp> => {
-    const txn = await world.beginWithWrites([]);
+    const txn = await fixture.beginWithWrites([]);
     for (let n = 0; n < keys; n++) txn.put(String(10_000 + n), "v");
-    await world.run(txn.commit());
+    await fixture.run(txn.commit());
     return txn.startTs;
   };
   const large = async (bytes: number): Promise<Timestamp> => {
-    const txn = await world.beginWithWrites([]);
+    const txn = await fixture.beginWithWrites([]);
     txn.put("a", new Uint8Array(bytes - 1));
-    await world.run(txn.commit());
+    await fixture.run(txn.commit());
     return txn.startTs;
   };
   await many(10_000);
   await large(4 * 1024 * 1024);
-  assert.deepEqual(told(), []);
+  assert.deepEqual(reported(), []);
   const ofMany = await many(10_001);
   const ofLarge = await large(4 * 1024 * 1024 + 1);
-  assert.deepEqual(told(), [
+  assert.deepEqual(reported(), [
     { type: "large-commit", startTs: ofMany, keys: 10_001, sizeBytes: 60_006 },
     { type: "large-commit", startTs: ofLarge, keys: 1, sizeBytes: 4 * 1024 * 1024 + 1 },
   ]);
 });
 
 test("[TXN-073] a transaction below the pre-split thresholds splits no region", async () => {
-  await using world = await CommitFixture.start({ limits: { preSplitKeys: 3, preSplitBytes: 20 } });
-  const few = await world.beginWithWrites(["a", "b"], { commit: "2pc" });
+  await using fixture = await CommitFixture.start({ limits: { preSplitKeys: 3, preSplitBytes: 20 } });
+  const few = await fixture.beginWithWrites(["a", "b"], { commit: "2pc" });
   few.put("c", "c".repeat(100));
   few.delete("b");
   few.delete("c");
-  await world.run(few.commit());
-  assert.deepEqual(world.regionStarts(), ["", "m"]);
+  await fixture.run(few.commit());
+  assert.deepEqual(fixture.regionStarts(), ["", "m"]);
 });
 
 test("[TXN-073] a failed pre-split emits a warning and does not fail the commit", async () => {
-  await using world = await CommitFixture.start({ limits: { preSplitKeys: 2, preSplitBytes: 2 } });
-  const txn = await world.beginWithWrites(["a", "b", "c"], { commit: "2pc" });
-  world.fault({ method: "SplitRegions" }, fault.grpcStatus(12));
-  await world.run(txn.commit());
-  assert.deepEqual(world.regionStarts(), ["", "m"]);
-  const warnings = world.base.events.flatMap((event) => event.type === "warning" ? [event.message] : []);
+  await using fixture = await CommitFixture.start({ limits: { preSplitKeys: 2, preSplitBytes: 2 } });
+  const txn = await fixture.beginWithWrites(["a", "b", "c"], { commit: "2pc" });
+  fixture.fault({ method: "SplitRegions" }, fault.grpcStatus(12));
+  await fixture.run(txn.commit());
+  assert.deepEqual(fixture.regionStarts(), ["", "m"]);
+  const warnings = fixture.base.events.flatMap((event) => event.type === "warning" ? [event.message] : []);
   assert.equal(warnings.length, 1);
   assert.match(warnings[0] ?? "", /split/);
 });

@@ -33,7 +33,7 @@ export const PATHS: Readonly<
 };
 
 interface EventContext {
-  readonly world: TxnFixture;
+  readonly fixture: TxnFixture;
   /** Starts a competing transaction in the background. */
   readonly startRival: (mode: "optimistic" | "pessimistic") => Promise<void>;
 }
@@ -49,16 +49,16 @@ const startRival = ({ startRival }: EventContext): Promise<void> => startRival("
 
 export const EVENTS = {
   "nothing": {},
-  "split": { act: ({ world }) => world.cluster.split("b") },
-  "merge": { act: ({ world }) => world.cluster.merge("m") },
-  "leader-move": { act: ({ world }) => moveLeaders(world) },
+  "split": { act: ({ fixture }) => fixture.cluster.split("b") },
+  "merge": { act: ({ fixture }) => fixture.cluster.merge("m") },
+  "leader-move": { act: ({ fixture }) => moveLeaders(fixture) },
   "store-stop": {
-    act: ({ world: { cluster } }) => cluster.stopStore(cluster.regionOf("a").leader?.storeId ?? 1n),
+    act: ({ fixture: { cluster } }) => cluster.stopStore(cluster.regionOf("a").leader?.storeId ?? 1n),
   },
   "lost-locks": {
-    act: ({ world }) => {
-      for (const key of ["a", "z"]) world.cluster.losePessimisticLocks(key);
-      return moveLeaders(world);
+    act: ({ fixture }) => {
+      for (const key of ["a", "z"]) fixture.cluster.losePessimisticLocks(key);
+      return moveLeaders(fixture);
     },
   },
   "rival": { act: startRival },
@@ -80,22 +80,22 @@ export const EVENTS = {
   "late-rival": { act: startRival, effect: fault.delay(4_000) },
   // The region changes before the retry.
   "lost-reply-split": {
-    act: ({ world }) => afterwards(world, () => world.cluster.split("b")),
+    act: ({ fixture }) => afterwards(fixture, () => fixture.cluster.split("b")),
     effect: fault.dropReply(),
   },
   // The regions have no leader until after the commit times out.
   "lost-reply-leaderless": {
-    act: ({ world }) => {
+    act: ({ fixture }) => {
       const keys = ["a", "z"];
-      world.clock.timer(LEADERLESS_MS, () => keys.forEach((key) => void world.cluster.moveLeader(key)));
-      return afterwards(world, async () => {
-        for (const key of keys) await world.cluster.dropLeader(key);
+      fixture.clock.timer(LEADERLESS_MS, () => keys.forEach((key) => void fixture.cluster.moveLeader(key)));
+      return afterwards(fixture, async () => {
+        for (const key of keys) await fixture.cluster.dropLeader(key);
       });
     },
     effect: fault.dropReply(),
   },
   "lost-reply-merge": {
-    act: ({ world }) => afterwards(world, () => world.cluster.merge("m")),
+    act: ({ fixture }) => afterwards(fixture, () => fixture.cluster.merge("m")),
     effect: fault.dropReply(),
   },
 } as const satisfies Readonly<Record<string, FaultEvent>>;
@@ -108,25 +108,25 @@ export type HelperKind = "reads" | "writes" | "locks";
 export interface Point {
   readonly path: string;
   /** The client crashes after this many requests; `Infinity` means never. */
-  readonly diesAfter: number;
+  readonly crashesAfter: number;
   readonly event: EventName;
   /** Zero-based index of the request that the event precedes. */
   readonly eventAt: number;
-  /** A second client that resolves the locks, and crashes after `diesAfter` requests. */
-  readonly helper?: { readonly kind: HelperKind; readonly diesAfter: number } | undefined;
+  /** A second client that resolves the locks, and crashes after `crashesAfter` requests. */
+  readonly helper?: { readonly kind: HelperKind; readonly crashesAfter: number } | undefined;
 }
 
-export interface Played {
+export interface PointResult {
   /** Requests that the client attempted, including after the crash. */
   readonly requests: number;
   readonly helperRequests: number;
   /** The outcome reported to the client. */
-  readonly fate: Fate;
+  readonly outcome: Outcome;
   /** Whether the first reader saw the writes. */
   readonly isCommitted: boolean;
 }
 
-export type Fate = "open" | "committed" | "failed" | "undetermined";
+export type Outcome = "open" | "committed" | "failed" | "undetermined";
 
 /** A client that can crash: afterwards it neither sends nor receives. */
 class CrashableClient {
@@ -134,7 +134,7 @@ class CrashableClient {
   readonly parts: ClientLayers;
   /** Requests attempted, including after the crash. */
   requests = 0;
-  diesAfter = Infinity;
+  crashesAfter = Infinity;
   isArmed = false;
   beforeRequest: (number: number, method: string) => Promise<void> = () => Promise.resolve();
   readonly died: Promise<void>;
@@ -147,9 +147,9 @@ class CrashableClient {
     this.died = new Promise((resolve) => this.#die = resolve);
   }
 
-  static async open(world: TxnFixture): Promise<CrashableClient> {
+  static async open(fixture: TxnFixture): Promise<CrashableClient> {
     const self: { crashable?: CrashableClient } = {};
-    const client = await world.open({
+    const client = await fixture.open({
       interceptors: [async (call, next) => {
         const { crashable } = self;
         if (crashable === undefined || !crashable.isArmed) return await next(call);
@@ -161,28 +161,31 @@ class CrashableClient {
 
   async #send(method: string, send: () => Promise<unknown>): Promise<unknown> {
     // BroadcastTxnStatus is only a hint, so it is not a crash point.
-    if (method === "BroadcastTxnStatus" && this.requests <= this.diesAfter) return await send();
+    if (method === "BroadcastTxnStatus" && this.requests <= this.crashesAfter) return await send();
     const number = this.requests++;
-    if (number <= this.diesAfter) await this.beforeRequest(number, method);
-    if (number >= this.diesAfter) {
+    if (number <= this.crashesAfter) await this.beforeRequest(number, method);
+    if (number >= this.crashesAfter) {
       this.#die();
       return await this.#never;
     }
     const reply = await send();
-    return this.requests > this.diesAfter ? await this.#never : reply;
+    return this.requests > this.crashesAfter ? await this.#never : reply;
   }
 }
 
 /** Runs one fault point and verifies what each client observed. */
-export async function play(point: Point): Promise<Played> {
+export async function runPoint(point: Point): Promise<PointResult> {
   const { keys, options } = pathOf(point);
-  await using world = await startTxnFixture({ splitKeys: ["m"] });
-  const { clock, cluster } = world;
-  const reader = await world.open({ timeoutMs: 60_000 });
+  await using fixture = await startTxnFixture({ splitKeys: ["m"] });
+  const { clock, cluster } = fixture;
+  const reader = await fixture.open({ timeoutMs: 60_000 });
   await clock.run(reader.txns.run((txn) => putAll(txn, keys, OLD)));
-  const rival = new Rival(isRivalEvent(point.event) ? await world.open({ timeoutMs: 60_000 }) : reader, keys);
-  const writer = await CrashableClient.open(world);
-  const helper = point.helper === undefined ? undefined : await CrashableClient.open(world);
+  const rival = new Rival(
+    isRivalEvent(point.event) ? await fixture.open({ timeoutMs: 60_000 }) : reader,
+    keys,
+  );
+  const writer = await CrashableClient.open(fixture);
+  const helper = point.helper === undefined ? undefined : await CrashableClient.open(fixture);
 
   // Warms the connections and region cache, so that only the commit's requests are counted.
   const backgrounds: Promise<void>[] = [];
@@ -193,19 +196,19 @@ export async function play(point: Point): Promise<Played> {
   const faultEvent: FaultEvent = EVENTS[point.event];
   writer.beforeRequest = async (number, method) => {
     if (number !== point.eventAt) return;
-    await faultEvent.act?.({ world, startRival: (mode) => rival.start(world, mode) });
-    if (faultEvent.effect !== undefined && number < point.diesAfter) {
+    await faultEvent.act?.({ fixture, startRival: (mode) => rival.start(fixture, mode) });
+    if (faultEvent.effect !== undefined && number < point.crashesAfter) {
       cluster.faults.add({ method, times: 1 }, faultEvent.effect);
     }
   };
-  writer.diesAfter = point.diesAfter;
+  writer.crashesAfter = point.crashesAfter;
   writer.isArmed = true;
   const [first = "", ...others] = keys;
   txn.put(first, NEW);
   // Starts the first flush of a pipelined transaction; the commit does the second.
   await clock.run(txn.ready());
   putAll(txn, others, NEW);
-  const end: { state: Fate; commitTs?: bigint | undefined; error?: unknown } = { state: "open" };
+  const end: { state: Outcome; commitTs?: bigint | undefined; error?: unknown } = { state: "open" };
   const startedAt = clock.now();
   const committing = txn.commit().then(({ commitTs }) => {
     end.state = "committed";
@@ -216,10 +219,10 @@ export async function play(point: Point): Promise<Played> {
   });
   await clock.run(Promise.race([committing, writer.died]), COMMIT_MS);
   if (end.state !== "open") await clock.run(Promise.race([Promise.all(backgrounds), writer.died]), 60_000);
-  const isDead = writer.requests > point.diesAfter;
+  const isDead = writer.requests > point.crashesAfter;
   const note: Record<string, unknown> = { point: JSON.stringify(point) };
   const what = (text: string): string =>
-    `${text}: ${JSON.stringify({ ...note, end: end.state, rival: rival.fate })}`;
+    `${text}: ${JSON.stringify({ ...note, end: end.state, rival: rival.outcome })}`;
 
   if (!isDead) {
     assert.notEqual(end.state, "open", what("the commit does not end"));
@@ -232,11 +235,11 @@ export async function play(point: Point): Promise<Played> {
     }
   }
   if (helper !== undefined && point.helper !== undefined) {
-    await help(world, { helper, keys, ...point.helper });
+    await runHelper(fixture, { helper, keys, ...point.helper });
   }
 
   // Taken before a reader resolves any lock. Skipped with a rival, which may still be running.
-  const locksBefore = isDead || rival.isStarted ? undefined : await lockedKeys(world, reader.parts);
+  const locksBefore = isDead || rival.isStarted ? undefined : await lockedKeys(fixture, reader.parts);
 
   // A new reader must see one outcome within a bounded time.
   const readAt = clock.now();
@@ -257,7 +260,7 @@ export async function play(point: Point): Promise<Played> {
   note.later = later.values;
   assertAtomic(seen, expectation, what);
   assertAtomic(later, expectation, what);
-  if (!rival.isStarted) assert.deepEqual(later.values, seen.values, what("what was seen has changed"));
+  if (!rival.isStarted) assert.deepEqual(later.values, seen.values, what("the outcome changed"));
   assert.deepEqual(
     await clock.run(readInBatch(reader.txns, keys), 60_000),
     later.values,
@@ -266,17 +269,21 @@ export async function play(point: Point): Promise<Played> {
 
   // A definite outcome leaves no locks, not even pessimistic ones that readers ignore.
   if (!isDead && helper === undefined && end.state !== "undetermined" && point.event !== "late") {
-    assert.deepEqual(locksBefore ?? await lockedKeys(world, reader.parts), [], what("locks are left"));
+    assert.deepEqual(locksBefore ?? await lockedKeys(fixture, reader.parts), [], what("locks are left"));
   }
 
   // `resolve()` must agree with what readers see.
   if (end.error instanceof UndeterminedError) {
     writer.isArmed = false;
-    const fate = await clock.run(end.error.resolve({ timeoutMs: 60_000 }));
-    note.fate = fate.state;
+    const outcome = await clock.run(end.error.resolve({ timeoutMs: 60_000 }));
+    note.outcome = outcome.state;
     const isThere = later.values.includes(NEW);
     if (!rival.hasCommitted && point.helper === undefined) {
-      assert.equal(fate.state, isThere ? "committed" : "rolled-back", what("the fate is another"));
+      assert.equal(
+        outcome.state,
+        isThere ? "committed" : "rolled-back",
+        what("resolve() disagrees with readers"),
+      );
     }
   }
 
@@ -285,12 +292,12 @@ export async function play(point: Point): Promise<Played> {
   await clock.run(reader.txns.run((next) => putAll(next, keys, OLD), { timeoutMs: 60_000 }), 120_000);
   assert.ok(clock.now() - writeAt <= boundMs, what(`a writer waits for ${clock.now() - writeAt} ms`));
   await clock.advance(1_000);
-  assert.deepEqual(await lockedKeys(world, reader.parts), [], what("locks are left in the end"));
-  assert.deepEqual(cluster.crashes, [], what("a store was ended"));
+  assert.deepEqual(await lockedKeys(fixture, reader.parts), [], what("locks are left in the end"));
+  assert.deepEqual(cluster.crashes, [], what("a store crashed"));
   return {
     requests: writer.requests,
     helperRequests: helper?.requests ?? 0,
-    fate: end.state,
+    outcome: end.state,
     isCommitted: seen.values.includes(NEW),
   };
 }
@@ -301,7 +308,7 @@ class Rival {
   readonly #client: { readonly txns: Transactions };
   done: Promise<void> = Promise.resolve();
   isStarted = false;
-  fate: Fate = "open";
+  outcome: Outcome = "open";
   startTs: bigint | undefined;
   commitTs: bigint | undefined;
   mode: "optimistic" | "pessimistic" = "optimistic";
@@ -312,15 +319,15 @@ class Rival {
   }
 
   get hasCommitted(): boolean {
-    return this.fate === "committed";
+    return this.outcome === "committed";
   }
 
   /** Resolves when the transaction finishes, or after 20 ms if it is blocked. */
-  async start(world: TxnFixture, mode: "optimistic" | "pessimistic"): Promise<void> {
+  async start(fixture: TxnFixture, mode: "optimistic" | "pessimistic"): Promise<void> {
     this.isStarted = true;
     this.mode = mode;
     this.done = this.#run(mode);
-    await Promise.race([this.done, new Promise<void>((resolve) => world.clock.timer(20, resolve))]);
+    await Promise.race([this.done, new Promise<void>((resolve) => fixture.clock.timer(20, resolve))]);
   }
 
   async #run(mode: "optimistic" | "pessimistic"): Promise<void> {
@@ -330,10 +337,10 @@ class Rival {
       if (mode === "pessimistic") await txn.lock(this.keys);
       putAll(txn, this.keys, RIVAL);
       this.commitTs = (await txn.commit()).commitTs;
-      this.fate = "committed";
+      this.outcome = "committed";
     } catch (error) {
       await txn.rollback().catch(() => {});
-      this.fate = (error as { kind?: string }).kind === "undetermined" ? "undetermined" : "failed";
+      this.outcome = (error as { kind?: string }).kind === "undetermined" ? "undetermined" : "failed";
     }
   }
 }
@@ -346,7 +353,7 @@ interface Seen {
 
 interface Expectation {
   readonly keys: readonly string[];
-  readonly end: { readonly state: Fate; readonly commitTs?: bigint | undefined };
+  readonly end: { readonly state: Outcome; readonly commitTs?: bigint | undefined };
   readonly rival: Rival;
   readonly mayBeHelper: boolean;
 }
@@ -361,7 +368,7 @@ function assertAtomic(
   const contested = new Set<string | undefined>();
   keys.forEach((key, index) => (rival.keys.includes(key) ? contested : own).add(values[index]));
   assert.equal(own.size, 1, what("half a transaction"));
-  assert.equal(contested.size, 1, what("half of what two wrote"));
+  assert.equal(contested.size, 1, what("contested keys disagree"));
   const [value] = own;
   const [onTop] = contested;
   if (end.state === "committed") {
@@ -384,16 +391,16 @@ function assertAtomic(
 }
 
 /** Runs the second client until it finishes or crashes. */
-async function help(
+async function runHelper(
   { clock }: TxnFixture,
-  { helper, kind, keys, diesAfter }: {
+  { helper, kind, keys, crashesAfter }: {
     readonly helper: CrashableClient;
     readonly kind: HelperKind;
     readonly keys: readonly string[];
-    readonly diesAfter: number;
+    readonly crashesAfter: number;
   },
 ): Promise<void> {
-  helper.diesAfter = diesAfter;
+  helper.crashesAfter = crashesAfter;
   helper.isArmed = true;
   const work = (async () => {
     const mode = kind === "locks" ? "pessimistic" : "optimistic";
@@ -412,7 +419,7 @@ async function help(
 
 function pathOf({ path }: Point): { readonly keys: readonly string[]; readonly options: BeginOptions } {
   const found = PATHS[path];
-  if (found === undefined) throw new RangeError(`Cannot play "${path}": there is no such path`);
+  if (found === undefined) throw new RangeError(`Cannot run "${path}": there is no such path`);
   return found;
 }
 
@@ -422,8 +429,8 @@ function boundOf({ path, helper, event }: Point): number {
   // Pessimistic and pipelined transactions send heartbeats and have a longer TTL.
   const isPessimistic = mode === "pessimistic" || pipelined !== undefined ||
     helper?.kind === "locks" || event === "locking-rival";
-  const awayMs = event === "lost-reply-leaderless" ? LEADERLESS_MS : 0;
-  return (isPessimistic ? 20_000 : 3_000) + awayMs + SLACK_MS;
+  const leaderlessMs = event === "lost-reply-leaderless" ? LEADERLESS_MS : 0;
+  return (isPessimistic ? 20_000 : 3_000) + leaderlessMs + SLACK_MS;
 }
 
 function isRivalEvent(event: EventName): boolean {

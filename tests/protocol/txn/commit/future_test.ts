@@ -11,8 +11,8 @@ import { startScene } from "../call_fixture.ts";
 const HOUR_MS = 3_600_000;
 
 test("[ORA-009] [TXN-010] a future timestamp is rejected before any request reaches a store", async () => {
-  await using scene = await startScene();
-  const { clock, client, cluster } = scene;
+  await using fixture = await startScene();
+  const { clock, client, cluster } = fixture;
   const future = await clock.run(client.pd.timestamp()) + (BigInt(HOUR_MS) << 18n) as Timestamp;
   cluster.calls.clear();
   await assert.rejects(clock.run(client.begin({ startTs: future })), RangeError);
@@ -34,16 +34,16 @@ test("[ORA-009] [TXN-010] a future timestamp is rejected before any request reac
 });
 
 test("the status of a lock with a future startTs is not checked until the TSO reaches it", async () => {
-  await using scene = await startScene();
-  const { clock, cluster } = scene;
-  const stray = await scene.open();
+  await using fixture = await startScene();
+  const { clock, cluster } = fixture;
+  const stray = await fixture.open();
   // Simulates a client that derives timestamps from its local clock.
   cluster.jumpTso(HOUR_MS);
   const lost = await clock.run(stray.begin({ mode: "pessimistic" }));
   await clock.run(lost.lock(["a"]));
   cluster.jumpTso(-HOUR_MS);
   const checked: bigint[] = [];
-  const client = await scene.open({
+  const client = await fixture.open({
     interceptors: [(call, next) => {
       if (call.method === "KvCheckTxnStatus") checked.push((call.request as { lockTs: bigint }).lockTs);
       return next(call);
@@ -61,13 +61,13 @@ test("the status of a lock with a future startTs is not checked until the TSO re
 });
 
 test("[RPC-032] lock status checks set the TiDB request origin, so that stores do not query PD to validate them", async () => {
-  await using world = await CommitFixture.start();
-  const startTs = await world.base.ts();
-  await world.base.prewrite(["p", "s"], { startTs, secondaries: ["s"], ttlMs: 1n });
-  await world.settle(10);
-  await world.run(world.txns.run((txn) => txn.put("s", "1")));
+  await using fixture = await CommitFixture.start();
+  const startTs = await fixture.base.ts();
+  await fixture.base.prewrite(["p", "s"], { startTs, secondaries: ["s"], ttlMs: 1n });
+  await fixture.settle(10);
+  await fixture.run(fixture.txns.run((txn) => txn.put("s", "1")));
   const origins = (name: "CheckTxnStatus" | "CheckSecondaryLocks" | "Prewrite"): number[] => [
-    ...new Set(world.contexts(name).map(({ requestOrigin }) => requestOrigin)),
+    ...new Set(fixture.contexts(name).map(({ requestOrigin }) => requestOrigin)),
   ];
   assert.deepEqual([origins("CheckTxnStatus"), origins("CheckSecondaryLocks"), origins("Prewrite")], [
     [RequestOrigin.RequestOriginTiDB],

@@ -8,15 +8,15 @@ import { type CallScene, startScene } from "../call_fixture.ts";
 
 const numbers = { key: codec.utf8, value: codec.uint64 };
 
-async function countersAfter(scene: CallScene, others: readonly CallScene["client"][]): Promise<bigint> {
-  const { clock, run } = scene;
-  const all = [scene.client, ...others];
+async function countersAfter(fixture: CallScene, others: readonly CallScene["client"][]): Promise<bigint> {
+  const { clock, run } = fixture;
+  const all = [fixture.client, ...others];
   await run(
     Promise.all(
       Array.from(
         { length: 30 },
         (_, index) =>
-          (all[index % all.length] ?? scene.client).transaction(async (txn) => {
+          (all[index % all.length] ?? fixture.client).transaction(async (txn) => {
             const counter = txn.sub("n/", numbers);
             const seen = await counter.get("k") ?? 0n;
             await new Promise<void>((resolve) => clock.timer(5, resolve));
@@ -25,13 +25,13 @@ async function countersAfter(scene: CallScene, others: readonly CallScene["clien
       ),
     ),
   );
-  const end = await run(scene.client.snapshot());
+  const end = await run(fixture.client.snapshot());
   return await run(end.sub("n/", numbers).get("k")) ?? 0n;
 }
 
 test("[TXN-088] [CFG-025] without localLatches, the store detects write conflicts", async () => {
-  await using scene = await startScene();
-  const { client, calls, run } = scene;
+  await using fixture = await startScene();
+  const { client, calls, run } = fixture;
   const txn = await run(client.begin());
   await run(client.transaction((other) => other.put("k", "theirs")));
   txn.put("k", "mine");
@@ -42,10 +42,10 @@ test("[TXN-088] [CFG-025] without localLatches, the store detects write conflict
 });
 
 test("[TXN-088] with localLatches, a conflict within the client is detected without a request", async () => {
-  await using scene = await startScene({ localLatches: 64 });
-  const { client, calls, run } = scene;
-  const told: unknown[] = [];
-  const txn = await run(client.begin({ onCommit: (info) => told.push(info) }));
+  await using fixture = await startScene({ localLatches: 64 });
+  const { client, calls, run } = fixture;
+  const reported: unknown[] = [];
+  const txn = await run(client.begin({ onCommit: (info) => reported.push(info) }));
   await run(client.transaction((other) => other.put("k", "theirs")));
   txn.put("k", "mine");
   calls.length = 0;
@@ -55,63 +55,63 @@ test("[TXN-088] with localLatches, a conflict within the client is detected with
   assert.equal(txn.state, "rolled-back");
   assert.deepEqual(calls, []);
   // The commit never started, so `onCommit` is not called.
-  assert.deepEqual(told, []);
+  assert.deepEqual(reported, []);
   await run(client.transaction((again) => again.put("k", "mine")));
-  assert.equal(await scene.valueOf("k"), "mine");
+  assert.equal(await fixture.valueOf("k"), "mine");
 });
 
 test("[TXN-088] with localLatches, commits of one key queue locally instead of conflicting in the store", async () => {
-  await using scene = await startScene({ localLatches: 64 });
-  assert.equal(await countersAfter(scene, []), 30n);
-  const { calls } = scene;
+  await using fixture = await startScene({ localLatches: 64 });
+  assert.equal(await countersAfter(fixture, []), 30n);
+  const { calls } = fixture;
   // One prewrite per successful commit, and none for stale attempts.
   assert.equal(calls.filter(({ method }) => method === "KvPrewrite").length, 30);
 });
 
 test("[T-68] [TXN-088] with localLatches, stores still detect conflicts between clients", async () => {
-  await using scene = await startScene({ localLatches: 64 });
-  const others = [await scene.open({ localLatches: 64 }), await scene.open()];
-  assert.equal(await countersAfter(scene, others), 30n);
+  await using fixture = await startScene({ localLatches: 64 });
+  const others = [await fixture.open({ localLatches: 64 }), await fixture.open()];
+  assert.equal(await countersAfter(fixture, others), 30n);
 });
 
 test("[T-68] [TXN-088] a pessimistic transaction bypasses latches", async () => {
-  await using scene = await startScene({ localLatches: 64 });
-  const { client, cluster, run } = scene;
+  await using fixture = await startScene({ localLatches: 64 });
+  const { client, cluster, run } = fixture;
   const held = await run(client.begin());
   held.put("a", "1");
   using _slow = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(500));
   const first = assert.rejects(held.commit(), { kind: "write-conflict" });
-  const begin = scene.clock.now();
+  const begin = fixture.clock.now();
   // With a latch, this would wait for the commit in flight.
   await run(client.transaction((txn) => txn.put("a", "2"), { mode: "pessimistic" }));
-  assert.ok(scene.clock.now() - begin < 400);
+  assert.ok(fixture.clock.now() - begin < 400);
   await run(first);
-  assert.equal(await scene.valueOf("a"), "2");
+  assert.equal(await fixture.valueOf("a"), "2");
 });
 
 test("[TXN-088] an undetermined commit releases its latch", async () => {
-  await using scene = await startScene({ localLatches: 64 });
-  const { client, cluster, run } = scene;
+  await using fixture = await startScene({ localLatches: 64 });
+  const { client, cluster, run } = fixture;
   const lost = cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
   const first = client.transaction((txn) => txn.put("k", "first"), { timeoutMs: 2_000 });
   const failed = assert.rejects(first, { kind: "undetermined" });
   await run(failed);
   lost.remove();
   await run(client.transaction((txn) => txn.put("k", "second")));
-  assert.equal(await scene.valueOf("k"), "second");
+  assert.equal(await fixture.valueOf("k"), "second");
 });
 
 test("[TXN-088] close() without a grace period fails a commit that waits for a latch", async () => {
-  await using scene = await startScene();
-  const { cluster, run } = scene;
-  const client = await scene.open({ localLatches: 64 });
+  await using fixture = await startScene();
+  const { cluster, run } = fixture;
+  const client = await fixture.open({ localLatches: 64 });
   using _slow = cluster.faults.add({ method: "KvPrewrite" }, fault.delay(2_000));
   const [one, two] = [await run(client.begin()), await run(client.begin())];
   one.put("k", "1");
   two.put("k", "2");
   const first = one.commit().then(() => "committed", (error) => error.kind);
   const waiting = two.commit().then(() => "committed", (error) => error.kind);
-  await scene.clock.advance(100);
+  await fixture.clock.advance(100);
   await run(client.close({ timeoutMs: 0 }));
   assert.equal(await run(waiting), "closed");
   assert.ok(["committed", "undetermined", "closed"].includes(await run(first)));

@@ -16,15 +16,15 @@ for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
       test(`[TXN-079] a commit is retried after an ambiguous region error, applied or not (${name}, ${commit}, ${mode})`, async () => {
         for (const isExecuted of [true, false]) {
           for (const method of ["KvPrewrite", "KvCommit"]) {
-            await using world = await CommitFixture.start();
-            const txn = await world.beginWithWrites(["a", "b"], { commit, mode });
-            const rule = world.fault(method, regionError({ isExecuted }));
-            await world.run(txn.commit());
-            await world.settle(1_000);
+            await using fixture = await CommitFixture.start();
+            const txn = await fixture.beginWithWrites(["a", "b"], { commit, mode });
+            const rule = fixture.fault(method, regionError({ isExecuted }));
+            await fixture.run(txn.commit());
+            await fixture.settle(1_000);
             assert.equal(rule.hits, commit === "1pc" && method === "KvCommit" ? 0 : 1);
             assert.equal(txn.state, "committed");
-            assert.deepEqual(await world.read("a", "b"), ["a", "b"]);
-            assert.deepEqual(await world.locked(), []);
+            assert.deepEqual(await fixture.read("a", "b"), ["a", "b"]);
+            assert.deepEqual(await fixture.locked(), []);
           }
         }
       });
@@ -32,59 +32,59 @@ for (const [name, regionError] of Object.entries(AMBIGUOUS_ERRORS)) {
   }
 
   test(`[TXN-079] a commit is undetermined but resolvable if every attempt gets an ambiguous region error (${name})`, async () => {
-    await using world = await CommitFixture.start();
-    const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
-    const rule = world.fault({ method: "KvCommit" }, regionError({ isExecuted: true }));
-    const error = await failureOf(world.run(txn.commit({ timeoutMs: 2_000 })));
+    await using fixture = await CommitFixture.start();
+    const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
+    const rule = fixture.fault({ method: "KvCommit" }, regionError({ isExecuted: true }));
+    const error = await failureOf(fixture.run(txn.commit({ timeoutMs: 2_000 })));
     assert.ok(error instanceof UndeterminedError, String(error));
     assert.equal(txn.state, "undetermined");
     rule.remove();
-    assert.equal((await world.run(error.resolve())).state, "committed");
+    assert.equal((await fixture.run(error.resolve())).state, "committed");
   });
 
   test(`[TXN-079] 1PC checks the transaction status if every attempt gets an ambiguous region error (${name})`, async () => {
     for (const isExecuted of [true, false]) {
-      await using world = await CommitFixture.start();
-      const txn = await world.beginWithWrites(["a"], { commit: "1pc" });
-      world.fault({ method: "KvPrewrite" }, regionError({ isExecuted }));
-      const committing = world.run(txn.commit({ timeoutMs: 2_000 }));
+      await using fixture = await CommitFixture.start();
+      const txn = await fixture.beginWithWrites(["a"], { commit: "1pc" });
+      fixture.fault({ method: "KvPrewrite" }, regionError({ isExecuted }));
+      const committing = fixture.run(txn.commit({ timeoutMs: 2_000 }));
       if (isExecuted) await committing;
       else hasKind("region-unavailable")(await failureOf(committing));
       assert.equal(txn.state, isExecuted ? "committed" : "rolled-back");
-      assert.deepEqual(await world.read("a"), [isExecuted ? "a" : undefined]);
+      assert.deepEqual(await fixture.read("a"), [isExecuted ? "a" : undefined]);
     }
   });
 
   test(`[TXN-070] transaction() does not rerun the callback after an applied commit got a region error (${name})`, async () => {
-    await using world = await CommitFixture.start();
+    await using fixture = await CommitFixture.start();
     let runs = 0;
-    world.fault({ method: "KvPrewrite", key: "count", times: 1 }, regionError({ isExecuted: true }));
-    world.fault({ method: "KvPrewrite", key: "count", skip: 1, times: 1 }, fault.delay(100));
-    const running = world.txns.run((txn) => {
+    fixture.fault({ method: "KvPrewrite", key: "count", times: 1 }, regionError({ isExecuted: true }));
+    fixture.fault({ method: "KvPrewrite", key: "count", skip: 1, times: 1 }, fault.delay(100));
+    const running = fixture.txns.run((txn) => {
       runs++;
       txn.put("count", String(runs));
       // Insert plus delete becomes a CheckNotExists mutation.
       txn.insert("a", "1");
       txn.delete("a");
     });
-    await world.settle(50);
+    await fixture.settle(50);
     // The commit is applied. Another transaction writes the checked key before the retry.
-    await world.base.put("a");
-    await world.run(running);
+    await fixture.base.put("a");
+    await fixture.run(running);
     assert.equal(runs, 1);
-    assert.deepEqual(await world.read("count"), ["1"]);
+    assert.deepEqual(await fixture.read("count"), ["1"]);
   });
 }
 
 test("[TXN-079] a conflict after RegionNotFound is a write conflict, not undetermined", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   for (const commit of ["1pc", "async"] as const) {
-    const txn = await world.beginWithWrites(["a", "b"], { commit });
-    const startTs = await world.base.ts();
+    const txn = await fixture.beginWithWrites(["a", "b"], { commit });
+    const startTs = await fixture.base.ts();
     // A younger transaction holds a lock on one of the keys.
-    assert.deepEqual(await world.base.prewrite(["a"], { startTs }), []);
-    world.fault("KvPrewrite", fault.regionNotFound());
-    hasKind("write-conflict")(await failureOf(world.run(txn.commit())));
-    await world.base.commit(["a"], startTs);
+    assert.deepEqual(await fixture.base.prewrite(["a"], { startTs }), []);
+    fixture.fault("KvPrewrite", fault.regionNotFound());
+    hasKind("write-conflict")(await failureOf(fixture.run(txn.commit())));
+    await fixture.base.commit(["a"], startTs);
   }
 });

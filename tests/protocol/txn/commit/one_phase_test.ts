@@ -11,8 +11,8 @@ import { CommitFixture, failureOf, textOf } from "../../../helpers/commit_world.
 
 type Path = [usesAsyncCommit: boolean, triesOnePc: boolean];
 
-function pathsOf(world: CommitFixture): Path[] {
-  return world.bodies("Prewrite").map(({ useAsyncCommit, tryOnePc }) => [useAsyncCommit, tryOnePc]);
+function pathsOf(fixture: CommitFixture): Path[] {
+  return fixture.bodies("Prewrite").map(({ useAsyncCommit, tryOnePc }) => [useAsyncCommit, tryOnePc]);
 }
 
 /** Starts a fixture that rewrites Prewrite responses. */
@@ -36,7 +36,7 @@ function withPrewriteResponse(
 }
 
 test("[TXN-090] [TXN-091] [CFG-031] the commit option and the number of regions select 1PC, async commit or 2PC", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   const cases: [keys: string[], commit: BeginOptions["commit"], path: Path, result: string][] = [
     [["a"], "auto", [true, true], "1pc"],
     [["a"], "1pc", [false, true], "1pc"],
@@ -47,20 +47,20 @@ test("[TXN-090] [TXN-091] [CFG-031] the commit option and the number of regions 
     [["a", "x"], "async", [true, false], "async"],
   ];
   for (const [keys, commit, expected, result] of cases) {
-    const txn = await world.beginWithWrites(keys, { commit });
-    const { path } = await world.run(txn.commit());
-    assert.deepEqual([path, pathsOf(world)], [result, keys.map(() => expected)], `${keys} ${commit}`);
-    await world.settle();
+    const txn = await fixture.beginWithWrites(keys, { commit });
+    const { path } = await fixture.run(txn.commit());
+    assert.deepEqual([path, pathsOf(fixture)], [result, keys.map(() => expected)], `${keys} ${commit}`);
+    await fixture.settle();
   }
 });
 
 test("[TXN-090] async commit is limited to 256 keys and 4 KiB of keys", async () => {
   const fits = async (keys: readonly string[]): Promise<boolean> => {
-    await using world = await CommitFixture.start();
-    const txn = await world.begin({ commit: "async" });
+    await using fixture = await CommitFixture.start();
+    const txn = await fixture.begin({ commit: "async" });
     for (const key of keys) txn.put(key, "v");
-    const { path } = await world.run(txn.commit());
-    await world.settle();
+    const { path } = await fixture.run(txn.commit());
+    await fixture.settle();
     return path === "async";
   };
   const many = (count: number): string[] => Array.from({ length: count }, (_, n) => `k${n}`);
@@ -71,240 +71,242 @@ test("[TXN-090] async commit is limited to 256 keys and 4 KiB of keys", async ()
 });
 
 test("[TXN-091] 1PC has no key limit but requires a single prewrite batch", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.begin();
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.begin();
   for (let n = 0; n < 300; n++) txn.put(`k${n}`, "v");
-  assert.equal((await world.run(txn.commit())).path, "1pc");
-  const large = await world.beginWithWrites([]);
+  assert.equal((await fixture.run(txn.commit())).path, "1pc");
+  const large = await fixture.beginWithWrites([]);
   large.put("a", new Uint8Array(16 * 1024));
   large.put("b", "v");
   // Two batches rule out 1PC, even in one region.
-  assert.equal((await world.run(large.commit())).path, "async");
+  assert.equal((await fixture.run(large.commit())).path, "async");
 });
 
 test("[TXN-090] [TXN-091] acceptsCommitTs or a shared lock forces 2PC", async () => {
-  await using world = await CommitFixture.start();
-  const bound = await world.beginWithWrites(["a"], { acceptsCommitTs: () => true });
-  assert.equal((await world.run(bound.commit())).path, "2pc");
-  const shared = await world.begin({ mode: "pessimistic" });
-  await world.run(shared.lock(["a"]));
-  await world.run(shared.lock(["b"], { shared: true }));
+  await using fixture = await CommitFixture.start();
+  const bound = await fixture.beginWithWrites(["a"], { acceptsCommitTs: () => true });
+  assert.equal((await fixture.run(bound.commit())).path, "2pc");
+  const shared = await fixture.begin({ mode: "pessimistic" });
+  await fixture.run(shared.lock(["a"]));
+  await fixture.run(shared.lock(["b"], { shared: true }));
   shared.put("a", "1");
-  assert.equal((await world.run(shared.commit())).path, "2pc");
+  assert.equal((await fixture.run(shared.commit())).path, "2pc");
 });
 
 test("[TXN-091] [T-06] 1PC falls back permanently if the region splits", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a", "f"], { commit: "1pc" });
-  await world.cluster.split("e");
-  const { path } = await world.run(txn.commit());
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
+  await fixture.cluster.split("e");
+  const { path } = await fixture.run(txn.commit());
   assert.equal(path, "2pc");
-  assert.deepEqual(pathsOf(world), [[false, true], [false, false], [false, false]]);
-  assert.deepEqual(await world.read("a", "f"), ["a", "f"]);
+  assert.deepEqual(pathsOf(fixture), [[false, true], [false, false], [false, false]]);
+  assert.deepEqual(await fixture.read("a", "f"), ["a", "f"]);
   // Retrying a single batch must not enable 1PC again.
-  const again = await world.beginWithWrites(["a", "f"], { commit: "1pc" });
-  world.fault({ method: "KvPrewrite", key: "f", times: 1 }, fault.staleCommand());
-  assert.equal((await world.run(again.commit())).path, "2pc");
+  const again = await fixture.beginWithWrites(["a", "f"], { commit: "1pc" });
+  fixture.fault({ method: "KvPrewrite", key: "f", times: 1 }, fault.staleCommand());
+  assert.equal((await fixture.run(again.commit())).path, "2pc");
 });
 
 test("[TXN-092] [T-10] async commit and 1PC commit above every earlier read timestamp", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   for (const commit of ["async", "1pc"] as const) {
-    const txn = await world.beginWithWrites(["a"], { commit });
-    const readTs = await world.base.ts();
-    const asked = world.timestamps();
-    const { commitTs } = await world.run(txn.commit());
-    assert.equal(world.timestamps() - asked, 1);
-    const [request] = world.bodies("Prewrite");
+    const txn = await fixture.beginWithWrites(["a"], { commit });
+    const readTs = await fixture.base.ts();
+    const tsoBefore = fixture.timestamps();
+    const { commitTs } = await fixture.run(txn.commit());
+    assert.equal(fixture.timestamps() - tsoBefore, 1);
+    const [request] = fixture.bodies("Prewrite");
     assert.ok(request !== undefined && request.minCommitTs > readTs + 1n);
     assert.ok(commitTs !== undefined && commitTs >= request.minCommitTs);
-    await world.settle();
+    await fixture.settle();
   }
 });
 
 test("[TXN-092] [TXN-021] causal consistency skips the TSO request for min_commit_ts", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   for (const commit of ["async", "1pc"] as const) {
-    const txn = await world.beginWithWrites(["a"], { commit, causalConsistency: true });
-    const asked = world.timestamps();
-    const { path } = await world.run(txn.commit());
-    assert.deepEqual([path, world.timestamps() - asked], [commit, 0]);
-    assert.deepEqual(world.bodies("Prewrite").map(({ minCommitTs }) => minCommitTs), [txn.startTs + 1n]);
-    await world.settle();
+    const txn = await fixture.beginWithWrites(["a"], { commit, causalConsistency: true });
+    const tsoBefore = fixture.timestamps();
+    const { path } = await fixture.run(txn.commit());
+    assert.deepEqual([path, fixture.timestamps() - tsoBefore], [commit, 0]);
+    assert.deepEqual(fixture.bodies("Prewrite").map(({ minCommitTs }) => minCommitTs), [txn.startTs + 1n]);
+    await fixture.settle();
   }
 });
 
 test("[TXN-092] async commit writes nothing if the TSO request for min_commit_ts times out", async () => {
-  await using world = await CommitFixture.start({ client: { timeoutMs: 1_000 } });
-  const txn = await world.beginWithWrites(["a"], { commit: "async" });
-  world.cluster.stallTso(5_000);
-  await assert.rejects(world.run(txn.commit()), { kind: "timeout" });
-  await world.settle(5_000);
-  assert.deepEqual(world.order(), []);
+  await using fixture = await CommitFixture.start({ client: { timeoutMs: 1_000 } });
+  const txn = await fixture.beginWithWrites(["a"], { commit: "async" });
+  fixture.cluster.stallTso(5_000);
+  await assert.rejects(fixture.run(txn.commit()), { kind: "timeout" });
+  await fixture.settle(5_000);
+  assert.deepEqual(fixture.order(), []);
 });
 
 test("[TXN-093] [TXN-085] [T-11] max_commit_ts is 2 s after the timestamp of the schema check", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   for (const commit of ["async", "1pc"] as const) {
     const checked: Timestamp[] = [];
-    const txn = await world.beginWithWrites(["a", "b"], {
+    const txn = await fixture.beginWithWrites(["a", "b"], {
       commit,
       checkSchema: (ts) => void checked.push(ts),
     });
-    await world.settle(3_000);
-    await world.run(txn.commit());
-    const [request] = world.bodies("Prewrite");
+    await fixture.settle(3_000);
+    await fixture.run(txn.commit());
+    const [request] = fixture.bodies("Prewrite");
     assert.ok(request !== undefined);
     // The checked timestamp is startTs plus the elapsed local time.
     const elapsedMs = (checked[0] ?? 0n) - txn.startTs >> 18n;
     assert.ok(elapsedMs >= 3_000n && elapsedMs < 5_000n, String(elapsedMs));
     assert.equal(request.maxCommitTs, (checked[0] ?? 0n) + (2_000n << 18n));
     assert.equal(checked.length, 1);
-    await world.settle();
+    await fixture.settle();
   }
 });
 
 test("[TXN-085] [TXN-093] [T-11] a failed schema check aborts async commit and 1PC before the prewrite", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   const reason = new Error("the schema has changed");
   for (const mode of ["optimistic", "pessimistic"] as const) {
-    const txn = await world.begin({ mode, checkSchema: () => Promise.reject(reason) });
-    if (mode === "pessimistic") await world.run(txn.lock(["a"]));
+    const txn = await fixture.begin({ mode, checkSchema: () => Promise.reject(reason) });
+    if (mode === "pessimistic") await fixture.run(txn.lock(["a"]));
     txn.put("a", "1");
-    world.clearSent();
-    assert.equal(await failureOf(world.run(txn.commit())), reason);
-    await world.settle();
-    assert.deepEqual(world.order(), mode === "optimistic" ? [] : ["PessimisticRollback"]);
-    assert.deepEqual(await world.locked(), []);
+    fixture.clearSent();
+    assert.equal(await failureOf(fixture.run(txn.commit())), reason);
+    await fixture.settle();
+    assert.deepEqual(fixture.order(), mode === "optimistic" ? [] : ["PessimisticRollback"]);
+    assert.deepEqual(await fixture.locked(), []);
   }
 });
 
 test("[TXN-083] [T-14] async commit and 1PC abort a transaction that is too old before the prewrite", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   for (const commit of ["async", "1pc"] as const) {
     for (const causalConsistency of [false, true]) {
-      const txn = await world.beginWithWrites(["a"], { commit, causalConsistency });
-      world.cluster.jumpTso(24 * 3_600_000);
+      const txn = await fixture.beginWithWrites(["a"], { commit, causalConsistency });
+      fixture.cluster.jumpTso(24 * 3_600_000);
       // Causal consistency fetches no timestamp, so the age comes from the last one seen.
-      if (causalConsistency) await world.begin();
-      world.clearSent();
-      await assert.rejects(world.run(txn.commit()), { kind: "txn-aborted", startTs: txn.startTs });
-      await world.settle();
-      assert.deepEqual(world.order(), [], `${commit} ${causalConsistency}`);
+      if (causalConsistency) await fixture.begin();
+      fixture.clearSent();
+      await assert.rejects(fixture.run(txn.commit()), { kind: "txn-aborted", startTs: txn.startTs });
+      await fixture.settle();
+      assert.deepEqual(fixture.order(), [], `${commit} ${causalConsistency}`);
     }
   }
 });
 
 test("[TXN-094] [T-09] the commitTs of an async commit is the largest min_commit_ts returned", async () => {
   for (const largest of ["a", "x"]) {
-    await using world = await CommitFixture.start();
-    const txn = await world.beginWithWrites(["a", "x"], { commit: "async", causalConsistency: true });
-    const readTs = await world.base.ts();
-    const snapshot = await world.base.snapshot();
-    await world.run(snapshot.get(`${largest}!`));
-    const { commitTs } = await world.run(txn.commit());
-    await world.settle();
+    await using fixture = await CommitFixture.start();
+    const txn = await fixture.beginWithWrites(["a", "x"], { commit: "async", causalConsistency: true });
+    const readTs = await fixture.base.ts();
+    const snapshot = await fixture.base.snapshot();
+    await fixture.run(snapshot.get(`${largest}!`));
+    const { commitTs } = await fixture.run(txn.commit());
+    await fixture.settle();
     assert.ok(commitTs !== undefined && commitTs > readTs);
     assert.deepEqual(
-      world.bodies("Commit").map(({ commitVersion, useAsyncCommit }) => [commitVersion, useAsyncCommit]),
+      fixture.bodies("Commit").map(({ commitVersion, useAsyncCommit }) => [commitVersion, useAsyncCommit]),
       [[commitTs, true], [commitTs, true]],
     );
-    assert.deepEqual(await world.read("a", "x"), ["a", "x"]);
+    assert.deepEqual(await fixture.read("a", "x"), ["a", "x"]);
   }
 });
 
 test("[TXN-072] [TXN-094] async commit returns after the prewrite and commits all keys concurrently in the background", async () => {
-  await using world = await CommitFixture.start({ limits: { batchBytes: 1 } });
-  const txn = await world.beginWithWrites(["a", "b", "x"], { commit: "async" });
-  world.fault({ method: "KvCommit" }, fault.delay(1_000));
-  const before = world.clock.now();
-  await world.run(txn.commit());
-  assert.ok(world.clock.now() - before < 500);
-  await world.settle(2_000);
-  const sent = world.sent("Commit");
+  await using fixture = await CommitFixture.start({ limits: { batchBytes: 1 } });
+  const txn = await fixture.beginWithWrites(["a", "b", "x"], { commit: "async" });
+  fixture.fault({ method: "KvCommit" }, fault.delay(1_000));
+  const before = fixture.clock.now();
+  await fixture.run(txn.commit());
+  assert.ok(fixture.clock.now() - before < 500);
+  await fixture.settle(2_000);
+  const sent = fixture.sent("Commit");
   assert.deepEqual(sent.map(({ body }) => textOf(body.keys)[0]), ["a", "b", "x"]);
   assert.equal(new Set(sent.map(({ at }) => at)).size, 1);
 });
 
 test("[TXN-094] [T-08] async commit falls back to 2PC if a store returns min_commit_ts 0", async () => {
   for (const zero of [0, 1]) {
-    await using world = await withPrewriteResponse((_, number) => number === zero ? { minCommitTs: 0n } : {});
-    const txn = await world.beginWithWrites(["a", "x"], { commit: "async" });
-    const { path, commitTs } = await world.run(txn.commit());
-    await world.settle();
+    await using fixture = await withPrewriteResponse((_, number) =>
+      number === zero ? { minCommitTs: 0n } : {}
+    );
+    const txn = await fixture.beginWithWrites(["a", "x"], { commit: "async" });
+    const { path, commitTs } = await fixture.run(txn.commit());
+    await fixture.settle();
     assert.equal(path, "2pc");
-    assert.ok(world.bodies("Commit").every((one) => one.commitVersion === commitTs && !one.useAsyncCommit));
-    assert.deepEqual(await world.read("a", "x"), ["a", "x"]);
+    assert.ok(fixture.bodies("Commit").every((one) => one.commitVersion === commitTs && !one.useAsyncCommit));
+    assert.deepEqual(await fixture.read("a", "x"), ["a", "x"]);
   }
 });
 
 test("[TXN-093] [TXN-094] [T-08] [T-11] async commit and 1PC fall back to 2PC if the commitTs would exceed max_commit_ts", async () => {
-  await using world = await CommitFixture.start({ limits: { safeWindowMs: -1_000_000 } });
+  await using fixture = await CommitFixture.start({ limits: { safeWindowMs: -1_000_000 } });
   for (const [commit, keys] of [["async", ["a", "x"]], ["1pc", ["a"]], ["auto", ["a"]]] as const) {
-    const txn = await world.beginWithWrites(keys, { commit });
-    const asked = world.timestamps();
-    const { path } = await world.run(txn.commit());
-    await world.settle();
+    const txn = await fixture.beginWithWrites(keys, { commit });
+    const tsoBefore = fixture.timestamps();
+    const { path } = await fixture.run(txn.commit());
+    await fixture.settle();
     // One timestamp for min_commit_ts, one for the commitTs.
-    assert.deepEqual([path, world.timestamps() - asked], ["2pc", 2]);
-    assert.deepEqual(world.bodies("Commit").map((one) => one.useAsyncCommit), keys.map(() => false));
-    assert.deepEqual(await world.read(...keys), [...keys]);
+    assert.deepEqual([path, fixture.timestamps() - tsoBefore], ["2pc", 2]);
+    assert.deepEqual(fixture.bodies("Commit").map((one) => one.useAsyncCommit), keys.map(() => false));
+    assert.deepEqual(await fixture.read(...keys), [...keys]);
   }
 });
 
 test("[TXN-095] 1PC uses the store's commitTs and sends only the prewrite", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   for (const mode of ["optimistic", "pessimistic"] as const) {
-    const txn = await world.begin({ mode });
-    if (mode === "pessimistic") await world.run(txn.lock(["a"]));
+    const txn = await fixture.begin({ mode });
+    if (mode === "pessimistic") await fixture.run(txn.lock(["a"]));
     txn.put("a", mode);
-    world.clearSent();
-    const { commitTs, path } = await world.run(txn.commit());
-    await world.settle();
-    assert.deepEqual([path, world.order()], ["1pc", ["Prewrite"]]);
-    assert.deepEqual([await world.read("a"), await world.locked()], [[mode], []]);
+    fixture.clearSent();
+    const { commitTs, path } = await fixture.run(txn.commit());
+    await fixture.settle();
+    assert.deepEqual([path, fixture.order()], ["1pc", ["Prewrite"]]);
+    assert.deepEqual([await fixture.read("a"), await fixture.locked()], [[mode], []]);
     // The version is visible exactly from commitTs on.
-    const at = await world.base.snapshot({ ts: commitTs });
-    const before = await world.base.snapshot({ ts: (commitTs ?? 0n) - 1n as Timestamp });
-    assert.notDeepEqual(await world.run(at.get("a")), await world.run(before.get("a")));
+    const at = await fixture.base.snapshot({ ts: commitTs });
+    const before = await fixture.base.snapshot({ ts: (commitTs ?? 0n) - 1n as Timestamp });
+    assert.notDeepEqual(await fixture.run(at.get("a")), await fixture.run(before.get("a")));
   }
 });
 
 test("[TXN-095] [T-07] a 1PC fallback goes to 2PC, not to async commit", async () => {
-  await using world = await CommitFixture.start({ limits: { safeWindowMs: -1_000_000 } });
-  const txn = await world.beginWithWrites(["a", "b"], { commit: "auto" });
-  const { path } = await world.run(txn.commit());
-  await world.settle();
+  await using fixture = await CommitFixture.start({ limits: { safeWindowMs: -1_000_000 } });
+  const txn = await fixture.beginWithWrites(["a", "b"], { commit: "auto" });
+  const { path } = await fixture.run(txn.commit());
+  await fixture.settle();
   assert.equal(path, "2pc");
-  assert.deepEqual(pathsOf(world), [[true, true]]);
-  assert.deepEqual(world.bodies("Commit").map(({ useAsyncCommit }) => useAsyncCommit), [false]);
+  assert.deepEqual(pathsOf(fixture), [[true, true]]);
+  assert.deepEqual(fixture.bodies("Commit").map(({ useAsyncCommit }) => useAsyncCommit), [false]);
 });
 
 test("[TXN-095] a 1PC fallback response with a min_commit_ts is a protocol error and rolls back", async () => {
-  await using world = await withPrewriteResponse(() => ({ onePcCommitTs: 0n, minCommitTs: 7n }), {
+  await using fixture = await withPrewriteResponse(() => ({ onePcCommitTs: 0n, minCommitTs: 7n }), {
     limits: { safeWindowMs: -1_000_000 },
   });
-  const txn = await world.beginWithWrites(["a"], { commit: "1pc" });
-  await assert.rejects(world.run(txn.commit()), { kind: "protocol" });
-  await world.settle();
-  assert.deepEqual(world.order(), ["Prewrite", "BatchRollback"]);
-  assert.deepEqual(await world.locked(), []);
+  const txn = await fixture.beginWithWrites(["a"], { commit: "1pc" });
+  await assert.rejects(fixture.run(txn.commit()), { kind: "protocol" });
+  await fixture.settle();
+  assert.deepEqual(fixture.order(), ["Prewrite", "BatchRollback"]);
+  assert.deepEqual(await fixture.locked(), []);
 });
 
 test("[TXN-095] an unrequested one_pc_commit_ts is undetermined and is not rolled back", async () => {
-  await using world = await withPrewriteResponse(() => ({ onePcCommitTs: 7n }));
-  const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
-  await assert.rejects(world.run(txn.commit()), { kind: "undetermined" });
-  await world.settle();
-  assert.deepEqual([world.order(), txn.state], [["Prewrite"], "undetermined"]);
+  await using fixture = await withPrewriteResponse(() => ({ onePcCommitTs: 7n }));
+  const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
+  await assert.rejects(fixture.run(txn.commit()), { kind: "undetermined" });
+  await fixture.settle();
+  assert.deepEqual([fixture.order(), txn.state], [["Prewrite"], "undetermined"]);
 });
 
 test("[TXN-097] only the primary's prewrite lists the secondaries", async () => {
-  await using world = await CommitFixture.start({ limits: { batchBytes: 2 } });
-  const txn = await world.beginWithWrites(["b", "c", "d", "x"], { commit: "async" });
-  await world.run(txn.commit());
+  await using fixture = await CommitFixture.start({ limits: { batchBytes: 2 } });
+  const txn = await fixture.beginWithWrites(["b", "c", "d", "x"], { commit: "async" });
+  await fixture.run(txn.commit());
   assert.deepEqual(
-    world.bodies("Prewrite").map(({ mutations, secondaries }) => [
+    fixture.bodies("Prewrite").map(({ mutations, secondaries }) => [
       textOf(mutations.map(({ key }) => key)).join(""),
       textOf(secondaries).join(""),
     ]),
@@ -313,16 +315,16 @@ test("[TXN-097] only the primary's prewrite lists the secondaries", async () => 
 });
 
 test("[TXN-097] after a region split, the batch with the primary lists the secondaries", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.begin({ mode: "pessimistic", commit: "async" });
-  await world.run(txn.lock(["f"]));
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.begin({ mode: "pessimistic", commit: "async" });
+  await fixture.run(txn.lock(["f"]));
   for (const key of ["a", "f"]) txn.put(key, key);
-  await world.run(txn.lock(["a"]));
-  await world.cluster.split("e");
-  world.clearSent();
-  await world.run(txn.commit());
+  await fixture.run(txn.lock(["a"]));
+  await fixture.cluster.split("e");
+  fixture.clearSent();
+  await fixture.run(txn.commit());
   assert.deepEqual(
-    world.bodies("Prewrite").slice(1).map(({ mutations, secondaries }) => [
+    fixture.bodies("Prewrite").slice(1).map(({ mutations, secondaries }) => [
       textOf(mutations.map(({ key }) => key)).join(""),
       textOf(secondaries).join(""),
     ]),

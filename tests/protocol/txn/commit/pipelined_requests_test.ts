@@ -11,28 +11,28 @@ import { rejectsKind } from "../../../helpers/error_kind.ts";
 const EACH = { pipelined: { flushBytes: 1 } } as const;
 
 /** Returns the keys of each Flush request, by generation. */
-function flushesOf(world: CommitFixture): Record<string, string[]> {
+function flushesOf(fixture: CommitFixture): Record<string, string[]> {
   const flushes: Record<string, string[]> = {};
-  for (const { generation, mutations } of world.bodies("Flush")) {
+  for (const { generation, mutations } of fixture.bodies("Flush")) {
     (flushes[`${generation}`] ??= []).push(textOf(mutations.map(({ key }) => key)).join(""));
   }
   return flushes;
 }
 
 test("[TXN-130] [TXN-131] [TXN-132] flushes carry increasing generations, one primary and the pipelined request source", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.begin({ ...EACH, assertions: "fast" });
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.begin({ ...EACH, assertions: "fast" });
   txn.insert("c", "gone");
   txn.delete("c");
-  await world.run(txn.ready());
+  await fixture.run(txn.ready());
   txn.insert("b", "new");
   txn.delete("z");
-  await world.run(txn.ready());
+  await fixture.run(txn.ready());
   txn.put("a", "3");
-  await world.run(txn.commit());
-  await world.settle(1_000);
-  assert.deepEqual(flushesOf(world), { "1": ["c"], "2": ["b", "z"], "3": ["a"] });
-  const bodies = world.bodies("Flush");
+  await fixture.run(txn.commit());
+  await fixture.settle(1_000);
+  assert.deepEqual(flushesOf(fixture), { "1": ["c"], "2": ["b", "z"], "3": ["a"] });
+  const bodies = fixture.bodies("Flush");
   assert.deepEqual(
     bodies.flatMap(({ mutations }) => mutations.map(({ op }) => op)),
     [Op.CheckNotExists, Op.Insert, Op.Del, Op.Put],
@@ -45,20 +45,20 @@ test("[TXN-130] [TXN-131] [TXN-132] flushes carry increasing generations, one pr
     assert.equal(assertionLevel, AssertionLevel.Fast);
     assert.equal(context?.requestSource, "leader_external_pdml");
   }
-  assert.deepEqual(textOf(world.bodies("Commit").flatMap(({ keys }) => keys)), ["b"]);
-  assert.equal(world.bodies("ResolveLock")[0]?.context?.requestSource, "leader_external_pdml");
-  assert.deepEqual(await world.read("a", "b", "c", "z"), ["3", "new", undefined, undefined]);
+  assert.deepEqual(textOf(fixture.bodies("Commit").flatMap(({ keys }) => keys)), ["b"]);
+  assert.equal(fixture.bodies("ResolveLock")[0]?.context?.requestSource, "leader_external_pdml");
+  assert.deepEqual(await fixture.read("a", "b", "c", "z"), ["3", "new", undefined, undefined]);
 });
 
 test("[TXN-132] [T-78] flushes are batched by region and by size", async () => {
-  await using world = await CommitFixture.start({ limits: { batchBytes: 10 } });
-  const txn = await world.begin({ pipelined: { flushBytes: 1 } });
+  await using fixture = await CommitFixture.start({ limits: { batchBytes: 10 } });
+  const txn = await fixture.begin({ pipelined: { flushBytes: 1 } });
   for (const key of ["x", "d", "a", "c", "b", "z", "y"]) txn.put(key, `${key}${key}${key}${key}`);
   txn.put("e", "e".repeat(50));
   txn.put("f", "f");
-  await world.run(txn.ready());
-  await world.run(txn.commit());
-  assert.deepEqual(Object.values(flushesOf(world)).map((keys) => keys.sort()), [[
+  await fixture.run(txn.ready());
+  await fixture.run(txn.commit());
+  assert.deepEqual(Object.values(flushesOf(fixture)).map((keys) => keys.sort()), [[
     "ab",
     "cd",
     "e",
@@ -70,12 +70,12 @@ test("[TXN-132] [T-78] flushes are batched by region and by size", async () => {
 
 test("[TXN-132] flushConcurrency bounds the Flush requests in flight", async () => {
   for (const flushConcurrency of [1, 3]) {
-    await using world = await CommitFixture.start({ limits: { batchBytes: 1 } });
-    const txn = await world.begin({ pipelined: { flushBytes: 1, flushConcurrency } });
-    world.fault({ method: "KvFlush" }, fault.delay(100));
+    await using fixture = await CommitFixture.start({ limits: { batchBytes: 1 } });
+    const txn = await fixture.begin({ pipelined: { flushBytes: 1, flushConcurrency } });
+    fixture.fault({ method: "KvFlush" }, fault.delay(100));
     for (const key of "abcdef") txn.put(key, key);
-    await world.run(txn.commit());
-    const times = world.sent("Flush").map(({ at }) => at);
+    await fixture.run(txn.commit());
+    const times = fixture.sent("Flush").map(({ at }) => at);
     assert.equal(times.length, 6);
     assert.equal(new Set(times).size, 6 / flushConcurrency);
   }
@@ -89,123 +89,123 @@ test("[TXN-132] a flush is idempotent across lost, duplicated and retried reques
     fault.duplicate(),
   ];
   for (const effect of effects) {
-    await using world = await CommitFixture.start({ client: { attemptTimeoutMs: 1_000 } });
-    const txn = await world.beginWithWrites([], EACH);
+    await using fixture = await CommitFixture.start({ client: { attemptTimeoutMs: 1_000 } });
+    const txn = await fixture.beginWithWrites([], EACH);
     for (const value of ["1", "2"]) {
-      world.fault("KvFlush", effect);
+      fixture.fault("KvFlush", effect);
       for (const key of ["a", "b", "c"]) txn.put(key, value);
-      await world.run(txn.ready());
-      await world.cluster.split(value === "1" ? "b" : "c");
+      await fixture.run(txn.ready());
+      await fixture.cluster.split(value === "1" ? "b" : "c");
     }
-    await world.run(txn.commit());
-    assert.deepEqual(await world.read("a", "b", "c"), ["2", "2", "2"]);
+    await fixture.run(txn.commit());
+    assert.deepEqual(await fixture.read("a", "b", "c"), ["2", "2", "2"]);
   }
 });
 
 test("[TXN-130] [T-60] a transaction does not check the status of its own flushed locks", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a", "z"], EACH);
-  await world.settle(1_000);
-  assert.equal((await world.run(txn.scan({}).toArray())).length, 2);
-  assert.equal((await world.run(txn.batchGet(["a", "b", "z"]))).size, 2);
-  assert.deepEqual(world.sent("CheckTxnStatus"), []);
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a", "z"], EACH);
+  await fixture.settle(1_000);
+  assert.equal((await fixture.run(txn.scan({}).toArray())).length, 2);
+  assert.equal((await fixture.run(txn.batchGet(["a", "b", "z"]))).size, 2);
+  assert.deepEqual(fixture.sent("CheckTxnStatus"), []);
   // TiKV 8.0 needs resolved_locks to skip these locks; newer versions do not.
-  const known = world.contexts("Scan").map(({ resolvedLocks }) => resolvedLocks);
+  const known = fixture.contexts("Scan").map(({ resolvedLocks }) => resolvedLocks);
   assert.deepEqual(known, [[txn.startTs], [txn.startTs]]);
-  await world.run(txn.commit());
+  await fixture.run(txn.commit());
 });
 
 test("[TXN-136] BroadcastTxnStatus follows each successful heartbeat, commit and rollback", async () => {
-  await using world = await CommitFixture.start();
-  const told = (): string[][] => {
-    const all = world.bodies("BroadcastTxnStatus").flatMap(({ txnStatus }) => txnStatus);
-    world.clearSent();
+  await using fixture = await CommitFixture.start();
+  const broadcasts = (): string[][] => {
+    const all = fixture.bodies("BroadcastTxnStatus").flatMap(({ txnStatus }) => txnStatus);
+    fixture.clearSent();
     return all.map((one) => {
       assert.equal(one.startTs, txn.startTs);
       const fields = ["minCommitTs", "commitTs", "rolledBack", "isCompleted"] as const;
       return fields.filter((name) => Boolean(one[name]));
     });
   };
-  let txn = await world.beginWithWrites(["a", "z"], EACH);
-  await world.settle(1_000);
-  assert.deepEqual(told(), []);
-  await world.settle(10_000);
-  const alive = world.bodies("TxnHeartBeat").at(-1)?.minCommitTs ?? 0n;
+  let txn = await fixture.beginWithWrites(["a", "z"], EACH);
+  await fixture.settle(1_000);
+  assert.deepEqual(broadcasts(), []);
+  await fixture.settle(10_000);
+  const alive = fixture.bodies("TxnHeartBeat").at(-1)?.minCommitTs ?? 0n;
   assert.ok(alive > txn.startTs);
-  for (const { txnStatus } of world.bodies("BroadcastTxnStatus")) {
+  for (const { txnStatus } of fixture.bodies("BroadcastTxnStatus")) {
     assert.equal(txnStatus[0]?.minCommitTs, alive);
   }
-  assert.deepEqual(told(), Array(3).fill(["minCommitTs"]));
-  const { commitTs = 0n } = await world.run(txn.commit());
+  assert.deepEqual(broadcasts(), Array(3).fill(["minCommitTs"]));
+  const { commitTs = 0n } = await fixture.run(txn.commit());
   // TiKV panics on a commitTs below the broadcast min_commit_ts.
   assert.ok(commitTs > alive);
-  await world.settle(1_000);
-  assert.deepEqual(told(), Array(3).fill(["commitTs"]));
-  await world.settle(5_000);
-  assert.deepEqual(told(), Array(3).fill(["commitTs", "isCompleted"]));
-  await world.settle(60_000);
-  assert.deepEqual(told(), []);
+  await fixture.settle(1_000);
+  assert.deepEqual(broadcasts(), Array(3).fill(["commitTs"]));
+  await fixture.settle(5_000);
+  assert.deepEqual(broadcasts(), Array(3).fill(["commitTs", "isCompleted"]));
+  await fixture.settle(60_000);
+  assert.deepEqual(broadcasts(), []);
 
-  txn = await world.beginWithWrites(["a", "z"], EACH);
-  await world.settle(1_000);
-  await world.run(txn.rollback());
-  await world.settle(1_000);
-  assert.deepEqual(told(), Array(3).fill(["rolledBack"]));
-  await world.settle(5_000);
-  assert.deepEqual(told(), Array(3).fill(["rolledBack", "isCompleted"]));
+  txn = await fixture.beginWithWrites(["a", "z"], EACH);
+  await fixture.settle(1_000);
+  await fixture.run(txn.rollback());
+  await fixture.settle(1_000);
+  assert.deepEqual(broadcasts(), Array(3).fill(["rolledBack"]));
+  await fixture.settle(5_000);
+  assert.deepEqual(broadcasts(), Array(3).fill(["rolledBack", "isCompleted"]));
 });
 
 test("[T-61] if heartbeats to the primary fail, no status is broadcast and the commit aborts without a flush", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a"], EACH);
-  world.fault({ method: "KvTxnHeartBeat" }, fault.dropRequest());
-  await world.settle(130_000);
-  assert.ok(world.sent("TxnHeartBeat").length > 5);
-  assert.equal(world.sent("BroadcastTxnStatus").length, 0);
-  world.clearSent();
-  await rejectsKind(world.run(txn.commit()), "txn-aborted");
-  assert.equal(world.sent("Flush").length, 0);
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a"], EACH);
+  fixture.fault({ method: "KvTxnHeartBeat" }, fault.dropRequest());
+  await fixture.settle(130_000);
+  assert.ok(fixture.sent("TxnHeartBeat").length > 5);
+  assert.equal(fixture.sent("BroadcastTxnStatus").length, 0);
+  fixture.clearSent();
+  await rejectsKind(fixture.run(txn.commit()), "txn-aborted");
+  assert.equal(fixture.sent("Flush").length, 0);
 });
 
 test("[TXN-135] ResolveLock reaches exactly the regions with flushed keys, even after a split", async () => {
   for (const end of ["commit", "rollback"] as const) {
-    await using world = await CommitFixture.start({ cluster: { splitKeys: ["d", "h", "m", "t"] } });
-    const txn = await world.beginWithWrites(["b", "c", "m"], {
+    await using fixture = await CommitFixture.start({ cluster: { splitKeys: ["d", "h", "m", "t"] } });
+    const txn = await fixture.beginWithWrites(["b", "c", "m"], {
       pipelined: { flushBytes: 1, resolveConcurrency: 1 },
     });
-    await world.settle(1_000);
-    await world.cluster.split("c");
-    world.fault("KvResolveLock", fault.dropReply());
-    await world.run<unknown>(txn[end]());
-    await world.settle(60_000);
-    assert.deepEqual(await world.locked(), [], end);
+    await fixture.settle(1_000);
+    await fixture.cluster.split("c");
+    fixture.fault("KvResolveLock", fault.dropReply());
+    await fixture.run<unknown>(txn[end]());
+    await fixture.settle(60_000);
+    assert.deepEqual(await fixture.locked(), [], end);
     // Three regions have locks, plus one retry for the lost response.
-    assert.equal(world.bodies("ResolveLock").length, 4);
+    assert.equal(fixture.bodies("ResolveLock").length, 4);
     const wanted = end === "commit" ? ["b", "c", "m"] : [undefined, undefined, undefined];
-    assert.deepEqual(await world.read("b", "c", "m"), wanted);
+    assert.deepEqual(await fixture.read("b", "c", "m"), wanted);
   }
 });
 
 test("[TXN-135] a lost BroadcastTxnStatus does not delay lock resolution", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a", "z"], EACH);
-  world.fault({ method: "BroadcastTxnStatus" }, fault.dropRequest());
-  await world.run(txn.commit());
-  await world.settle(100);
-  assert.deepEqual(await world.locked(), []);
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a", "z"], EACH);
+  fixture.fault({ method: "BroadcastTxnStatus" }, fault.dropRequest());
+  await fixture.run(txn.commit());
+  await fixture.settle(100);
+  assert.deepEqual(await fixture.locked(), []);
 });
 
 test("[TXN-135] an unavailable region does not block lock resolution in other regions", async () => {
   for (const effect of [fault.dropRequest(), fault.regionNotFound()]) {
     for (const end of ["commit", "rollback"] as const) {
-      await using world = await CommitFixture.start({ cluster: { splitKeys: ["b", "c", "d"] } });
+      await using fixture = await CommitFixture.start({ cluster: { splitKeys: ["b", "c", "d"] } });
       const options = { pipelined: { flushBytes: 1, resolveConcurrency: 1 } };
-      const txn = await world.beginWithWrites(["a", "b", "c", "d"], options);
-      await world.settle(1_000);
-      world.fault({ method: "KvResolveLock", regionId: world.cluster.regionOf("b").id }, effect);
-      await world.run<unknown>(txn[end]());
-      await world.settle(60_000);
-      assert.deepEqual(await world.locked(), ["b"], `${end}, ${effect.type}`);
+      const txn = await fixture.beginWithWrites(["a", "b", "c", "d"], options);
+      await fixture.settle(1_000);
+      fixture.fault({ method: "KvResolveLock", regionId: fixture.cluster.regionOf("b").id }, effect);
+      await fixture.run<unknown>(txn[end]());
+      await fixture.settle(60_000);
+      assert.deepEqual(await fixture.locked(), ["b"], `${end}, ${effect.type}`);
     }
   }
 });

@@ -25,7 +25,7 @@ import { lockedKeys, startTxnFixture, type TxnFixture } from "../../../helpers/t
 /** Flushes after every write. */
 const EACH = { pipelined: { flushBytes: 1 } } as const satisfies BeginOptions;
 
-interface Scene extends TxnFixture {
+interface Fixture extends TxnFixture {
   readonly parts: ClientLayers;
   readonly txns: Transactions;
   /** Reads all entries in a new transaction. */
@@ -33,17 +33,17 @@ interface Scene extends TxnFixture {
   run<T>(work: Promise<T>): Promise<T>;
 }
 
-async function startScene(options: ClientOptions = {}, splitKeys = ["m"]): Promise<Scene> {
-  const world = await startTxnFixture({ splitKeys });
-  const { parts, txns } = await world.open(options);
-  const run = <T>(work: Promise<T>): Promise<T> => world.clock.run(work, 120_000);
+async function startFixture(options: ClientOptions = {}, splitKeys = ["m"]): Promise<Fixture> {
+  const fixture = await startTxnFixture({ splitKeys });
+  const { parts, txns } = await fixture.open(options);
+  const run = <T>(work: Promise<T>): Promise<T> => fixture.clock.run(work, 120_000);
   return {
-    ...world,
+    ...fixture,
     parts,
     txns,
     run,
     all: async () => await run(txns.run(allOf, { timeoutMs: 60_000 })),
-    [Symbol.asyncDispose]: () => world[Symbol.asyncDispose](),
+    [Symbol.asyncDispose]: () => fixture[Symbol.asyncDispose](),
   };
 }
 
@@ -53,27 +53,27 @@ async function allOf(txn: Transaction): Promise<Record<string, string>> {
 }
 
 /** Runs `write` and waits for its flush to complete. */
-async function flushed(scene: Scene, txn: Transaction, write: () => void): Promise<void> {
-  const before = scene.cluster.calls.get("KvFlush");
+async function flushed(fixture: Fixture, txn: Transaction, write: () => void): Promise<void> {
+  const before = fixture.cluster.calls.get("KvFlush");
   write();
-  await scene.run((async () => {
-    while (scene.cluster.calls.get("KvFlush") === before || txn.memoryBytes > 0) {
-      await new Promise<void>((resolve) => scene.clock.timer(1, resolve));
+  await fixture.run((async () => {
+    while (fixture.cluster.calls.get("KvFlush") === before || txn.memoryBytes > 0) {
+      await new Promise<void>((resolve) => fixture.clock.timer(1, resolve));
     }
   })());
 }
 
 test("[TXN-130] [TXN-131] [TXN-134] flushed and buffered writes commit atomically", async () => {
-  await using scene = await startScene();
+  await using fixture = await startFixture();
   const infos: CommitInfo[] = [];
-  const txn = await scene.run(scene.txns.begin({ ...EACH, onCommit: (info) => void infos.push(info) }));
-  await flushed(scene, txn, () => txn.put("a", "1"));
-  assert.deepEqual(await lockedKeys(scene, scene.parts), ["a"]);
+  const txn = await fixture.run(fixture.txns.begin({ ...EACH, onCommit: (info) => void infos.push(info) }));
+  await flushed(fixture, txn, () => txn.put("a", "1"));
+  assert.deepEqual(await lockedKeys(fixture, fixture.parts), ["a"]);
   assert.deepEqual([txn.keyCount, txn.sizeBytes, txn.isReadOnly], [1, 2, false]);
-  await flushed(scene, txn, () => txn.put("z", "2"));
+  await flushed(fixture, txn, () => txn.put("z", "2"));
   txn.put("b", "3");
   txn.put("y", "4");
-  const { commitTs, path } = await scene.run(txn.commit());
+  const { commitTs, path } = await fixture.run(txn.commit());
   assert.ok(commitTs !== undefined && commitTs > txn.startTs);
   assert.equal(path, "2pc");
   assert.deepEqual(infos.map((info) => [info.commitTs, info.path, info.error]), [[
@@ -81,204 +81,201 @@ test("[TXN-130] [TXN-131] [TXN-134] flushed and buffered writes commit atomicall
     "2pc",
     undefined,
   ]]);
-  assert.deepEqual(await scene.all(), { a: "1", b: "3", y: "4", z: "2" });
-  await scene.clock.advance(1_000);
-  assert.deepEqual(await lockedKeys(scene, scene.parts), []);
-  assert.equal(scene.cluster.calls.get("KvPrewrite"), 0);
+  assert.deepEqual(await fixture.all(), { a: "1", b: "3", y: "4", z: "2" });
+  await fixture.clock.advance(1_000);
+  assert.deepEqual(await lockedKeys(fixture, fixture.parts), []);
+  assert.equal(fixture.cluster.calls.get("KvPrewrite"), 0);
   // Only the primary gets a Commit; ResolveLock commits the other keys by range.
-  assert.equal(scene.cluster.calls.get("KvCommit"), 1);
+  assert.equal(fixture.cluster.calls.get("KvCommit"), 1);
 });
 
 test("[TXN-131] a pipelined transaction that never flushes commits like a regular one", async () => {
-  await using scene = await startScene();
-  const txn = await scene.run(scene.txns.begin({ pipelined: true }));
+  await using fixture = await startFixture();
+  const txn = await fixture.run(fixture.txns.begin({ pipelined: true }));
   txn.put("a", "1");
-  await scene.run(txn.ready());
-  assert.equal((await scene.run(txn.commit())).path, "1pc");
-  assert.equal(scene.cluster.calls.get("KvFlush"), 0);
-  assert.deepEqual(await scene.all(), { a: "1" });
+  await fixture.run(txn.ready());
+  assert.equal((await fixture.run(txn.commit())).path, "1pc");
+  assert.equal(fixture.cluster.calls.get("KvFlush"), 0);
+  assert.deepEqual(await fixture.all(), { a: "1" });
 });
 
 test("[TXN-131] [TXN-143] [T-59] reads see the transaction's flushed puts and deletes over the snapshot", async () => {
-  await using scene = await startScene();
-  await scene.run(scene.txns.run((txn) => ["a", "b", "c", "x"].forEach((key) => txn.put(key, "old"))));
-  const txn = await scene.run(scene.txns.begin(EACH));
-  await flushed(scene, txn, () => txn.put("a", "new"));
-  await flushed(scene, txn, () => txn.delete("b"));
-  await flushed(scene, txn, () => txn.put("y", "new"));
+  await using fixture = await startFixture();
+  await fixture.run(fixture.txns.run((txn) => ["a", "b", "c", "x"].forEach((key) => txn.put(key, "old"))));
+  const txn = await fixture.run(fixture.txns.begin(EACH));
+  await flushed(fixture, txn, () => txn.put("a", "new"));
+  await flushed(fixture, txn, () => txn.delete("b"));
+  await flushed(fixture, txn, () => txn.put("y", "new"));
   const text = async (key: string): Promise<string | undefined> => {
-    const value = await scene.run(txn.get(key));
+    const value = await fixture.run(txn.get(key));
     return value && utf8Decode(value);
   };
-  assert.deepEqual([await text("a"), await text("b"), await text("c"), await text("y")], [
-    "new",
-    undefined,
-    "old",
-    "new",
-  ]);
-  const many = await scene.run(txn.batchGet(["x", "y", "b", "a", "nowhere"]));
-  assert.deepEqual([...many].map(([key, value]) => [utf8Decode(key), utf8Decode(value)]), [
-    ["x", "old"],
-    ["y", "new"],
-    ["a", "new"],
-  ]);
+  assert.deepEqual(
+    [await text("a"), await text("b"), await text("c"), await text("y")],
+    ["new", undefined, "old", "new"],
+  );
+  const many = await fixture.run(txn.batchGet(["x", "y", "b", "a", "nowhere"]));
+  assert.deepEqual(
+    [...many].map(([key, value]) => [utf8Decode(key), utf8Decode(value)]),
+    [["x", "old"], ["y", "new"], ["a", "new"]],
+  );
   txn.put("a", "newer");
   assert.equal(await text("a"), "newer");
-  assert.deepEqual(await scene.run(allOf(txn)), { a: "newer", c: "old", x: "old", y: "new" });
-  const limited = await scene.run(txn.scan({ start: "a" }, { limit: 2, batchSize: 1 }).toArray());
+  assert.deepEqual(await fixture.run(allOf(txn)), { a: "newer", c: "old", x: "old", y: "new" });
+  const limited = await fixture.run(txn.scan({ start: "a" }, { limit: 2, batchSize: 1 }).toArray());
   assert.deepEqual(limited.map(({ key }) => utf8Decode(key)), ["a", "c"]);
-  const keys = await scene.run(txn.scanKeys({}).toArray());
+  const keys = await fixture.run(txn.scanKeys({}).toArray());
   assert.deepEqual(keys.map((key) => utf8Decode(key)), ["a", "c", "x", "y"]);
   // Other transactions neither see the flushed writes nor wait for them.
-  assert.deepEqual(await scene.all(), { a: "old", b: "old", c: "old", x: "old" });
-  await scene.run(txn.commit());
-  assert.deepEqual(await scene.all(), { a: "newer", c: "old", x: "old", y: "new" });
+  assert.deepEqual(await fixture.all(), { a: "old", b: "old", c: "old", x: "old" });
+  await fixture.run(txn.commit());
+  assert.deepEqual(await fixture.all(), { a: "newer", c: "old", x: "old", y: "new" });
 });
 
 test("[TXN-131] [TXN-132] the last write of a key wins across flushes", async () => {
-  await using scene = await startScene();
-  const txn = await scene.run(scene.txns.begin(EACH));
+  await using fixture = await startFixture();
+  const txn = await fixture.run(fixture.txns.begin(EACH));
   for (let round = 0; round < 20; round++) {
     txn.put("a", `${round}`);
     txn.put("z", `${round}`);
-    if (round % 3 === 0) await scene.run(txn.ready());
+    if (round % 3 === 0) await fixture.run(txn.ready());
   }
   txn.delete("z");
-  await scene.run(txn.commit());
-  assert.deepEqual(await scene.all(), { a: "19" });
+  await fixture.run(txn.commit());
+  assert.deepEqual(await fixture.all(), { a: "19" });
 });
 
 test("[TXN-132] an insert fails on a committed or flushed key, and succeeds after a flushed delete", async () => {
-  await using scene = await startScene();
-  await scene.run(scene.txns.run((txn) => ["a", "b"].forEach((key) => txn.put(key, "old"))));
+  await using fixture = await startFixture();
+  await fixture.run(fixture.txns.run((txn) => ["a", "b"].forEach((key) => txn.put(key, "old"))));
   const fails = async (
     write: (txn: Transaction) => void,
     first?: (txn: Transaction) => void,
   ): Promise<void> => {
-    const txn = await scene.run(scene.txns.begin(EACH));
-    if (first !== undefined) await flushed(scene, txn, () => first(txn));
+    const txn = await fixture.run(fixture.txns.begin(EACH));
+    if (first !== undefined) await flushed(fixture, txn, () => first(txn));
     write(txn);
-    const error = await rejectsKind(scene.run(txn.commit()), "key-exists");
+    const error = await rejectsKind(fixture.run(txn.commit()), "key-exists");
     assert.ok(error instanceof KeyExistsError);
     assert.deepEqual([error.key, error.value].map((bytes) => bytes && utf8Decode(bytes)), ["a", "again"]);
     assert.equal(txn.state, "rolled-back");
   };
   await fails((txn) => txn.insert("a", "again"));
-  await scene.run(scene.txns.run((txn) => txn.delete("a")));
+  await fixture.run(fixture.txns.run((txn) => txn.delete("a")));
   await fails((txn) => txn.insert("a", "again"), (txn) => txn.put("a", "mine"));
 
-  const txn = await scene.run(scene.txns.begin(EACH));
-  await flushed(scene, txn, () => txn.delete("b"));
-  await flushed(scene, txn, () => txn.insert("b", "new"));
-  await flushed(scene, txn, () => txn.delete("b"));
-  await flushed(scene, txn, () => txn.insert("b", "newest"));
-  await scene.run(txn.commit());
-  assert.deepEqual(await scene.all(), { b: "newest" });
+  const txn = await fixture.run(fixture.txns.begin(EACH));
+  await flushed(fixture, txn, () => txn.delete("b"));
+  await flushed(fixture, txn, () => txn.insert("b", "new"));
+  await flushed(fixture, txn, () => txn.delete("b"));
+  await flushed(fixture, txn, () => txn.insert("b", "newest"));
+  await fixture.run(txn.commit());
+  assert.deepEqual(await fixture.all(), { b: "newest" });
 });
 
 test("[TXN-132] a write conflict in a flush fails every later call and leaves no locks", async () => {
-  await using scene = await startScene();
-  const txn = await scene.run(scene.txns.begin(EACH));
-  await flushed(scene, txn, () => txn.put("a", "1"));
-  await scene.run(scene.txns.run((other) => other.put("z", "other")));
-  await flushed(scene, txn, () => txn.put("z", "1"));
+  await using fixture = await startFixture();
+  const txn = await fixture.run(fixture.txns.begin(EACH));
+  await flushed(fixture, txn, () => txn.put("a", "1"));
+  await fixture.run(fixture.txns.run((other) => other.put("z", "other")));
+  await flushed(fixture, txn, () => txn.put("z", "1"));
   for (const call of [() => txn.get("a"), () => txn.ready(), () => txn.scan({}).toArray()]) {
-    await rejectsKind(scene.run((async () => await call())()), "write-conflict");
+    await rejectsKind(fixture.run((async () => await call())()), "write-conflict");
   }
   assert.throws(() => txn.put("b", "1"), hasKind("write-conflict"));
-  await rejectsKind(scene.run(txn.commit()), "write-conflict");
+  await rejectsKind(fixture.run(txn.commit()), "write-conflict");
   assert.equal(txn.state, "rolled-back");
-  await scene.clock.advance(1_000);
-  assert.deepEqual(await lockedKeys(scene, scene.parts), []);
-  assert.deepEqual(await scene.all(), { z: "other" });
+  await fixture.clock.advance(1_000);
+  assert.deepEqual(await lockedKeys(fixture, fixture.parts), []);
+  assert.deepEqual(await fixture.all(), { z: "other" });
 });
 
 test("[TXN-132] transaction() retries after repeated write conflicts in flushes", async () => {
-  await using scene = await startScene();
+  await using fixture = await startFixture();
   let runs = 0;
-  await scene.run(scene.txns.run(async (txn) => {
+  await fixture.run(fixture.txns.run(async (txn) => {
     txn.put("a", `${++runs}`);
-    if (runs <= 4) await scene.txns.run((other) => other.put("z", "other"));
+    if (runs <= 4) await fixture.txns.run((other) => other.put("z", "other"));
     txn.put("z", `${runs}`);
     await txn.ready();
   }, EACH));
   assert.equal(runs, 5);
-  assert.deepEqual(await scene.all(), { a: "5", z: "5" });
+  assert.deepEqual(await fixture.all(), { a: "5", z: "5" });
 });
 
 test("[TXN-132] a flush waits for the lock of a live transaction", async () => {
-  await using scene = await startScene();
-  const other = await scene.run(scene.txns.begin({ mode: "pessimistic" }));
-  await scene.run(other.lock(["a"]));
-  const txn = await scene.run(scene.txns.begin(EACH));
+  await using fixture = await startFixture();
+  const other = await fixture.run(fixture.txns.begin({ mode: "pessimistic" }));
+  await fixture.run(other.lock(["a"]));
+  const txn = await fixture.run(fixture.txns.begin(EACH));
   txn.put("a", "1");
   const committing = txn.commit({ timeoutMs: 60_000 });
-  await scene.clock.advance(2_000);
+  await fixture.clock.advance(2_000);
   assert.equal(txn.state, "committing");
-  await scene.run(other.rollback());
-  await scene.run(committing);
-  assert.deepEqual(await scene.all(), { a: "1" });
+  await fixture.run(other.rollback());
+  await fixture.run(committing);
+  assert.deepEqual(await fixture.all(), { a: "1" });
 });
 
 test("[TXN-132] in a deadlock with a pessimistic transaction, the pipelined one aborts", async () => {
-  await using scene = await startScene();
-  const other = await scene.run(scene.txns.begin({ mode: "pessimistic", timeoutMs: 60_000 }));
-  await scene.run(other.lock(["b"]));
-  const txn = await scene.run(scene.txns.begin(EACH));
-  await flushed(scene, txn, () => txn.put("a", "mine"));
+  await using fixture = await startFixture();
+  const other = await fixture.run(fixture.txns.begin({ mode: "pessimistic", timeoutMs: 60_000 }));
+  await fixture.run(other.lock(["b"]));
+  const txn = await fixture.run(fixture.txns.begin(EACH));
+  await flushed(fixture, txn, () => txn.put("a", "mine"));
   txn.put("b", "mine");
-  const beganAt = scene.clock.now();
+  const beganAt = fixture.clock.now();
   const committing = rejectsKind(txn.commit({ timeoutMs: 120_000 }), "write-conflict");
-  await scene.run(other.lock(["a"], { timeoutMs: 60_000 }));
-  assert.ok(scene.clock.now() - beganAt < 30_000);
-  await scene.run(committing);
+  await fixture.run(other.lock(["a"], { timeoutMs: 60_000 }));
+  assert.ok(fixture.clock.now() - beganAt < 30_000);
+  await fixture.run(committing);
   other.put("a", "other");
-  await scene.run(other.commit());
-  assert.deepEqual(await scene.all(), { a: "other" });
+  await fixture.run(other.commit());
+  assert.deepEqual(await fixture.all(), { a: "other" });
 });
 
 test("[TXN-133] writeThrottleRatio delays the next flush", async () => {
   const waited = async (writeThrottleRatio: number): Promise<number> => {
-    await using scene = await startScene();
-    const txn = await scene.run(scene.txns.begin({ pipelined: { flushBytes: 1, writeThrottleRatio } }));
-    scene.cluster.faults.add({ method: "KvFlush" }, fault.delay(100));
+    await using fixture = await startFixture();
+    const txn = await fixture.run(fixture.txns.begin({ pipelined: { flushBytes: 1, writeThrottleRatio } }));
+    fixture.cluster.faults.add({ method: "KvFlush" }, fault.delay(100));
     for (const key of ["a", "b", "c"]) {
       txn.put(key, "1");
-      await scene.run(txn.ready());
+      await fixture.run(txn.ready());
     }
-    const beganAt = scene.clock.now();
-    await scene.run(txn.commit());
-    return scene.clock.now() - beganAt;
+    const beganAt = fixture.clock.now();
+    await fixture.run(txn.commit());
+    return fixture.clock.now() - beganAt;
   };
   assert.ok(await waited(0.75) >= await waited(0) + 300);
 });
 
 test("[TXN-134] [T-63] a lost Commit request or response is undetermined, and resolve() returns the outcome", async () => {
   for (const effect of [fault.dropReply(), fault.dropRequest()]) {
-    await using scene = await startScene();
-    const txn = await scene.run(scene.txns.begin(EACH));
-    await flushed(scene, txn, () => txn.put("a", "1"));
-    await flushed(scene, txn, () => txn.put("z", "1"));
-    scene.cluster.faults.add({ method: "KvCommit" }, effect);
-    const error = await scene.run(txn.commit({ timeoutMs: 5_000 }).catch((error) => error));
+    await using fixture = await startFixture();
+    const txn = await fixture.run(fixture.txns.begin(EACH));
+    await flushed(fixture, txn, () => txn.put("a", "1"));
+    await flushed(fixture, txn, () => txn.put("z", "1"));
+    fixture.cluster.faults.add({ method: "KvCommit" }, effect);
+    const error = await fixture.run(txn.commit({ timeoutMs: 5_000 }).catch((error) => error));
     assert.ok(error instanceof UndeterminedError, `${error}`);
     assert.equal(txn.state, "undetermined");
-    scene.cluster.faults.clear();
-    const { state } = await scene.run(error.resolve({ timeoutMs: 60_000 }));
-    assert.deepEqual(await scene.all(), state === "committed" ? { a: "1", z: "1" } : {});
+    fixture.cluster.faults.clear();
+    const { state } = await fixture.run(error.resolve({ timeoutMs: 60_000 }));
+    assert.deepEqual(await fixture.all(), state === "committed" ? { a: "1", z: "1" } : {});
   }
 });
 
 test("[TXN-134] a pipelined transaction commits after a reader has pushed its min_commit_ts", async () => {
-  await using scene = await startScene();
-  const txn = await scene.run(scene.txns.begin(EACH));
-  await flushed(scene, txn, () => txn.put("a", "1"));
-  await scene.clock.advance(25_000);
-  const before = await scene.all();
-  const { commitTs } = await scene.run(txn.commit());
+  await using fixture = await startFixture();
+  const txn = await fixture.run(fixture.txns.begin(EACH));
+  await flushed(fixture, txn, () => txn.put("a", "1"));
+  await fixture.clock.advance(25_000);
+  const before = await fixture.all();
+  const { commitTs } = await fixture.run(txn.commit());
   assert.deepEqual(before, {});
   assert.ok(commitTs !== undefined);
-  assert.deepEqual(await scene.all(), { a: "1" });
+  assert.deepEqual(await fixture.all(), { a: "1" });
 });
 
 test("[TXN-134] a commit that fails acceptsCommitTs or the commit wait rolls back all flushed locks", async () => {
@@ -287,72 +284,72 @@ test("[TXN-134] a commit that fails acceptsCommitTs or the commit wait rolls bac
     [{ commitWait: { untilTs: timestampOf(BigInt(Date.UTC(2200, 0)), 0n), timeoutMs: 0 } }, "timeout"],
   ];
   for (const [options, kind] of cases) {
-    await using scene = await startScene();
+    await using fixture = await startFixture();
     const errors: unknown[] = [];
     const onCommit = ({ error }: CommitInfo): void => void errors.push(error);
-    const txn = await scene.run(scene.txns.begin({ ...EACH, ...options, onCommit }));
-    await flushed(scene, txn, () => ["a", "z"].forEach((key) => txn.put(key, "1")));
-    const error = await rejectsKind(scene.run(txn.commit()), kind);
+    const txn = await fixture.run(fixture.txns.begin({ ...EACH, ...options, onCommit }));
+    await flushed(fixture, txn, () => ["a", "z"].forEach((key) => txn.put(key, "1")));
+    const error = await rejectsKind(fixture.run(txn.commit()), kind);
     assert.deepEqual([errors, txn.state], [[error], "rolled-back"]);
-    await scene.clock.advance(1_000);
-    assert.deepEqual(await lockedKeys(scene, scene.parts), []);
-    assert.deepEqual(await scene.all(), {});
+    await fixture.clock.advance(1_000);
+    assert.deepEqual(await lockedKeys(fixture, fixture.parts), []);
+    assert.deepEqual(await fixture.all(), {});
   }
 });
 
 test("[TXN-135] [T-62] rollback removes all locks, also for a single key or a last key that starts a region", async () => {
   for (const keys of [["a"], ["a", "m"], ["m"], ["a", "b", "m", "z"]]) {
-    await using scene = await startScene();
-    const txn = await scene.run(scene.txns.begin(EACH));
-    for (const key of keys) await flushed(scene, txn, () => txn.put(key, "1"));
-    assert.deepEqual(await lockedKeys(scene, scene.parts), keys);
-    await scene.run(txn.rollback());
-    await scene.clock.advance(1_000);
-    assert.deepEqual(await lockedKeys(scene, scene.parts), [], `${keys}`);
-    assert.deepEqual(await scene.all(), {});
+    await using fixture = await startFixture();
+    const txn = await fixture.run(fixture.txns.begin(EACH));
+    for (const key of keys) await flushed(fixture, txn, () => txn.put(key, "1"));
+    assert.deepEqual(await lockedKeys(fixture, fixture.parts), keys);
+    await fixture.run(txn.rollback());
+    await fixture.clock.advance(1_000);
+    assert.deepEqual(await lockedKeys(fixture, fixture.parts), [], `${keys}`);
+    assert.deepEqual(await fixture.all(), {});
   }
 });
 
 test("[TXN-135] [T-62] commit resolves the region that starts at the last flushed key", async () => {
   for (const keys of [["m"], ["a", "m"]]) {
-    await using scene = await startScene();
-    const txn = await scene.run(scene.txns.begin(EACH));
-    for (const key of keys) await flushed(scene, txn, () => txn.put(key, "1"));
-    await scene.run(txn.commit());
-    await scene.clock.advance(1_000);
-    assert.deepEqual(await lockedKeys(scene, scene.parts), [], `${keys}`);
+    await using fixture = await startFixture();
+    const txn = await fixture.run(fixture.txns.begin(EACH));
+    for (const key of keys) await flushed(fixture, txn, () => txn.put(key, "1"));
+    await fixture.run(txn.commit());
+    await fixture.clock.advance(1_000);
+    assert.deepEqual(await lockedKeys(fixture, fixture.parts), [], `${keys}`);
   }
 });
 
 test("[TXN-123] [TXN-136] heartbeats keep a long pipelined transaction alive and broadcast its status", async () => {
-  await using scene = await startScene();
-  const txn = await scene.run(scene.txns.begin(EACH));
+  await using fixture = await startFixture();
+  const txn = await fixture.run(fixture.txns.begin(EACH));
   // The TTL counts from startTs, so a late first flush must not write an expired lock.
-  await scene.clock.advance(30_000);
-  await flushed(scene, txn, () => txn.put("a", "1"));
-  await scene.clock.advance(4_000_000);
-  assert.ok(scene.cluster.calls.get("KvTxnHeartBeat") > 100);
-  assert.ok(scene.cluster.calls.get("BroadcastTxnStatus") >= 3 * 100);
-  assert.deepEqual(await scene.all(), {});
-  await scene.run(txn.commit());
-  assert.deepEqual(await scene.all(), { a: "1" });
+  await fixture.clock.advance(30_000);
+  await flushed(fixture, txn, () => txn.put("a", "1"));
+  await fixture.clock.advance(4_000_000);
+  assert.ok(fixture.cluster.calls.get("KvTxnHeartBeat") > 100);
+  assert.ok(fixture.cluster.calls.get("BroadcastTxnStatus") >= 3 * 100);
+  assert.deepEqual(await fixture.all(), {});
+  await fixture.run(txn.commit());
+  assert.deepEqual(await fixture.all(), { a: "1" });
 });
 
 test("[T-61] a transaction that was rolled back by another client stops flushing", async () => {
-  await using scene = await startScene();
-  const txn = await scene.run(scene.txns.begin(EACH));
-  await flushed(scene, txn, () => txn.put("a", "1"));
+  await using fixture = await startFixture();
+  const txn = await fixture.run(fixture.txns.begin(EACH));
+  await flushed(fixture, txn, () => txn.put("a", "1"));
   // Rolls it back despite its TTL, as GC does.
-  assert.equal(await scene.run(forceRollback(scene, txn)), "rolled-back");
-  await scene.clock.advance(15_000);
-  const flushes = scene.cluster.calls.get("KvFlush");
+  assert.equal(await fixture.run(forceRollback(fixture, txn)), "rolled-back");
+  await fixture.clock.advance(15_000);
+  const flushes = fixture.cluster.calls.get("KvFlush");
   assert.throws(() => txn.put("b", "1"), hasKind("txn-aborted"));
-  await rejectsKind(scene.run(txn.commit()), "txn-aborted");
-  assert.equal(scene.cluster.calls.get("KvFlush"), flushes);
-  assert.deepEqual(await scene.all(), {});
+  await rejectsKind(fixture.run(txn.commit()), "txn-aborted");
+  assert.equal(fixture.cluster.calls.get("KvFlush"), flushes);
+  assert.deepEqual(await fixture.all(), {});
 });
 
-async function forceRollback({ parts, clock }: Scene, txn: Transaction): Promise<string> {
+async function forceRollback({ parts, clock }: Fixture, txn: Transaction): Promise<string> {
   const { locks, session } = parts.txn();
   const { environment } = session.settings;
   const operation = new Operation("test", { deadline: Deadline.after(clock, 60_000), environment });
@@ -367,9 +364,9 @@ test("a callback that throws, is aborted or times out leaves no locks or data", 
     () => new Promise(() => {}),
   ];
   for (const end of ends) {
-    await using scene = await startScene();
+    await using fixture = await startFixture();
     const caller = new AbortController();
-    const running = scene.txns.run(async (txn) => {
+    const running = fixture.txns.run(async (txn) => {
       for (const key of ["a", "m", "z"]) {
         txn.put(key, "1");
         await txn.ready();
@@ -378,20 +375,20 @@ test("a callback that throws, is aborted or times out leaves no locks or data", 
       await end(caller);
       await txn.get("a");
     }, { ...EACH, signal: caller.signal, timeoutMs: 60_000 });
-    await assert.rejects(scene.run(running), /enough|60000 ms/);
-    await scene.clock.advance(1_000);
-    assert.deepEqual(await lockedKeys(scene, scene.parts), []);
-    assert.deepEqual(await scene.all(), {});
+    await assert.rejects(fixture.run(running), /enough|60000 ms/);
+    await fixture.clock.advance(1_000);
+    assert.deepEqual(await lockedKeys(fixture, fixture.parts), []);
+    assert.deepEqual(await fixture.all(), {});
   }
 });
 
 test("close() rolls back a pipelined transaction", async () => {
-  await using scene = await startScene();
-  const { parts, txns } = await scene.open();
-  const txn = await scene.run(txns.begin(EACH));
-  await flushed(scene, txn, () => ["a", "z"].forEach((key) => txn.put(key, "1")));
-  await scene.run(parts.close());
-  assert.deepEqual(await lockedKeys(scene, scene.parts), []);
+  await using fixture = await startFixture();
+  const { parts, txns } = await fixture.open();
+  const txn = await fixture.run(txns.begin(EACH));
+  await flushed(fixture, txn, () => ["a", "z"].forEach((key) => txn.put(key, "1")));
+  await fixture.run(parts.close());
+  assert.deepEqual(await lockedKeys(fixture, fixture.parts), []);
   assert.equal(txn.state, "rolled-back");
 });
 
@@ -428,41 +425,41 @@ test("[TXN-130] an unreachable pipelined transaction is rolled back, but not one
 });
 
 test("concurrent update() calls on one key lose no update across flushes", async () => {
-  await using scene = await startScene();
-  const txn = await scene.run(scene.txns.begin(EACH));
+  await using fixture = await startFixture();
+  const txn = await fixture.run(fixture.txns.begin(EACH));
   const add = () =>
     txn.update("n", async (value) => {
       const next = Number(value === undefined ? "0" : utf8Decode(value)) + 1;
-      await new Promise<void>((resolve) => scene.clock.timer(next * 7 % 5, resolve));
+      await new Promise<void>((resolve) => fixture.clock.timer(next * 7 % 5, resolve));
       return `${next}`;
     });
-  await scene.run(Promise.all(Array.from({ length: 8 }, add)));
-  await scene.run(add());
-  await scene.run(txn.commit());
-  assert.deepEqual(await scene.all(), { n: "9" });
+  await fixture.run(Promise.all(Array.from({ length: 8 }, add)));
+  await fixture.run(add());
+  await fixture.run(txn.commit());
+  assert.deepEqual(await fixture.all(), { n: "9" });
 });
 
 test("update() sees a write that was flushed while its callback ran", async () => {
-  await using scene = await startScene();
-  const txn = await scene.run(scene.txns.begin(EACH));
+  await using fixture = await startFixture();
+  const txn = await fixture.run(fixture.txns.begin(EACH));
   const one = txn.update("n", async () => {
-    await new Promise<void>((resolve) => scene.clock.timer(50, resolve));
+    await new Promise<void>((resolve) => fixture.clock.timer(50, resolve));
     return `${Number(utf8Decode(await txn.get("n") ?? new Uint8Array([48]))) + 1}`;
   });
   txn.put("n", "5");
-  await scene.run(txn.ready());
-  await scene.run(txn.scan({}).toArray());
-  await scene.run(one);
-  assert.equal(utf8Decode(await scene.run(txn.get("n")) ?? new Uint8Array()), "6");
+  await fixture.run(txn.ready());
+  await fixture.run(txn.scan({}).toArray());
+  await fixture.run(one);
+  assert.equal(utf8Decode(await fixture.run(txn.get("n")) ?? new Uint8Array()), "6");
 });
 
 test("[TXN-131] random reads and writes match an in-memory model across flushes", async () => {
   for (let seed = 1; seed <= 6; seed++) {
-    await using scene = await startScene({}, ["2", "5"]);
+    await using fixture = await startFixture({}, ["2", "5"]);
     const random = new SeededRandom(seed);
     const key = (): string => `${random.int(100)}`;
     const model = new Map<string, string>();
-    await scene.run(scene.txns.run((txn) => {
+    await fixture.run(fixture.txns.run((txn) => {
       for (let at = 0; at < 30; at++) {
         const name = key();
         model.set(name, "old");
@@ -471,7 +468,7 @@ test("[TXN-131] random reads and writes match an in-memory model across flushes"
     }));
     // Flushes after 1, about 20 or about 60 writes.
     const flushBytes = [1, 2_500, 3_500][seed % 3] ?? 1;
-    const txn = await scene.run(scene.txns.begin({ pipelined: { flushBytes } }));
+    const txn = await fixture.run(fixture.txns.begin({ pipelined: { flushBytes } }));
     const write = (): void => {
       const [name, value] = [key(), `${random.int(1_000)}`];
       if (random.int(3) === 0) {
@@ -488,27 +485,27 @@ test("[TXN-131] random reads and writes match an in-memory model across flushes"
       const what = `seed ${seed}, step ${step}`;
       const kind = random.int(8);
       if (kind < 3) { for (let count = random.int(6); count >= 0; count--) write(); }
-      else if (kind === 3) await scene.run(txn.ready());
+      else if (kind === 3) await fixture.run(txn.ready());
       else if (kind === 4) {
         const name = key();
-        const value = await scene.run(txn.get(name));
+        const value = await fixture.run(txn.get(name));
         assert.equal(value && utf8Decode(value), model.get(name), what);
       } else if (kind === 5) {
         const names = Array.from({ length: 10 }, key);
-        const found = await scene.run(txn.batchGet(names));
+        const found = await fixture.run(txn.batchGet(names));
         for (const name of names) {
           const value = found.get(name);
           assert.equal(value && utf8Decode(value), model.get(name), what);
         }
       } else if (kind === 6) {
         const [start, limit] = [key(), 1 + random.int(20)];
-        const found = await scene.run(txn.scan({ start }, { limit }).toArray());
+        const found = await fixture.run(txn.scan({ start }, { limit }).toArray());
         const texts = found.map(({ key, value }) => [utf8Decode(key), utf8Decode(value)]);
         assert.deepEqual(texts, sorted(start).slice(0, limit), what);
       } else {
         // Writes during the scan must not affect the remaining keys.
         const seen: string[] = [];
-        await scene.run((async () => {
+        await fixture.run((async () => {
           for await (const { key: at, value } of txn.scan({}, { batchSize: 3 })) {
             const name = utf8Decode(at);
             assert.equal(utf8Decode(value), model.get(name), `${what} at ${name}`);
@@ -521,23 +518,23 @@ test("[TXN-131] random reads and writes match an in-memory model across flushes"
         assert.deepEqual(seen, [...seen].sort(), what);
       }
     }
-    await scene.run(txn.commit());
-    assert.deepEqual(await scene.all(), Object.fromEntries(sorted()), `seed ${seed}`);
+    await fixture.run(txn.commit());
+    assert.deepEqual(await fixture.all(), Object.fromEntries(sorted()), `seed ${seed}`);
   }
 });
 
 test("[TXN-086] an assertion applies to a write of the key after the next flush", async () => {
-  await using scene = await startScene();
-  const txn = await scene.run(scene.txns.begin({ ...EACH, assertions: "strict" }));
+  await using fixture = await startFixture();
+  const txn = await fixture.run(fixture.txns.begin({ ...EACH, assertions: "strict" }));
   txn.assertExists("z");
   txn.put("a", "1");
-  await scene.run(txn.get("a"));
+  await fixture.run(txn.get("a"));
   txn.put("z", "1");
-  await rejectsKind(scene.run(txn.commit()), "assertion-failed");
+  await rejectsKind(fixture.run(txn.commit()), "assertion-failed");
 });
 
 test("[TXN-130] unsupported options and methods are rejected with an explanation", async () => {
-  await using scene = await startScene();
+  await using fixture = await startFixture();
   const unsupported: readonly [BeginOptions, RegExp][] = [
     [{ pipelined: true, mode: "pessimistic" }, /"pipelined" together with "mode/],
     [{ pipelined: true, startTs: 1n as never }, /"startTs"/],
@@ -549,13 +546,13 @@ test("[TXN-130] unsupported options and methods are rejected with an explanation
     [{ pipelined: { writeThrottleRatio: 1 } }, /never write/],
   ];
   for (const [options, message] of unsupported) {
-    await assert.rejects(scene.run(scene.txns.begin(options)), message);
+    await assert.rejects(fixture.run(fixture.txns.begin(options)), message);
   }
   await assert.rejects(
-    scene.run(scene.txns.run(() => {}, { pipelined: true, pessimisticAfter: 1 })),
+    fixture.run(fixture.txns.run(() => {}, { pipelined: true, pessimisticAfter: 1 })),
     /"pessimisticAfter"/,
   );
-  const txn = await scene.run(scene.txns.begin({ pipelined: true }));
+  const txn = await fixture.run(fixture.txns.begin({ pipelined: true }));
   const calls: readonly (() => unknown)[] = [
     () => txn.statement(() => {}),
     () => txn.lock(["a"]),
@@ -565,31 +562,31 @@ test("[TXN-130] unsupported options and methods are rejected with an explanation
     () => txn.scanForUpdate({}, { limit: 1 }),
   ];
   for (const call of calls) {
-    await assert.rejects(scene.run((async () => await call())()), /begun with "pipelined"/, `${call}`);
+    await assert.rejects(fixture.run((async () => await call())()), /begun with "pipelined"/, `${call}`);
   }
-  assert.deepEqual(await scene.run(txn.scan({}, { reverse: true }).toArray()), []);
+  assert.deepEqual(await fixture.run(txn.scan({}, { reverse: true }).toArray()), []);
   txn.put("a", "1");
-  await assert.rejects(scene.run(txn.scan({}, { reverse: true }).toArray()), /only be scanned forwards/);
-  await scene.run(txn.commit());
-  assert.deepEqual(await scene.all(), { a: "1" });
+  await assert.rejects(fixture.run(txn.scan({}, { reverse: true }).toArray()), /only be scanned forwards/);
+  await fixture.run(txn.commit());
+  assert.deepEqual(await fixture.all(), { a: "1" });
 });
 
 test("[TXN-131] rollbackTo() undoes buffered writes and fails after a flush", async () => {
-  await using scene = await startScene();
-  const txn = await scene.run(scene.txns.begin(EACH));
+  await using fixture = await startFixture();
+  const txn = await fixture.run(fixture.txns.begin(EACH));
   txn.put("a", "1");
   const savepoint = txn.savepoint();
   txn.put("a", "2");
   txn.delete("b");
   txn.rollbackTo(savepoint);
-  await flushed(scene, txn, () => txn.put("c", "1"));
+  await flushed(fixture, txn, () => txn.put("c", "1"));
   assert.throws(() => txn.rollbackTo(savepoint), /flushed its writes/);
-  await scene.run(txn.commit());
-  assert.deepEqual(await scene.all(), { a: "1", c: "1" });
+  await fixture.run(txn.commit());
+  assert.deepEqual(await fixture.all(), { a: "1", c: "1" });
 });
 
 test("a collection maintains its indexes in a pipelined transaction", async () => {
-  await using scene = await startScene();
+  await using fixture = await startFixture();
   const cars = defineCollection({
     prefix: "car/",
     key: codec.utf8,
@@ -597,38 +594,38 @@ test("a collection maintains its indexes in a pipelined transaction", async () =
     indexes: {},
     unique: { byPlate: (car) => car.plate },
   });
-  const txn = await scene.run(scene.txns.begin(EACH));
+  const txn = await fixture.run(fixture.txns.begin(EACH));
   const own = cars.in(txn);
-  for (let id = 0; id < 20; id++) await scene.run(own.insert(`${id}`, { plate: `A${id}` }));
-  await scene.run(own.put("3", { plate: "B" }));
-  await assert.rejects(scene.run(own.put("4", { plate: "B" })), UniqueIndexError);
-  await scene.run(txn.commit());
-  await scene.run(scene.txns.run(async (next) => {
+  for (let id = 0; id < 20; id++) await fixture.run(own.insert(`${id}`, { plate: `A${id}` }));
+  await fixture.run(own.put("3", { plate: "B" }));
+  await assert.rejects(fixture.run(own.put("4", { plate: "B" })), UniqueIndexError);
+  await fixture.run(txn.commit());
+  await fixture.run(fixture.txns.run(async (next) => {
     const [b, a3, a4] = await Promise.all(["B", "A3", "A4"].map((plate) => cars.in(next).byPlate.get(plate)));
     assert.deepEqual([b?.key, a3, a4?.key], ["3", undefined, "4"]);
   }));
 });
 
 test("[TXN-131] [T-34] a scan finds flushed writes after a key with shared locks", async () => {
-  await using scene = await startScene();
+  await using fixture = await startFixture();
   for (let reader = 0; reader < 3; reader++) {
-    const other = await scene.run(scene.txns.begin({ mode: "pessimistic" }));
-    await scene.run(other.lock([`own${reader}`]));
-    await scene.run(other.lock(["b"], { shared: true }));
+    const other = await fixture.run(fixture.txns.begin({ mode: "pessimistic" }));
+    await fixture.run(other.lock([`own${reader}`]));
+    await fixture.run(other.lock(["b"], { shared: true }));
   }
-  const txn = await scene.run(scene.txns.begin(EACH));
-  await flushed(scene, txn, () => ["a", "c", "d"].forEach((key) => txn.put(key, "1")));
+  const txn = await fixture.run(fixture.txns.begin(EACH));
+  await flushed(fixture, txn, () => ["a", "c", "d"].forEach((key) => txn.put(key, "1")));
   for (const batchSize of [1, 2, 3, 4, undefined]) {
-    const keys = await scene.run(txn.scanKeys({}, { batchSize }).toArray());
+    const keys = await fixture.run(txn.scanKeys({}, { batchSize }).toArray());
     assert.deepEqual(keys.map((key) => utf8Decode(key)), ["a", "c", "d"], `${batchSize}`);
   }
-  await scene.run(txn.rollback());
+  await fixture.run(txn.rollback());
 });
 
 test("[TXN-051] the too-large error suggests pipelining only for optimistic transactions", async () => {
-  await using scene = await startScene();
+  await using fixture = await startFixture();
   const messageOf = async (mode: "optimistic" | "pessimistic"): Promise<string> => {
-    const txn = await scene.run(scene.txns.begin({ mode, maxKeys: 1 }));
+    const txn = await fixture.run(fixture.txns.begin({ mode, maxKeys: 1 }));
     txn.put("a", "1");
     return String(throwsKind(() => txn.put("b", "1"), "too-large"));
   };
@@ -637,16 +634,16 @@ test("[TXN-051] the too-large error suggests pipelining only for optimistic tran
 });
 
 test("writes that outpace flushes are rejected with a hint to await ready()", async () => {
-  await using scene = await startScene();
-  const txn = await scene.run(scene.txns.begin({ pipelined: { flushBytes: 100 }, maxKeys: 50 }));
+  await using fixture = await startFixture();
+  const txn = await fixture.run(fixture.txns.begin({ pipelined: { flushBytes: 100 }, maxKeys: 50 }));
   const write = () => {
     for (let id = 0; id < 60; id++) txn.put(`${id}`, "1");
   };
   assert.throws(write, /at most 50 keys; await txn\.ready\(\)/);
   for (let id = 0; id < 60; id++) {
-    await scene.run(txn.ready());
+    await fixture.run(txn.ready());
     txn.put(`${id}`, "2");
   }
-  await scene.run(txn.commit());
-  assert.equal(Object.values(await scene.all()).filter((value) => value === "2").length, 60);
+  await fixture.run(txn.commit());
+  assert.equal(Object.values(await fixture.all()).filter((value) => value === "2").length, 60);
 });

@@ -17,18 +17,18 @@ function keysOf(mutations: readonly { readonly key: Uint8Array }[]): string {
 }
 
 test("[TXN-076] inserting an existing key fails with the key and the attempted value", async () => {
-  await using world = await CommitFixture.start();
-  await world.base.put("a");
-  const txn = await world.begin();
+  await using fixture = await CommitFixture.start();
+  await fixture.base.put("a");
+  const txn = await fixture.begin();
   txn.insert("a", "mine");
-  const error = await failureOf(world.run(txn.commit())) as KeyExistsError;
+  const error = await failureOf(fixture.run(txn.commit())) as KeyExistsError;
   assert.deepEqual([error.kind, error.key, error.value], ["key-exists", bytes("a"), bytes("mine")]);
   // The value is not serialized with the error.
   assert.ok(!JSON.stringify(error).includes("mine"));
 });
 
 test("[TXN-076] AlreadyExist for a key that was not inserted is a protocol error", async () => {
-  await using world = await CommitFixture.start({
+  await using fixture = await CommitFixture.start({
     client: {
       interceptors: [async (call, next) => {
         const reply = await next(call);
@@ -38,182 +38,182 @@ test("[TXN-076] AlreadyExist for a key that was not inserted is a protocol error
       }],
     },
   });
-  const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
-  await assert.rejects(world.run(txn.commit()), { kind: "protocol" });
+  const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
+  await assert.rejects(fixture.run(txn.commit()), { kind: "protocol" });
 });
 
 test("[TXN-076] a prewrite fails with a write conflict on the lock of a younger transaction", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
-  const later = await world.base.ts();
-  await world.base.prewrite(["a"], { startTs: later });
-  world.clearSent();
-  const error = await failureOf(world.run(txn.commit())) as WriteConflictError;
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
+  const later = await fixture.base.ts();
+  await fixture.base.prewrite(["a"], { startTs: later });
+  fixture.clearSent();
+  const error = await failureOf(fixture.run(txn.commit())) as WriteConflictError;
   assert.deepEqual(
     [error.kind, error.key, error.startTs, error.conflictTs, error.conflictCommitTs, error.reason],
     ["write-conflict", bytes("a"), txn.startTs, later, 0n, "optimistic"],
   );
-  assert.deepEqual(world.bodies("CheckTxnStatus"), []);
+  assert.deepEqual(fixture.bodies("CheckTxnStatus"), []);
 });
 
 test("[TXN-076] a prewrite waits for an older lock until it expires, then resolves it", async () => {
-  await using world = await CommitFixture.start();
-  await world.beginWithWrites(["a"]);
-  const older = await world.base.ts();
-  await world.base.prewrite(["a", "b"], { startTs: older, ttlMs: 2_000n });
-  const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
-  const before = world.clock.now();
-  await world.run(txn.commit());
-  const waitedMs = world.clock.now() - before;
+  await using fixture = await CommitFixture.start();
+  await fixture.beginWithWrites(["a"]);
+  const older = await fixture.base.ts();
+  await fixture.base.prewrite(["a", "b"], { startTs: older, ttlMs: 2_000n });
+  const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
+  const before = fixture.clock.now();
+  await fixture.run(txn.commit());
+  const waitedMs = fixture.clock.now() - before;
   assert.ok(waitedMs >= 1_000 && waitedMs < 4_000, String(waitedMs));
-  const checks = world.bodies("CheckTxnStatus").map((
+  const checks = fixture.bodies("CheckTxnStatus").map((
     one,
   ) => [textOf([one.primaryKey])[0], one.lockTs, one.callerStartTs, one.resolvingPessimisticLock]);
   assert.ok(checks.length > 1);
   for (const one of checks) assert.deepEqual(one, ["a", older, txn.startTs, false]);
-  assert.deepEqual(await world.read("a"), ["a"]);
+  assert.deepEqual(await fixture.read("a"), ["a"]);
 });
 
 test('[TXN-087] with onLock "conflict", an older lock is an immediate write conflict', async () => {
-  await using world = await CommitFixture.start();
-  const older = await world.base.ts();
-  await world.base.prewrite(["a"], { startTs: older, ttlMs: 1n });
+  await using fixture = await CommitFixture.start();
+  const older = await fixture.base.ts();
+  await fixture.base.prewrite(["a"], { startTs: older, ttlMs: 1n });
   for (const mode of ["optimistic", "pessimistic"] as const) {
-    const txn = await world.begin({ commit: "2pc", onLock: "conflict", mode });
+    const txn = await fixture.begin({ commit: "2pc", onLock: "conflict", mode });
     txn.insert("a", "1", { lazy: true });
-    world.clearSent();
-    const error = await failureOf(world.run(txn.commit())) as WriteConflictError;
+    fixture.clearSent();
+    const error = await failureOf(fixture.run(txn.commit())) as WriteConflictError;
     assert.deepEqual([error.kind, error.conflictTs, error.reason], ["write-conflict", older, "optimistic"]);
-    assert.deepEqual(world.bodies("CheckTxnStatus"), []);
+    assert.deepEqual(fixture.bodies("CheckTxnStatus"), []);
   }
 });
 
 test("[TXN-076] [T-34] a prewrite checks each shared lock on a key against that lock's primary", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   const holders = [];
   for (const primary of ["p", "q"]) {
-    const holder = await world.begin({ mode: "pessimistic" });
-    await world.run(holder.lock([primary]));
-    await world.run(holder.lock(["s"], { shared: true }));
+    const holder = await fixture.begin({ mode: "pessimistic" });
+    await fixture.run(holder.lock([primary]));
+    await fixture.run(holder.lock(["s"], { shared: true }));
     holders.push(holder);
   }
   // The commit waits until both holders have released their locks.
-  const txn = await world.beginWithWrites(["s"], { commit: "2pc" });
+  const txn = await fixture.beginWithWrites(["s"], { commit: "2pc" });
   const committing = txn.commit();
-  await world.settle(500);
+  await fixture.settle(500);
   assert.equal(txn.state, "committing");
-  const checks = new Set(world.bodies("CheckTxnStatus").map(({ primaryKey }) => textOf([primaryKey])[0]));
+  const checks = new Set(fixture.bodies("CheckTxnStatus").map(({ primaryKey }) => textOf([primaryKey])[0]));
   assert.deepEqual(checks, new Set(["p", "q"]));
-  for (const holder of holders) await world.run(holder.rollback());
-  await world.run(committing);
-  assert.deepEqual(await world.read("s"), ["s"]);
+  for (const holder of holders) await fixture.run(holder.rollback());
+  await fixture.run(committing);
+  assert.deepEqual(await fixture.read("s"), ["s"]);
 });
 
 test("[TXN-076] [TXN-086] a failed assertion lets other batches finish and is reported if they succeed", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   txn.assertExists("a");
-  world.fault({ method: "KvPrewrite", key: "x" }, fault.delay(100));
-  await assert.rejects(world.run(txn.commit()), { kind: "assertion-failed" });
-  await world.settle(1_000);
-  assert.deepEqual(world.order(), ["Prewrite", "Prewrite", "BatchRollback", "BatchRollback"]);
-  assert.deepEqual(await world.locked(), []);
+  fixture.fault({ method: "KvPrewrite", key: "x" }, fault.delay(100));
+  await assert.rejects(fixture.run(txn.commit()), { kind: "assertion-failed" });
+  await fixture.settle(1_000);
+  assert.deepEqual(fixture.order(), ["Prewrite", "Prewrite", "BatchRollback", "BatchRollback"]);
+  assert.deepEqual(await fixture.locked(), []);
 });
 
 test("[TXN-076] [TXN-086] [T-46] a write conflict takes precedence over an earlier failed assertion", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
   txn.assertExists("a");
-  await world.base.put("x");
-  world.fault({ method: "KvPrewrite", key: "x" }, fault.delay(100));
-  await assert.rejects(world.run(txn.commit()), { kind: "write-conflict" });
+  await fixture.base.put("x");
+  fixture.fault({ method: "KvPrewrite", key: "x" }, fault.delay(100));
+  await assert.rejects(fixture.run(txn.commit()), { kind: "write-conflict" });
 });
 
 test("[TXN-071] [TXN-076] the first failed batch cancels the others", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
-  await world.base.put("a");
-  world.fault({ method: "KvPrewrite", key: "x" }, fault.delay(20_000));
-  const before = world.clock.now();
-  await assert.rejects(world.run(txn.commit()), { kind: "write-conflict" });
-  assert.ok(world.clock.now() - before < 5_000);
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
+  await fixture.base.put("a");
+  fixture.fault({ method: "KvPrewrite", key: "x" }, fault.delay(20_000));
+  const before = fixture.clock.now();
+  await assert.rejects(fixture.run(txn.commit()), { kind: "write-conflict" });
+  assert.ok(fixture.clock.now() - before < 5_000);
 });
 
 test("[TXN-086] [T-46] an assertion that failed at lock time is reported only if the prewrite succeeds", async () => {
-  await using world = await CommitFixture.start();
-  await world.base.put("a", "b");
-  const locked = async (): Promise<Awaited<ReturnType<typeof world.begin>>> => {
-    const txn = await world.begin({ mode: "pessimistic" });
-    await world.run(txn.lock(["a", "b"]));
+  await using fixture = await CommitFixture.start();
+  await fixture.base.put("a", "b");
+  const locked = async (): Promise<Awaited<ReturnType<typeof fixture.begin>>> => {
+    const txn = await fixture.begin({ mode: "pessimistic" });
+    await fixture.run(txn.lock(["a", "b"]));
     txn.put("a", "1");
     txn.put("b", "2");
     txn.assertNotExists("b");
-    world.clearSent();
+    fixture.clearSent();
     return txn;
   };
   const txn = await locked();
-  await assert.rejects(world.run(txn.commit()), { kind: "assertion-failed" });
-  await world.settle();
+  await assert.rejects(fixture.run(txn.commit()), { kind: "assertion-failed" });
+  await fixture.settle();
   // 1PC and async commit are disabled, because they would commit in the prewrite.
   assert.deepEqual(
-    world.bodies("Prewrite").map(({ tryOnePc, useAsyncCommit }) => [tryOnePc, useAsyncCommit]),
+    fixture.bodies("Prewrite").map(({ tryOnePc, useAsyncCommit }) => [tryOnePc, useAsyncCommit]),
     [[false, false]],
   );
-  assert.deepEqual(world.order(), ["Prewrite", "BatchRollback"]);
-  assert.deepEqual(await world.locked(), []);
+  assert.deepEqual(fixture.order(), ["Prewrite", "BatchRollback"]);
+  assert.deepEqual(await fixture.locked(), []);
 
   // A lost pessimistic lock may have caused the assertion failure, so it takes precedence.
   const lost = await locked();
-  world.cluster.losePessimisticLocks("a");
-  await world.base.put("a");
-  await assert.rejects(world.run(lost.commit()), { kind: "txn-aborted" });
+  fixture.cluster.losePessimisticLocks("a");
+  await fixture.base.put("a");
+  await assert.rejects(fixture.run(lost.commit()), { kind: "txn-aborted" });
 });
 
 test('[TXN-086] assertions "off" ignores a false assertion', async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.begin({ mode: "pessimistic", assertions: "off" });
-  await world.run(txn.lock(["a"]));
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.begin({ mode: "pessimistic", assertions: "off" });
+  await fixture.run(txn.lock(["a"]));
   txn.put("a", "1");
   txn.assertExists("a");
-  await world.run(txn.commit());
-  assert.deepEqual(await world.read("a"), ["1"]);
+  await fixture.run(txn.commit());
+  assert.deepEqual(await fixture.read("a"), ["1"]);
 });
 
 test("[TXN-077] [T-05] after a lost response, every prewrite of those keys sets is_retry_request", async () => {
-  await using world = await CommitFixture.start({ client: { attemptTimeoutMs: 1_000 } });
-  const txn = await world.beginWithWrites(["a", "f"], { commit: "2pc" });
-  world.fault("KvPrewrite", fault.dropReply());
-  world.fault({ method: "KvPrewrite", skip: 1, times: 1 }, fault.delay(1));
+  await using fixture = await CommitFixture.start({ client: { attemptTimeoutMs: 1_000 } });
+  const txn = await fixture.beginWithWrites(["a", "f"], { commit: "2pc" });
+  fixture.fault("KvPrewrite", fault.dropReply());
+  fixture.fault({ method: "KvPrewrite", skip: 1, times: 1 }, fault.delay(1));
   const committing = txn.commit();
-  await world.settle(500);
-  await world.cluster.split("e");
-  await world.run(committing);
+  await fixture.settle(500);
+  await fixture.cluster.split("e");
+  await fixture.run(committing);
   assert.deepEqual(
-    world.bodies("Prewrite").map(({ mutations, context }) => [keysOf(mutations), context?.isRetryRequest]),
+    fixture.bodies("Prewrite").map(({ mutations, context }) => [keysOf(mutations), context?.isRetryRequest]),
     [["af", false], ["af", true], ["a", true], ["f", true]],
   );
 });
 
 test("[TXN-077] a prewrite regrouped after a region error does not set is_retry_request", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a", "f"], { commit: "2pc" });
-  await world.cluster.split("e");
-  await world.run(txn.commit());
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a", "f"], { commit: "2pc" });
+  await fixture.cluster.split("e");
+  await fixture.run(txn.commit());
   assert.deepEqual(
-    world.bodies("Prewrite").map(({ mutations, context }) => [keysOf(mutations), context?.isRetryRequest]),
+    fixture.bodies("Prewrite").map(({ mutations, context }) => [keysOf(mutations), context?.isRetryRequest]),
     [["af", false], ["a", false], ["f", false]],
   );
 });
 
 test("[TXN-035] [TXN-082] [T-13] [T-15] a CheckNotExists key is neither the primary nor a secondary, and is not committed", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   for (const commit of ["async", "2pc"] as const) {
-    const txn = await world.beginWithWrites(["b", "c", "x"], { commit });
+    const txn = await fixture.beginWithWrites(["b", "c", "x"], { commit });
     txn.insert("a", "1");
     txn.delete("a");
-    await world.run(txn.commit());
-    await world.settle();
-    const prewrites = world.bodies("Prewrite");
+    await fixture.run(txn.commit());
+    await fixture.settle();
+    const prewrites = fixture.bodies("Prewrite");
     assert.deepEqual(
       prewrites.flatMap(({ mutations }) => mutations.map(({ op }) => op)).sort(),
       [Op.Put, Op.Put, Op.Put, Op.CheckNotExists].sort(),
@@ -224,83 +224,83 @@ test("[TXN-035] [TXN-082] [T-13] [T-15] a CheckNotExists key is neither the prim
       false,
       [],
     ]]);
-    assert.deepEqual(world.bodies("Commit").flatMap(({ keys }) => textOf(keys)).sort(), ["b", "c", "x"]);
-    assert.deepEqual(await world.locked(), []);
+    assert.deepEqual(fixture.bodies("Commit").flatMap(({ keys }) => textOf(keys)).sort(), ["b", "c", "x"]);
+    assert.deepEqual(await fixture.locked(), []);
   }
 });
 
 for (const commit of ["2pc", "async", "1pc"] as const) {
   test(`[TXN-035] [TXN-082] a transaction with only CheckNotExists keys succeeds if they are absent (${commit})`, async () => {
-    await using world = await CommitFixture.start();
-    await world.base.put("y");
-    world.clearSent();
+    await using fixture = await CommitFixture.start();
+    await fixture.base.put("y");
+    fixture.clearSent();
     const only = async (...keys: string[]): Promise<unknown> => {
-      const txn = await world.begin({ commit });
+      const txn = await fixture.begin({ commit });
       for (const key of keys) {
         txn.insert(key, "1");
         txn.delete(key);
       }
-      return await world.run(txn.commit());
+      return await fixture.run(txn.commit());
     };
     await only("a", "x");
-    await world.settle();
+    await fixture.settle();
     // The first key serves as a placeholder primary; no lock refers to it.
-    assert.deepEqual(textOf([world.bodies("Prewrite")[0]?.primaryLock ?? bytes("none")]), ["a"]);
-    assert.deepEqual([world.bodies("Commit"), await world.locked()], [[], []]);
+    assert.deepEqual(textOf([fixture.bodies("Prewrite")[0]?.primaryLock ?? bytes("none")]), ["a"]);
+    assert.deepEqual([fixture.bodies("Commit"), await fixture.locked()], [[], []]);
     await assert.rejects(only("a", "y"), { kind: "key-exists" });
   });
 }
 
 test("[TXN-035] [T-15] a key with a shared lock is never the primary", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.begin({ mode: "pessimistic" });
-  await assert.rejects(world.run(txn.lock(["a"], { shared: true })), { kind: "misuse" });
-  await world.run(txn.lock(["b"]));
-  await world.run(txn.lock(["a"], { shared: true }));
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.begin({ mode: "pessimistic" });
+  await assert.rejects(fixture.run(txn.lock(["a"], { shared: true })), { kind: "misuse" });
+  await fixture.run(txn.lock(["b"]));
+  await fixture.run(txn.lock(["a"], { shared: true }));
   txn.put("c", "1");
-  await world.run(txn.commit());
-  await world.settle();
-  const prewrites = world.bodies("Prewrite");
+  await fixture.run(txn.commit());
+  await fixture.settle();
+  const prewrites = fixture.bodies("Prewrite");
   assert.deepEqual(new Set(prewrites.map(({ primaryLock }) => textOf([primaryLock])[0])), new Set(["b"]));
   assert.deepEqual(prewrites.map(({ tryOnePc, useAsyncCommit }) => tryOnePc || useAsyncCommit), [false]);
   assert.deepEqual(
     prewrites[0]?.mutations.map(({ op }) => op),
     [Op.SharedLock, Op.Lock, Op.Put],
   );
-  assert.deepEqual(await world.locked(), []);
+  assert.deepEqual(await fixture.locked(), []);
 });
 
 test("[TXN-035] the primary of a pessimistic transaction is the smallest key of its first lock call", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.begin({ mode: "pessimistic", commit: "2pc" });
-  await world.run(txn.lock(["y", "x"]));
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.begin({ mode: "pessimistic", commit: "2pc" });
+  await fixture.run(txn.lock(["y", "x"]));
   txn.put("a", "1");
-  await world.run(txn.commit());
+  await fixture.run(txn.commit());
   assert.deepEqual(
-    new Set(world.bodies("Prewrite").map(({ primaryLock }) => textOf([primaryLock])[0])),
+    new Set(fixture.bodies("Prewrite").map(({ primaryLock }) => textOf([primaryLock])[0])),
     new Set(["x"]),
   );
 });
 
 test("[TXN-034] [TXN-037] [T-44] a filtered write is dropped, and its pessimistic lock is released", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   const seen: unknown[] = [];
-  const txn = await world.begin({
+  const txn = await fixture.begin({
     mode: "pessimistic",
     filter: ({ key, value, isInsert, isLocked }) => {
       seen.push([...textOf([key]), value === undefined ? undefined : textOf([value])[0], isInsert, isLocked]);
       return key[0] === "d".charCodeAt(0);
     },
   });
-  await world.run(txn.lock(["a", "c"]));
+  await fixture.run(txn.lock(["a", "c"]));
   txn.put("a", "1");
   txn.insert("b", "2");
   txn.delete("c");
   txn.put("d", "4");
   txn.delete("e");
-  world.clearSent();
-  await world.run(txn.commit());
-  await world.settle();
+  fixture.clearSent();
+  await fixture.run(txn.commit());
+  await fixture.settle();
   assert.deepEqual(seen, [
     ["a", "1", false, true],
     ["b", "2", true, false],
@@ -309,41 +309,41 @@ test("[TXN-034] [TXN-037] [T-44] a filtered write is dropped, and its pessimisti
     ["e", undefined, false, false],
   ]);
   assert.deepEqual(
-    world.bodies("Prewrite").flatMap(({ mutations }) =>
+    fixture.bodies("Prewrite").flatMap(({ mutations }) =>
       mutations.map(({ op, key }) => [op, textOf([key])[0]])
     ),
     [[Op.Lock, "a"], [Op.Lock, "c"], [Op.Put, "d"]],
   );
   // The commit does not lock filtered keys.
-  assert.deepEqual(world.bodies("PessimisticLock").map(({ mutations }) => keysOf(mutations)), ["d"]);
-  assert.deepEqual(await world.locked(), []);
-  assert.deepEqual(await world.read("a", "b", "c", "d"), [undefined, undefined, undefined, "4"]);
+  assert.deepEqual(fixture.bodies("PessimisticLock").map(({ mutations }) => keysOf(mutations)), ["d"]);
+  assert.deepEqual(await fixture.locked(), []);
+  assert.deepEqual(await fixture.read("a", "b", "c", "d"), [undefined, undefined, undefined, "4"]);
 });
 
 test("[TXN-037] a filter that throws fails the commit, and one that drops every write sends no request", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   const reason = new Error("no");
-  const failing = await world.beginWithWrites(["a"], {
+  const failing = await fixture.beginWithWrites(["a"], {
     filter: () => {
       throw reason;
     },
   });
-  assert.equal(await failureOf(world.run(failing.commit())), reason);
+  assert.equal(await failureOf(fixture.run(failing.commit())), reason);
   assert.equal(failing.state, "rolled-back");
-  const empty = await world.beginWithWrites(["a"], { filter: () => false });
-  assert.deepEqual(await world.run(empty.commit()), { commitTs: undefined, path: "none" });
-  assert.deepEqual(world.order(), []);
+  const empty = await fixture.beginWithWrites(["a"], { filter: () => false });
+  assert.deepEqual(await fixture.run(empty.commit()), { commitTs: undefined, path: "none" });
+  assert.deepEqual(fixture.order(), []);
 });
 
 test("[TXN-123] heartbeats keep the primary alive during a slow commit and stop afterwards", async () => {
   for (const [method, key] of [["KvPrewrite", "x"], ["KvCommit", "a"]] as const) {
-    await using world = await CommitFixture.start({ client: { attemptTimeoutMs: 30_000 } });
-    const txn = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
-    const beganAt = world.clock.now();
-    world.fault({ method, key, times: 1 }, fault.delay(15_000));
-    await world.run(txn.commit());
-    await world.settle(60_000);
-    const heartbeats = world.sent("TxnHeartBeat");
+    await using fixture = await CommitFixture.start({ client: { attemptTimeoutMs: 30_000 } });
+    const txn = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
+    const beganAt = fixture.clock.now();
+    fixture.fault({ method, key, times: 1 }, fault.delay(15_000));
+    await fixture.run(txn.commit());
+    await fixture.settle(60_000);
+    const heartbeats = fixture.sent("TxnHeartBeat");
     // Each heartbeat extends the TTL by only 3 s, which bounds the wait after a client crash.
     assert.deepEqual(
       heartbeats.map(({ at }) => at - beganAt),
@@ -353,46 +353,46 @@ test("[TXN-123] heartbeats keep the primary alive during a slow commit and stop 
       assert.deepEqual([textOf([primaryLock])[0], startVersion], ["a", txn.startTs]);
       assert.equal(Number(adviseLockTtl) + physicalMsOf(txn.startTs) - at, 3_000);
     }
-    assert.deepEqual(await world.read("a", "x"), ["a", "x"]);
+    assert.deepEqual(await fixture.read("a", "x"), ["a", "x"]);
   }
 });
 
 test("[TXN-123] a commit that waits for a lock sends no heartbeats, so a deadlock ends with its TTL", async () => {
   for (const commit of ["auto", "2pc"] as const) {
-    await using world = await CommitFixture.start();
-    const locking = await world.begin({ mode: "pessimistic" });
-    await world.run(locking.getForUpdate("x"));
+    await using fixture = await CommitFixture.start();
+    const locking = await fixture.begin({ mode: "pessimistic" });
+    await fixture.run(locking.getForUpdate("x"));
     locking.put("x", "locked");
     // Prewrites "a" and waits for "x", whose holder then requests "a".
-    const committing = await world.beginWithWrites(["a", "x"], { commit });
-    const before = world.clock.now();
+    const committing = await fixture.beginWithWrites(["a", "x"], { commit });
+    const before = fixture.clock.now();
     const failed = failureOf(committing.commit());
-    await world.settle(100);
+    await fixture.settle(100);
     const locked = locking.getForUpdate("a").then(async () => {
       locking.put("a", "locked");
       await locking.commit();
-      return world.clock.now();
+      return fixture.clock.now();
     });
-    const [doneAt, { kind }] = await world.run(Promise.all([locked, failed])) as [number, { kind: string }];
+    const [doneAt, { kind }] = await fixture.run(Promise.all([locked, failed])) as [number, { kind: string }];
     assert.ok(doneAt - before < 4_000, `it took ${doneAt - before} ms`);
     assert.equal(kind, "write-conflict");
-    assert.deepEqual(await world.read("a", "x"), ["locked", "locked"]);
+    assert.deepEqual(await fixture.read("a", "x"), ["locked", "locked"]);
   }
 });
 
 test("[TXN-076] [T-36] of two transactions that prewrite each other's keys, the older fails and the younger commits", async () => {
-  await using world = await CommitFixture.start();
-  const older = await world.beginWithWrites(["a", "x"], { commit: "2pc" });
-  const younger = await world.begin({ commit: "2pc" });
+  await using fixture = await CommitFixture.start();
+  const older = await fixture.beginWithWrites(["a", "x"], { commit: "2pc" });
+  const younger = await fixture.begin({ commit: "2pc" });
   for (const key of ["a", "x"]) younger.put(key, "younger");
   // Each locks one key and encounters the other's lock on the second.
-  const [first, second] = ["a", "x"].map((key) => world.cluster.regionOf(key).id);
-  world.fault({ method: "KvPrewrite", regionId: second, times: 1 }, fault.delay(1_000));
-  world.fault({ method: "KvPrewrite", regionId: first, skip: 1, times: 1 }, fault.delay(1_000));
-  const before = world.clock.now();
+  const [first, second] = ["a", "x"].map((key) => fixture.cluster.regionOf(key).id);
+  fixture.fault({ method: "KvPrewrite", regionId: second, times: 1 }, fault.delay(1_000));
+  fixture.fault({ method: "KvPrewrite", regionId: first, skip: 1, times: 1 }, fault.delay(1_000));
+  const before = fixture.clock.now();
   const committing = [failureOf(older.commit()), younger.commit().then(() => "committed")];
-  const ends = await world.run(Promise.all(committing)) as [{ kind: string }, string];
+  const ends = await fixture.run(Promise.all(committing)) as [{ kind: string }, string];
   assert.deepEqual([ends[0].kind, ends[1]], ["write-conflict", "committed"]);
-  assert.ok(world.clock.now() - before < 10_000);
-  assert.deepEqual(await world.read("a", "x"), ["younger", "younger"]);
+  assert.ok(fixture.clock.now() - before < 10_000);
+  assert.deepEqual(await fixture.read("a", "x"), ["younger", "younger"]);
 });

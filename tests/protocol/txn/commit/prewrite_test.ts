@@ -33,71 +33,71 @@ test("[TXN-071] [TXN-090] the commit limits match client-go", () => {
 });
 
 test("[TXN-071] [T-78] prewrite batches are grouped by region, sorted, and split by key and value size", async () => {
-  await using world = await CommitFixture.start({ limits: { batchBytes: 10 } });
-  const txn = await world.beginWithWrites([], { commit: "2pc" });
+  await using fixture = await CommitFixture.start({ limits: { batchBytes: 10 } });
+  const txn = await fixture.beginWithWrites([], { commit: "2pc" });
   // Each mutation is 5 bytes, so two fill a batch.
   for (const key of ["x", "d", "a", "c", "b", "z", "y"]) txn.put(key, `${key}${key}${key}${key}`);
   // A mutation above the limit is not split.
   txn.put("e", "e".repeat(50));
   txn.put("f", "f");
-  await world.run(txn.commit());
-  await world.settle();
-  const batches = world.bodies("Prewrite").map(({ mutations }) => keysOf(mutations)).sort();
+  await fixture.run(txn.commit());
+  await fixture.settle();
+  const batches = fixture.bodies("Prewrite").map(({ mutations }) => keysOf(mutations)).sort();
   assert.deepEqual(batches, ["ab", "cd", "e", "f", "xy", "z"]);
   // Commit batches are split by key size only.
-  const commits = world.bodies("Commit").map(({ keys }) => textOf(keys).join("")).sort();
+  const commits = fixture.bodies("Commit").map(({ keys }) => textOf(keys).join("")).sort();
   assert.deepEqual(commits, ["abcdef", "xyz"]);
 });
 
 test("[TXN-071] value sizes count toward the prewrite batch limit", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites([], { commit: "2pc" });
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites([], { commit: "2pc" });
   for (const key of ["a", "b", "c", "d"]) txn.put(key, new Uint8Array(8_000).fill(1));
-  await world.run(txn.commit());
-  assert.deepEqual(world.bodies("Prewrite").map(({ mutations }) => keysOf(mutations)), ["ab", "cd"]);
+  await fixture.run(txn.commit());
+  assert.deepEqual(fixture.bodies("Prewrite").map(({ mutations }) => keysOf(mutations)), ["ab", "cd"]);
 });
 
 test("[TXN-071] [TXN-072] the primary's batch is sent first, and all batches run concurrently", async () => {
-  await using world = await CommitFixture.start({ limits: { batchBytes: 1 } });
-  const txn = await world.begin({ mode: "pessimistic", commit: "2pc" });
-  await world.run(txn.lock(["x"]));
+  await using fixture = await CommitFixture.start({ limits: { batchBytes: 1 } });
+  const txn = await fixture.begin({ mode: "pessimistic", commit: "2pc" });
+  await fixture.run(txn.lock(["x"]));
   for (const key of ["a", "b", "x"]) txn.put(key, key);
-  await world.run(txn.lock(["a", "b"]));
-  world.clearSent();
-  world.fault({ method: "KvPrewrite" }, fault.delay(50));
-  await world.run(txn.commit());
-  const sent = world.sent("Prewrite");
+  await fixture.run(txn.lock(["a", "b"]));
+  fixture.clearSent();
+  fixture.fault({ method: "KvPrewrite" }, fault.delay(50));
+  await fixture.run(txn.commit());
+  const sent = fixture.sent("Prewrite");
   assert.deepEqual(sent.map(({ body }) => keysOf(body.mutations)), ["x", "a", "b"]);
   assert.equal(new Set(sent.map(({ at }) => at)).size, 1);
 });
 
 test("[TXN-071] a batch is regrouped after its region splits", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a", "f", "x"], { commit: "2pc" });
-  await world.cluster.split("e");
-  await world.run(txn.commit());
-  await world.settle();
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a", "f", "x"], { commit: "2pc" });
+  await fixture.cluster.split("e");
+  await fixture.run(txn.commit());
+  await fixture.settle();
   assert.deepEqual(
-    world.bodies("Prewrite").map(({ mutations }) => keysOf(mutations)).sort(),
+    fixture.bodies("Prewrite").map(({ mutations }) => keysOf(mutations)).sort(),
     ["a", "af", "f", "x"],
   );
-  assert.deepEqual(await world.read("a", "f", "x"), ["a", "f", "x"]);
+  assert.deepEqual(await fixture.read("a", "f", "x"), ["a", "f", "x"]);
 });
 
 test("[TXN-074] an optimistic prewrite has exactly the expected fields", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.begin({ commit: "2pc", assertions: "strict" });
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.begin({ commit: "2pc", assertions: "strict" });
   txn.put("a", "1");
   txn.insert("b", "2");
   txn.delete("c");
-  await world.run(txn.lock(["d"]));
+  await fixture.run(txn.lock(["d"]));
   txn.insert("e", "5");
   txn.delete("e");
   txn.put("f", "6");
   txn.assertNotExists("f");
-  await world.run(txn.commit());
-  const [request] = world.bodies("Prewrite");
-  assert.ok(request !== undefined && world.bodies("Prewrite").length === 1);
+  await fixture.run(txn.commit());
+  const [request] = fixture.bodies("Prewrite");
+  assert.ok(request !== undefined && fixture.bodies("Prewrite").length === 1);
   const { $typeName: _, context: __, mutations, ...fields } = request;
   assert.deepEqual(
     mutations.map(({ op, key, value, assertion }) => [op, text(key), text(value), assertion]),
@@ -130,14 +130,14 @@ test("[TXN-074] an optimistic prewrite has exactly the expected fields", async (
 });
 
 test("[TXN-074] a pessimistic prewrite sets the pessimistic action of each key", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.begin({ mode: "pessimistic", commit: "2pc" });
-  await world.run(txn.lock(["b"]));
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.begin({ mode: "pessimistic", commit: "2pc" });
+  await fixture.run(txn.lock(["b"]));
   txn.put("a", "1");
   txn.put("b", "2");
   txn.insert("c", "3", { lazy: true });
-  await world.run(txn.commit());
-  const [request] = world.bodies("Prewrite");
+  await fixture.run(txn.commit());
+  const [request] = fixture.bodies("Prewrite");
   assert.ok(request !== undefined);
   assert.deepEqual(request.pessimisticActions, [
     Action.DO_PESSIMISTIC_CHECK,
@@ -149,40 +149,40 @@ test("[TXN-074] a pessimistic prewrite sets the pessimistic action of each key",
   assert.deepEqual(textOf([request.primaryLock]), ["b"]);
   // The commit locks only keys that are neither locked nor lazy inserts.
   assert.deepEqual(
-    world.bodies("PessimisticLock").map(({ mutations }) => keysOf(mutations)),
+    fixture.bodies("PessimisticLock").map(({ mutations }) => keysOf(mutations)),
     ["b", "a"],
   );
 });
 
 test("[TXN-074] [T-72] a pessimistic transaction with only lazy inserts sets for_update_ts in every batch", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.begin({ mode: "pessimistic", commit: "2pc" });
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.begin({ mode: "pessimistic", commit: "2pc" });
   txn.insert("a", "1", { lazy: true });
   txn.insert("x", "2", { lazy: true });
-  await world.run(txn.commit());
-  assert.deepEqual(world.order().filter((name) => name === "PessimisticLock"), []);
+  await fixture.run(txn.commit());
+  assert.deepEqual(fixture.order().filter((name) => name === "PessimisticLock"), []);
   assert.deepEqual(
-    world.bodies("Prewrite").map(({ forUpdateTs, minCommitTs }) => [forUpdateTs, minCommitTs]),
+    fixture.bodies("Prewrite").map(({ forUpdateTs, minCommitTs }) => [forUpdateTs, minCommitTs]),
     [[txn.startTs, txn.startTs + 1n], [txn.startTs, txn.startTs + 1n]],
   );
-  const other = await world.begin({ mode: "pessimistic" });
-  await world.base.put("b");
+  const other = await fixture.begin({ mode: "pessimistic" });
+  await fixture.base.put("b");
   other.insert("b", "1", { lazy: true });
-  await assert.rejects(world.run(other.commit()), {
+  await assert.rejects(fixture.run(other.commit()), {
     kind: "write-conflict",
     reason: "lazy-uniqueness-check",
   });
-  const third = await world.begin({ mode: "pessimistic" });
+  const third = await fixture.begin({ mode: "pessimistic" });
   third.insert("b", "1", { lazy: true });
-  await assert.rejects(world.run(third.commit()), { kind: "key-exists" });
+  await assert.rejects(fixture.run(third.commit()), { kind: "key-exists" });
 });
 
 test("[TXN-074] [T-16] txn_size is the number of the transaction's keys in the region", async () => {
-  await using world = await CommitFixture.start({ limits: { batchBytes: 4 } });
-  const txn = await world.beginWithWrites(["a", "b", "f", "x"], { commit: "2pc" });
-  await world.cluster.split("e");
-  await world.run(txn.commit());
-  const sizes = world.bodies("Prewrite").map(({ mutations, txnSize }) => [keysOf(mutations), txnSize]);
+  await using fixture = await CommitFixture.start({ limits: { batchBytes: 4 } });
+  const txn = await fixture.beginWithWrites(["a", "b", "f", "x"], { commit: "2pc" });
+  await fixture.cluster.split("e");
+  await fixture.run(txn.commit());
+  const sizes = fixture.bodies("Prewrite").map(({ mutations, txnSize }) => [keysOf(mutations), txnSize]);
   // Two batches go to the split region, and each fits in one of the new regions.
   assert.deepEqual(sizes.slice(0, 3), [["ab", 3n], ["f", 3n], ["x", 1n]]);
   for (const [keys, size] of sizes.slice(3)) {
@@ -192,19 +192,19 @@ test("[TXN-074] [T-16] txn_size is the number of the transaction's keys in the r
 });
 
 test("[TXN-074] [T-16] txn_size is the maximum if a split divides a batch", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a", "b", "f"], { commit: "2pc" });
-  await world.cluster.split("e");
-  await world.run(txn.commit());
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a", "b", "f"], { commit: "2pc" });
+  await fixture.cluster.split("e");
+  await fixture.run(txn.commit());
   assert.deepEqual(
-    world.bodies("Prewrite").map(({ mutations, txnSize }) => [keysOf(mutations), txnSize]),
+    fixture.bodies("Prewrite").map(({ mutations, txnSize }) => [keysOf(mutations), txnSize]),
     [["abf", 3n], ["ab", MAX_U64], ["f", MAX_U64]],
   );
 });
 
 test("[TXN-038] [TXN-074] [TXN-079] Prewrite and Commit carry disk_full_opt and txn_source, and PessimisticLock does not", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.begin({
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.begin({
     mode: "pessimistic",
     commit: "2pc",
     priority: "high",
@@ -215,13 +215,13 @@ test("[TXN-038] [TXN-074] [TXN-079] Prewrite and Commit carry disk_full_opt and 
     resourceGroup: "group",
     resourceGroupTag: bytes("tag"),
   });
-  await world.run(txn.lock(["a"]));
+  await fixture.run(txn.lock(["a"]));
   txn.put("a", "1");
   txn.put("x", "2");
-  await world.run(txn.commit());
-  await world.settle();
+  await fixture.run(txn.commit());
+  await fixture.settle();
   const read = (name: "Prewrite" | "Commit" | "PessimisticLock"): unknown[] =>
-    world.contexts(name).map((context) => [
+    fixture.contexts(name).map((context) => [
       context.priority,
       context.syncLog,
       context.diskFullOpt,
@@ -238,41 +238,41 @@ test("[TXN-038] [TXN-074] [TXN-079] Prewrite and Commit carry disk_full_opt and 
 });
 
 test("[TXN-038] BatchRollback carries neither disk_full_opt nor txn_source", async () => {
-  await using world = await CommitFixture.start();
-  const txn = await world.beginWithWrites(["a", "x"], {
+  await using fixture = await CommitFixture.start();
+  const txn = await fixture.beginWithWrites(["a", "x"], {
     commit: "2pc",
     onFullDisk: "write-full",
     txnSource: 9n,
   });
-  await world.base.put("x");
-  await assert.rejects(world.run(txn.commit()), { kind: "write-conflict" });
-  await world.settle();
-  const contexts = world.contexts("BatchRollback").map((
+  await fixture.base.put("x");
+  await assert.rejects(fixture.run(txn.commit()), { kind: "write-conflict" });
+  await fixture.settle();
+  const contexts = fixture.contexts("BatchRollback").map((
     { diskFullOpt, txnSource },
   ) => [diskFullOpt, txnSource]);
   assert.deepEqual(contexts, [[0, 0n], [0, 0n]]);
 });
 
 test("[TXN-038] a full disk rejects commits regardless of onFullDisk", async () => {
-  await using world = await CommitFixture.start({ client: { timeoutMs: 3_000 } });
-  for (const { id } of world.cluster.stores()) world.cluster.fillDisk(id);
-  const rejected = await world.beginWithWrites(["a"], { commit: "2pc" });
-  await assert.rejects(world.run(rejected.commit()), { kind: "server-busy" });
-  const allowed = await world.beginWithWrites(["b"], { commit: "2pc", onFullDisk: "write-full" });
-  await assert.rejects(world.run(allowed.commit()), { kind: "server-busy" });
-  assert.deepEqual(await world.read("a", "b"), [undefined, undefined]);
+  await using fixture = await CommitFixture.start({ client: { timeoutMs: 3_000 } });
+  for (const { id } of fixture.cluster.stores()) fixture.cluster.fillDisk(id);
+  const rejected = await fixture.beginWithWrites(["a"], { commit: "2pc" });
+  await assert.rejects(fixture.run(rejected.commit()), { kind: "server-busy" });
+  const allowed = await fixture.beginWithWrites(["b"], { commit: "2pc", onFullDisk: "write-full" });
+  await assert.rejects(fixture.run(allowed.commit()), { kind: "server-busy" });
+  assert.deepEqual(await fixture.read("a", "b"), [undefined, undefined]);
 });
 
 test("[TXN-075] the lock TTL grows with the transaction's age and size", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   const ttlOf = async (valueBytes: number, waitMs = 0): Promise<bigint | undefined> => {
-    const txn = await world.beginWithWrites(["a"], { commit: "2pc" });
-    const elapsed = world.clock.now() - physicalMsOf(txn.startTs);
+    const txn = await fixture.beginWithWrites(["a"], { commit: "2pc" });
+    const elapsed = fixture.clock.now() - physicalMsOf(txn.startTs);
     if (valueBytes > 0) txn.put("b", new Uint8Array(valueBytes).fill(1));
-    await world.settle(waitMs);
-    await world.run(txn.commit());
-    await world.settle();
-    return (world.bodies("Prewrite")[0]?.lockTtl ?? 0n) - BigInt(Math.ceil(elapsed));
+    await fixture.settle(waitMs);
+    await fixture.run(txn.commit());
+    await fixture.settle();
+    return (fixture.bodies("Prewrite")[0]?.lockTtl ?? 0n) - BigInt(Math.ceil(elapsed));
   };
   await ttlOf(0);
   assert.equal(await ttlOf(0), 3_000n);
@@ -285,12 +285,12 @@ test("[TXN-075] the lock TTL grows with the transaction's age and size", async (
 });
 
 test("[TXN-075] [T-12] the lock TTL of a pessimistic async commit extends past max_commit_ts", async () => {
-  await using world = await CommitFixture.start({ limits: { safeWindowMs: 30_000 } });
-  const txn = await world.begin({ mode: "pessimistic", commit: "async" });
-  await world.run(txn.lock(["a"]));
+  await using fixture = await CommitFixture.start({ limits: { safeWindowMs: 30_000 } });
+  const txn = await fixture.begin({ mode: "pessimistic", commit: "async" });
+  await fixture.run(txn.lock(["a"]));
   txn.put("a", "1");
-  await world.run(txn.commit());
-  const [request] = world.bodies("Prewrite");
+  await fixture.run(txn.commit());
+  const [request] = fixture.bodies("Prewrite");
   assert.ok(request?.useAsyncCommit === true);
   const lastMs = (request.maxCommitTs >> 18n) - (request.startVersion >> 18n);
   assert.equal(request.lockTtl, lastMs + 1n);

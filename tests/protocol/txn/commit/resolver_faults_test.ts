@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sharding } from "../../../helpers/shard.ts";
-import { type HelperKind, play } from "./fault_points.ts";
+import { type HelperKind, runPoint } from "./fault_points.ts";
 
 const LEAVE_LOCKS = [
   "optimistic 2PC",
@@ -20,7 +20,7 @@ const EDGE = 10;
 
 const isInShard = sharding();
 let sweeps = 0;
-let played = 0;
+let pointCount = 0;
 
 for (const path of LEAVE_LOCKS) {
   for (const kind of KINDS) {
@@ -28,19 +28,19 @@ for (const path of LEAVE_LOCKS) {
     sweeps++;
     test(`[T-21] [T-28] [T-29] ${path} is atomic if the next client, which ${kind}, also crashes`, async () => {
       const whole = { path, event: "nothing", eventAt: 0 } as const;
-      const { requests } = await play({ ...whole, diesAfter: Infinity });
-      for (let diesAfter = 0; diesAfter < requests; diesAfter++) {
-        const { helperRequests } = await play({
+      const { requests } = await runPoint({ ...whole, crashesAfter: Infinity });
+      for (let crashesAfter = 0; crashesAfter < requests; crashesAfter++) {
+        const { helperRequests } = await runPoint({
           ...whole,
-          diesAfter,
-          helper: { kind, diesAfter: Infinity },
+          crashesAfter,
+          helper: { kind, crashesAfter: Infinity },
         });
-        played++;
-        for (let helperDies = 0; helperDies < helperRequests; helperDies++) {
+        pointCount++;
+        for (let helperCrashesAfter = 0; helperCrashesAfter < helperRequests; helperCrashesAfter++) {
           // The requests in between are identical retries until the lock expires.
-          if (helperDies >= EDGE && helperDies < helperRequests - EDGE) continue;
-          await play({ ...whole, diesAfter, helper: { kind, diesAfter: helperDies } });
-          played++;
+          if (helperCrashesAfter >= EDGE && helperCrashesAfter < helperRequests - EDGE) continue;
+          await runPoint({ ...whole, crashesAfter, helper: { kind, crashesAfter: helperCrashesAfter } });
+          pointCount++;
         }
       }
     });
@@ -48,7 +48,7 @@ for (const path of LEAVE_LOCKS) {
 }
 
 test("the fault points with two clients are numerous", () => {
-  console.log(`${played} points were played`);
+  console.log(`${pointCount} fault points were run`);
   // More than 300 across all shards.
-  assert.ok(played > 300 * sweeps / (LEAVE_LOCKS.length * KINDS.length));
+  assert.ok(pointCount > 300 * sweeps / (LEAVE_LOCKS.length * KINDS.length));
 });

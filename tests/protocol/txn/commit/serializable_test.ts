@@ -39,7 +39,7 @@ interface Fixture {
 /** Regions start at "h" and "p". One-way latency is 1 ms. */
 async function withFixture(
   options: ConnectOptions,
-  body: (world: Fixture) => Promise<void>,
+  body: (fixture: Fixture) => Promise<void>,
   seed = 1,
 ): Promise<void> {
   const clock = new ManualClock();
@@ -90,41 +90,44 @@ async function conflictOf(commit: Promise<unknown>): Promise<WriteConflictError>
 }
 
 test("a transaction that only reads, or writes all that it reads, is not validated", () =>
-  withFixture({}, async (world) => {
+  withFixture({}, async (fixture) => {
     for (const mode of ["optimistic", "pessimistic"] as const) {
-      const reader = await world.client.begin({ mode, maxReadSetBytes: 1 });
+      const reader = await fixture.client.begin({ mode, maxReadSetBytes: 1 });
       await Promise.all([reader.get("a"), reader.scan({}).toArray(), reader.count({})]);
-      assert.deepEqual(await commitOf(world, reader), ["none"]);
-      const writer = await world.client.begin({ mode });
+      assert.deepEqual(await commitOf(fixture, reader), ["none"]);
+      const writer = await fixture.client.begin({ mode });
       await writer.update("a", () => mode);
       await writer.getForUpdate("b");
-      assert.deepEqual(await commitOf(world, writer), ["1pc", "KvPrewrite"]);
+      assert.deepEqual(await commitOf(fixture, writer), ["1pc", "KvPrewrite"]);
     }
   }));
 
 test("validation is one round trip to the leaders of all regions", () =>
-  withFixture({}, async (world) => {
-    await world.other.transaction((txn) => ["a", "b", "i", "q"].forEach((key) => txn.put(key, "1")));
-    const txn = await world.client.begin({ replicaRead: "follower" });
+  withFixture({}, async (fixture) => {
+    await fixture.other.transaction((txn) => ["a", "b", "i", "q"].forEach((key) => txn.put(key, "1")));
+    const txn = await fixture.client.begin({ replicaRead: "follower" });
     await txn.batchGet(["c", "r"]);
     await txn.scan({}, { reverse: true }).toArray();
     txn.put("d", "1");
     const validation = "KvBatchGet KvBatchGet KvScan KvScan KvScan KvScan KvScan";
-    assert.deepEqual(await commitOf(world, txn), ["2pc", "KvPrewrite", validation, "KvCommit"]);
-    const versions = world.sent.flatMap(({ request }) => (request as { version?: bigint }).version ?? []);
+    assert.deepEqual(await commitOf(fixture, txn), ["2pc", "KvPrewrite", validation, "KvCommit"]);
+    const versions = fixture.sent.flatMap(({ request }) => (request as { version?: bigint }).version ?? []);
     assert.deepEqual(new Set(versions), new Set([txn.commitTs]));
   }));
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
   test(`readers wait for a validated ${mode} commit, and do not push it`, () =>
-    withFixture({}, async (world) => {
-      const txn = await world.client.begin({ mode });
+    withFixture({}, async (fixture) => {
+      const txn = await fixture.client.begin({ mode });
       await txn.get("q");
       txn.put("a", "new");
-      world.cluster.faults.add({ method: "KvCommit" }, fault.delay(200));
-      const committing = commitOf(world, txn);
-      await sleep(world.clock, 100);
-      assert.equal(utf8Decode(await (await world.other.snapshot()).get("a") ?? assert.fail("absent")), "new");
+      fixture.cluster.faults.add({ method: "KvCommit" }, fault.delay(200));
+      const committing = commitOf(fixture, txn);
+      await sleep(fixture.clock, 100);
+      assert.equal(
+        utf8Decode(await (await fixture.other.snapshot()).get("a") ?? assert.fail("absent")),
+        "new",
+      );
       assert.deepEqual((await committing).slice(-3), ["KvPrewrite", "KvBatchGet", "KvCommit"]);
     }));
 }
@@ -212,11 +215,10 @@ test("a conflict names its key and range, redacted unless keys are revealed", as
         ? "6262 in the scanned range [61, 63)"
         : "<redacted> (2 bytes) in the scanned range [<redacted> (1 byte), <redacted> (1 byte))";
       assert.equal(message, `Serialization conflict on key ${place}: inserted by a concurrent transaction`);
-      assert.deepEqual([key, range?.start, range?.end].map((bytes) => bytes && utf8Decode(bytes)), [
-        "bb",
-        "a",
-        "c",
-      ]);
+      assert.deepEqual(
+        [key, range?.start, range?.end].map((bytes) => bytes && utf8Decode(bytes)),
+        ["bb", "a", "c"],
+      );
     });
   }
 });
@@ -249,11 +251,10 @@ test("unsupported combinations are rejected, and a transaction overrides the cli
       await assert.rejects(connect(cluster, { isolation } as ConnectOptions), /"isolation"/);
     }
     const begun = [client.begin(), other.begin(), client.begin({ pipelined: true, isolation: "snapshot" })];
-    assert.deepEqual((await Promise.all(begun)).map((txn) => txn.isolation), [
-      "serializable",
-      "snapshot",
-      "snapshot",
-    ]);
+    assert.deepEqual(
+      (await Promise.all(begun)).map((txn) => txn.isolation),
+      ["serializable", "snapshot", "snapshot"],
+    );
     await other.transaction((txn) => txn.put("job", "1"));
     await using txn = await client.begin({ mode: "pessimistic" });
     await rejectsKind(txn.getForUpdate("job", { skipLocked: true }), "misuse");

@@ -12,6 +12,7 @@ import {
   openRecording,
   type RecordingClient,
   seed,
+  startRecording,
   text,
   valueOf,
 } from "../../../helpers/lock_world.ts";
@@ -22,45 +23,43 @@ for (const fairLocking of [true, false]) {
 
   for (const timing of ["before", "while"] as const) {
     test(`a write committed ${timing} a lock call times out is not overwritten (${how})`, async () => {
-      await using world = await startTxnFixture();
-      const { clock, cluster } = world;
-      const client = await openRecording(world);
-      const other = await openRecording(world);
-      await seed(world, other, { a: "0" });
-      const txn = await begin(world, client, { fairLocking });
+      await using fixture = await startRecording();
+      const { client, clock, cluster } = fixture;
+      const other = await openRecording(fixture);
+      await seed(fixture, other, { a: "0" });
+      const txn = await begin(fixture, client, { fairLocking });
       const before = Number(text(await clock.run(txn.get("a"))));
-      if (timing === "before") await seed(world, other, { a: "100" });
+      if (timing === "before") await seed(fixture, other, { a: "100" });
       cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.delay(300));
       await assert.rejects(clock.run(txn.getForUpdate("a", { timeoutMs: 100 })), TimeoutError);
-      if (timing === "while") await seed(world, other, { a: "100" });
+      if (timing === "while") await seed(fixture, other, { a: "100" });
       // The delayed request has now acquired the lock, unknown to the caller.
       await clock.advance(500);
       txn.put("a", String(before + 1));
       const error = await clock.run(txn.commit()).catch((error) => error);
       assert.equal(error.retry, "transaction");
-      assert.equal(await valueOf(world, other, "a"), "100");
+      assert.equal(await valueOf(fixture, other, "a"), "100");
     });
 
     test(`an insert does not replace a write committed ${timing} a lock call times out (${how})`, async () => {
-      await using world = await startTxnFixture();
-      const { clock, cluster } = world;
-      const client = await openRecording(world);
-      const other = await openRecording(world);
-      const txn = await begin(world, client, { fairLocking });
-      if (timing === "before") await seed(world, other, { a: "theirs" });
+      await using fixture = await startRecording();
+      const { client, clock, cluster } = fixture;
+      const other = await openRecording(fixture);
+      const txn = await begin(fixture, client, { fairLocking });
+      if (timing === "before") await seed(fixture, other, { a: "theirs" });
       cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.delay(300));
       await assert.rejects(clock.run(txn.lock(["a"], { timeoutMs: 100 })), TimeoutError);
-      if (timing === "while") await seed(world, other, { a: "theirs" });
+      if (timing === "while") await seed(fixture, other, { a: "theirs" });
       await clock.advance(500);
       txn.insert("a", "mine");
       await assert.rejects(clock.run(txn.commit()));
-      assert.equal(await valueOf(world, other, "a"), "theirs");
+      assert.equal(await valueOf(fixture, other, "a"), "theirs");
     });
   }
 }
 
 interface Context {
-  readonly world: TxnFixture;
+  readonly fixture: TxnFixture;
   /** The client that abandons the lock call. */
   readonly client: RecordingClient;
 }
@@ -72,9 +71,9 @@ const SOON = { ...OPTIONS, timeoutMs: 100 };
 const WAYS: Readonly<Record<string, (context: Context, fairLocking: boolean) => Promise<void>>> = {
   "a transaction that times out": ({ client: { txns } }, fairLocking) =>
     txns.run((txn) => txn.getForUpdate("a"), { ...SOON, fairLocking }).then(() => {}),
-  "a transaction that is aborted": ({ world, client: { txns } }, fairLocking) => {
+  "a transaction that is aborted": ({ fixture, client: { txns } }, fairLocking) => {
     const controller = new AbortController();
-    world.clock.timer(100, () => controller.abort(new TikvError("misuse", "of the caller")));
+    fixture.clock.timer(100, () => controller.abort(new TikvError("misuse", "of the caller")));
     return txns.run((txn) => txn.lock(["a", "b"]), { ...OPTIONS, fairLocking, signal: controller.signal });
   },
   "a commit that locks what was written": ({ client: { txns } }, fairLocking) =>
@@ -112,18 +111,18 @@ for (const [way, abandon] of Object.entries(WAYS)) {
     test(`${way} leaves no lock that blocks others (${fairLocking ? "fair locking" : "no fair locking"})`, async () => {
       // The request is delayed, queued behind a holder, or delayed beyond its RPC timeout.
       for (const [isHeld, delayMs] of [[false, 200], [true, 0], [false, 12_000]] as const) {
-        await using world = await startTxnFixture();
-        const { clock, cluster } = world;
-        const other = await openRecording(world);
-        await seed(world, other, { a: "0" });
-        const client = await openRecording(world);
+        await using fixture = await startTxnFixture();
+        const { clock, cluster } = fixture;
+        const other = await openRecording(fixture);
+        await seed(fixture, other, { a: "0" });
+        const client = await openRecording(fixture);
         await clock.run(client.txns.run((txn) => txn.get("a")));
-        const holder = isHeld ? await begin(world, other) : undefined;
+        const holder = isHeld ? await begin(fixture, other) : undefined;
         await clock.run(holder?.lock(["a"]) ?? Promise.resolve());
         if (delayMs > 0) {
           cluster.faults.add({ method: "KvPessimisticLock", key: "a", times: 1 }, fault.delay(delayMs));
         }
-        await assert.rejects(clock.run(abandon({ world, client }, fairLocking)));
+        await assert.rejects(clock.run(abandon({ fixture, client }, fairLocking)));
         // The holder releases the key while the abandoned request may still be queued.
         await clock.run(holder?.rollback() ?? Promise.resolve());
         await clock.advance(delayMs > 5_000 ? delayMs : 50);
@@ -133,24 +132,24 @@ for (const [way, abandon] of Object.entries(WAYS)) {
           txn.put("a", text(await txn.getForUpdate("a")) + "1");
         }, OPTIONS));
         assert.ok(clock.now() - beganAt < 500, `${what}: it took ${clock.now() - beganAt} ms`);
-        assert.equal(await valueOf(world, other, "a"), "01", what);
+        assert.equal(await valueOf(fixture, other, "a"), "01", what);
         await clock.advance(1_000);
-        assert.deepEqual(await locksIn(world, other), [], what);
+        assert.deepEqual(await locksIn(fixture, other), [], what);
       }
     });
   }
 }
 
 test("delayed lock requests of several closed clients acquire no lock", async () => {
-  await using world = await startTxnFixture();
-  const { clock, cluster } = world;
-  const other = await openRecording(world);
+  await using fixture = await startTxnFixture();
+  const { clock, cluster } = fixture;
+  const other = await openRecording(fixture);
   cluster.faults.add({ method: "KvPessimisticLock" }, fault.delay(12_000));
   for (let i = 0; i < 3; i++) {
     // Each leaves a rollback record, which must not collapse the previous one.
     await assert.rejects(
       clock.run(
-        WAYS["a client that is closed"]?.({ world, client: await openRecording(world) }, true) as Promise<
+        WAYS["a client that is closed"]?.({ fixture, client: await openRecording(fixture) }, true) as Promise<
           void
         >,
       ),
@@ -158,17 +157,16 @@ test("delayed lock requests of several closed clients acquire no lock", async ()
   }
   cluster.faults.clear();
   await clock.advance(12_000);
-  assert.deepEqual(await locksIn(world, other), []);
+  assert.deepEqual(await locksIn(fixture, other), []);
 });
 
 for (const commit of ["1pc", "async", "2pc"] as const) {
   test(`a commit whose prewrite is lost releases its pessimistic locks (${commit})`, async () => {
-    await using world = await startTxnFixture();
-    const { clock, cluster } = world;
-    const client = await openRecording(world);
-    const other = await openRecording(world);
-    await seed(world, other, { a: "0" });
-    const txn = await begin(world, client, { commit });
+    await using fixture = await startRecording();
+    const { client, clock, cluster } = fixture;
+    const other = await openRecording(fixture);
+    await seed(fixture, other, { a: "0" });
+    const txn = await begin(fixture, client, { commit });
     await clock.run(txn.getForUpdate("a"));
     txn.put("a", "mine");
     cluster.faults.add({ method: "KvPrewrite" }, fault.dropRequest());
@@ -179,24 +177,23 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
       one.put("a", text(await one.getForUpdate("a")) + "1");
     }, OPTIONS));
     assert.ok(clock.now() - beganAt < 500, `it took ${clock.now() - beganAt} ms`);
-    assert.equal(await valueOf(world, other, "a"), "01");
+    assert.equal(await valueOf(fixture, other, "a"), "01");
     if (error instanceof UndeterminedError) {
       assert.deepEqual(await clock.run(error.resolve()), { state: "rolled-back" });
     }
   });
 
   test(`cleanup after a commit timeout does not prevent a delayed 1PC or async commit (${commit})`, async () => {
-    await using world = await startTxnFixture();
-    const { clock, cluster } = world;
-    const client = await openRecording(world);
-    await seed(world, client, { a: "0" });
-    const txn = await begin(world, client, { commit });
+    await using fixture = await startRecording();
+    const { client, clock, cluster } = fixture;
+    await seed(fixture, client, { a: "0" });
+    const txn = await begin(fixture, client, { commit });
     await clock.run(txn.getForUpdate("a"));
     txn.put("a", "mine");
     cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(500));
     const error = await rejectsKind(clock.run(txn.commit({ timeoutMs: 300 })), "undetermined", "timeout");
     await clock.advance(1_000);
-    const isCommitted = await valueOf(world, await openRecording(world), "a") === "mine";
+    const isCommitted = await valueOf(fixture, await openRecording(fixture), "a") === "mine";
     // 2PC needs the client to send Commit, and it has timed out.
     assert.equal(isCommitted, commit !== "2pc");
     if (error instanceof UndeterminedError) {
@@ -207,25 +204,23 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
 
 for (const fairLocking of [true, false]) {
   test(`an abandoned lock request does not block the transaction's own write of the key (${fairLocking})`, async () => {
-    await using world = await startTxnFixture();
-    const { clock, cluster } = world;
-    const client = await openRecording(world);
-    const txn = await begin(world, client, { fairLocking });
+    await using fixture = await startRecording();
+    const { client, clock, cluster } = fixture;
+    const txn = await begin(fixture, client, { fairLocking });
     cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.delay(150));
     // The delayed request arrives between the commit's PessimisticLock and its Prewrite.
     cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(200));
     await assert.rejects(clock.run(txn.lock(["a"], { timeoutMs: 100 })), TimeoutError);
     txn.put("a", "1");
     await clock.run(txn.commit());
-    assert.equal(await valueOf(world, client, "a"), "1");
+    assert.equal(await valueOf(fixture, client, "a"), "1");
   });
 }
 
 test("a long-delayed abandoned request does not block the next lock call on the key", async () => {
-  await using world = await startTxnFixture();
-  const { clock, cluster } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock, cluster } = fixture;
+  const txn = await begin(fixture, client);
   cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.delay(9_000));
   await assert.rejects(clock.run(txn.lock(["a"], { timeoutMs: 100 })), TimeoutError);
   const beganAt = clock.now();

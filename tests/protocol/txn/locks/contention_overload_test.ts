@@ -20,16 +20,16 @@ interface Load {
 async function run(
   { clients, callers, calls, callbackMs, timeoutMs }: Load,
 ): Promise<{ failures: string[]; ofSerial: number }> {
-  await using scene = await startScene();
-  const { clock, cluster } = scene;
+  await using fixture = await startScene();
+  const { clock, cluster } = fixture;
   const sleep = (ms: number) => new Promise<void>((resolve) => clock.timer(ms, resolve));
   const opened: Client[] = [];
-  while (opened.length < clients) opened.push(await scene.open());
+  while (opened.length < clients) opened.push(await fixture.open());
   cluster.faults.add({ method: ["KvGet", "KvPrewrite", "KvPessimisticLock"] }, fault.delay(2));
   const failures: string[] = [];
   const startedAt = clock.now();
   let left = calls;
-  await scene.run(Promise.all(
+  await fixture.run(Promise.all(
     Array(callers / clients).fill(opened).flat().map(async (client: Client, caller) => {
       await sleep(caller * (timeoutMs ?? 0) / callers);
       while (left-- > 0) {

@@ -79,20 +79,20 @@ function increment(client: Client, options?: TransactionOptions): Promise<bigint
 }
 
 /** Runs `work` while two clients keep the key "hot" contended, and checks that they lost no update. */
-async function whileHot(work: (scene: CallScene) => Promise<bigint | void>): Promise<void> {
-  await using scene = await startScene({}, { splitKeys: ["m"] });
-  scene.cluster.faults.add({ method: ["KvGet", "KvPrewrite", "KvPessimisticLock"] }, fault.delay(20));
-  const clients = [scene.client, await scene.open()];
+async function whileHot(work: (fixture: CallScene) => Promise<bigint | void>): Promise<void> {
+  await using fixture = await startScene({}, { splitKeys: ["m"] });
+  fixture.cluster.faults.add({ method: ["KvGet", "KvPrewrite", "KvPessimisticLock"] }, fault.delay(20));
+  const clients = [fixture.client, await fixture.open()];
   let [isDone, count] = [false, 0n];
   const workers = [...clients, ...clients, ...clients].map(async (client) => {
     for (; !isDone; count++) await increment(client);
   });
-  const [added] = await scene.run(
-    Promise.all([sleep(scene, 400).then(() => work(scene)).finally(() => isDone = true), ...workers]),
+  const [added] = await fixture.run(
+    Promise.all([sleep(fixture, 400).then(() => work(fixture)).finally(() => isDone = true), ...workers]),
   );
-  assert.equal(await scene.run(increment(scene.client)), count + (added ?? 0n) + 1n);
-  await scene.run(sleep(scene, 100));
-  assert.deepEqual(await scene.lockedKeys(), []);
+  assert.equal(await fixture.run(increment(fixture.client)), count + (added ?? 0n) + 1n);
+  await fixture.run(sleep(fixture, 100));
+  assert.deepEqual(await fixture.lockedKeys(), []);
 }
 
 /** Increments "hot", and runs `body` in attempts that locked it up front. */
@@ -109,9 +109,9 @@ async function lockedAhead(
 }
 
 test("an attempt that locks up front still appears optimistic to its callback", () =>
-  whileHot(async (scene) => {
+  whileHot(async (fixture) => {
     let seen: unknown;
-    await lockedAhead(scene, async (txn) => {
+    await lockedAhead(fixture, async (txn) => {
       seen = [txn.mode, txn.isReadOnly, txn.keyCount];
       await rejectsKind(txn.statement(() => {}, { current: true }), "misuse");
       const savepoint = txn.savepoint();
@@ -123,35 +123,35 @@ test("an attempt that locks up front still appears optimistic to its callback", 
   }));
 
 test("an attempt that locks up front detects a lost update of a key that it reads and then locks", () =>
-  whileHot(async (scene) => {
+  whileHot(async (fixture) => {
     let runs = 0;
-    await lockedAhead(scene, async (txn) => {
+    await lockedAhead(fixture, async (txn) => {
       const view = txn.sub("", CODECS);
       const before = await view.get("other") ?? 0n;
-      if (++runs === 1) await scene.client.transaction((rival) => rival.sub("", CODECS).put("other", 10n));
+      if (++runs === 1) await fixture.client.transaction((rival) => rival.sub("", CODECS).put("other", 10n));
       await view.lock(["other"]);
       view.put("other", before + 1n);
     });
-    assert.deepEqual([runs, await (await scene.client.snapshot()).sub("", CODECS).get("other")], [2, 11n]);
+    assert.deepEqual([runs, await (await fixture.client.snapshot()).sub("", CODECS).get("other")], [2, 11n]);
     return 1n;
   }));
 
 for (const conflict of ["written", "locked"] as const) {
   test(`an attempt that locks up front is retried if an unpredicted key was ${conflict} concurrently`, () =>
-    whileHot(async (scene) => {
-      const rival = await scene.client.begin({ mode: "pessimistic" });
+    whileHot(async (fixture) => {
+      const rival = await fixture.client.begin({ mode: "pessimistic" });
       let runs = 0;
-      await lockedAhead(scene, async (txn) => {
+      await lockedAhead(fixture, async (txn) => {
         if (++runs > 1) return;
         txn.put("derived", "mine");
         await rival.lock(["derived"]);
         rival.put("derived", "theirs");
         if (conflict === "written") await rival.commit();
-        else void sleep(scene, 100).then(() => rival.commit());
+        else void sleep(fixture, 100).then(() => rival.commit());
       });
-      await sleep(scene, 200);
+      await sleep(fixture, 200);
       assert.equal(
-        await (await scene.client.snapshot()).sub("", { value: codec.utf8 }).get("derived"),
+        await (await fixture.client.snapshot()).sub("", { value: codec.utf8 }).get("derived"),
         "theirs",
       );
       return 1n;
@@ -159,9 +159,9 @@ for (const conflict of ["written", "locked"] as const) {
 }
 
 test("inserting an existing key that was locked up front fails the commit, even if it is then deleted", () =>
-  whileHot(async (scene) => {
+  whileHot(async (fixture) => {
     for (const isDeleted of [false, true]) {
-      const inserting = lockedAhead(scene, (txn) => {
+      const inserting = lockedAhead(fixture, (txn) => {
         txn.insert("hot", "x");
         if (isDeleted) txn.delete("hot");
         return txn.commit();
@@ -171,77 +171,80 @@ test("inserting an existing key that was locked up front fails the commit, even 
   }));
 
 test("an attempt that locks up front and writes nothing commits nothing", () =>
-  whileHot(async (scene) => {
+  whileHot(async (fixture) => {
     let result: unknown;
-    await lockedAhead(scene, async (txn) => result = (await txn.commit()).path);
+    await lockedAhead(fixture, async (txn) => result = (await txn.commit()).path);
     assert.equal(result, "none");
   }));
 
 test("a callback that awaits another transaction on its hot key does not deadlock", () =>
-  whileHot(async (scene) => {
+  whileHot(async (fixture) => {
     let runs = 0;
-    await lockedAhead(scene, () => ++runs === 1 && increment(scene.client));
+    await lockedAhead(fixture, () => ++runs === 1 && increment(fixture.client));
     assert.equal(runs, 2);
     return 2n;
   }));
 
 test("a queued call honors its signal and timeout without blocking the queue", () =>
-  whileHot(async (scene) => {
+  whileHot(async (fixture) => {
     const controller = new AbortController();
-    const aborted = increment(scene.client, { signal: controller.signal });
-    await sleep(scene, 30);
+    const aborted = increment(fixture.client, { signal: controller.signal });
+    await sleep(fixture, 30);
     controller.abort(new RangeError("no longer needed"));
     await assert.rejects(aborted, RangeError);
-    await rejectsKind(increment(scene.client, { timeoutMs: 30 }), "timeout");
+    await rejectsKind(increment(fixture.client, { timeoutMs: 30 }), "timeout");
   }));
 
 test('calls with mode "optimistic" or a single attempt neither queue nor lock', () =>
-  whileHot(async (scene) => {
+  whileHot(async (fixture) => {
     let added = 0n;
     for (const options of [{ mode: "optimistic", maxAttempts: 3 }, { maxAttempts: 1 }] as const) {
-      added += await lockedAhead(scene, () => assert.fail("locked ahead"), { ...options, onLock: "conflict" })
+      added += await lockedAhead(fixture, () => assert.fail("locked ahead"), {
+        ...options,
+        onLock: "conflict",
+      })
         .catch((error) => (assert.match(error.message, /^Write conflict(?!.*queued)/), 0n));
     }
     return added;
   }));
 
 test("after contention has ended, a call runs once and sends the requests of an uncontended one", async () => {
-  await using scene = await startScene();
-  const clients = [scene.client, await scene.open()];
-  await scene.run(
-    Promise.all(Array.from({ length: 12 }, (_, at) => increment(clients[at % 2] ?? scene.client))),
+  await using fixture = await startScene();
+  const clients = [fixture.client, await fixture.open()];
+  await fixture.run(
+    Promise.all(Array.from({ length: 12 }, (_, at) => increment(clients[at % 2] ?? fixture.client))),
   );
-  scene.calls.length = 0;
-  assert.equal(await scene.run(increment(scene.client)), 13n);
-  assert.deepEqual(scene.calls.map(({ method }) => method).filter((name) => name.startsWith("Kv")), [
+  fixture.calls.length = 0;
+  assert.equal(await fixture.run(increment(fixture.client)), 13n);
+  assert.deepEqual(fixture.calls.map(({ method }) => method).filter((name) => name.startsWith("Kv")), [
     "KvGet",
     "KvPrewrite",
   ]);
 });
 
 test("the next attempt in the queue reads through its predecessor's locks, and commits after they are gone", async () => {
-  await using scene = await startScene({}, { splitKeys: ["m"] });
-  const { client, cluster, run } = scene;
+  await using fixture = await startScene({}, { splitKeys: ["m"] });
+  const { client, cluster, run } = fixture;
   cluster.faults.add({ method: "KvCommit" }, fault.delay(200));
   const reads: [number, bigint][] = [];
   await run(Promise.all(Array.from({ length: 4 }, () =>
     client.transaction(async (txn) => {
       const count = await txn.sub("", CODECS).increment("hot");
       txn.put(`z/${count}`, "1");
-      reads.push([scene.clock.now(), count]);
+      reads.push([fixture.clock.now(), count]);
     }))));
   const [third, fourth] = reads.slice(-2);
   assert.deepEqual([third?.[1], fourth?.[1]], [3n, 4n]);
   // The last callback has run before the third transaction's delayed KvCommit.
-  assert.ok(scene.clock.now() - (fourth?.[0] ?? Infinity) >= 200);
-  assert.ok(scene.calls.every(({ method }) => method !== "KvPessimisticLock"));
+  assert.ok(fixture.clock.now() - (fourth?.[0] ?? Infinity) >= 200);
+  assert.ok(fixture.calls.every(({ method }) => method !== "KvPessimisticLock"));
 });
 
 test("keys that a pessimistic retry has only read are not locked beyond maxKeys", async () => {
-  await using scene = await startScene();
-  const rival = await scene.open();
+  await using fixture = await startScene();
+  const rival = await fixture.open();
   let runs = 0;
-  await scene.run(scene.client.transaction(async (txn) => {
+  await fixture.run(fixture.client.transaction(async (txn) => {
     await txn.batchGet([..."abcdef"]);
     txn.put("total", "1");
     // The second conflict is on a key that the retry has not locked, so the third attempt would lock them
@@ -249,30 +252,30 @@ test("keys that a pessimistic retry has only read are not locked beyond maxKeys"
     const key = ["a", "total"][runs++];
     if (key !== undefined) await rival.transaction((other) => other.put(key, "changed"));
   }, { isolation: "serializable", maxKeys: 2, pessimisticAfter: 1 }));
-  assert.equal(await scene.valueOf("total"), "1");
+  assert.equal(await fixture.valueOf("total"), "1");
 });
 
 test("a lock call that waits for a key holds no later key", async () => {
-  await using scene = await startScene({}, { splitKeys: ["h", "p"] });
-  const { client, run } = scene;
+  await using fixture = await startScene({}, { splitKeys: ["h", "p"] });
+  const { client, run } = fixture;
   const [holder, waiter] = [
     await run(client.begin({ mode: "pessimistic" })),
     await run(client.begin({ mode: "pessimistic" })),
   ];
   await run(holder.lock(["j"]));
   const waiting = waiter.lock(["q", "r", "j", "i", "k", "b", "a"]);
-  await run(sleep(scene, 100));
-  assert.deepEqual(await scene.lockedKeys(), ["a", "b", "i", "j"]);
+  await run(sleep(fixture, 100));
+  assert.deepEqual(await fixture.lockedKeys(), ["a", "b", "i", "j"]);
   await run(holder.lock(["k", "r"], { waitMs: 0 }));
   await run(Promise.all([holder.rollback(), waiting]));
-  assert.deepEqual(await scene.lockedKeys(), ["a", "b", "i", "j", "k", "q", "r"]);
+  assert.deepEqual(await fixture.lockedKeys(), ["a", "b", "i", "j", "k", "q", "r"]);
   await run(waiter.rollback());
 });
 
 for (const [isolation, outcome] of [["serializable", "write-conflict"], ["snapshot", "committed"]] as const) {
   test(`a lazy insert does not deadlock with a lock holder that reads the commit's writes (${isolation})`, async () => {
-    await using scene = await startScene({}, { splitKeys: ["m"] });
-    const { client, clock, run } = scene;
+    await using fixture = await startScene({}, { splitKeys: ["m"] });
+    const { client, clock, run } = fixture;
     const writer = await run(client.begin({ mode: "pessimistic", isolation }));
     await run(writer.get("c"));
     writer.put("a", "1");
@@ -282,7 +285,7 @@ for (const [isolation, outcome] of [["serializable", "write-conflict"], ["snapsh
     const startedAt = clock.now();
     const committing = writer.commit().then(() => "committed", (error: TikvError) => error.kind);
     // A current read is above the prewrite's min_commit_ts, so it cannot ignore the lock.
-    const reading = sleep(scene, 50).then(() => reader.statement(() => reader.get("a"), { current: true }))
+    const reading = sleep(fixture, 50).then(() => reader.statement(() => reader.get("a"), { current: true }))
       .finally(() => reader.rollback());
     assert.deepEqual(await run(Promise.all([committing, reading])), [outcome, undefined]);
     assert.ok(clock.now() - startedAt < 3_000);
@@ -290,8 +293,8 @@ for (const [isolation, outcome] of [["serializable", "write-conflict"], ["snapsh
 }
 
 test("a reader does not wait for the TTL of a lock that is gone while its primary has no record", async () => {
-  await using scene = await startScene({}, { splitKeys: ["m"] });
-  const { client, cluster, clock, run } = scene;
+  await using fixture = await startScene({}, { splitKeys: ["m"] });
+  const { client, cluster, clock, run } = fixture;
   const [loser, next] = [await run(client.begin()), await run(client.begin())];
   await run(client.transaction((txn) => txn.put("a", "winner")));
   for (const [txn, key] of [[loser, "z"], [next, "y"]] as const) {
@@ -303,8 +306,8 @@ test("a reader does not wait for the TTL of a lock that is gone while its primar
   cluster.faults.add({ method: "KvCheckTxnStatus", times: 1 }, fault.delay(100));
   const startedAt = clock.now();
   const failing = rejectsKind(loser.commit(), "write-conflict")
-    .then(() => sleep(scene, 10)).then(() => rejectsKind(next.commit(), "write-conflict"));
-  await run(Promise.all([failing, sleep(scene, 5).then(async () => (await client.snapshot()).get("z"))]));
+    .then(() => sleep(fixture, 10)).then(() => rejectsKind(next.commit(), "write-conflict"));
+  await run(Promise.all([failing, sleep(fixture, 5).then(async () => (await client.snapshot()).get("z"))]));
   assert.ok(cluster.calls.get("KvCheckTxnStatus") > 1, "the primary had no record");
   assert.ok(clock.now() - startedAt < 500, `${clock.now() - startedAt} ms`);
 });

@@ -37,7 +37,7 @@ const EVENTS = {
     cluster.losePessimisticLocks("a");
     return Promise.resolve();
   },
-} as const satisfies Record<string, (world: TxnFixture, method: string) => Promise<void>>;
+} as const satisfies Record<string, (fixture: TxnFixture, method: string) => Promise<void>>;
 
 type EventName = keyof typeof EVENTS;
 
@@ -92,28 +92,28 @@ interface Point {
   /** Zero-based index of the request that the event precedes. */
   readonly eventAt: number;
   /** The client crashes after this many requests. */
-  readonly diesAfter: number;
+  readonly crashesAfter: number;
 }
 
 /** Runs one fault point and returns the number of requests sent. */
-async function play({ path, event, eventAt, diesAfter }: Point): Promise<number> {
-  await using world = await startTxnFixture({ splitKeys: ["m"] });
-  const { clock } = world;
-  const other = await world.open({ timeoutMs: 60_000 });
+async function runPoint({ path, event, eventAt, crashesAfter }: Point): Promise<number> {
+  await using fixture = await startTxnFixture({ splitKeys: ["m"] });
+  const { clock } = fixture;
+  const other = await fixture.open({ timeoutMs: 60_000 });
   await clock.run(other.txns.run((txn) => {
     for (const key of KEYS) txn.put(key, "0");
   }));
   let isArmed = false;
   let requests = 0;
   const dead = new Promise<never>(() => {});
-  const writer = await world.open({
+  const writer = await fixture.open({
     interceptors: [async (call, next) => {
       if (!isArmed) return await next(call);
       const number = requests++;
-      if (number >= diesAfter) return await dead;
-      if (number === eventAt) await EVENTS[event](world, call.method);
+      if (number >= crashesAfter) return await dead;
+      if (number === eventAt) await EVENTS[event](fixture, call.method);
       const reply = await next(call);
-      return requests > diesAfter ? await dead : reply;
+      return requests > crashesAfter ? await dead : reply;
     }],
   });
   // Warms the connections and region cache, so that only the transaction's requests are counted.
@@ -133,11 +133,11 @@ async function play({ path, event, eventAt, diesAfter }: Point): Promise<number>
     new Promise<string>((resolve) => clock.timer(90_000, () => resolve("open"))),
   ]));
   const values = await clock.run(readAll(other.txns), 60_000);
-  const what = JSON.stringify({ event, eventAt, diesAfter, end, values });
+  const what = JSON.stringify({ event, eventAt, crashesAfter, end, values });
   if (!hasInterfered) await clock.run(addTen(other.txns));
   const after = ["11", "1", "1", "1"];
   const before = [hasInterfered ? "10" : "0", "0", "0", "0"];
-  if (diesAfter === Infinity) assert.equal(end, "committed", what);
+  if (crashesAfter === Infinity) assert.equal(end, "committed", what);
   if (end === "committed") assert.deepEqual(values, after, what);
   else assert.ok([after, before].some((all) => all.join() === values.join()), what);
   // A new transaction must get the locks within their TTL.
@@ -146,8 +146,8 @@ async function play({ path, event, eventAt, diesAfter }: Point): Promise<number>
     60_000,
   );
   await clock.advance(30_000);
-  if (diesAfter === Infinity) {
-    assert.deepEqual(await locksIn(world, other as RecordingClient, ["a", "b", "z"]), [], what);
+  if (crashesAfter === Infinity) {
+    assert.deepEqual(await locksIn(fixture, other as RecordingClient, ["a", "b", "z"]), [], what);
   }
   return requests;
 }
@@ -167,21 +167,21 @@ async function readAll(txns: Transactions): Promise<string[]> {
   });
 }
 
-let played = 0;
+let pointCount = 0;
 
 for (const [name, path] of Object.entries(PATHS)) {
   for (const event of Object.keys(EVENTS) as EventName[]) {
     test(`[TXN-116] [TXN-121] [T-35] [T-38] [T-39] [T-70] locking ${name} is atomic with a fault at each request (${event})`, async () => {
-      const all = await play({ path, event, eventAt: 0, diesAfter: Infinity });
+      const all = await runPoint({ path, event, eventAt: 0, crashesAfter: Infinity });
       assert.ok(all > 0);
       for (let eventAt = 0; eventAt < (event === "nothing" ? 1 : all); eventAt++) {
-        const requests = await play({ path, event, eventAt, diesAfter: Infinity });
-        played++;
+        const requests = await runPoint({ path, event, eventAt, crashesAfter: Infinity });
+        pointCount++;
         // Crashes after every request without an event, and after every fourth with one.
         const step = event === "nothing" ? 1 : 4;
-        for (let diesAfter = eventAt % step; diesAfter < requests; diesAfter += step) {
-          await play({ path, event, eventAt, diesAfter });
-          played++;
+        for (let crashesAfter = eventAt % step; crashesAfter < requests; crashesAfter += step) {
+          await runPoint({ path, event, eventAt, crashesAfter });
+          pointCount++;
         }
       }
     });
@@ -189,6 +189,6 @@ for (const [name, path] of Object.entries(PATHS)) {
 }
 
 test("the fault points are numerous", () => {
-  console.log(`${played} points were played`);
-  assert.ok(played > 500);
+  console.log(`${pointCount} fault points were run`);
+  assert.ok(pointCount > 500);
 });

@@ -17,9 +17,9 @@ for (
 ) {
   // TiKV reports one lock per request, after a 1 s wait, so 40 locks would take 40 s.
   test(`[TXN-117] [TXN-163] the leftover locks of a ${end} transaction are resolved in bulk`, async () => {
-    await using world = await startTxnFixture({ splitKeys: ["k20"] });
-    const { clock, cluster } = world;
-    const dead = await world.open();
+    await using fixture = await startTxnFixture({ splitKeys: ["k20"] });
+    const { clock, cluster } = fixture;
+    const dead = await fixture.open();
     await clock.run(dead.txns.run((txn) => KEYS.forEach((key) => txn.put(key, "old"))));
     cluster.faults.add({ method: "KvCommit", key: lost }, fault.dropRequest());
     dead.txns.run((txn) => KEYS.forEach((key) => txn.put(key, "new")), { commit: "2pc" }).catch(() => {});
@@ -27,7 +27,7 @@ for (
     assert.equal(cluster.calls.get("KvCommit") > 0, true);
     cluster.jumpTso(EXPIRY_MS);
 
-    const { txns } = await world.open();
+    const { txns } = await fixture.open();
     cluster.calls.clear();
     const before = clock.now();
     const txn = await clock.run(txns.begin({ mode: "pessimistic" }));

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Lock resolution beyond the cases of `lock_decisions_test.ts`: background cleanup, async commit recovery
+// Lock resolution beyond the cases of `lock_table_test.ts`: background cleanup, async commit recovery
 // across splits, the status cache and GC.
 
 import assert from "node:assert/strict";
@@ -20,7 +20,16 @@ import { LockCleaner } from "../../../../src/txn/locks/lock_cleaner.ts";
 import type { ResolveOptions } from "../../../../src/txn/locks/lock_resolver.ts";
 import { operationOn, type SentRequest } from "../../../helpers/fake_regions.ts";
 import { bytes, text } from "../../../helpers/fake_store.ts";
-import { COMMITTED, FOUND, LOCK_TS, locked, NOTHING, READ_TS, scene, START_MS } from "../fixture.ts";
+import {
+  COMMITTED,
+  FOUND,
+  LOCK_TS,
+  locked,
+  NOTHING,
+  READ_TS,
+  scriptedFixture,
+  START_MS,
+} from "../fixture.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 const OLD_TS = timestampOf(START_MS - 10_000n, 1n);
@@ -43,7 +52,7 @@ function keysOf({ body }: SentRequest): string[] {
 }
 
 test("[TXN-164] [T-69] background ResolveLock keeps the reader's request source but not its resource group", async () => {
-  const { snapshot, regions, clock } = scene(({ method }, round) => {
+  const { snapshot, regions, clock } = scriptedFixture(({ method }, round) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     if (method === "KvGet" && round === 1) return { ...FOUND, error: locked("k") };
     return method === "KvGet" ? FOUND : NOTHING;
@@ -59,60 +68,60 @@ test("[TXN-164] [T-69] background ResolveLock keeps the reader's request source 
 
 test("[TXN-164] [T-69] lock cleanup outlives a reader's deadline but not a writer's", async () => {
   for (const options of [READ, WRITE]) {
-    const world = scene(({ method, operation }) => {
+    const fixture = scriptedFixture(({ method, operation }) => {
       if (method === "KvCheckTxnStatus") return COMMITTED;
       return operation.deadline.sleep(1_000, "resolve the lock").then(() => NOTHING);
     });
-    const resolving = world.locks.resolve([lockOf("s")], options, world.operation(500));
+    const resolving = fixture.locks.resolve([lockOf("s")], options, fixture.operation(500));
     if (options.mode === "read") {
-      assert.deepEqual((await world.clock.run(resolving)).readThrough, [LOCK_TS]);
-      await world.clock.advance(2_000);
-      assert.deepEqual(world.events.filter(({ type }) => type === "warning"), []);
+      assert.deepEqual((await fixture.clock.run(resolving)).readThrough, [LOCK_TS]);
+      await fixture.clock.advance(2_000);
+      assert.deepEqual(fixture.events.filter(({ type }) => type === "warning"), []);
     } else {
-      await assert.rejects(world.clock.run(resolving), hasKind("timeout"));
+      await assert.rejects(fixture.clock.run(resolving), hasKind("timeout"));
     }
-    assert.equal(world.regions.inFlight, 0);
+    assert.equal(fixture.regions.inFlight, 0);
   }
 });
 
 test("[TXN-163] a writer retries a slow region-wide ResolveLock until its deadline", async () => {
   let requests = 0;
-  const world = scene(({ method, operation }) => {
+  const fixture = scriptedFixture(({ method, operation }) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     requests++;
     return operation.deadline.sleep(requests < 3 ? 60_000 : 1_000, "resolve the locks").then(() => NOTHING);
   });
   const many = lockOf("s", { txnSize: 100_000n });
-  await world.clock.run(world.locks.resolve([many], WRITE, world.operation(120_000)));
+  await fixture.clock.run(fixture.locks.resolve([many], WRITE, fixture.operation(120_000)));
   assert.equal(requests, 3);
   requests = 0;
   const other = lockOf("t", { txnSize: 100_000n, lockVersion: OLD_TS });
-  const before = world.clock.now();
-  const short = world.locks.resolve([other], WRITE, world.operation(30_000));
-  await assert.rejects(world.clock.run(short), hasKind("timeout"));
-  assert.equal(world.clock.now() - before, 30_000);
+  const before = fixture.clock.now();
+  const short = fixture.locks.resolve([other], WRITE, fixture.operation(30_000));
+  await assert.rejects(fixture.clock.run(short), hasKind("timeout"));
+  assert.equal(fixture.clock.now() - before, 30_000);
 });
 
 test("[TXN-164] concurrent readers of one lock share one ResolveLock", async () => {
   let release: () => void = () => {};
   const held = new Promise<void>((resolve) => release = resolve);
-  const world = scene(async ({ method }) => {
+  const fixture = scriptedFixture(async ({ method }) => {
     if (method === "KvCheckTxnStatus") return COMMITTED;
     await held;
     return NOTHING;
   });
   const resolve = (key: string): Promise<unknown> =>
-    world.clock.run(world.locks.resolve([lockOf(key)], READ, world.operation()));
+    fixture.clock.run(fixture.locks.resolve([lockOf(key)], READ, fixture.operation()));
   await resolve("s");
   await resolve("s");
   await resolve("t");
   const resolved = (): string[][] =>
-    world.regions.sent.filter(({ method }) => method === "KvResolveLock").map(keysOf);
+    fixture.regions.sent.filter(({ method }) => method === "KvResolveLock").map(keysOf);
   assert.deepEqual(resolved(), [["s"], ["t"]]);
   // The status is cached.
-  assert.equal(world.regions.sent.filter(({ method }) => method === "KvCheckTxnStatus").length, 1);
+  assert.equal(fixture.regions.sent.filter(({ method }) => method === "KvCheckTxnStatus").length, 1);
   release();
-  await world.clock.advance(0);
+  await fixture.clock.advance(0);
   await resolve("s");
   assert.deepEqual(resolved(), [["s"], ["t"], ["s"]]);
 });
@@ -152,7 +161,7 @@ test("[TXN-164] beyond 256 background cleanups, readers resolve locks inline", a
 test("[TXN-165] async commit recovery checks secondaries per region, concurrently and across a split", async () => {
   let isMoved = false;
   const gate: (() => void)[] = [];
-  const world = scene(async (sent) => {
+  const fixture = scriptedFixture(async (sent) => {
     const { method, region } = sent;
     if (method === "KvCheckTxnStatus") {
       const secondaries = ["a", "b", "n", "x"].map(bytes);
@@ -162,7 +171,7 @@ test("[TXN-165] async commit recovery checks secondaries per region, concurrentl
     if (method !== "KvCheckSecondaryLocks") return NOTHING;
     if (!isMoved && region.start.length === 0) {
       isMoved = true;
-      world.regions.splitAt(["b", "m"]);
+      fixture.regions.splitAt(["b", "m"]);
       return STALE;
     }
     await new Promise<void>((resolve) => gate.push(resolve));
@@ -175,30 +184,30 @@ test("[TXN-165] async commit recovery checks secondaries per region, concurrentl
     );
     return { ...NOTHING, locks, commitTs: 0n };
   });
-  world.regions.splitAt(["m"]);
+  fixture.regions.splitAt(["m"]);
   const lock = lockOf("a", { lockVersion: OLD_TS, useAsyncCommit: true });
-  const resolving = world.locks.resolve([lock], READ, world.operation());
-  await world.clock.advance(0);
+  const resolving = fixture.locks.resolve([lock], READ, fixture.operation());
+  await fixture.clock.advance(0);
   assert.equal(gate.length, 3);
   for (const open of gate) open();
-  assert.deepEqual((await world.clock.run(resolving)).readThrough, [OLD_TS]);
-  await world.clock.advance(0);
-  const checked = world.regions.sent.filter(({ method }) => method === "KvCheckSecondaryLocks").map(keysOf);
+  assert.deepEqual((await fixture.clock.run(resolving)).readThrough, [OLD_TS]);
+  await fixture.clock.advance(0);
+  const checked = fixture.regions.sent.filter(({ method }) => method === "KvCheckSecondaryLocks").map(keysOf);
   assert.deepEqual(checked.map((keys) => keys.join("")).sort(), ["a", "ab", "b", "nx"]);
-  const resolved = world.regions.sent.filter(({ method }) => method === "KvResolveLock");
+  const resolved = fixture.regions.sent.filter(({ method }) => method === "KvResolveLock");
   assert.deepEqual(resolved.flatMap(keysOf).sort(), ["a", "b", "n", "p", "x"]);
   const commits = resolved.map(({ body }) => (body as BodyOf<"KvResolveLock">).commitVersion);
   assert.deepEqual([...new Set(commits)], [OLD_TS + 9n]);
 });
 
 test("[T-30] [TXN-161] two different final statuses for one transaction are a protocol error", async () => {
-  const world = scene(({ method }, round) =>
+  const fixture = scriptedFixture(({ method }, round) =>
     method === "KvCheckTxnStatus" ? { ...COMMITTED, commitVersion: LOCK_TS + BigInt(round) } : NOTHING
   );
   const checkTwice = (): Promise<unknown> =>
-    world.clock.run(Promise.all([
-      world.locks.outcomeOf({ startTs: LOCK_TS, primary: bytes("p") }, world.operation()),
-      world.locks.resolve([lockOf("s")], WRITE, world.operation()),
+    fixture.clock.run(Promise.all([
+      fixture.locks.outcomeOf({ startTs: LOCK_TS, primary: bytes("p") }, fixture.operation()),
+      fixture.locks.resolve([lockOf("s")], WRITE, fixture.operation()),
     ]));
   await assert.rejects(checkTwice(), hasKind("protocol"));
   // The first status stays cached.
@@ -206,23 +215,28 @@ test("[T-30] [TXN-161] two different final statuses for one transaction are a pr
 });
 
 test("[T-30] [TXN-161] a status that is not final is not cached", async () => {
-  const world = scene(() => ({ ...NOTHING, lockTtl: 9_000n, commitVersion: 0n, action: Action.NoAction }));
+  const fixture = scriptedFixture(() => ({
+    ...NOTHING,
+    lockTtl: 9_000n,
+    commitVersion: 0n,
+    action: Action.NoAction,
+  }));
   for (let round = 0; round < 3; round++) {
-    await world.clock.run(world.locks.resolve([lockOf("s")], READ, world.operation()));
+    await fixture.clock.run(fixture.locks.resolve([lockOf("s")], READ, fixture.operation()));
   }
-  assert.equal(world.regions.sent.length, 3);
+  assert.equal(fixture.regions.sent.length, 3);
 });
 
 test("[TXN-168] [T-23] forceResolve() checks each status with the maximum current_ts and rollback_if_not_exist", async () => {
   const commitTs = OLD_TS + 4n;
-  const world = scene(({ method, body }) => {
+  const fixture = scriptedFixture(({ method, body }) => {
     if (method !== "KvCheckTxnStatus") return { ...NOTHING, errors: [] };
     const { lockTs } = body as BodyOf<"KvCheckTxnStatus">;
     return lockTs === OLD_TS
       ? { ...COMMITTED, commitVersion: commitTs }
       : { ...NOTHING, lockTtl: 0n, commitVersion: 0n, action: Action.TTLExpireRollback };
   });
-  const region = await world.regions.locate(bytes("a"));
+  const region = await fixture.regions.locate(bytes("a"));
   const pessimistic = { lockType: Op.PessimisticLock, lockForUpdateTs: LOCK_TS, lockVersion: LOCK_TS + 1n };
   const locks = [
     lockOf("a", { lockVersion: OLD_TS }),
@@ -232,10 +246,10 @@ test("[TXN-168] [T-23] forceResolve() checks each status with the maximum curren
     lockOf("e", pessimistic),
   ];
   assert.equal(
-    await world.clock.run(world.locks.forceResolve(locks, region, { operation: world.operation() })),
+    await fixture.clock.run(fixture.locks.forceResolve(locks, region, { operation: fixture.operation() })),
     true,
   );
-  const sent = world.regions.sent.map(({ method, body }) => ({
+  const sent = fixture.regions.sent.map(({ method, body }) => ({
     method,
     body: body as Record<string, unknown>,
   }));
@@ -250,11 +264,10 @@ test("[TXN-168] [T-23] forceResolve() checks each status with the maximum curren
   ]);
   for (const { method, body } of sent) {
     if (method !== "KvCheckTxnStatus") continue;
-    assert.deepEqual([body["currentTs"], body["rollbackIfNotExist"], body["callerStartTs"]], [
-      MAX_TS,
-      true,
-      0n,
-    ]);
+    assert.deepEqual(
+      [body["currentTs"], body["rollbackIfNotExist"], body["callerStartTs"]],
+      [MAX_TS, true, 0n],
+    );
   }
   assert.deepEqual(sent.at(-1)?.body["txnInfos"], [
     { txn: OLD_TS, status: commitTs, isTxnFile: false },
@@ -271,7 +284,7 @@ test("[TXN-168] [TXN-165] forceResolve() recovers an async commit, and sets forc
   const alive = { ...NOTHING, lockTtl: 60_000n, commitVersion: 0n, action: Action.NoAction, lockInfo };
   const forced: unknown[] = [];
   for (const useAsyncCommit of [true, false]) {
-    const world = scene(({ method, body }) => {
+    const fixture = scriptedFixture(({ method, body }) => {
       if (method === "KvCheckSecondaryLocks") {
         return {
           ...NOTHING,
@@ -286,21 +299,26 @@ test("[TXN-168] [TXN-165] forceResolve() recovers an async commit, and sets forc
         ? { ...NOTHING, lockTtl: 0n, commitVersion: 0n, action: Action.TTLExpireRollback }
         : alive;
     });
-    const region = await world.regions.locate(bytes("s"));
+    const region = await fixture.regions.locate(bytes("s"));
     const lock = lockOf("s", { useAsyncCommit });
-    await world.clock.run(world.locks.forceResolve([lock], region, { operation: world.operation() }));
-    const { txnInfos } = world.regions.sent.at(-1)?.body as BodyOf<"KvResolveLock">;
+    await fixture.clock.run(fixture.locks.forceResolve([lock], region, { operation: fixture.operation() }));
+    const { txnInfos } = fixture.regions.sent.at(-1)?.body as BodyOf<"KvResolveLock">;
     assert.deepEqual(txnInfos?.map(({ status }) => status), [useAsyncCommit ? LOCK_TS + 5n : 0n]);
   }
   assert.deepEqual(forced, [false]);
 });
 
 test("[TXN-168] forceResolve() returns false on a region error and fails if a transaction stays alive", async () => {
-  const moved = scene(({ method }) => method === "KvCheckTxnStatus" ? COMMITTED : STALE);
+  const moved = scriptedFixture(({ method }) => method === "KvCheckTxnStatus" ? COMMITTED : STALE);
   const region = await moved.regions.locate(bytes("s"));
   const operation = moved.operation();
   assert.equal(await moved.clock.run(moved.locks.forceResolve([lockOf("s")], region, { operation })), false);
-  const alive = scene(() => ({ ...NOTHING, lockTtl: 9n, commitVersion: 0n, action: Action.NoAction }));
+  const alive = scriptedFixture(() => ({
+    ...NOTHING,
+    lockTtl: 9n,
+    commitVersion: 0n,
+    action: Action.NoAction,
+  }));
   await assert.rejects(
     alive.clock.run(
       alive.locks.forceResolve([lockOf("s")], region, { operation: alive.operation() }),
@@ -321,17 +339,17 @@ test("[T-34] [TXN-168] each shared lock is resolved separately, and their wrappe
     ],
   });
   for (const isGc of [false, true]) {
-    const world = scene(({ method }) =>
+    const fixture = scriptedFixture(({ method }) =>
       method === "KvCheckTxnStatus"
         ? { ...NOTHING, lockTtl: 0n, commitVersion: 0n, action: Action.TTLExpirePessimisticRollback }
         : { ...NOTHING, errors: [] }
     );
-    const region = await world.regions.locate(bytes("s"));
-    const operation = world.operation();
-    if (isGc) await world.clock.run(world.locks.forceResolve([wrapper], region, { operation }));
-    else await world.clock.run(world.locks.resolve([wrapper], WRITE, operation));
+    const region = await fixture.regions.locate(bytes("s"));
+    const operation = fixture.operation();
+    if (isGc) await fixture.clock.run(fixture.locks.forceResolve([wrapper], region, { operation }));
+    else await fixture.clock.run(fixture.locks.resolve([wrapper], WRITE, operation));
     const of = (method: string): Record<string, unknown>[] =>
-      world.regions.sent.filter((one) => one.method === method).map(({ body }) =>
+      fixture.regions.sent.filter((one) => one.method === method).map(({ body }) =>
         body as Record<string, unknown>
       );
     assert.deepEqual(of("KvCheckTxnStatus").map(({ lockTs }) => lockTs), [LOCK_TS, LOCK_TS + 1n]);
@@ -344,19 +362,29 @@ test("[T-34] [TXN-168] each shared lock is resolved separately, and their wrappe
 });
 
 test("[TXN-170] outcomeOf() times out on a live transaction and reports that it is still running", async () => {
-  const world = scene(() => ({ ...NOTHING, lockTtl: 60_000n, commitVersion: 0n, action: Action.NoAction }));
-  const before = world.clock.now();
+  const fixture = scriptedFixture(() => ({
+    ...NOTHING,
+    lockTtl: 60_000n,
+    commitVersion: 0n,
+    action: Action.NoAction,
+  }));
+  const before = fixture.clock.now();
   await assert.rejects(
-    world.clock.run(world.locks.outcomeOf({ startTs: LOCK_TS, primary: bytes("p") }, world.operation(2_000))),
+    fixture.clock.run(
+      fixture.locks.outcomeOf({ startTs: LOCK_TS, primary: bytes("p") }, fixture.operation(2_000)),
+    ),
     (error) => hasKind("timeout")(error) && /is still running/.test(String((error as Error).message)),
   );
-  assert.ok(world.clock.now() - before <= 2_000);
+  assert.ok(fixture.clock.now() - before <= 2_000);
 });
 
 test("[TXN-160] an unexpected key error from CheckTxnStatus is a protocol error with that cause", async () => {
-  const world = scene(() => ({ ...COMMITTED, error: create(KeyErrorSchema, { abort: "broken" }) }));
+  const fixture = scriptedFixture(() => ({
+    ...COMMITTED,
+    error: create(KeyErrorSchema, { abort: "broken" }),
+  }));
   await assert.rejects(
-    world.clock.run(world.locks.resolve([lockOf("s")], WRITE, world.operation())),
+    fixture.clock.run(fixture.locks.resolve([lockOf("s")], WRITE, fixture.operation())),
     (error) => hasKind("protocol")(error) && TikvError.is((error as Error).cause),
   );
 });
@@ -373,7 +401,7 @@ test("[T-33] a pessimistic lock updated less than 300 ms ago is retried without 
     values: [bytes("v")],
     notFounds: [false],
   }];
-  const world = scene(({ method }) => {
+  const fixture = scriptedFixture(({ method }) => {
     if (method === "KvPessimisticLock") return responses.shift();
     const released = {
       ...NOTHING,
@@ -383,8 +411,8 @@ test("[T-33] a pessimistic lock updated less than 300 ms ago is retried without 
     };
     return method === "KvCheckTxnStatus" ? released : { ...NOTHING, errors: [] };
   });
-  const { clock, regions } = world;
-  const txn = await clock.run(new Transactions(world.parts, {}).begin({ mode: "pessimistic" }));
+  const { clock, regions } = fixture;
+  const txn = await clock.run(new Transactions(fixture.parts, {}).begin({ mode: "pessimistic" }));
   const before = clock.now();
   await clock.run(txn.lock(["k"]));
   assert.deepEqual(regions.sent.map(({ method }) => method), [

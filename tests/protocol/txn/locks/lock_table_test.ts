@@ -11,7 +11,15 @@ import type { BodyOf } from "../../../../src/rpc/commands/table.ts";
 import { MAX_TS, timestampOf } from "../../../../src/types.ts";
 import type { ResolveOptions, ResolveResult } from "../../../../src/txn/locks/lock_resolver.ts";
 import { bytes, text } from "../../../helpers/fake_store.ts";
-import { COMMITTED, LOCK_TS, NOTHING, READ_TS, type Scene, scene, START_MS } from "../fixture.ts";
+import {
+  COMMITTED,
+  LOCK_TS,
+  NOTHING,
+  READ_TS,
+  type ScriptedFixture,
+  scriptedFixture,
+  START_MS,
+} from "../fixture.ts";
 
 /** A startTs whose 3 s locks have expired. */
 const OLD_TS = timestampOf(START_MS - 10_000n, 1n);
@@ -332,7 +340,7 @@ const ROWS: readonly Row[] = [
 ];
 
 /** Formats the requests sent. */
-function requestsOf({ regions }: Scene, startTs: bigint): string[] {
+function requestsOf({ regions }: ScriptedFixture, startTs: bigint): string[] {
   return regions.sent.map(({ method, body }) => {
     switch (method) {
       case "KvCheckTxnStatus":
@@ -384,7 +392,7 @@ for (const row of ROWS) {
   const name = ["[C3] [TXN-160] [TXN-163]", row.ids, row.what].filter((part) => part !== undefined);
   test(name.join(" "), async () => {
     const responses = [...row.responses];
-    const world = scene(({ method }) => {
+    const fixture = scriptedFixture(({ method }) => {
       switch (method) {
         case "KvCheckTxnStatus":
           return responses.length > 1 ? responses.shift() : responses[0];
@@ -397,18 +405,18 @@ for (const row of ROWS) {
       }
     });
     const options: ResolveOptions = { callerTs: READ_TS, mode: "read", ...row.options };
-    const resolving = world.locks.resolve([row.lock], options, world.operation());
+    const resolving = fixture.locks.resolve([row.lock], options, fixture.operation());
     if (typeof row.result === "string") {
       await assert.rejects(
-        world.clock.run(resolving),
+        fixture.clock.run(resolving),
         (error) => TikvError.is(error) && error.kind === row.result,
       );
     } else {
-      const result = await world.clock.run(resolving);
+      const result = await fixture.clock.run(resolving);
       assert.deepEqual(result, { waitMs: 0, ignored: [], readThrough: [], ...row.result });
     }
-    await world.clock.advance(0);
+    await fixture.clock.advance(0);
     const startTs = row.lock.lockVersion;
-    assert.deepEqual(requestsOf(world, startTs), row.requests);
+    assert.deepEqual(requestsOf(fixture, startTs), row.requests);
   });
 }

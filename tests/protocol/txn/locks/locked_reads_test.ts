@@ -4,8 +4,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Transaction } from "../../../../src/txn/mod.ts";
-import { begin, openRecording, seed, text, valueOf } from "../../../helpers/lock_world.ts";
-import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
+import { begin, openRecording, seed, startRecording, text, valueOf } from "../../../helpers/lock_world.ts";
+import { type TxnFixture } from "../../../helpers/txn_world.ts";
 
 const READS = {
   get: async (txn, key) => text(await txn.get(key)),
@@ -23,13 +23,12 @@ const READS = {
 
 for (const [name, read] of Object.entries(READS)) {
   test(`txn.${name}() reads locked keys at their lock timestamp, and other keys at startTs`, async () => {
-    await using world = await startTxnFixture();
-    const { clock } = world;
-    const client = await openRecording(world);
-    await seed(world, client, { changed: "old", deleted: "old", other: "old", unlocked: "old" });
-    const txn = await begin(world, client);
-    const others = await openRecording(world);
-    await seed(world, others, { changed: "new", made: "new", unlocked: "new", "made/unlocked": "new" });
+    await using fixture = await startRecording();
+    const { client, clock } = fixture;
+    await seed(fixture, client, { changed: "old", deleted: "old", other: "old", unlocked: "old" });
+    const txn = await begin(fixture, client);
+    const others = await openRecording(fixture);
+    await seed(fixture, others, { changed: "new", made: "new", unlocked: "new", "made/unlocked": "new" });
     await clock.run(others.txns.run((one) => one.delete("deleted")));
     await clock.run(txn.lock(["changed", "deleted", "made"]));
     const seen: Record<string, string | undefined> = {};
@@ -49,41 +48,38 @@ for (const [name, read] of Object.entries(READS)) {
 }
 
 test("a read-modify-write of a locked key loses no update", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { stock: "1" });
-  const txn = await begin(world, client);
-  await seed(world, await openRecording(world), { stock: "100" });
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { stock: "1" });
+  const txn = await begin(fixture, client);
+  await seed(fixture, await openRecording(fixture), { stock: "100" });
   await clock.run(txn.lock(["stock"]));
   txn.put("stock", String(Number(text(await clock.run(txn.get("stock")))) + 1));
   await clock.run(txn.commit());
-  assert.equal(await valueOf(world, client, "stock"), "101");
+  assert.equal(await valueOf(fixture, client, "stock"), "101");
 });
 
 test("buffered writes take precedence over the locked value", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
-  await seed(world, await openRecording(world), { a: "new", b: "new" });
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client);
+  await seed(fixture, await openRecording(fixture), { a: "new", b: "new" });
   await clock.run(txn.lock(["a", "b"]));
   txn.put("a", "mine");
   txn.delete("b");
-  assert.deepEqual(await entriesOf(world, txn), ["a=mine"]);
+  assert.deepEqual(await entriesOf(fixture, txn), ["a=mine"]);
   assert.equal(text(await clock.run(txn.get("a"))), "mine");
   assert.equal(await clock.run(txn.get("b")), undefined);
   await clock.run(txn.rollback());
 });
 
 test("a scan's limit accounts for locked keys that were created or deleted after startTs", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
   const keys = ["a", "c", "e", "g", "i"];
-  await seed(world, client, Object.fromEntries(keys.map((key) => [key, "old"])));
-  const txn = await begin(world, client);
-  const others = await openRecording(world);
+  await seed(fixture, client, Object.fromEntries(keys.map((key) => [key, "old"])));
+  const txn = await begin(fixture, client);
+  const others = await openRecording(fixture);
   await clock.run(others.txns.run((one) => {
     one.delete("a");
     one.delete("c");
@@ -102,12 +98,11 @@ test("a scan's limit accounts for locked keys that were created or deleted after
 });
 
 test("lock() in an optimistic transaction does not change the read timestamp", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { a: "old" });
-  const txn = await begin(world, client, { mode: "optimistic" });
-  await seed(world, await openRecording(world), { a: "new" });
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { a: "old" });
+  const txn = await begin(fixture, client, { mode: "optimistic" });
+  await seed(fixture, await openRecording(fixture), { a: "new" });
   await clock.run(txn.lock(["a"]));
   assert.equal(text(await clock.run(txn.get("a"))), "old");
   await clock.run(txn.rollback());

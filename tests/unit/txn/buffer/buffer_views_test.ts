@@ -37,17 +37,15 @@ test("[TXN-056] snapshot() shows the buffer at the start of the outermost stage,
   buffer.put(b("d"), b("6"));
   assert.deepEqual(snapshot.get(A), valueOf("1"));
   assert.deepEqual(snapshot.get(B), TOMBSTONE);
-  assert.deepEqual([snapshot.get(C), snapshot.get(b("d")), snapshot.get(b("e"))], [
-    undefined,
-    undefined,
-    undefined,
-  ]);
+  assert.deepEqual(
+    [snapshot.get(C), snapshot.get(b("d")), snapshot.get(b("e"))],
+    [undefined, undefined, undefined],
+  );
   assert.deepEqual(shown(snapshot.entries()), ["a 1", "b tombstone"]);
-  assert.deepEqual(shown(snapshot.entries(undefined, { lockOnly: true })), [
-    "a 1",
-    "b tombstone",
-    "c lock-only",
-  ]);
+  assert.deepEqual(
+    shown(snapshot.entries(undefined, { lockOnly: true })),
+    ["a 1", "b tombstone", "c lock-only"],
+  );
   assert.deepEqual(shown(snapshot.entries({ start: B, end: b("") }, { reverse: true })), ["b tombstone"]);
   assert.deepEqual(shown(buffer.snapshot(2).entries()), ["a 2", "b tombstone"]);
   assert.deepEqual(buffer.get(A), valueOf("3"));
@@ -178,18 +176,18 @@ test("[TXN-061] [T-73] a held buffer rejects every change until all holds are re
 });
 
 test("[TXN-041] an empty buffer allocates nothing, and onMemoryChange reports growth and shrinkage", () => {
-  const told: number[] = [];
-  const buffer = new WriteBuffer({ onMemoryChange: (bytes) => told.push(bytes) });
+  const reported: number[] = [];
+  const buffer = new WriteBuffer({ onMemoryChange: (bytes) => reported.push(bytes) });
   buffer.get(A);
-  assert.deepEqual([buffer.memoryBytes, [...buffer.entries()], told], [0, [], []]);
+  assert.deepEqual([buffer.memoryBytes, [...buffer.entries()], reported], [0, [], []]);
   buffer.put(A, b("1"));
   buffer.put(A, b("2"));
-  assert.deepEqual(told, [buffer.memoryBytes]);
+  assert.deepEqual(reported, [buffer.memoryBytes]);
   buffer.put(B, new Uint8Array(1 << 20).fill(1));
-  assert.equal(told.length, 2);
-  assert.equal(told[1], (told[0] ?? 0) + (1 << 20));
+  assert.equal(reported.length, 2);
+  assert.equal(reported[1], (reported[0] ?? 0) + (1 << 20));
   buffer.discardValues();
-  assert.equal(told.at(-1), buffer.memoryBytes);
+  assert.equal(reported.at(-1), buffer.memoryBytes);
   assert.ok(buffer.memoryBytes < 20_000);
 });
 

@@ -54,12 +54,10 @@ function assertHas(index: KeyIndex, keys: readonly Uint8Array[]): void {
 
 test("[TXN-050] an empty index finds nothing and allocates nothing", () => {
   const index = new KeyIndex();
-  assert.deepEqual([index.first(), index.last(), index.seek(EMPTY), index.seekBefore(utf8Encode("z"))], [
-    0,
-    0,
-    0,
-    0,
-  ]);
+  assert.deepEqual(
+    [index.first(), index.last(), index.seek(EMPTY), index.seekBefore(utf8Encode("z"))],
+    [0, 0, 0, 0],
+  );
   assert.equal(index.find(EMPTY), 0);
   assert.equal(index.capacityBytes, 0);
 });

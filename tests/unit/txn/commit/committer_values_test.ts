@@ -11,8 +11,8 @@ import { MinCommitTs } from "../../../../src/txn/commit/limits.ts";
 import { CommitFixture } from "../../../helpers/commit_world.ts";
 
 test("[TXN-059] a commit drops its values after the prewrite, while secondaries are still committing", async () => {
-  await using world = await CommitFixture.start();
-  const { session, locks } = world.base;
+  await using fixture = await CommitFixture.start();
+  const { session, locks } = fixture.base;
   const mutations = ["a", "z"].map((key): CommitMutation => ({
     op: "put",
     key: utf8Encode(key),
@@ -26,8 +26,8 @@ test("[TXN-059] a commit drops its values after the prewrite, while secondaries 
       txn: {
         session,
         locks,
-        startTs: await world.base.ts(),
-        beganAt: world.clock.now(),
+        startTs: await fixture.base.ts(),
+        beganAt: fixture.clock.now(),
         context: undefined,
         writeContext: undefined,
         minCommitTs: new MinCommitTs(),
@@ -45,10 +45,10 @@ test("[TXN-059] a commit drops its values after the prewrite, while secondaries 
       failsOnLock: false,
       keepAlive: () => {},
     });
-    if (lost) world.fault("KvPrewrite", fault.regionError({ raftEntryTooLarge: { regionId: 1n } }));
-    const slow = world.fault({ method: "KvCommit", skip: 1, times: 1 }, fault.delay(500));
+    if (lost) fixture.fault("KvPrewrite", fault.regionError({ raftEntryTooLarge: { regionId: 1n } }));
+    const slow = fixture.fault({ method: "KvCommit", skip: 1, times: 1 }, fault.delay(500));
     try {
-      return await world.run(commitTransaction(run, world.base.operation()));
+      return await fixture.run(commitTransaction(run, fixture.base.operation()));
     } catch (error) {
       return error;
     } finally {
@@ -59,24 +59,24 @@ test("[TXN-059] a commit drops its values after the prewrite, while secondaries 
   // A failed prewrite keeps the values.
   assert.ok(await commitWith(true) instanceof Error);
   assert.deepEqual(values[0], [utf8Encode("a!"), utf8Encode("z!")]);
-  await world.settle(1_000);
+  await fixture.settle(1_000);
   await commitWith(false);
   assert.deepEqual(values[1], [undefined, undefined]);
-  await world.settle(1_000);
-  assert.deepEqual(await world.read("a", "z"), ["a!", "z!"]);
+  await fixture.settle(1_000);
+  assert.deepEqual(await fixture.read("a", "z"), ["a!", "z!"]);
 });
 
 test("[TXN-059] [TXN-041] a finished transaction frees its buffered values", async () => {
-  await using world = await CommitFixture.start();
+  await using fixture = await CommitFixture.start();
   for (const end of ["commit", "rollback"] as const) {
-    const told: number[] = [];
-    const txn = await world.begin({ onMemoryChange: (memoryBytes) => told.push(memoryBytes) });
+    const reported: number[] = [];
+    const txn = await fixture.begin({ onMemoryChange: (memoryBytes) => reported.push(memoryBytes) });
     txn.put("a", new Uint8Array(1_000_000).fill(1));
     const [sizeBytes, memoryBytes] = [txn.sizeBytes, txn.memoryBytes];
     assert.ok(memoryBytes > 1_000_000);
-    await world.run<unknown>(txn[end]());
+    await fixture.run<unknown>(txn[end]());
     assert.ok(txn.memoryBytes < 100_000, `${txn.memoryBytes} bytes after ${end}`);
-    assert.equal(told.at(-1), txn.memoryBytes);
+    assert.equal(reported.at(-1), txn.memoryBytes);
     // The size and key count remain available.
     assert.deepEqual([txn.sizeBytes, txn.keyCount], [sizeBytes, 1]);
   }

@@ -113,12 +113,10 @@ test("[TXN-120] a deadlock carries its wait chain", () => {
     },
   });
   assert.ok(error instanceof DeadlockError);
-  assert.deepEqual([text(error.key), error.lockTs, text(error.deadlockKey), error.deadlockKeyHash], [
-    SECRET,
-    5n,
-    "other",
-    77n,
-  ]);
+  assert.deepEqual(
+    [text(error.key), error.lockTs, text(error.deadlockKey), error.deadlockKeyHash],
+    [SECRET, 5n, "other", 77n],
+  );
   assert.deepEqual(
     error.waitChain.map(({ startTs, waitsForTs, key, resourceGroupTag }) => [
       startTs,
@@ -141,12 +139,10 @@ test("[TXN-086] a failed assertion carries the existing version's timestamps", (
     },
   });
   assert.ok(error instanceof AssertionFailedError);
-  assert.deepEqual([text(error.key), error.assertion, error.existingStartTs, error.existingCommitTs], [
-    SECRET,
-    "not-exists",
-    2n,
-    3n,
-  ]);
+  assert.deepEqual(
+    [text(error.key), error.assertion, error.existingStartTs, error.existingCommitTs],
+    [SECRET, "not-exists", 2n, 3n],
+  );
 });
 
 test("[TXN-191] neither messages nor enumerable properties expose keys without revealKeys", () => {

@@ -5,19 +5,27 @@ import { test } from "node:test";
 import { Assertion, Op, PessimisticLockWakeUpMode } from "../../../../gen/kvrpcpb_pb.ts";
 import { utf8Encode } from "../../../../src/bytes/utf8.ts";
 import { KeyExistsError } from "../../../../src/errors.ts";
-import { begin, keysOf, locksIn, openRecording, seed, text, valueOf } from "../../../helpers/lock_world.ts";
+import {
+  begin,
+  keysOf,
+  locksIn,
+  openRecording,
+  seed,
+  startRecording,
+  text,
+  valueOf,
+} from "../../../helpers/lock_world.ts";
 import { startTxnFixture } from "../../../helpers/txn_world.ts";
 
 test("[TXN-110] [TXN-111] lock() locks immediately in pessimistic mode and at commit in optimistic mode", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
   for (const mode of ["optimistic", "pessimistic"] as const) {
-    const txn = await begin(world, client, { mode });
+    const txn = await begin(fixture, client, { mode });
     client.sent.length = 0;
     await clock.run(txn.lock(["a", "b"]));
     assert.equal(client.bodies("KvPessimisticLock").length, mode === "pessimistic" ? 1 : 0);
-    assert.equal((await locksIn(world, client)).length, mode === "pessimistic" ? 2 : 0);
+    assert.equal((await locksIn(fixture, client)).length, mode === "pessimistic" ? 2 : 0);
     txn.put("c", "1");
     await clock.run(txn.commit());
     // In both modes, locked keys are prewritten as Op.Lock.
@@ -31,25 +39,24 @@ test("[TXN-110] [TXN-111] lock() locks immediately in pessimistic mode and at co
 });
 
 test("[TXN-111] lock() copies the caller's key bytes", async () => {
-  await using world = await startTxnFixture();
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startTxnFixture();
+  const client = await openRecording(fixture);
+  const txn = await begin(fixture, client);
   const key = utf8Encode("a");
-  await world.clock.run(txn.lock([key]));
+  await fixture.clock.run(txn.lock([key]));
   key.fill(0x7a);
   client.sent.length = 0;
-  await world.clock.run(txn.lock(["a"]));
+  await fixture.clock.run(txn.lock(["a"]));
   assert.deepEqual(client.sent, []);
-  await world.clock.run(txn.rollback());
-  assert.deepEqual(await locksIn(world, client), []);
+  await fixture.clock.run(txn.rollback());
+  assert.deepEqual(await locksIn(fixture, client), []);
 });
 
 test("[TXN-111] a PessimisticLock request has the expected keys, primary, timestamps and TTL", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { a: "1" });
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { a: "1" });
+  const txn = await begin(fixture, client);
   await clock.advance(3_000);
   client.sent.length = 0;
   await clock.run(txn.lock(["b", "a", "b"]));
@@ -83,7 +90,7 @@ test("[TXN-111] a PessimisticLock request has the expected keys, primary, timest
   assert.equal(insert?.isFirstLock, false);
   assert.deepEqual(insert?.primaryLock, utf8Encode("a"));
   await clock.run(txn.rollback());
-  const other = await begin(world, client);
+  const other = await begin(fixture, client);
   client.sent.length = 0;
   await clock.run(other.lock(["a"]));
   // A transaction without locks cannot be in a deadlock.
@@ -92,10 +99,10 @@ test("[TXN-111] a PessimisticLock request has the expected keys, primary, timest
 });
 
 test("[TXN-111] the primary is locked before keys in other regions, and lock calls are serialized", async () => {
-  await using world = await startTxnFixture({ splitKeys: ["m", "t"] });
-  const { clock } = world;
+  await using fixture = await startTxnFixture({ splitKeys: ["m", "t"] });
+  const { clock } = fixture;
   const order: string[] = [];
-  const client = await openRecording(world, {
+  const client = await openRecording(fixture, {
     interceptors: [async (call, next) => {
       if (call.method !== "KvPessimisticLock") return await next(call);
       const keys = keysOf(call.request as never).join();
@@ -105,20 +112,19 @@ test("[TXN-111] the primary is locked before keys in other regions, and lock cal
       return reply;
     }],
   });
-  const txn = await begin(world, client);
+  const txn = await begin(fixture, client);
   await clock.run(Promise.all([txn.lock(["z", "n", "a"]), txn.lock(["b"])]));
   assert.deepEqual(order, ["> a", "< a", "> n", "> z", "< n", "< z", "> b", "< b"]);
-  assert.equal((await locksIn(world, client, ["a", "n", "z"])).length, 4);
+  assert.equal((await locksIn(fixture, client, ["a", "n", "z"])).length, 4);
   await clock.run(txn.rollback());
 });
 
 test("[TXN-112] a locked key is not locked again, and reads return its latest value", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { a: "1", b: "2" });
-  const txn = await begin(world, client);
-  await seed(world, client, { a: "new" });
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { a: "1", b: "2" });
+  const txn = await begin(fixture, client);
+  await seed(fixture, client, { a: "new" });
   await clock.run(txn.lock(["a"]));
   client.sent.length = 0;
   // Newer than the snapshot, and stable while the lock is held.
@@ -134,11 +140,10 @@ test("[TXN-112] a locked key is not locked again, and reads return its latest va
 });
 
 test("[TXN-112] insert() throws immediately if a lock call found that the key exists", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { a: "1" });
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { a: "1" });
+  const txn = await begin(fixture, client);
   await clock.run(txn.lock(["a", "b"]));
   client.sent.length = 0;
   assert.throws(() => txn.insert("a", "2"), (error) => error instanceof KeyExistsError);
@@ -148,43 +153,41 @@ test("[TXN-112] insert() throws immediately if a lock call found that the key ex
   txn.insert("a", "3");
   assert.deepEqual(client.sent, []);
   await clock.run(txn.commit());
-  assert.equal(await valueOf(world, client, "a"), "3");
-  assert.equal(await valueOf(world, client, "b"), "2");
+  assert.equal(await valueOf(fixture, client, "a"), "3");
+  assert.equal(await valueOf(fixture, client, "b"), "2");
 });
 
 test("[TXN-114] getForUpdate() requests values, and hasForUpdate() only existence", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { a: "1", b: "2" });
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { a: "1", b: "2" });
   for (const fairLocking of [true, false]) {
-    const txn = await begin(world, client, { fairLocking });
-    await seed(world, client, { a: "new" });
+    const txn = await begin(fixture, client, { fairLocking });
+    await seed(fixture, client, { a: "new" });
     client.sent.length = 0;
     assert.equal(text(await clock.run(txn.getForUpdate("a"))), "new");
     assert.equal(await clock.run(txn.getForUpdate("missing")), undefined);
     assert.equal(await clock.run(txn.hasForUpdate("b")), true);
     assert.equal(await clock.run(txn.hasForUpdate("nothing")), false);
-    const asked = client.bodies("KvPessimisticLock")
+    const flags = client.bodies("KvPessimisticLock")
       .map(({ returnValues, checkExistence }) => [returnValues, checkExistence]);
-    assert.deepEqual(asked, [[true, false], [true, false], [false, true], [false, true]]);
-    assert.equal((await locksIn(world, client)).length, 4);
+    assert.deepEqual(flags, [[true, false], [true, false], [false, true], [false, true]]);
+    assert.equal((await locksIn(fixture, client)).length, 4);
     // Buffered writes take precedence.
     txn.put("own", "3");
     txn.delete("b");
     assert.equal(text(await clock.run(txn.getForUpdate("own"))), "3");
     assert.equal(await clock.run(txn.hasForUpdate("b")), false);
     await clock.run(txn.rollback());
-    await seed(world, client, { a: "1" });
+    await seed(fixture, client, { a: "1" });
   }
 });
 
 test("[TXN-114] batchGetForUpdate() sends one request per region", async () => {
-  await using world = await startTxnFixture({ splitKeys: ["m"] });
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { a: "1", b: "2", y: "3" });
-  const txn = await begin(world, client);
+  await using fixture = await startRecording({ splitKeys: ["m"] });
+  const { client, clock } = fixture;
+  await seed(fixture, client, { a: "1", b: "2", y: "3" });
+  const txn = await begin(fixture, client);
   client.sent.length = 0;
   const found = await clock.run(txn.batchGetForUpdate(["z", "y", "b", "a"]));
   assert.deepEqual(["a", "b", "y", "z"].map((key) => text(found.get(key))), ["1", "2", "3", undefined]);
@@ -193,12 +196,11 @@ test("[TXN-114] batchGetForUpdate() sends one request per region", async () => {
 });
 
 test("[TXN-115] onlyIfExists does not lock a missing key", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { a: "1", c: "3" });
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { a: "1", c: "3" });
   for (const fairLocking of [true, false]) {
-    const txn = await begin(world, client, { fairLocking });
+    const txn = await begin(fixture, client, { fairLocking });
     client.sent.length = 0;
     assert.equal(await clock.run(txn.getForUpdate("b", { onlyIfExists: true })), undefined);
     assert.equal(await clock.run(txn.hasForUpdate("d", { onlyIfExists: true })), false);
@@ -206,29 +208,28 @@ test("[TXN-115] onlyIfExists does not lock a missing key", async () => {
     for (const body of client.bodies("KvPessimisticLock")) {
       assert.deepEqual([body.lockOnlyIfExists, body.returnValues], [true, true]);
     }
-    assert.deepEqual(await locksIn(world, client), [`a@${txn.startTs}`]);
+    assert.deepEqual(await locksIn(fixture, client), [`a@${txn.startTs}`]);
     const found = await clock.run(txn.batchGetForUpdate(["a", "b", "c"], { onlyIfExists: true }));
     assert.deepEqual([...found].map(([, value]) => text(value)), ["1", "3"]);
-    assert.deepEqual(await locksIn(world, client), [`a@${txn.startTs}`, `c@${txn.startTs}`]);
+    assert.deepEqual(await locksIn(fixture, client), [`a@${txn.startTs}`, `c@${txn.startTs}`]);
     txn.put("z", "1");
     await clock.run(txn.commit());
-    assert.deepEqual(await locksIn(world, client), []);
+    assert.deepEqual(await locksIn(fixture, client), []);
   }
 });
 
 test("[TXN-115] [T-37] with onlyIfExists, the first existing key of a batch becomes the primary", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { c: "3", d: "4", e: "5" });
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { c: "3", d: "4", e: "5" });
+  const txn = await begin(fixture, client);
   client.sent.length = 0;
   const found = await clock.run(txn.batchGetForUpdate(["a", "b", "c", "d", "e"], { onlyIfExists: true }));
   assert.deepEqual([...found].map(([, value]) => text(value)), ["3", "4", "5"]);
   const sent = client.bodies("KvPessimisticLock").map((body) => [keysOf(body), text(body.primaryLock)]);
   // One key per request until there is a primary, then the rest in one batch.
   assert.deepEqual(sent, [[["a"], "a"], [["b"], "b"], [["c"], "c"], [["d", "e"], "c"]]);
-  assert.deepEqual(await locksIn(world, client), ["c", "d", "e"].map((key) => `${key}@${txn.startTs}`));
+  assert.deepEqual(await locksIn(fixture, client), ["c", "d", "e"].map((key) => `${key}@${txn.startTs}`));
   await clock.advance(15_000);
   assert.deepEqual(client.bodies("KvTxnHeartBeat").map(({ primaryLock }) => text(primaryLock)), ["c"]);
   txn.put("x", "1");
@@ -237,11 +238,10 @@ test("[TXN-115] [T-37] with onlyIfExists, the first existing key of a batch beco
 });
 
 test("[TXN-115] [T-37] a key skipped by onlyIfExists gets no heartbeat, and the next locked key is the primary", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { b: "1" });
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { b: "1" });
+  const txn = await begin(fixture, client);
   client.sent.length = 0;
   await clock.run(txn.getForUpdate("a", { onlyIfExists: true }));
   await clock.advance(30_000);

@@ -12,81 +12,82 @@ import { LockClock } from "../../../../src/txn/locks/lock_clock.ts";
 import { type Timestamp, timestampOf } from "../../../../src/types.ts";
 import { operationOn } from "../../../helpers/fake_regions.ts";
 import { SnapshotFixture } from "../../../helpers/snapshot_world.ts";
+import { hasKind } from "../../../helpers/error_kind.ts";
 
-interface Bench {
+interface Fixture {
   readonly clock: ManualClock;
   readonly locks: LockClock;
   readonly events: ClientEvent[];
   /** Queued TSO responses; a request hangs if the queue is empty. */
-  readonly answers: (Timestamp | Error)[];
-  asked(): number;
+  readonly responses: (Timestamp | Error)[];
+  requests(): number;
   now(timeoutMs?: number): Promise<Timestamp>;
 }
 
-function bench(): Bench {
+function setUp(): Fixture {
   const clock = new ManualClock();
   const events: ClientEvent[] = [];
-  const answers: (Timestamp | Error)[] = [];
-  let asked = 0;
+  const responses: (Timestamp | Error)[] = [];
+  let requests = 0;
   const locks = new LockClock({
     timestamp: (operation) => {
-      asked++;
-      const answer = answers.shift();
-      if (answer === undefined) {
+      requests++;
+      const response = responses.shift();
+      if (response === undefined) {
         return new Promise((_, reject) => operation.deadline.onExpired("get a timestamp", reject));
       }
-      return answer instanceof Error ? Promise.reject(answer) : Promise.resolve(answer);
+      return response instanceof Error ? Promise.reject(response) : Promise.resolve(response);
     },
   }, (event) => events.push(event));
   return {
     clock,
     locks,
     events,
-    answers,
-    asked: () => asked,
+    responses,
+    requests: () => requests,
     now: (timeoutMs = 10_000) => clock.run(locks.now(operationOn(clock, { timeoutMs }))),
   };
 }
 
 const T = (ms: bigint): Timestamp => timestampOf(ms, 0n);
-const AWAY = new TikvError("connection", "PD is unreachable");
+const UNREACHABLE = new TikvError("connection", "PD is unreachable");
 
 test("[TXN-007] [ORA-006] now() caches a timestamp for 200 ms", async () => {
-  const { clock, answers, asked, now } = bench();
-  answers.push(T(1_000n), T(2_000n));
+  const { clock, responses, requests, now } = setUp();
+  responses.push(T(1_000n), T(2_000n));
   assert.equal(await now(), T(1_000n));
   await clock.advance(199);
-  assert.deepEqual([await now(), asked()], [T(1_000n), 1]);
+  assert.deepEqual([await now(), requests()], [T(1_000n), 1]);
   await clock.advance(1);
-  assert.deepEqual([await now(), asked()], [T(2_000n), 2]);
+  assert.deepEqual([await now(), requests()], [T(2_000n), 2]);
 });
 
 test("[TXN-007] [ORA-006] now() refetches once if the cached timestamp is below the requested minimum", async () => {
-  const { clock, locks, answers, now, asked } = bench();
-  answers.push(T(1_000n), T(1_100n));
+  const { clock, locks, responses, now, requests } = setUp();
+  responses.push(T(1_000n), T(1_100n));
   assert.equal(await now(), T(1_000n));
   const operation = operationOn(clock);
-  assert.deepEqual([await locks.now(operation, T(1_000n)), asked()], [T(1_000n), 1]);
-  assert.deepEqual([await locks.now(operation, T(1_050n)), asked()], [T(1_100n), 2]);
+  assert.deepEqual([await locks.now(operation, T(1_000n)), requests()], [T(1_000n), 1]);
+  assert.deepEqual([await locks.now(operation, T(1_050n)), requests()], [T(1_100n), 2]);
   // The result may still be below the minimum; the caller must check.
-  answers.push(T(1_101n));
-  assert.deepEqual([await locks.now(operation, T(9_000n)), asked()], [T(1_101n), 3]);
+  responses.push(T(1_101n));
+  assert.deepEqual([await locks.now(operation, T(9_000n)), requests()], [T(1_101n), 3]);
 });
 
 test("[TXN-007] [ORA-006] timestamp() updates the cached timestamp, which never decreases", async () => {
-  const { clock, locks, answers, now, asked } = bench();
-  answers.push(T(5_000n), T(3_000n), T(4_000n));
+  const { clock, locks, responses, now, requests } = setUp();
+  responses.push(T(5_000n), T(3_000n), T(4_000n));
   const operation = operationOn(clock);
   assert.equal(await locks.timestamp(operation), T(5_000n));
-  assert.deepEqual([await now(), asked()], [T(5_000n), 1]);
+  assert.deepEqual([await now(), requests()], [T(5_000n), 1]);
   // `timestamp()` returns PD's value unchanged; `now()` returns the maximum.
   assert.equal(await locks.timestamp(operation), T(3_000n));
   assert.equal(await now(), T(5_000n));
 });
 
 test("[TXN-007] [ORA-006] now() falls back to the cached timestamp while PD is unreachable, unless the caller times out", async () => {
-  const { clock, answers, events, now } = bench();
-  answers.push(T(1_000n), AWAY);
+  const { clock, responses, events, now } = setUp();
+  responses.push(T(1_000n), UNREACHABLE);
   await now();
   await clock.advance(60_000);
   assert.equal(await now(), T(1_000n));
@@ -95,21 +96,21 @@ test("[TXN-007] [ORA-006] now() falls back to the cached timestamp while PD is u
   const before = clock.now();
   assert.equal(await now(), T(1_000n));
   assert.equal(clock.now() - before, 1_000);
-  await assert.rejects(now(500), (error) => TikvError.is(error) && error.kind === "timeout");
+  await assert.rejects(now(500), hasKind("timeout"));
 });
 
 test("[TXN-007] [ORA-006] without a cached timestamp, now() waits for PD or fails with its error", async () => {
-  const { answers, now } = bench();
-  answers.push(AWAY);
-  await assert.rejects(now(), (error) => error === AWAY);
-  answers.push(T(7_000n));
+  const { responses, now } = setUp();
+  responses.push(UNREACHABLE);
+  await assert.rejects(now(), (error) => error === UNREACHABLE);
+  responses.push(T(7_000n));
   assert.equal(await now(), T(7_000n));
 });
 
 test("[T-22] [TXN-007] [ORA-006] locks expire by TSO time, regardless of the local clock", async () => {
-  await using world = await SnapshotFixture.start();
-  const startTs = await world.ts();
-  await world.prewrite(["p", "s"], { startTs, ttlMs: 30_000n });
+  await using fixture = await SnapshotFixture.start();
+  const startTs = await fixture.ts();
+  await fixture.prewrite(["p", "s"], { startTs, ttlMs: 30_000n });
   const lock = create(LockInfoSchema, {
     key: utf8Encode("s"),
     primaryLock: utf8Encode("p"),
@@ -119,16 +120,16 @@ test("[T-22] [TXN-007] [ORA-006] locks expire by TSO time, regardless of the loc
   });
   const resolve = async (): Promise<number> => {
     const options = { callerTs: 0n, mode: "write" } as const;
-    return (await world.run(world.locks.resolve([lock], options, world.operation()))).waitMs;
+    return (await fixture.run(fixture.locks.resolve([lock], options, fixture.operation()))).waitMs;
   };
   // The TTL has elapsed locally, but not for PD, whose clock was set back.
-  world.clock.jumpWall(-60_000);
-  await world.clock.advance(40_000);
+  fixture.clock.jumpWall(-60_000);
+  await fixture.clock.advance(40_000);
   assert.ok(await resolve() > 29_000);
-  assert.deepEqual(await world.lockedKeys(), ["p", "s"]);
+  assert.deepEqual(await fixture.lockedKeys(), ["p", "s"]);
   // The TSO jumps ahead while almost no local time passes.
-  world.cluster.jumpTso(60_000);
-  await world.clock.advance(200);
+  fixture.cluster.jumpTso(60_000);
+  await fixture.clock.advance(200);
   assert.equal(await resolve(), 0);
-  assert.deepEqual(await world.lockedKeys(), []);
+  assert.deepEqual(await fixture.lockedKeys(), []);
 });

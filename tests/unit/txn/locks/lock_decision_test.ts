@@ -71,9 +71,9 @@ test("[TXN-160] [TXN-162] [TXN-163] classifyLock() maps each lock type and prima
     [PESSIMISTIC, { state: "released" }, {}, "release"],
     [PUT, { state: "released" }, {}, "fail"],
   ];
-  for (const [one, answer, facts, step] of rows) {
-    const found = classifyLock(one, answer, { ...FRESH, ...facts });
-    assert.equal(LOCK_STEPS[found], step, `${one.lockType} ${answer.state} ${JSON.stringify(facts)}`);
+  for (const [one, status, conditions, step] of rows) {
+    const found = classifyLock(one, status, { ...FRESH, ...conditions });
+    assert.equal(LOCK_STEPS[found], step, `${one.lockType} ${status.state} ${JSON.stringify(conditions)}`);
   }
 });
 
@@ -100,8 +100,8 @@ test("[TXN-149] [T-50] readActionOf() reads through earlier commits and ignores 
     [{ state: "committed", commitTs: 11n }, 10n, "ignore"],
     [{ state: "released" }, 10n, "retry"],
   ];
-  for (const [status, readTs, verdict] of rows) {
-    assert.equal(readActionOf(status, readTs), verdict, status.state);
+  for (const [status, readTs, action] of rows) {
+    assert.equal(readActionOf(status, readTs), action, status.state);
   }
 });
 
@@ -132,7 +132,7 @@ test("[TXN-160] [T-26] primaryStatusOf() distinguishes a released pessimistic lo
     primaryStatusOf({ ...reply, error: create(KeyErrorSchema, { txnNotFound: {} }) }),
     primaryStatusOf({ ...reply, error: create(KeyErrorSchema, { primaryMismatch: {} }) }),
     primaryStatusOf({ ...reply, error: create(KeyErrorSchema, { abort: "x" }) }),
-  ].map((answer) => answer?.state);
+  ].map((status) => status?.state);
   assert.deepEqual(states, [
     "alive",
     "alive",

@@ -11,25 +11,25 @@ import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts"
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 /** Returns the keys of each PessimisticLock request since the last call. */
-function asked({ client }: PessimisticLocksFixture): string[][] {
+function takeRequests({ client }: PessimisticLocksFixture): string[][] {
   const keys = client.bodies("KvPessimisticLock").map(keysOf);
   client.sent.length = 0;
   return keys;
 }
 
 /** Returns the locked keys after background releases have finished. */
-async function lockedNow(world: TxnFixture, { client }: PessimisticLocksFixture): Promise<string[]> {
-  await world.clock.advance(500);
-  return (await locksIn(world, client)).map((lock) => lock.split("@")[0] as string);
+async function lockedNow(fixture: TxnFixture, { client }: PessimisticLocksFixture): Promise<string[]> {
+  await fixture.clock.advance(500);
+  return (await locksIn(fixture, client)).map((lock) => lock.split("@")[0] as string);
 }
 
 test("[TXN-121] fair locking locks a single key despite a newer version and returns the conflict timestamp", async () => {
-  await using world = await startTxnFixture();
-  const other = await openRecording(world);
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const other = await openRecording(fixture);
+  const fair = await openLocks(fixture);
   const { locks, client } = fair;
   const forUpdateTs = await fair.timestamp();
-  await seed(world, other, { a: "new" });
+  await seed(fixture, other, { a: "new" });
   locks.startFair();
   client.sent.length = 0;
   const [locked] = await fair.lock(["a"], { forUpdateTs, checksExistence: false });
@@ -47,12 +47,12 @@ test("[TXN-121] fair locking locks a single key despite a newer version and retu
   locks.doneFair();
   assert.deepEqual(fair.held, ["a"]);
   assert.deepEqual([...locks.held], [[utf8Encode("a"), lock]]);
-  await world.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.release(fair.operation()));
 });
 
 test("[TXN-121] without a conflict, the lock has the request's for_update_ts", async () => {
-  await using world = await startTxnFixture();
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const fair = await openLocks(fixture);
   const { locks } = fair;
   locks.startFair();
   const forUpdateTs = await fair.timestamp();
@@ -67,51 +67,51 @@ test("[TXN-121] without a conflict, the lock has the request's for_update_ts", a
   await fair.lock(["b"], { forUpdateTs: await fair.timestamp() });
   locks.doneFair();
   assert.equal(locks.held.get("a")?.forUpdateTs, forUpdateTs);
-  await world.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.release(fair.operation()));
 });
 
 test("[TXN-121] [T-40] a retry reuses the previous attempt's locks and releases those unused for two attempts", async () => {
-  await using world = await startTxnFixture();
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const fair = await openLocks(fixture);
   const { locks } = fair;
   locks.startFair();
   await fair.lock(["a"]);
   await fair.lock(["b"]);
   await fair.lock(["c"]);
-  assert.deepEqual(asked(fair), [["a"], ["b"], ["c"]]);
+  assert.deepEqual(takeRequests(fair), [["a"], ["b"], ["c"]]);
   locks.retryFair();
   // Kept in case the retry needs them.
-  assert.deepEqual(await lockedNow(world, fair), ["a", "b", "c"]);
+  assert.deepEqual(await lockedNow(fixture, fair), ["a", "b", "c"]);
   assert.equal(locks.heldLock(utf8Encode("a")), undefined);
-  asked(fair);
+  takeRequests(fair);
   await fair.lock(["a"]);
   await fair.lock(["b"]);
-  assert.deepEqual(asked(fair), []);
+  assert.deepEqual(takeRequests(fair), []);
   assert.equal(locks.heldLock(utf8Encode("a"))?.exists, false);
   locks.retryFair();
-  assert.deepEqual(await lockedNow(world, fair), ["a", "b"]);
-  asked(fair);
+  assert.deepEqual(await lockedNow(fixture, fair), ["a", "b"]);
+  takeRequests(fair);
   await fair.lock(["a"]);
   await fair.lock(["d"]);
-  assert.deepEqual(asked(fair), [["d"]]);
+  assert.deepEqual(takeRequests(fair), [["d"]]);
   locks.doneFair();
-  assert.deepEqual(await lockedNow(world, fair), ["a", "d"]);
+  assert.deepEqual(await lockedNow(fixture, fair), ["a", "d"]);
   assert.deepEqual(fair.held, ["a", "d"]);
-  await world.clock.run(locks.release(fair.operation()));
-  assert.deepEqual(await lockedNow(world, fair), []);
+  await fixture.clock.run(locks.release(fair.operation()));
+  assert.deepEqual(await lockedNow(fixture, fair), []);
 });
 
 test("[TXN-121] [T-40] a retry locks a key again if it needs existence or a value that is not cached", async () => {
-  await using world = await startTxnFixture();
-  const other = await openRecording(world);
-  await seed(world, other, { a: "1" });
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const other = await openRecording(fixture);
+  await seed(fixture, other, { a: "1" });
+  const fair = await openLocks(fixture);
   const { locks } = fair;
   const nothing = { checksExistence: false };
   const values = { returnsValues: true, checksExistence: false };
   locks.startFair();
   for (
-    const [wishes, isAsked, exists, value] of [
+    const [options, isRequested, exists, value] of [
       [nothing, true, undefined, undefined],
       [nothing, false, undefined, undefined],
       [{}, true, true, undefined],
@@ -121,40 +121,40 @@ test("[TXN-121] [T-40] a retry locks a key again if it needs existence or a valu
       [values, false, true, "1"],
     ] as const
   ) {
-    asked(fair);
-    const [locked] = await fair.lock(["a"], wishes);
-    assert.deepEqual(asked(fair), isAsked ? [["a"]] : []);
+    takeRequests(fair);
+    const [locked] = await fair.lock(["a"], options);
+    assert.deepEqual(takeRequests(fair), isRequested ? [["a"]] : []);
     assert.deepEqual([locked?.exists, text(locked?.value)], [exists, value]);
     locks.retryFair();
   }
   locks.cancelFair();
-  assert.deepEqual(await lockedNow(world, fair), []);
+  assert.deepEqual(await lockedNow(fixture, fair), []);
 });
 
 test("[TXN-121] [T-40] a lock acquired with a conflict caches the value for the retry", async () => {
-  await using world = await startTxnFixture();
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const fair = await openLocks(fixture);
   const { locks } = fair;
   const forUpdateTs = await fair.timestamp();
-  await seed(world, await openRecording(world), { a: "1" });
+  await seed(fixture, await openRecording(fixture), { a: "1" });
   locks.startFair();
   await fair.lock(["a"], { forUpdateTs, checksExistence: false });
   locks.retryFair();
-  asked(fair);
+  takeRequests(fair);
   const [locked] = await fair.lock(["a"], { returnsValues: true, forUpdateTs: await fair.timestamp() });
-  assert.deepEqual(asked(fair), []);
+  assert.deepEqual(takeRequests(fair), []);
   // The retry's for_update_ts is above the conflicting version.
   assert.deepEqual([text(locked?.value), locked?.conflictTs], ["1", 0n]);
   locks.retryFair();
   // A retry must not use a for_update_ts below that version.
   await assert.rejects(fair.lock(["a"], { forUpdateTs }), hasKind("misuse"));
   locks.cancelFair();
-  assert.deepEqual(await lockedNow(world, fair), []);
+  assert.deepEqual(await lockedNow(fixture, fair), []);
 });
 
 test("[TXN-121] [T-38] [T-40] a retry with a new primary locks its keys again and moves the heartbeat", async () => {
-  await using world = await startTxnFixture();
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const fair = await openLocks(fixture);
   const { locks } = fair;
   locks.startFair();
   await fair.lock(["a"]);
@@ -163,7 +163,7 @@ test("[TXN-121] [T-38] [T-40] a retry with a new primary locks its keys again an
   assert.deepEqual(await fair.heartbeats(10_500), ["a"]);
   locks.retryFair();
   assert.equal(locks.primary, undefined);
-  asked(fair);
+  takeRequests(fair);
   await fair.lock(["b"]);
   await fair.lock(["a"]);
   const bodies = fair.client.bodies("KvPessimisticLock").map((
@@ -173,40 +173,40 @@ test("[TXN-121] [T-38] [T-40] a retry with a new primary locks its keys again an
   assert.deepEqual(await fair.heartbeats(21_000), ["b", "b"]);
   // Keys are locked again only if the primary changes.
   locks.retryFair();
-  asked(fair);
+  takeRequests(fair);
   await fair.lock(["a"]);
   assert.deepEqual(text(locks.primary), "a");
-  assert.deepEqual(asked(fair), [["a"]]);
+  assert.deepEqual(takeRequests(fair), [["a"]]);
   locks.retryFair();
   await fair.lock(["a"]);
-  assert.deepEqual(asked(fair), []);
+  assert.deepEqual(takeRequests(fair), []);
   assert.deepEqual(await fair.heartbeats(10_500), ["a"]);
   locks.doneFair();
   assert.deepEqual(text(locks.primary), "a");
-  assert.deepEqual(await lockedNow(world, fair), ["a"]);
+  assert.deepEqual(await lockedNow(fixture, fair), ["a"]);
   assert.deepEqual(await fair.heartbeats(10_500), ["a"]);
-  await world.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.release(fair.operation()));
 });
 
 test("[TXN-121] [T-40] a retry locks a key again once the lock is 18 s old", async () => {
-  await using world = await startTxnFixture();
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const fair = await openLocks(fixture);
   const { locks } = fair;
-  for (const [ageMs, isAsked] of [[17_999, false], [18_000, true]] as const) {
+  for (const [ageMs, isRequested] of [[17_999, false], [18_000, true]] as const) {
     locks.startFair();
     await fair.lock(["a"]);
-    await world.clock.advance(ageMs);
+    await fixture.clock.advance(ageMs);
     locks.retryFair();
-    asked(fair);
+    takeRequests(fair);
     await fair.lock(["a"]);
-    assert.deepEqual(asked(fair), isAsked ? [["a"]] : [], `${ageMs}`);
+    assert.deepEqual(takeRequests(fair), isRequested ? [["a"]] : [], `${ageMs}`);
     locks.cancelFair();
   }
 });
 
 test("[TXN-121] a multi-key call uses WakeUpModeNormal, and its locks still belong to the statement", async () => {
-  await using world = await startTxnFixture();
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const fair = await openLocks(fixture);
   const { locks, client } = fair;
   locks.startFair();
   await fair.lock(["m"]);
@@ -216,25 +216,25 @@ test("[TXN-121] a multi-key call uses WakeUpModeNormal, and its locks still belo
   assert.equal(body?.wakeUpMode, PessimisticLockWakeUpMode.WakeUpModeNormal);
   assert.deepEqual(fair.held, []);
   locks.retryFair();
-  asked(fair);
+  takeRequests(fair);
   // Keeping the previous primary allows its locks to be reused, so only "c" is requested.
   await fair.lock(["a", "c", "m"]);
   assert.equal(text(locks.primary), "m");
-  assert.deepEqual(asked(fair), [["c"]]);
+  assert.deepEqual(takeRequests(fair), [["c"]]);
   locks.doneFair();
   assert.deepEqual(fair.held, ["a", "m", "c"]);
   assert.deepEqual([...locks.held.keys()].map((key) => utf8Decode(key)), ["a", "m", "c"]);
-  assert.deepEqual(await lockedNow(world, fair), ["a", "c", "m"]);
-  await world.clock.run(locks.release(fair.operation()));
-  assert.deepEqual(await lockedNow(world, fair), []);
+  assert.deepEqual(await lockedNow(fixture, fair), ["a", "c", "m"]);
+  await fixture.clock.run(locks.release(fair.operation()));
+  assert.deepEqual(await lockedNow(fixture, fair), []);
 });
 
 test("[TXN-121] [T-35] a failed multi-key call also releases its keys from the previous attempt", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const holder = await begin(world, await openRecording(world));
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
+  const holder = await begin(fixture, await openRecording(fixture));
   await clock.run(holder.lock(["z"]));
-  const fair = await openLocks(world);
+  const fair = await openLocks(fixture);
   const { locks } = fair;
   locks.startFair();
   await fair.lock(["a"]);
@@ -242,19 +242,19 @@ test("[TXN-121] [T-35] a failed multi-key call also releases its keys from the p
   locks.retryFair();
   await assert.rejects(fair.lock(["a", "b", "z"]), (error) => error instanceof LockWaitTimeoutError);
   assert.equal(locks.primary, undefined);
-  assert.deepEqual(await lockedNow(world, fair), ["z"]);
-  asked(fair);
+  assert.deepEqual(await lockedNow(fixture, fair), ["z"]);
+  takeRequests(fair);
   // Released keys must be requested again.
   await fair.lock(["b"]);
-  assert.deepEqual(asked(fair), [["b"]]);
+  assert.deepEqual(takeRequests(fair), [["b"]]);
   locks.cancelFair();
-  assert.deepEqual(await lockedNow(world, fair), ["z"]);
+  assert.deepEqual(await lockedNow(fixture, fair), ["z"]);
   await clock.run(holder.rollback());
 });
 
 test("[TXN-121] [TXN-124] fair locking rejects shared locks and a nested startFair()", async () => {
-  await using world = await startTxnFixture();
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const fair = await openLocks(fixture);
   const { locks } = fair;
   await fair.lock(["a"]);
   locks.startFair();
@@ -262,12 +262,12 @@ test("[TXN-121] [TXN-124] fair locking rejects shared locks and a nested startFa
   assert.throws(() => locks.startFair(), hasKind("misuse"));
   locks.cancelFair();
   await fair.lock(["b"], { isShared: true });
-  await world.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.release(fair.operation()));
 });
 
 test("[TXN-121] [T-38] cancelFair() leaves no lock, primary or heartbeat", async () => {
-  await using world = await startTxnFixture();
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const fair = await openLocks(fixture);
   const { locks } = fair;
   locks.startFair();
   await fair.lock(["a"]);
@@ -277,34 +277,34 @@ test("[TXN-121] [T-38] cancelFair() leaves no lock, primary or heartbeat", async
   locks.cancelFair();
   assert.equal(locks.primary, undefined);
   assert.deepEqual(await fair.heartbeats(30_000), []);
-  assert.deepEqual(await lockedNow(world, fair), []);
+  assert.deepEqual(await lockedNow(fixture, fair), []);
   assert.equal(locks.heldLock(utf8Encode("c")), undefined);
   assert.deepEqual(fair.held, []);
 });
 
 test("[TXN-121] [T-38] cancelFair() keeps a primary from before the statement, and its heartbeat", async () => {
-  await using world = await startTxnFixture();
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const fair = await openLocks(fixture);
   const { locks } = fair;
   await fair.lock(["p"]);
   locks.startFair();
   await fair.lock(["a"]);
   locks.retryFair();
   assert.equal(text(locks.primary), "p");
-  asked(fair);
+  takeRequests(fair);
   await fair.lock(["a"]);
-  assert.deepEqual(asked(fair), []);
+  assert.deepEqual(takeRequests(fair), []);
   locks.cancelFair();
   assert.equal(text(locks.primary), "p");
   assert.deepEqual(await fair.heartbeats(10_500), ["p"]);
-  assert.deepEqual(await lockedNow(world, fair), ["p"]);
-  await world.clock.run(locks.release(fair.operation()));
+  assert.deepEqual(await lockedNow(fixture, fair), ["p"]);
+  await fixture.clock.run(locks.release(fair.operation()));
   assert.deepEqual(await fair.heartbeats(30_000), []);
 });
 
 test("[TXN-121] [T-38] a statement whose last attempt locked nothing leaves no lock, primary or heartbeat", async () => {
-  await using world = await startTxnFixture();
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const fair = await openLocks(fixture);
   const { locks } = fair;
   locks.startFair();
   await fair.lock(["a"]);
@@ -312,33 +312,33 @@ test("[TXN-121] [T-38] a statement whose last attempt locked nothing leaves no l
   locks.doneFair();
   assert.equal(locks.primary, undefined);
   assert.deepEqual(await fair.heartbeats(30_000), []);
-  assert.deepEqual(await lockedNow(world, fair), []);
+  assert.deepEqual(await lockedNow(fixture, fair), []);
   // The next lock call picks a new primary.
   await fair.lock(["b"]);
   assert.equal(text(locks.primary), "b");
   assert.deepEqual(await fair.heartbeats(10_500), ["b"]);
-  await world.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.release(fair.operation()));
 });
 
 test("[TXN-121] [T-38] the heartbeat stops when the statement's only lock is released", async () => {
-  await using world = await startTxnFixture();
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const fair = await openLocks(fixture);
   const { locks } = fair;
   locks.startFair();
   await fair.lock(["a"]);
   locks.retryFair();
   locks.retryFair();
-  assert.deepEqual(await lockedNow(world, fair), []);
+  assert.deepEqual(await lockedNow(fixture, fair), []);
   assert.deepEqual(await fair.heartbeats(30_000), []);
   await fair.lock(["b"]);
   locks.doneFair();
   assert.deepEqual(await fair.heartbeats(10_500), ["b"]);
-  await world.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.release(fair.operation()));
 });
 
 test("[TXN-121] [T-41] an exception in doneFair() still ends the statement", async () => {
-  await using world = await startTxnFixture();
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const fair = await openLocks(fixture);
   const { locks } = fair;
   locks.startFair();
   await fair.lock(["a"]);
@@ -353,15 +353,15 @@ test("[TXN-121] [T-41] an exception in doneFair() still ends the statement", asy
   locks.startFair();
   await fair.lock(["c"]);
   locks.doneFair();
-  assert.deepEqual(await lockedNow(world, fair), ["a", "b", "c"]);
-  await world.clock.run(locks.release(fair.operation()));
-  assert.deepEqual(await lockedNow(world, fair), []);
+  assert.deepEqual(await lockedNow(fixture, fair), ["a", "b", "c"]);
+  await fixture.clock.run(locks.release(fair.operation()));
+  assert.deepEqual(await lockedNow(fixture, fair), []);
 });
 
 test("[TXN-121] [T-42] an insert checks existence against a lock reused from the previous attempt", async () => {
-  await using world = await startTxnFixture();
-  await seed(world, await openRecording(world), { a: "1" });
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  await seed(fixture, await openRecording(fixture), { a: "1" });
+  const fair = await openLocks(fixture);
   const { locks } = fair;
   locks.startFair();
   await fair.lock(["p"]);
@@ -369,20 +369,20 @@ test("[TXN-121] [T-42] an insert checks existence against a lock reused from the
   await fair.lock(["b"]);
   locks.retryFair();
   await fair.lock(["p"]);
-  asked(fair);
+  takeRequests(fair);
   await assert.rejects(fair.lock(["!a"]), (error) => error instanceof KeyExistsError);
   await fair.lock(["!b"]);
-  assert.deepEqual(asked(fair), []);
+  assert.deepEqual(takeRequests(fair), []);
   locks.cancelFair();
-  assert.deepEqual(await lockedNow(world, fair), []);
+  assert.deepEqual(await lockedNow(fixture, fair), []);
 });
 
 test("[TXN-121] [T-42] an insert that finds a newer version retries before it reports that the key exists", async () => {
-  await using world = await startTxnFixture();
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const fair = await openLocks(fixture);
   const { locks } = fair;
   const forUpdateTs = await fair.timestamp();
-  await seed(world, await openRecording(world), { a: "1" });
+  await seed(fixture, await openRecording(fixture), { a: "1" });
   locks.startFair();
   await assert.rejects(
     fair.lock(["!a"], { forUpdateTs }),
@@ -396,13 +396,13 @@ test("[TXN-121] [T-42] an insert that finds a newer version retries before it re
     (error) => error instanceof KeyExistsError,
   );
   locks.cancelFair();
-  assert.deepEqual(await lockedNow(world, fair), []);
+  assert.deepEqual(await lockedNow(fixture, fair), []);
 });
 
 test("[TXN-121] [TXN-115] fair locking with locksOnlyIfExists does not lock a missing key", async () => {
-  await using world = await startTxnFixture();
-  await seed(world, await openRecording(world), { b: "1" });
-  const fair = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  await seed(fixture, await openRecording(fixture), { b: "1" });
+  const fair = await openLocks(fixture);
   const { locks } = fair;
   const onlyIfExists = { locksOnlyIfExists: true, returnsValues: true, checksExistence: false };
   locks.startFair();
@@ -412,11 +412,11 @@ test("[TXN-121] [TXN-115] fair locking with locksOnlyIfExists does not lock a mi
   await fair.lock(["b"], onlyIfExists);
   assert.equal(text(locks.primary), "b");
   locks.retryFair();
-  asked(fair);
+  takeRequests(fair);
   await fair.lock(["b"], onlyIfExists);
   await fair.lock(["a"], onlyIfExists);
-  assert.deepEqual(asked(fair), [["a"]]);
+  assert.deepEqual(takeRequests(fair), [["a"]]);
   locks.doneFair();
   assert.deepEqual(fair.held, ["b"]);
-  await world.clock.run(locks.release(fair.operation()));
+  await fixture.clock.run(locks.release(fair.operation()));
 });

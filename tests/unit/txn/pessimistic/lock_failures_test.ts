@@ -5,71 +5,77 @@ import { test } from "node:test";
 import { utf8Decode } from "../../../../src/bytes/utf8.ts";
 import { DeadlockError, KeyExistsError, LockWaitTimeoutError, TikvError } from "../../../../src/errors.ts";
 import { fault } from "../../../../src/playground/mod.ts";
-import { begin, keysOf, locksIn, openRecording, seed, text, valueOf } from "../../../helpers/lock_world.ts";
+import {
+  begin,
+  keysOf,
+  locksIn,
+  openRecording,
+  seed,
+  startRecording,
+  text,
+  valueOf,
+} from "../../../helpers/lock_world.ts";
 import { startTxnFixture } from "../../../helpers/txn_world.ts";
 
 const REGIONS = ["a", "n", "z"];
 
 test("[TXN-116] [TXN-118] [T-35] a lock call that fails on one key releases all of its keys", async () => {
-  await using world = await startTxnFixture({ splitKeys: ["m", "t"] });
-  const { clock } = world;
-  const client = await openRecording(world);
-  const holder = await begin(world, client);
+  await using fixture = await startRecording({ splitKeys: ["m", "t"] });
+  const { client, clock } = fixture;
+  const holder = await begin(fixture, client);
   await clock.run(holder.lock(["z"]));
-  const watched = await openRecording(world);
-  const txn = await begin(world, watched);
+  const watched = await openRecording(fixture);
+  const txn = await begin(fixture, watched);
   await clock.run(txn.lock(["b"]));
   await assert.rejects(clock.run(txn.lock(["n", "z"], { waitMs: 0 })), LockWaitTimeoutError);
   await clock.advance(1_000);
-  assert.deepEqual(await locksIn(world, client, REGIONS), [`b@${txn.startTs}`, `z@${holder.startTs}`]);
-  const asked = watched.bodies("KvPessimisticLock").map(({ forUpdateTs = 0n }) => forUpdateTs);
-  const back = watched.bodies("KVPessimisticRollback");
-  assert.deepEqual(back.map(({ keys }) => keys.map(utf8Decode)), [["n"], ["z"]]);
-  for (const { forUpdateTs, startVersion } of back) {
+  assert.deepEqual(await locksIn(fixture, client, REGIONS), [`b@${txn.startTs}`, `z@${holder.startTs}`]);
+  const lockTimestamps = watched.bodies("KvPessimisticLock").map(({ forUpdateTs = 0n }) => forUpdateTs);
+  const releases = watched.bodies("KVPessimisticRollback");
+  assert.deepEqual(releases.map(({ keys }) => keys.map(utf8Decode)), [["n"], ["z"]]);
+  for (const { forUpdateTs, startVersion } of releases) {
     // PessimisticRollback only releases locks at or below its for_update_ts.
-    assert.ok(asked.every((ts) => ts <= forUpdateTs));
+    assert.ok(lockTimestamps.every((ts) => ts <= forUpdateTs));
     assert.equal(startVersion, txn.startTs);
   }
   // The transaction keeps its earlier lock and can commit.
   txn.put("b", "1");
   await clock.run(holder.rollback());
   await clock.run(txn.commit());
-  assert.equal(await valueOf(world, client, "b"), "1");
+  assert.equal(await valueOf(fixture, client, "b"), "1");
 });
 
 test("[TXN-116] [T-35] a key locked with a conflict is released at the conflict timestamp", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const other = await openRecording(world);
-  await seed(world, other, { a: "1" });
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const other = await openRecording(fixture);
+  await seed(fixture, other, { a: "1" });
+  const txn = await begin(fixture, client);
   // The first attempt conflicts with a newer version, and the second throws.
   const failure = new Error("enough");
   let runs = 0;
   const failing = txn.statement(async () => {
     await txn.get("x");
     if (++runs > 1) throw failure;
-    await seed(world, other, { a: "2" });
+    await seed(fixture, other, { a: "2" });
     await txn.lock(["a"]);
   }, { current: true });
   await assert.rejects(clock.run(failing), (error) => error === failure);
   await clock.advance(1_000);
-  assert.deepEqual(await locksIn(world, client), []);
+  assert.deepEqual(await locksIn(fixture, client), []);
   const [lock] = client.bodies("KvPessimisticLock");
-  const [back] = client.bodies("KVPessimisticRollback");
-  assert.ok(lock !== undefined && back !== undefined && back.forUpdateTs > (lock.forUpdateTs ?? 0n));
+  const [release] = client.bodies("KVPessimisticRollback");
+  assert.ok(lock !== undefined && release !== undefined && release.forUpdateTs > (lock.forUpdateTs ?? 0n));
   await clock.run(txn.rollback());
 });
 
 test("[TXN-116] a failed first lock call resets the primary and stops its heartbeat", async () => {
-  await using world = await startTxnFixture({ splitKeys: ["m", "t"] });
-  const { clock } = world;
-  const client = await openRecording(world);
-  const holder = await begin(world, client);
+  await using fixture = await startRecording({ splitKeys: ["m", "t"] });
+  const { client, clock } = fixture;
+  const holder = await begin(fixture, client);
   await clock.run(holder.lock(["z"]));
-  const watched = await openRecording(world);
-  const txn = await begin(world, watched);
+  const watched = await openRecording(fixture);
+  const txn = await begin(fixture, watched);
   await assert.rejects(clock.run(txn.lock(["a", "z"], { waitMs: 0 })), LockWaitTimeoutError);
   await clock.run(holder.rollback());
   await clock.advance(30_000);
@@ -83,17 +89,16 @@ test("[TXN-116] a failed first lock call resets the primary and stops its heartb
   );
   txn.put("z", "1");
   await clock.run(txn.commit());
-  assert.equal(await valueOf(world, client, "z"), "1");
+  assert.equal(await valueOf(fixture, client, "z"), "1");
 });
 
 test("[TXN-116] [T-70] an aborted or timed-out lock call releases its locks", async () => {
-  await using world = await startTxnFixture({ splitKeys: ["m"] });
-  const { clock } = world;
-  const client = await openRecording(world);
+  await using fixture = await startRecording({ splitKeys: ["m"] });
+  const { client, clock } = fixture;
   for (const how of ["abort", "timeout"] as const) {
-    const holder = await begin(world, client);
+    const holder = await begin(fixture, client);
     await clock.run(holder.lock(["z"]));
-    const txn = await begin(world, client);
+    const txn = await begin(fixture, client);
     const controller = new AbortController();
     const reason = new Error("the caller went away");
     const options = how === "abort" ? { signal: controller.signal } : { timeoutMs: 500 };
@@ -104,35 +109,34 @@ test("[TXN-116] [T-70] an aborted or timed-out lock call releases its locks", as
       (error) => how === "abort" ? error === reason : TikvError.is(error),
     );
     await clock.advance(1_500);
-    assert.deepEqual(await locksIn(world, client, ["a", "z"]), [`z@${holder.startTs}`]);
+    assert.deepEqual(await locksIn(fixture, client, ["a", "z"]), [`z@${holder.startTs}`]);
     // A request still queued in the store acquires the lock, which is then released too.
     await clock.run(holder.rollback());
     await clock.run(txn.rollback());
     await clock.advance(1_500);
-    assert.deepEqual(await locksIn(world, client, ["a", "z"]), []);
+    assert.deepEqual(await locksIn(fixture, client, ["a", "z"]), []);
   }
 });
 
 test("[TXN-116] [T-70] a single key is released if its lock response is lost", async () => {
-  await using world = await startTxnFixture();
-  const { clock, cluster } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock, cluster } = fixture;
+  const txn = await begin(fixture, client);
   cluster.faults.add({ method: "KvPessimisticLock" }, fault.dropReply());
   await assert.rejects(clock.run(txn.lock(["a"], { timeoutMs: 2_000 })), (error) => TikvError.is(error));
   cluster.faults.clear();
   await clock.advance(1_000);
   assert.deepEqual(client.bodies("KVPessimisticRollback").map(({ keys }) => keys.map(utf8Decode)), [["a"]]);
-  assert.deepEqual(await locksIn(world, client), []);
+  assert.deepEqual(await locksIn(fixture, client), []);
   await clock.run(txn.rollback());
 });
 
 test("[TXN-116] a key is not locked again until its pending release completes", async () => {
-  await using world = await startTxnFixture({ splitKeys: ["m"] });
-  const { clock } = world;
+  await using fixture = await startTxnFixture({ splitKeys: ["m"] });
+  const { clock } = fixture;
   const order: string[] = [];
   let isSlow = true;
-  const client = await openRecording(world, {
+  const client = await openRecording(fixture, {
     interceptors: [async (call, next) => {
       if (call.method === "KVPessimisticRollback" && isSlow) {
         await new Promise<void>((resolve) => clock.timer(3_000, resolve));
@@ -142,10 +146,10 @@ test("[TXN-116] a key is not locked again until its pending release completes", 
       return reply;
     }],
   });
-  const holder = await begin(world, await openRecording(world));
+  const holder = await begin(fixture, await openRecording(fixture));
   await clock.run(holder.lock(["z"]));
-  const txn = await begin(world, client);
-  await seed(world, await openRecording(world), { a: "1" });
+  const txn = await begin(fixture, client);
+  await seed(fixture, await openRecording(fixture), { a: "1" });
   await assert.rejects(clock.run(txn.lock(["a", "z"], { waitMs: 0 })), LockWaitTimeoutError);
   order.length = 0;
   // The commit locks at startTs, which the in-flight rollback would also release.
@@ -156,16 +160,15 @@ test("[TXN-116] a key is not locked again until its pending release completes", 
   assert.deepEqual(order, ["KVPessimisticRollback", "KVPessimisticRollback", "KvPessimisticLock"]);
   isSlow = false;
   await clock.run(txn.commit());
-  assert.equal(await valueOf(world, client, "b"), "2");
+  assert.equal(await valueOf(fixture, client, "b"), "2");
 });
 
 test("[TXN-116] [T-42] an insert that failed in a statement is checked again when retried", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const other = await openRecording(world);
-  await seed(world, other, { a: "1" });
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const other = await openRecording(fixture);
+  await seed(fixture, other, { a: "1" });
+  const txn = await begin(fixture, client);
   const insert = () =>
     txn.statement(async () => {
       txn.insert("a", "2");
@@ -177,17 +180,16 @@ test("[TXN-116] [T-42] an insert that failed in a statement is checked again whe
   await clock.run(insert());
   await assert.rejects(clock.run(insert()), KeyExistsError);
   await clock.run(txn.commit());
-  assert.equal(await valueOf(world, client, "a"), "2");
+  assert.equal(await valueOf(fixture, client, "a"), "2");
 });
 
 test("[TXN-116] [T-42] an insert whose lock timed out is still checked at commit", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const holder = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const holder = await begin(fixture, client);
   holder.put("a", "1");
   await clock.run(holder.lock(["a"]));
-  const txn = await begin(world, client);
+  const txn = await begin(fixture, client);
   txn.insert("a", "2");
   await assert.rejects(clock.run(txn.lock(["a"], { waitMs: 0 })), LockWaitTimeoutError);
   await clock.run(holder.commit());
@@ -195,16 +197,16 @@ test("[TXN-116] [T-42] an insert whose lock timed out is still checked at commit
     clock.run(txn.commit()),
     (error) => TikvError.is(error) && error.kind !== "undetermined",
   );
-  assert.equal(await valueOf(world, client, "a"), "1");
+  assert.equal(await valueOf(fixture, client, "a"), "1");
 });
 
 test("[TXN-120] [TXN-116] a deadlock error carries the wait chain and fails only one transaction", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
   const tag = new Uint8Array([7]);
-  const client = await openRecording(world);
-  const one = await begin(world, client, { resourceGroupTag: tag });
-  const two = await begin(world, client);
+  const client = await openRecording(fixture);
+  const one = await begin(fixture, client, { resourceGroupTag: tag });
+  const two = await begin(fixture, client);
   await clock.run(one.lock(["a"]));
   await clock.run(two.lock(["b"]));
   const waiting = one.lock(["b"]);
@@ -219,7 +221,7 @@ test("[TXN-120] [TXN-116] a deadlock error carries the wait chain and fails only
   ]);
   assert.ok(error.deadlockKeyHash > 0n);
   // "b" was locked by an earlier call, so it is held until the transaction ends.
-  assert.deepEqual(await locksIn(world, client), [`a@${one.startTs}`, `b@${two.startTs}`]);
+  assert.deepEqual(await locksIn(fixture, client), [`a@${one.startTs}`, `b@${two.startTs}`]);
   await clock.run(two.rollback());
   await clock.run(waiting);
   one.put("a", "1");
@@ -227,12 +229,12 @@ test("[TXN-120] [TXN-116] a deadlock error carries the wait chain and fails only
 });
 
 test("[TXN-116] [T-36] a deadlock is reported only after the call's keys are released", async () => {
-  await using world = await startTxnFixture({ splitKeys: ["m"] });
-  const { clock } = world;
+  await using fixture = await startTxnFixture({ splitKeys: ["m"] });
+  const { clock } = fixture;
   const order: string[] = [];
-  let letGo = (): void => {};
-  const held = new Promise<void>((resolve) => letGo = resolve);
-  const client = await openRecording(world, {
+  let unblock = (): void => {};
+  const held = new Promise<void>((resolve) => unblock = resolve);
+  const client = await openRecording(fixture, {
     interceptors: [async (call, next) => {
       // Delays the second request until the other transaction waits for the first key.
       if (call.method === "KvPessimisticLock" && keysOf(call.request as never).includes("z")) await held;
@@ -244,9 +246,9 @@ test("[TXN-116] [T-36] a deadlock is reported only after the call's keys are rel
       return reply;
     }],
   });
-  const other = await begin(world, await openRecording(world));
+  const other = await begin(fixture, await openRecording(fixture));
   await clock.run(other.lock(["z"]));
-  const txn = await begin(world, client);
+  const txn = await begin(fixture, client);
   const failing = txn.lock(["a", "z"]).catch((error) => {
     order.push("rejected");
     return error;
@@ -254,7 +256,7 @@ test("[TXN-116] [T-36] a deadlock is reported only after the call's keys are rel
   await clock.advance(100);
   const waiting = other.lock(["a"]);
   await clock.advance(100);
-  letGo();
+  unblock();
   assert.ok(await clock.run(failing) instanceof DeadlockError);
   assert.deepEqual(order, ["released", "released", "rejected"]);
   await clock.run(waiting);
@@ -263,14 +265,13 @@ test("[TXN-116] [T-36] a deadlock is reported only after the call's keys are rel
 });
 
 test("[TXN-112] a PessimisticLock is retried after UndeterminedResult", async () => {
-  await using world = await startTxnFixture();
-  const { clock, cluster } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { a: "1" });
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock, cluster } = fixture;
+  await seed(fixture, client, { a: "1" });
+  const txn = await begin(fixture, client);
   cluster.faults.add({ method: "KvPessimisticLock", times: 1 }, fault.undeterminedResult());
   assert.equal(text(await clock.run(txn.getForUpdate("a"))), "1");
   txn.put("a", "2");
   await clock.run(txn.commit());
-  assert.equal(await valueOf(world, client, "a"), "2");
+  assert.equal(await valueOf(fixture, client, "a"), "2");
 });

@@ -6,16 +6,16 @@ import { test } from "node:test";
 import { KeyExistsError, LockWaitTimeoutError, TikvError, TimeoutError } from "../../../../src/errors.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { openLocks } from "../../../helpers/fair_world.ts";
-import { begin, keysOf, locksIn, openRecording, seed, text, valueOf } from "../../../helpers/lock_world.ts";
+import { begin, keysOf, locksIn, seed, startRecording, text, valueOf } from "../../../helpers/lock_world.ts";
 import { startTxnFixture } from "../../../helpers/txn_world.ts";
+import { hasKind } from "../../../helpers/error_kind.ts";
 
 test("[TXN-113] a lock call queued behind another honors its own timeout and signal", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const holder = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const holder = await begin(fixture, client);
   await clock.run(holder.lock(["a"]));
-  const txn = await begin(world, client);
+  const txn = await begin(fixture, client);
   const beganAt = clock.now();
   const slow = txn.lock(["a"], { timeoutMs: 5_000 });
   const controller = new AbortController();
@@ -31,81 +31,79 @@ test("[TXN-113] a lock call queued behind another honors its own timeout and sig
   await clock.advance(1_000);
   await clock.run(holder.rollback());
   await clock.run(Promise.all([slow, last]));
-  const asked = client.bodies("KvPessimisticLock").filter(({ startVersion }) => startVersion === txn.startTs);
-  assert.deepEqual(new Set(asked.flatMap(keysOf)), new Set(["a", "d"]));
+  const requests = client.bodies("KvPessimisticLock").filter(({ startVersion }) =>
+    startVersion === txn.startTs
+  );
+  assert.deepEqual(new Set(requests.flatMap(keysOf)), new Set(["a", "d"]));
   await clock.run(txn.rollback());
 });
 
 test("[TXN-112] [T-39] concurrent calls lock a key once, and the transaction commits", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { a: "1" });
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { a: "1" });
   for (const fairLocking of [true, false]) {
-    const txn = await begin(world, client, { fairLocking });
+    const txn = await begin(fixture, client, { fairLocking });
     const calls = [txn.getForUpdate("a"), txn.getForUpdate("a"), txn.batchGetForUpdate(["a", "b"])] as const;
     const [first, second, both] = await clock.run(Promise.all(calls));
     assert.deepEqual([first, second, both.get("a")].map(text), ["1", "1", "1"]);
-    const asked = client.bodies("KvPessimisticLock").filter(({ startVersion }) =>
+    const requests = client.bodies("KvPessimisticLock").filter(({ startVersion }) =>
       startVersion === txn.startTs
     );
-    assert.deepEqual(asked.map(keysOf), [["a"], ["b"]]);
+    assert.deepEqual(requests.map(keysOf), [["a"], ["b"]]);
     txn.put("a", "1");
     await clock.run(txn.commit());
   }
 });
 
 test("[TXN-116] a failed lock call keeps the keys locked by a concurrent call", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const holder = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const holder = await begin(fixture, client);
   await clock.run(holder.lock(["z"]));
-  const txn = await begin(world, client);
+  const txn = await begin(fixture, client);
   const locking = txn.lock(["a"]);
   await assert.rejects(clock.run(txn.lock(["a", "z"], { waitMs: 0 })), LockWaitTimeoutError);
   await clock.run(locking);
   await clock.advance(1_000);
-  assert.deepEqual(await locksIn(world, client), [`a@${txn.startTs}`, `z@${holder.startTs}`]);
+  assert.deepEqual(await locksIn(fixture, client), [`a@${txn.startTs}`, `z@${holder.startTs}`]);
   await clock.run(txn.rollback());
   await clock.run(holder.rollback());
 });
 
 test("[TXN-112] an insert fails the commit if an in-flight lock finds that the key exists", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { a: "1" });
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { a: "1" });
   for (const commit of ["auto", "2pc"] as const) {
-    const txn = await begin(world, client, { commit });
+    const txn = await begin(fixture, client, { commit });
     const locking = txn.lock(["a"]);
     txn.insert("a", "2");
     await clock.run(locking);
     await assert.rejects(clock.run(txn.commit()), KeyExistsError);
     await clock.advance(1_000);
-    assert.deepEqual(await locksIn(world, client), []);
-    assert.equal(await valueOf(world, client, "a"), "1");
+    assert.deepEqual(await locksIn(fixture, client), []);
+    assert.equal(await valueOf(fixture, client, "a"), "1");
   }
 });
 
 test("a write during an in-flight shared lock of the key fails the commit", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client);
   await clock.run(txn.lock(["p"]));
   const locking = txn.lock(["a"], { shared: true });
   txn.put("a", "1");
   await clock.run(locking);
-  await assert.rejects(clock.run(txn.commit()), (error) => TikvError.is(error) && error.kind === "misuse");
+  await assert.rejects(clock.run(txn.commit()), hasKind("misuse"));
   await clock.advance(1_000);
-  assert.deepEqual(await locksIn(world, client), []);
+  assert.deepEqual(await locksIn(fixture, client), []);
 });
 
 test("[TXN-121] a statement's earlier lock is released if the call that reuses it times out", async () => {
-  await using world = await startTxnFixture();
-  const { clock, cluster } = world;
-  const { lock, locks, client, operation } = await openLocks(world);
+  await using fixture = await startTxnFixture();
+  const { clock, cluster } = fixture;
+  const { lock, locks, client, operation } = await openLocks(fixture);
   locks.startFair();
   await lock(["a"]);
   await lock(["c"]);
@@ -131,15 +129,14 @@ test("[TXN-121] a statement's earlier lock is released if the call that reuses i
   );
   await clock.run(locks.release(operation()));
   await clock.advance(5_000);
-  assert.deepEqual(await locksIn(world, client), []);
+  assert.deepEqual(await locksIn(fixture, client), []);
 });
 
 test("[TXN-116] [T-70] a timed-out callback also releases keys whose lock response was lost", async () => {
-  await using world = await startTxnFixture();
-  const { clock, cluster } = world;
-  const client = await openRecording(world);
+  await using fixture = await startRecording();
+  const { client, clock, cluster } = fixture;
   const lost = cluster.faults.add({ method: "KvPessimisticLock" }, fault.dropReply());
-  const backLost = cluster.faults.add({ method: "KVPessimisticRollback" }, fault.dropRequest());
+  const rollbackLost = cluster.faults.add({ method: "KVPessimisticRollback" }, fault.dropRequest());
   const running = client.txns.run(async (txn) => {
     await assert.rejects(txn.lock(["a"], { timeoutMs: 500 }), TikvError);
     await new Promise<void>((resolve) => clock.timer(25_000, resolve));
@@ -147,20 +144,19 @@ test("[TXN-116] [T-70] a timed-out callback also releases keys whose lock respon
   clock.timer(22_000, () => {
     // The first PessimisticRollback has failed by now.
     lost[Symbol.dispose]();
-    backLost[Symbol.dispose]();
+    rollbackLost[Symbol.dispose]();
     client.sent.length = 0;
   });
   await assert.rejects(clock.run(running), TimeoutError);
   await clock.advance(3_000);
   assert.equal(client.bodies("KVPessimisticRollback").length, 1);
-  assert.deepEqual(await locksIn(world, client), []);
+  assert.deepEqual(await locksIn(fixture, client), []);
 });
 
 test("rollback after close() emits no warning if the transaction has no locks", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client, { mode: "optimistic" });
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client, { mode: "optimistic" });
   txn.put("a", "1");
   await clock.run(client.parts.close());
   await clock.run(txn.rollback());

@@ -12,13 +12,14 @@ import {
   openRecording,
   type RecordingClient,
   seed,
+  startRecording,
   text,
   valueOf,
 } from "../../../helpers/lock_world.ts";
 import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
 
 /** Returns the promise's error, if any, and the time it took to settle. */
-async function endOf(
+async function settle(
   { clock }: TxnFixture,
   promise: Promise<unknown>,
 ): Promise<{ error: unknown; tookMs: number }> {
@@ -30,21 +31,21 @@ async function endOf(
   return await clock.run(ended);
 }
 
-function asked({ sent }: RecordingClient): bigint[] {
+function statusChecks({ sent }: RecordingClient): bigint[] {
   return sent.filter(({ method }) => method === "KvCheckTxnStatus")
     .map(({ body }) => (body as CheckTxnStatusRequest).lockTs);
 }
 
 test("[TXN-113] [T-32] waitMs 0 sends a wait_timeout of -1 and fails immediately, naming the holder", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
   for (const fairLocking of [true, false]) {
-    const holder = await begin(world, await openRecording(world));
+    const holder = await begin(fixture, await openRecording(fixture));
     await clock.run(holder.lock(["a"]));
-    const client = await openRecording(world);
-    const txn = await begin(world, client, { fairLocking });
+    const client = await openRecording(fixture);
+    const txn = await begin(fixture, client, { fairLocking });
     client.sent.length = 0;
-    const { error, tookMs } = await endOf(world, txn.lock(["a"], { waitMs: 0 }));
+    const { error, tookMs } = await settle(fixture, txn.lock(["a"], { waitMs: 0 }));
     assert.ok(error instanceof LockWaitTimeoutError);
     assert.deepEqual([error.retry, text(error.key), error.lockTs], ["never", "a", holder.startTs]);
     assert.equal(tookMs, 0);
@@ -60,22 +61,22 @@ test("[TXN-113] [T-32] waitMs 0 sends a wait_timeout of -1 and fails immediately
 });
 
 test("[TXN-113] [T-32] waitMs is split into store waits of at most 1 s, and never 0", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
   for (const fairLocking of [true, false]) {
-    const holder = await begin(world, await openRecording(world));
+    const holder = await begin(fixture, await openRecording(fixture));
     await clock.run(holder.lock(["a"]));
-    const client = await openRecording(world);
-    const txn = await begin(world, client, { fairLocking });
+    const client = await openRecording(fixture);
+    const txn = await begin(fixture, client, { fairLocking });
     client.sent.length = 0;
-    const { error, tookMs } = await endOf(world, txn.lock(["a"], { waitMs: 2_500 }));
+    const { error, tookMs } = await settle(fixture, txn.lock(["a"], { waitMs: 2_500 }));
     assert.ok(error instanceof LockWaitTimeoutError);
     assert.equal(tookMs, 2_500);
     const waits = client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout);
     assert.deepEqual(waits, [1_000n, 1_000n, 500n]);
     client.sent.length = 0;
     // Rounds up to 1 ms, because 0 selects the store's default timeout.
-    assert.equal((await endOf(world, txn.lock(["a"], { waitMs: 0.2 }))).tookMs, 1);
+    assert.equal((await settle(fixture, txn.lock(["a"], { waitMs: 0.2 }))).tookMs, 1);
     assert.deepEqual(client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout), [1n]);
     await clock.run(txn.rollback());
     await clock.run(holder.rollback());
@@ -83,14 +84,14 @@ test("[TXN-113] [T-32] waitMs is split into store waits of at most 1 s, and neve
 });
 
 test("[TXN-113] without waitMs, a lock wait ends at the call's timeout", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const holder = await begin(world, await openRecording(world));
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
+  const holder = await begin(fixture, await openRecording(fixture));
   await clock.run(holder.lock(["a"]));
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  const client = await openRecording(fixture);
+  const txn = await begin(fixture, client);
   client.sent.length = 0;
-  const { error, tookMs } = await endOf(world, txn.lock(["a"], { timeoutMs: 1_400 }));
+  const { error, tookMs } = await settle(fixture, txn.lock(["a"], { timeoutMs: 1_400 }));
   assert.ok(TikvError.is(error));
   assert.equal(error.kind, "timeout");
   assert.equal(tookMs, 1_400);
@@ -101,17 +102,17 @@ test("[TXN-113] without waitMs, a lock wait ends at the call's timeout", async (
   await clock.advance(7_000);
   await clock.run(holder.rollback());
   await clock.run(waiting);
-  assert.deepEqual(await locksIn(world, client), [`a@${txn.startTs}`]);
+  assert.deepEqual(await locksIn(fixture, client), [`a@${txn.startTs}`]);
   await clock.run(txn.rollback());
 });
 
 test("[TXN-113] wait_timeout stays below the attempt timeout", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const holder = await begin(world, await openRecording(world));
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
+  const holder = await begin(fixture, await openRecording(fixture));
   await clock.run(holder.lock(["a"]));
-  const client = await openRecording(world, { attemptTimeoutMs: 1_000 });
-  const txn = await begin(world, client);
+  const client = await openRecording(fixture, { attemptTimeoutMs: 1_000 });
+  const txn = await begin(fixture, client);
   client.sent.length = 0;
   const waiting = txn.lock(["a"]);
   await clock.advance(2_000);
@@ -123,41 +124,41 @@ test("[TXN-113] wait_timeout stays below the attempt timeout", async () => {
 });
 
 test("[TXN-113] an expired lock is resolved even with waitMs 0", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const dead = await openRecording(world, {
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
+  const dead = await openRecording(fixture, {
     interceptors: [(call, next) => call.method === "KvTxnHeartBeat" ? new Promise(() => {}) : next(call)],
   });
-  const holder = await begin(world, dead);
+  const holder = await begin(fixture, dead);
   await clock.run(holder.lock(["a", "b"]));
   await clock.advance(25_000);
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  const client = await openRecording(fixture);
+  const txn = await begin(fixture, client);
   client.sent.length = 0;
   await clock.run(txn.lock(["b"], { waitMs: 0 }));
-  assert.deepEqual(asked(client), [holder.startTs]);
+  assert.deepEqual(statusChecks(client), [holder.startTs]);
   assert.deepEqual(client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout), [-1n, -1n]);
   // The dead transaction's other pessimistic locks in the region are released too.
-  assert.deepEqual(await locksIn(world, client), [`b@${txn.startTs}`]);
+  assert.deepEqual(await locksIn(fixture, client), [`b@${txn.startTs}`]);
   await clock.run(txn.rollback());
 });
 
 test("[TXN-113] [T-32] a lock resolved after waitMs has elapsed is acquired with a final no-wait request", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const dead = await openRecording(world, {
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
+  const dead = await openRecording(fixture, {
     interceptors: [(call, next) => call.method === "KvTxnHeartBeat" ? new Promise(() => {}) : next(call)],
   });
-  const holder = await begin(world, dead);
+  const holder = await begin(fixture, dead);
   await clock.run(holder.lock(["a"]));
   await clock.advance(25_000);
-  const client = await openRecording(world, {
+  const client = await openRecording(fixture, {
     interceptors: [async (call, next) => {
       if (call.method === "KvCheckTxnStatus") await new Promise<void>((resolve) => clock.timer(700, resolve));
       return await next(call);
     }],
   });
-  const txn = await begin(world, client);
+  const txn = await begin(fixture, client);
   client.sent.length = 0;
   await clock.run(txn.lock(["a"], { waitMs: 1_200 }));
   assert.deepEqual(client.bodies("KvPessimisticLock").map(({ waitTimeout }) => waitTimeout), [1_000n, -1n]);
@@ -165,15 +166,15 @@ test("[TXN-113] [T-32] a lock resolved after waitMs has elapsed is acquired with
 });
 
 test("[TXN-117] [T-77] a waiter honors the primary's heartbeats even if the secondary's TTL has expired", async () => {
-  await using world = await startTxnFixture({ splitKeys: ["m"] });
-  const { clock } = world;
-  const holder = await begin(world, await openRecording(world));
+  await using fixture = await startTxnFixture({ splitKeys: ["m"] });
+  const { clock } = fixture;
+  const holder = await begin(fixture, await openRecording(fixture));
   await clock.run(holder.lock(["a", "z"]));
   // The TTL of the lock on "z" has long expired.
   await clock.advance(45_000);
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
-  const { error } = await endOf(world, txn.lock(["z"], { waitMs: 5_000 }));
+  const client = await openRecording(fixture);
+  const txn = await begin(fixture, client);
+  const { error } = await settle(fixture, txn.lock(["z"], { waitMs: 5_000 }));
   assert.ok(error instanceof LockWaitTimeoutError);
   assert.equal(error.lockTs, holder.startTs);
   holder.put("z", "1");
@@ -196,18 +197,18 @@ function freshLocks(ms: bigint): Interceptor {
 }
 
 test("[TXN-117] [T-33] a lock updated less than 300 ms ago is waited for without a status check", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const holder = await begin(world, await openRecording(world));
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
+  const holder = await begin(fixture, await openRecording(fixture));
   await clock.run(holder.lock(["a"]));
-  for (const [ms, isAsked] of [[1n, false], [299n, false], [300n, true], [0n, true]] as const) {
-    const client = await openRecording(world, { interceptors: [freshLocks(ms)] });
-    const txn = await begin(world, client);
+  for (const [ms, isChecked] of [[1n, false], [299n, false], [300n, true], [0n, true]] as const) {
+    const client = await openRecording(fixture, { interceptors: [freshLocks(ms)] });
+    const txn = await begin(fixture, client);
     client.sent.length = 0;
-    const { error, tookMs } = await endOf(world, txn.lock(["a"], { waitMs: 2_000 }));
+    const { error, tookMs } = await settle(fixture, txn.lock(["a"], { waitMs: 2_000 }));
     assert.ok(error instanceof LockWaitTimeoutError);
     assert.equal(tookMs >= 2_000 && tookMs < 2_200, true, `${tookMs}`);
-    assert.equal(asked(client).length > 0, isAsked, `${ms}`);
+    assert.equal(statusChecks(client).length > 0, isChecked, `${ms}`);
     // The store does the waiting, so the client sends few requests.
     assert.ok(client.bodies("KvPessimisticLock").length <= 4);
     await clock.run(txn.rollback());
@@ -216,62 +217,60 @@ test("[TXN-117] [T-33] a lock updated less than 300 ms ago is waited for without
 });
 
 test("[TXN-117] [T-34] each holder of a shared lock is checked, never the wrapper", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const dead = await openRecording(world, {
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
+  const dead = await openRecording(fixture, {
     interceptors: [(call, next) => call.method === "KvTxnHeartBeat" ? new Promise(() => {}) : next(call)],
   });
-  const alive = await openRecording(world);
-  const sharers = [await begin(world, dead), await begin(world, alive)];
+  const alive = await openRecording(fixture);
+  const sharers = [await begin(fixture, dead), await begin(fixture, alive)];
   for (const [index, txn] of sharers.entries()) {
     await clock.run(txn.lock([`own${index}`]));
     await clock.run(txn.lock(["s"], { shared: true }));
   }
   await clock.advance(30_000);
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  const client = await openRecording(fixture);
+  const txn = await begin(fixture, client);
   client.sent.length = 0;
-  const { error } = await endOf(world, txn.lock(["s"], { waitMs: 1_500 }));
+  const { error } = await settle(fixture, txn.lock(["s"], { waitMs: 1_500 }));
   assert.ok(error instanceof LockWaitTimeoutError);
   // The wrapper's lock version is 0.
   assert.equal(error.lockTs, sharers[1]?.startTs);
-  assert.deepEqual(new Set(asked(client)), new Set(sharers.map(({ startTs }) => startTs)));
-  assert.deepEqual((await locksIn(world, client)).filter((lock) => lock.startsWith("s@")), [
+  assert.deepEqual(new Set(statusChecks(client)), new Set(sharers.map(({ startTs }) => startTs)));
+  assert.deepEqual((await locksIn(fixture, client)).filter((lock) => lock.startsWith("s@")), [
     `s@${sharers[1]?.startTs}`,
   ]);
   await clock.run(sharers[1]?.rollback() ?? Promise.resolve());
   await clock.run(txn.lock(["s"]));
-  assert.deepEqual(await locksIn(world, client), [`s@${txn.startTs}`]);
+  assert.deepEqual(await locksIn(fixture, client), [`s@${txn.startTs}`]);
   await clock.run(txn.rollback());
 });
 
 test("[TXN-117] [T-33] [T-34] a recently updated shared lock is not resolved", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const sharer = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const sharer = await begin(fixture, client);
   await clock.run(sharer.lock(["own"]));
   await clock.run(sharer.lock(["s"], { shared: true }));
-  const other = await openRecording(world, { interceptors: [freshLocks(10n)] });
-  const txn = await begin(world, other);
+  const other = await openRecording(fixture, { interceptors: [freshLocks(10n)] });
+  const txn = await begin(fixture, other);
   other.sent.length = 0;
-  const { error } = await endOf(world, txn.lock(["s"], { waitMs: 1_000 }));
+  const { error } = await settle(fixture, txn.lock(["s"], { waitMs: 1_000 }));
   assert.ok(error instanceof LockWaitTimeoutError);
-  assert.deepEqual(asked(other), []);
+  assert.deepEqual(statusChecks(other), []);
   await clock.run(txn.rollback());
   await clock.run(sharer.rollback());
 });
 
 test("[TXN-113] [TXN-117] a waiter reads the value committed by the previous holder", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { a: "1" });
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { a: "1" });
   for (const fairLocking of [true, false]) {
-    const holder = await begin(world, client);
+    const holder = await begin(fixture, client);
     holder.put("a", `${fairLocking}`);
     await clock.run(holder.lock(["a"]));
-    const txn = await begin(world, client, { fairLocking });
+    const txn = await begin(fixture, client, { fairLocking });
     const waiting = txn.getForUpdate("a");
     await clock.advance(300);
     await clock.run(holder.commit());
@@ -281,12 +280,12 @@ test("[TXN-113] [TXN-117] a waiter reads the value committed by the previous hol
 });
 
 test("[TXN-113] a lock call's timeout error names the blocking transaction", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world, { revealKeys: true });
-  const holder = await begin(world, client);
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
+  const client = await openRecording(fixture, { revealKeys: true });
+  const holder = await begin(fixture, client);
   await clock.run(holder.lock(["a"]));
-  const txn = await begin(world, client);
+  const txn = await begin(fixture, client);
   await assert.rejects(
     clock.run(txn.lock(["a"], { timeoutMs: 2_500 })),
     (error) =>
@@ -298,16 +297,15 @@ test("[TXN-113] a lock call's timeout error names the blocking transaction", asy
 });
 
 test("[TXN-117] a commit that waited for a lock succeeds if the holder rolls back", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const holder = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const holder = await begin(fixture, client);
   await clock.run(holder.lock(["a"]));
-  const txn = await begin(world, client);
+  const txn = await begin(fixture, client);
   txn.put("a", "mine");
   const committing = txn.commit();
   await clock.advance(300);
   await clock.run(holder.rollback());
   await clock.run(committing);
-  assert.equal(await valueOf(world, client, "a"), "mine");
+  assert.equal(await valueOf(fixture, client, "a"), "mine");
 });

@@ -9,37 +9,36 @@ import {
   begin,
   keysOf,
   locksIn,
-  openRecording,
   type RecordingClient,
   seed,
+  startRecording,
   text,
   valueOf,
 } from "../../../helpers/lock_world.ts";
-import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
+import { type TxnFixture } from "../../../helpers/txn_world.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 const SHARED = { shared: true };
 
 /** Begins a transaction with the primary `own` and a shared lock on "s". */
-async function sharer(world: TxnFixture, client: RecordingClient, own: string): Promise<Transaction> {
-  const txn = await begin(world, client);
-  await world.clock.run(txn.lock([own]));
-  await world.clock.run(txn.lock(["s"], SHARED));
+async function sharer(fixture: TxnFixture, client: RecordingClient, own: string): Promise<Transaction> {
+  const txn = await begin(fixture, client);
+  await fixture.clock.run(txn.lock([own]));
+  await fixture.clock.run(txn.lock(["s"], SHARED));
   return txn;
 }
 
-async function lockedS(world: TxnFixture, client: RecordingClient): Promise<string[]> {
-  return (await locksIn(world, client)).filter((lock) => lock.startsWith("s@"));
+async function lockedS(fixture: TxnFixture, client: RecordingClient): Promise<string[]> {
+  return (await locksIn(fixture, client)).filter((lock) => lock.startsWith("s@"));
 }
 
 test("[TXN-124] a shared lock admits other shared locks and blocks exclusive ones", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const one = await sharer(world, client, "a");
-  const two = await sharer(world, client, "b");
-  assert.deepEqual(await lockedS(world, client), [`s@${one.startTs}`, `s@${two.startTs}`]);
-  const writer = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const one = await sharer(fixture, client, "a");
+  const two = await sharer(fixture, client, "b");
+  assert.deepEqual(await lockedS(fixture, client), [`s@${one.startTs}`, `s@${two.startTs}`]);
+  const writer = await begin(fixture, client);
   await assert.rejects(clock.run(writer.lock(["s"], { waitMs: 0 })), LockWaitTimeoutError);
   const waiting = writer.lock(["s"]);
   await clock.advance(1_500);
@@ -47,26 +46,25 @@ test("[TXN-124] a shared lock admits other shared locks and blocks exclusive one
   await clock.run(one.commit());
   await clock.advance(100);
   // A waiting exclusive request blocks new shared locks.
-  const late = await begin(world, client);
+  const late = await begin(fixture, client);
   await clock.run(late.lock(["c"]));
   await assert.rejects(clock.run(late.lock(["s"], { shared: true, waitMs: 0 })), LockWaitTimeoutError);
   await clock.run(two.rollback());
   await clock.run(waiting);
-  assert.deepEqual(await lockedS(world, client), [`s@${writer.startTs}`]);
+  assert.deepEqual(await lockedS(fixture, client), [`s@${writer.startTs}`]);
   await assert.rejects(clock.run(late.lock(["s"], { shared: true, waitMs: 0 })), LockWaitTimeoutError);
   writer.put("s", "1");
   await clock.run(writer.commit());
   await clock.run(late.lock(["s"], SHARED));
   await clock.run(late.rollback());
-  assert.deepEqual(await locksIn(world, client), []);
-  assert.equal(await valueOf(world, client, "s"), "1");
+  assert.deepEqual(await locksIn(fixture, client), []);
+  assert.equal(await valueOf(fixture, client, "s"), "1");
 });
 
 test("[TXN-124] a shared lock uses SharedPessimisticLock and is never the primary", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client);
   client.sent.length = 0;
   await assert.rejects(clock.run(txn.lock(["s"], SHARED)), hasKind("misuse"));
   assert.deepEqual(client.bodies("KvPessimisticLock"), []);
@@ -87,10 +85,9 @@ test("[TXN-124] a shared lock uses SharedPessimisticLock and is never the primar
 });
 
 test("[TXN-124] [TXN-112] a share-locked key cannot be upgraded or written", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await sharer(world, client, "a");
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await sharer(fixture, client, "a");
   client.sent.length = 0;
   await assert.rejects(clock.run(txn.lock(["s"])), hasKind("misuse"));
   await assert.rejects(clock.run(txn.getForUpdate("s")), hasKind("misuse"));
@@ -103,16 +100,15 @@ test("[TXN-124] [TXN-112] a share-locked key cannot be upgraded or written", asy
   await assert.rejects(clock.run(txn.lock(["b"], SHARED)), hasKind("misuse"));
   assert.deepEqual(client.sent, []);
   await clock.run(txn.commit());
-  assert.equal(await valueOf(world, client, "b"), "1");
+  assert.equal(await valueOf(fixture, client, "b"), "1");
 });
 
 test("[TXN-124] a transaction with a shared lock commits with 2PC and releases only its share", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { s: "0" });
-  const one = await sharer(world, client, "a");
-  const two = await sharer(world, client, "b");
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { s: "0" });
+  const one = await sharer(fixture, client, "a");
+  const two = await sharer(fixture, client, "b");
   one.put("a", "1");
   client.sent.length = 0;
   const { path } = await clock.run(one.commit());
@@ -125,31 +121,29 @@ test("[TXN-124] a transaction with a shared lock commits with 2PC and releases o
     Op.SharedLock,
   ]]);
   assert.equal(text(prewrite?.primaryLock), "a");
-  assert.deepEqual(await lockedS(world, client), [`s@${two.startTs}`]);
+  assert.deepEqual(await lockedS(fixture, client), [`s@${two.startTs}`]);
   // Shared locks do not block readers.
-  assert.equal(await valueOf(world, client, "s"), "0");
+  assert.equal(await valueOf(fixture, client, "s"), "0");
   await clock.run(two.rollback());
-  assert.deepEqual(await locksIn(world, client), []);
+  assert.deepEqual(await locksIn(fixture, client), []);
 });
 
 test("[TXN-124] [TXN-119] a rollback releases only its own share of a lock", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const one = await sharer(world, client, "a");
-  const two = await sharer(world, client, "b");
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const one = await sharer(fixture, client, "a");
+  const two = await sharer(fixture, client, "b");
   await clock.run(one.rollback());
-  assert.deepEqual(await lockedS(world, client), [`s@${two.startTs}`]);
+  assert.deepEqual(await lockedS(fixture, client), [`s@${two.startTs}`]);
   two.put("b", "1");
   await clock.run(two.commit());
-  assert.deepEqual(await locksIn(world, client), []);
+  assert.deepEqual(await locksIn(fixture, client), []);
 });
 
 test("[TXN-124] [T-43] a failed statement keeps its shared locks, which are committed with the transaction", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client);
   await clock.run(txn.lock(["a"]));
   await assert.rejects(
     clock.run(txn.statement(async () => {
@@ -158,20 +152,19 @@ test("[TXN-124] [T-43] a failed statement keeps its shared locks, which are comm
     })),
     /of the body/,
   );
-  assert.deepEqual(await lockedS(world, client), [`s@${txn.startTs}`]);
+  assert.deepEqual(await lockedS(fixture, client), [`s@${txn.startTs}`]);
   txn.put("a", "1");
   client.sent.length = 0;
   await clock.run(txn.commit());
   const [prewrite] = client.bodies("KvPrewrite");
   assert.deepEqual(prewrite?.mutations.map(({ op }) => op), [Op.Put, Op.SharedLock]);
-  assert.deepEqual(await lockedS(world, client), []);
+  assert.deepEqual(await lockedS(fixture, client), []);
 });
 
 test("[TXN-124] in an optimistic transaction, a shared lock is prewritten as Op.Lock", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client, { mode: "optimistic" });
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client, { mode: "optimistic" });
   await clock.run(txn.lock(["s"], SHARED));
   txn.put("a", "1");
   client.sent.length = 0;

@@ -13,22 +13,22 @@ import type { ReplicaRead, Snapshot, SnapshotOptions } from "../../../../src/txn
 import { physicalMsOf, type Timestamp } from "../../../../src/types.ts";
 
 /** A cluster with one store in each of three zones, and a client. */
-class World implements AsyncDisposable {
+class Fixture implements AsyncDisposable {
   readonly clock: ManualClock;
   readonly cluster: Playground;
   readonly client: Client;
 
-  private constructor({ clock, cluster, client }: Pick<World, "clock" | "cluster" | "client">) {
+  private constructor({ clock, cluster, client }: Pick<Fixture, "clock" | "cluster" | "client">) {
     this.clock = clock;
     this.cluster = cluster;
     this.client = client;
   }
 
-  static async start(options: ConnectOptions = {}): Promise<World> {
+  static async start(options: ConnectOptions = {}): Promise<Fixture> {
     const clock = new ManualClock();
     const cluster = await Playground.start({ stores: 3, dataMode: "txn", clock, seed: 1 });
     for (const [index, zone] of ["a", "b", "c"].entries()) cluster.labelStore(BigInt(index + 1), { zone });
-    return new World({ clock, cluster, client: await clock.run(connect(cluster, options)) });
+    return new Fixture({ clock, cluster, client: await clock.run(connect(cluster, options)) });
   }
 
   async put(key: string, value: string): Promise<void> {
@@ -60,31 +60,31 @@ class World implements AsyncDisposable {
 const ALL: readonly ReplicaRead[] = ["leader", "follower", "mixed", "learner", "prefer-leader", "closest"];
 
 test("[TXN-150] every replicaRead mode sees earlier commits", async () => {
-  await using world = await World.start({ labels: { zone: "c" } });
+  await using fixture = await Fixture.start({ labels: { zone: "c" } });
   for (const [index, replicaRead] of ALL.entries()) {
-    await world.put("k", `${index}`);
-    assert.equal(await world.get("k", { replicaRead }), `${index}`, replicaRead);
+    await fixture.put("k", `${index}`);
+    assert.equal(await fixture.get("k", { replicaRead }), `${index}`, replicaRead);
   }
 });
 
 test('[TXN-150] [TXN-152] [REG-042] [REG-076] "closest" sends every read to the replica with matching labels', async () => {
-  await using world = await World.start({ labels: { zone: "c" } });
-  await world.put("k", "v");
-  await world.cluster.moveLeader("k", 1n);
-  await world.get("k", {});
-  world.takeCounts();
-  for (let i = 0; i < 5; i++) assert.equal(await world.get("k", { replicaRead: "closest" }), "v");
-  assert.deepEqual(world.takeCounts(), [0, 0, 5]);
+  await using fixture = await Fixture.start({ labels: { zone: "c" } });
+  await fixture.put("k", "v");
+  await fixture.cluster.moveLeader("k", 1n);
+  await fixture.get("k", {});
+  fixture.takeCounts();
+  for (let i = 0; i < 5; i++) assert.equal(await fixture.get("k", { replicaRead: "closest" }), "v");
+  assert.deepEqual(fixture.takeCounts(), [0, 0, 5]);
   const far = { replicaRead: "closest", matchLabels: { zone: "b" } } as const;
-  assert.equal(await world.get("k", far), "v");
-  assert.deepEqual(world.takeCounts(), [0, 1, 0]);
+  assert.equal(await fixture.get("k", far), "v");
+  assert.deepEqual(fixture.takeCounts(), [0, 1, 0]);
 });
 
 test("[TXN-150] batches, scans and transaction reads also use replicas", async () => {
-  await using world = await World.start({ labels: { zone: "c" } });
-  const { client, clock, cluster } = world;
-  await world.put("a", "1");
-  await world.put("b", "2");
+  await using fixture = await Fixture.start({ labels: { zone: "c" } });
+  const { client, clock, cluster } = fixture;
+  await fixture.put("a", "1");
+  await fixture.put("b", "2");
   await cluster.moveLeader("a", 1n);
   await clock.run(client.warmUp());
   cluster.calls.clear();
@@ -100,49 +100,49 @@ test("[TXN-150] batches, scans and transaction reads also use replicas", async (
     assert.equal(cluster.calls.get(method, "store-3"), cluster.calls.get(method), method);
     assert.ok(cluster.calls.get(method) > 0, method);
   }
-  assert.equal(await world.get("c", {}), "3");
+  assert.equal(await fixture.get("c", {}), "3");
 });
 
 test("[TXN-151] [ORA-004] [ORA-005] a stale read stays on an up-to-date replica and needs no TSO request", async () => {
-  await using world = await World.start({ labels: { zone: "c" } });
-  const { clock, cluster } = world;
-  await world.put("k", "old");
-  await world.get("k", {});
+  await using fixture = await Fixture.start({ labels: { zone: "c" } });
+  const { clock, cluster } = fixture;
+  await fixture.put("k", "old");
+  await fixture.get("k", {});
   await clock.advance(5_000);
-  await world.put("k", "new");
+  await fixture.put("k", "new");
   await cluster.moveLeader("k", 1n);
-  await world.get("k", { staleMs: 3_000 });
+  await fixture.get("k", { staleMs: 3_000 });
   cluster.calls.clear();
-  for (let i = 0; i < 5; i++) assert.equal(await world.get("k", { staleMs: 3_000 }), "old");
+  for (let i = 0; i < 5; i++) assert.equal(await fixture.get("k", { staleMs: 3_000 }), "old");
   assert.equal(cluster.calls.get("Tso"), 0);
   await clock.advance(2);
-  assert.equal(await world.get("k", { staleMs: 1 }), "new");
-  assert.deepEqual(world.takeCounts(), [0, 0, 6]);
+  assert.equal(await fixture.get("k", { staleMs: 1 }), "new");
+  assert.deepEqual(fixture.takeCounts(), [0, 0, 6]);
 });
 
 test("[TXN-151] a stale read falls back to the leader if the replica lags", async () => {
-  await using world = await World.start({ labels: { zone: "c" } });
-  const { clock, cluster } = world;
-  await world.put("k", "old");
+  await using fixture = await Fixture.start({ labels: { zone: "c" } });
+  const { clock, cluster } = fixture;
+  await fixture.put("k", "old");
   await cluster.moveLeader("k", 1n);
   await clock.advance(1);
   cluster.lagStore(3n, Infinity);
   await clock.advance(5_000);
-  await world.put("k", "new");
+  await fixture.put("k", "new");
   await clock.advance(5_000);
-  world.takeCounts();
-  assert.equal(await world.get("k", { staleMs: 1_000 }), "new");
-  assert.deepEqual(world.takeCounts(), [1, 0, 1]);
+  fixture.takeCounts();
+  assert.equal(await fixture.get("k", { staleMs: 1_000 }), "new");
+  assert.deepEqual(fixture.takeCounts(), [1, 0, 1]);
   // `maxStaleMs` picks the safe timestamp of the local zone's store, which predates the write.
-  const near = await clock.run(world.client.snapshot({ maxStaleMs: 60_000 }));
-  assert.equal(await world.read(near, "k"), "old");
-  assert.deepEqual(world.takeCounts(), [0, 0, 1]);
+  const near = await clock.run(fixture.client.snapshot({ maxStaleMs: 60_000 }));
+  assert.equal(await fixture.read(near, "k"), "old");
+  assert.deepEqual(fixture.takeCounts(), [0, 0, 1]);
 });
 
 test("[TXN-011] [TXN-151] [KV-007] maxStaleMs reads at the nearby replicas' safe timestamp, within the bound", async () => {
-  await using world = await World.start({ labels: { zone: "c" } });
-  const { clock, cluster, client } = world;
-  await world.put("k", "v");
+  await using fixture = await Fixture.start({ labels: { zone: "c" } });
+  const { clock, cluster, client } = fixture;
+  await fixture.put("k", "v");
   cluster.lagStore(3n, 2_000);
   await clock.advance(60_000);
   const ageOf = async (how: SnapshotOptions): Promise<number> => {
@@ -155,16 +155,16 @@ test("[TXN-011] [TXN-151] [KV-007] maxStaleMs reads at the nearby replicas' safe
 });
 
 test("[REG-060] [REG-041] [TXN-154] [OBS-034] [OBS-035] ReadDetails counts leader and follower reads, and stale read hits and misses", async () => {
-  await using world = await World.start({ labels: { zone: "c" } });
-  const { clock, cluster, client } = world;
-  await world.put("k", "v");
+  await using fixture = await Fixture.start({ labels: { zone: "c" } });
+  const { clock, cluster, client } = fixture;
+  await fixture.put("k", "v");
   await cluster.moveLeader("k", 1n);
   await clock.advance(1_000);
-  await world.get("k", {});
+  await fixture.get("k", {});
   const details = new ReadDetails();
   const other = new ReadDetails();
-  await world.get("k", { replicaRead: "closest", details });
-  await world.get("k", { staleMs: 500, details });
+  await fixture.get("k", { replicaRead: "closest", details });
+  await fixture.get("k", { staleMs: 500, details });
   assert.deepEqual(details.replicas, { leaders: 0, followers: 2, staleHits: 1, staleMisses: 0 });
   cluster.lagStore(3n, Infinity);
   await clock.advance(1_000);
@@ -173,18 +173,18 @@ test("[REG-060] [REG-041] [TXN-154] [OBS-034] [OBS-035] ReadDetails counts leade
   assert.equal((await clock.run(snapshot.scanKeys({}).toArray())).length, 1);
   assert.deepEqual(details.replicas, { leaders: 2, followers: 2, staleHits: 1, staleMisses: 2 });
   // Plain leader reads are not counted.
-  await world.get("k", { details: other });
+  await fixture.get("k", { details: other });
   assert.deepEqual(other.replicas, { leaders: 0, followers: 0, staleHits: 0, staleMisses: 0 });
   other.merge(details);
   assert.deepEqual(other.replicas, details.replicas);
 });
 
 test("[T-56] [TXN-151] a stale read that hits a lock resolves it and retries on the leader", async () => {
-  await using world = await World.start({ labels: { zone: "c" } });
-  const { clock, cluster, client } = world;
-  await world.put("k", "old");
+  await using fixture = await Fixture.start({ labels: { zone: "c" } });
+  const { clock, cluster, client } = fixture;
+  await fixture.put("k", "old");
   await cluster.moveLeader("k", 1n);
-  await world.get("k", {});
+  await fixture.get("k", {});
   // The Commit is lost, which leaves the lock.
   using _lost = cluster.faults.add({ method: "KvCommit" }, fault.dropRequest());
   const lost = clock.run(
@@ -192,81 +192,81 @@ test("[T-56] [TXN-151] a stale read that hits a lock resolves it and retries on 
   );
   await assert.rejects(lost);
   // Keeps the writer's own cleanup from removing it.
-  const away = cluster.faults.add({ method: "KvCheckTxnStatus" }, fault.dropRequest());
+  const outage = cluster.faults.add({ method: "KvCheckTxnStatus" }, fault.dropRequest());
   await clock.advance(30_000);
-  away.remove();
-  world.takeCounts();
-  assert.equal(await world.get("k", { staleMs: 29_000 }), "old");
-  assert.deepEqual(world.takeCounts(), [2, 0, 1]);
+  outage.remove();
+  fixture.takeCounts();
+  assert.equal(await fixture.get("k", { staleMs: 29_000 }), "old");
+  assert.deepEqual(fixture.takeCounts(), [2, 0, 1]);
 });
 
 test("[TXN-151] a stale read on the leader is sent as a normal read, so later commits stay above it", async () => {
-  await using world = await World.start({ labels: { zone: "a" } });
-  const { clock, cluster, client } = world;
-  await world.put("k", "old");
+  await using fixture = await Fixture.start({ labels: { zone: "a" } });
+  const { clock, cluster, client } = fixture;
+  await fixture.put("k", "old");
   await cluster.moveLeader("k", 1n);
-  await world.get("k", {});
+  await fixture.get("k", {});
   const txn = await clock.run(client.begin({ commit: "1pc", causalConsistency: true }));
   txn.put("k", "new");
   await clock.advance(100);
   const past = await clock.run(client.snapshot({ staleMs: 1, cacheBytes: 0 }));
   assert.ok(past.ts > txn.startTs);
-  world.takeCounts();
-  assert.equal(await world.read(past, "k"), "old");
-  assert.deepEqual(world.takeCounts(), [1, 0, 0]);
+  fixture.takeCounts();
+  assert.equal(await fixture.read(past, "k"), "old");
+  assert.deepEqual(fixture.takeCounts(), [1, 0, 0]);
   const { commitTs = 0n } = await clock.run(txn.commit());
   assert.ok(commitTs > past.ts);
-  assert.equal(await world.read(past, "k"), "old");
+  assert.equal(await fixture.read(past, "k"), "old");
 });
 
 test("[TXN-152] [REG-039] a busy leader redirects reads to an idle replica, and reads succeed if all are busy", async () => {
-  await using world = await World.start();
-  const { cluster } = world;
-  await world.put("k", "v");
+  await using fixture = await Fixture.start();
+  const { cluster } = fixture;
+  await fixture.put("k", "v");
   await cluster.moveLeader("k", 1n);
-  await world.get("k", {});
+  await fixture.get("k", {});
   cluster.setBusy(1n, 500);
-  world.takeCounts();
-  assert.equal(await world.get("k", { busyThresholdMs: 100 }), "v");
-  const [first, second = 0, third = 0] = world.takeCounts();
+  fixture.takeCounts();
+  assert.equal(await fixture.get("k", { busyThresholdMs: 100 }), "v");
+  const [first, second = 0, third = 0] = fixture.takeCounts();
   assert.deepEqual([first, second + third], [1, 1]);
   cluster.setBusy(2n, 500);
   cluster.setBusy(3n, 500);
-  assert.equal(await world.get("k", { busyThresholdMs: 100 }), "v");
-  assert.equal(await world.get("k", { busyThresholdMs: 100, replicaRead: "follower" }), "v");
+  assert.equal(await fixture.get("k", { busyThresholdMs: 100 }), "v");
+  assert.equal(await fixture.get("k", { busyThresholdMs: 100, replicaRead: "follower" }), "v");
 });
 
 test("[TXN-150] [REG-038] [REG-037] [RPC-023] prefer-leader avoids a leader with a high slow score until it recovers", async () => {
-  await using world = await World.start();
-  const { cluster, clock } = world;
-  await world.put("k", "v");
+  await using fixture = await Fixture.start();
+  const { cluster, clock } = fixture;
+  await fixture.put("k", "v");
   await cluster.moveLeader("k", 1n);
   const how = { replicaRead: "prefer-leader" } as const;
-  await world.get("k", how);
-  world.takeCounts();
+  await fixture.get("k", how);
+  fixture.takeCounts();
   cluster.setSlowScore(1n, 100);
   await clock.advance(1_000);
-  await world.get("k", {});
-  world.takeCounts();
-  await world.get("k", how);
-  assert.equal(world.takeCounts()[0], 0);
+  await fixture.get("k", {});
+  fixture.takeCounts();
+  await fixture.get("k", how);
+  assert.equal(fixture.takeCounts()[0], 0);
   // The client refreshes the slow score after a while.
   cluster.setSlowScore(1n, 1);
   await clock.advance(15_000);
-  await world.get("k", how);
+  await fixture.get("k", how);
   await clock.advance(10);
-  world.takeCounts();
-  await world.get("k", how);
-  assert.deepEqual(world.takeCounts(), [1, 0, 0]);
+  fixture.takeCounts();
+  await fixture.get("k", how);
+  assert.deepEqual(fixture.takeCounts(), [1, 0, 0]);
 });
 
 test("[TXN-150] [TXN-151] replicas serve stale reads while the leader is down", async () => {
-  await using world = await World.start({ storeLivenessTimeoutMs: 100 });
-  const { cluster, clock } = world;
-  await world.put("k", "v");
+  await using fixture = await Fixture.start({ storeLivenessTimeoutMs: 100 });
+  const { cluster, clock } = fixture;
+  await fixture.put("k", "v");
   await cluster.moveLeader("k", 1n);
   await clock.advance(10);
-  const past = await clock.run(world.client.snapshot({ staleMs: 1, cacheBytes: 0 }));
+  const past = await clock.run(fixture.client.snapshot({ staleMs: 1, cacheBytes: 0 }));
   await clock.run(past.get("k"));
   await cluster.stopStore(1n, { electsLeaders: false });
   for (let i = 0; i < 5; i++) assert.notEqual(await clock.run(past.get("k")), undefined);
@@ -274,8 +274,8 @@ test("[TXN-150] [TXN-151] replicas serve stale reads while the leader is down", 
 
 test("[TXN-150] [TXN-151] replica and leader reads agree at one timestamp under random cluster changes", async () => {
   for (const seed of [1, 2, 3, 4, 5]) {
-    await using world = await World.start({ labels: { zone: "b" } });
-    const { cluster, clock, client } = world;
+    await using fixture = await Fixture.start({ labels: { zone: "b" } });
+    const { cluster, clock, client } = fixture;
     const random = new SeededRandom(seed);
     const pick = <T>(list: readonly T[]): T => list[Math.floor(random.next() * list.length)] as T;
     const keys = ["a", "f", "m", "t"];

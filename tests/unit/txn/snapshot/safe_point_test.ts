@@ -17,6 +17,7 @@ import type { Timestamp } from "../../../../src/types.ts";
 import { unary } from "../../../helpers/gen_client.ts";
 import { text } from "../../../helpers/fake_store.ts";
 import { SnapshotFixture } from "../../../helpers/snapshot_world.ts";
+import { hasKind } from "../../../helpers/error_kind.ts";
 
 const NULL_KEYSPACE = 0xffff_ffff;
 const UNIMPLEMENTED = 12;
@@ -26,83 +27,83 @@ function isTooOld(error: unknown): boolean {
 }
 
 /** Advances the txn safe point, and the GC safe point too if `isCollecting`. */
-async function setSafePoint(world: SnapshotFixture, target: bigint, isCollecting = false): Promise<void> {
-  const { pd: [address = ""], transport } = world.cluster.connectOptions();
+async function setSafePoint(fixture: SnapshotFixture, target: bigint, isCollecting = false): Promise<void> {
+  const { pd: [address = ""], transport } = fixture.cluster.connectOptions();
   const request = {
-    header: { clusterId: world.parts.clusterId },
+    header: { clusterId: fixture.parts.clusterId },
     keyspaceScope: { keyspace: { case: "keyspaceId", value: NULL_KEYSPACE } } as const,
     target,
   };
-  await world.run(unary(transport, address, PD.method.advanceTxnSafePoint, request));
-  if (isCollecting) await world.run(unary(transport, address, PD.method.advanceGCSafePoint, request));
+  await fixture.run(unary(transport, address, PD.method.advanceTxnSafePoint, request));
+  if (isCollecting) await fixture.run(unary(transport, address, PD.method.advanceGCSafePoint, request));
 }
 
 test("[TXN-012] [T-55] every kind of read below the safe point fails, and newer snapshots do not", async () => {
-  await using world = await SnapshotFixture.start();
-  await world.put("a");
-  const old = await world.snapshot({ cacheBytes: 0 });
-  const begun = await world.snapshot();
-  assert.equal(text(await world.run(begun.get("a")) ?? new Uint8Array(0)), "a!");
-  await world.put("a");
-  const safe = await world.snapshot();
-  await setSafePoint(world, safe.ts);
+  await using fixture = await SnapshotFixture.start();
+  await fixture.put("a");
+  const old = await fixture.snapshot({ cacheBytes: 0 });
+  const begun = await fixture.snapshot();
+  assert.equal(text(await fixture.run(begun.get("a")) ?? new Uint8Array(0)), "a!");
+  await fixture.put("a");
+  const safe = await fixture.snapshot();
+  await setSafePoint(fixture, safe.ts);
   // The cached safe point stays valid for a while, because GC waits before it deletes.
-  assert.equal(await world.run(old.has("a")), true);
-  await world.clock.advance(90_000);
-  await assert.rejects(world.run(old.get("a")), isTooOld);
-  await assert.rejects(world.run(old.getVersioned("a")), isTooOld);
-  await assert.rejects(world.run(old.batchGet(["a", "b"])), isTooOld);
-  await assert.rejects(world.run(old.scan({}).toArray()), isTooOld);
-  await assert.rejects(world.run(old.scanKeys({}, { reverse: true }).toArray()), isTooOld);
-  assert.equal(await world.run(safe.has("a")), true);
+  assert.equal(await fixture.run(old.has("a")), true);
+  await fixture.clock.advance(90_000);
+  await assert.rejects(fixture.run(old.get("a")), isTooOld);
+  await assert.rejects(fixture.run(old.getVersioned("a")), isTooOld);
+  await assert.rejects(fixture.run(old.batchGet(["a", "b"])), isTooOld);
+  await assert.rejects(fixture.run(old.scan({}).toArray()), isTooOld);
+  await assert.rejects(fixture.run(old.scanKeys({}, { reverse: true }).toArray()), isTooOld);
+  assert.equal(await fixture.run(safe.has("a")), true);
   // Values cached before the safe point advanced remain valid.
-  assert.equal(text(await world.run(begun.get("a")) ?? new Uint8Array(0)), "a!");
-  await assert.rejects(world.run(begun.get("b")), isTooOld);
+  assert.equal(text(await fixture.run(begun.get("a")) ?? new Uint8Array(0)), "a!");
+  await assert.rejects(fixture.run(begun.get("b")), isTooOld);
 });
 
 test("[TXN-012] the cached safe point is discarded after a system suspend", async () => {
-  await using world = await SnapshotFixture.start();
-  await world.put("a");
-  const old = await world.snapshot({ cacheBytes: 0 });
-  assert.equal(await world.run(old.has("a")), true);
-  await setSafePoint(world, (await world.snapshot()).ts);
-  assert.equal(await world.run(old.has("a")), true);
+  await using fixture = await SnapshotFixture.start();
+  await fixture.put("a");
+  const old = await fixture.snapshot({ cacheBytes: 0 });
+  assert.equal(await fixture.run(old.has("a")), true);
+  await setSafePoint(fixture, (await fixture.snapshot()).ts);
+  assert.equal(await fixture.run(old.has("a")), true);
   // The monotonic clock does not advance during a suspend.
-  world.clock.jumpWall(3_600_000);
-  await assert.rejects(world.run(old.has("a")), isTooOld);
+  fixture.clock.jumpWall(3_600_000);
+  await assert.rejects(fixture.run(old.has("a")), isTooOld);
 });
 
 test("[TXN-012] without GetGCState, the GC safe point is refreshed every few seconds", async () => {
-  await using world = await SnapshotFixture.start();
-  using _old = world.cluster.faults.add({ method: "GetGCState" }, fault.grpcStatus(UNIMPLEMENTED));
-  await world.put("a");
-  const old = await world.snapshot({ cacheBytes: 0 });
-  assert.equal(await world.run(old.has("a")), true);
-  const safe = await world.snapshot();
-  await setSafePoint(world, safe.ts, true);
-  await world.clock.advance(5_000);
-  await assert.rejects(world.run(old.get("a")), isTooOld);
-  assert.equal(await world.run(safe.has("a")), true);
+  await using fixture = await SnapshotFixture.start();
+  using _old = fixture.cluster.faults.add({ method: "GetGCState" }, fault.grpcStatus(UNIMPLEMENTED));
+  await fixture.put("a");
+  const old = await fixture.snapshot({ cacheBytes: 0 });
+  assert.equal(await fixture.run(old.has("a")), true);
+  const safe = await fixture.snapshot();
+  await setSafePoint(fixture, safe.ts, true);
+  await fixture.clock.advance(5_000);
+  await assert.rejects(fixture.run(old.get("a")), isTooOld);
+  assert.equal(await fixture.run(safe.has("a")), true);
 });
 
-interface Bench {
+interface Fixture {
   readonly clock: ManualClock;
   readonly safePoint: SafePoint;
   readonly events: ClientEvent[];
   readonly background: Background;
   /** Pending PD requests. */
-  readonly asked: { resolve(bound: SnapshotBound): void; reject(error: unknown): void }[];
+  readonly pending: { resolve(bound: SnapshotBound): void; reject(error: unknown): void }[];
   check(ts: bigint): Promise<void>;
 }
 
-function bench(): Bench {
+function setUp(): Fixture {
   const clock = new ManualClock();
   const environment = { clock, random: new SeededRandom(1) };
   const events: ClientEvent[] = [];
-  const asked: Bench["asked"] = [];
+  const pending: Fixture["pending"] = [];
   const background = new Background(() => {});
   const safePoint = new SafePoint({
-    load: () => new Promise((resolve, reject) => asked.push({ resolve, reject })),
+    load: () => new Promise((resolve, reject) => pending.push({ resolve, reject })),
     background,
     environment,
     observe: (event) => events.push(event),
@@ -114,7 +115,7 @@ function bench(): Bench {
     safePoint,
     events,
     background,
-    asked,
+    pending,
     check: async (ts) => await safePoint.check(ts as Timestamp, operation()),
   };
 }
@@ -124,52 +125,52 @@ function bound(ts: bigint): SnapshotBound {
 }
 
 test("[TXN-012] readers without a cached safe point share one PD request and honor their timeouts", async () => {
-  const { clock, asked, check } = bench();
+  const { clock, pending, check } = setUp();
   const settled = Promise.allSettled([check(5n), check(15n)]);
-  const impatient = assert.rejects(check(15n), (error) => TikvError.is(error) && error.kind === "timeout");
+  const impatient = assert.rejects(check(15n), hasKind("timeout"));
   await clock.advance(1_000);
   await impatient;
-  assert.equal(asked.length, 1);
+  assert.equal(pending.length, 1);
   assert.deepEqual((await settled).map(({ status }) => status), ["rejected", "rejected"]);
   const later = [check(5n), check(15n)];
   const ended = Promise.allSettled(later);
   await clock.advance(0);
-  asked[0]?.resolve(bound(10n));
+  pending[0]?.resolve(bound(10n));
   assert.deepEqual((await ended).map(({ status }) => status), ["rejected", "fulfilled"]);
   await assert.rejects(later[0] ?? Promise.resolve(), isTooOld);
 });
 
 test("[TXN-012] the safe point is refreshed after 10 s, retried once per second, and never decreases", async () => {
-  const { clock, asked, events, check } = bench();
+  const { clock, pending, events, check } = setUp();
   const first = check(50n);
   await clock.advance(0);
-  asked[0]?.resolve(bound(10n));
+  pending[0]?.resolve(bound(10n));
   await first;
   await clock.advance(10_000);
   await check(50n);
-  assert.equal(asked.length, 2);
-  asked[1]?.reject(new TikvError("connection", "PD is unreachable"));
+  assert.equal(pending.length, 2);
+  pending[1]?.reject(new TikvError("connection", "PD is unreachable"));
   await clock.advance(500);
   await check(50n);
-  assert.equal(asked.length, 2);
+  assert.equal(pending.length, 2);
   assert.equal(events.filter(({ type }) => type === "warning").length, 1);
   await clock.advance(500);
   await check(50n);
-  assert.equal(asked.length, 3);
-  asked[2]?.resolve(bound(9n));
+  assert.equal(pending.length, 3);
+  pending[2]?.resolve(bound(9n));
   await clock.advance(0);
   await assert.rejects(check(9n), isTooOld);
-  asked.length = 0;
+  pending.length = 0;
   await clock.advance(90_000);
   const tooLate = check(50n);
   await clock.advance(0);
-  assert.equal(asked.length, 1);
-  asked[0]?.resolve(bound(60n));
+  assert.equal(pending.length, 1);
+  pending[0]?.resolve(bound(60n));
   await assert.rejects(tooLate, isTooOld);
 });
 
 test("[TXN-012] check() rejects with a closed error after the client is closed", async () => {
-  const { clock, background, check } = bench();
+  const { clock, background, check } = setUp();
   await clock.run(background.close(Deadline.after(clock, 0)));
-  await assert.rejects(check(5n), (error) => TikvError.is(error) && error.kind === "closed");
+  await assert.rejects(check(5n), hasKind("closed"));
 });

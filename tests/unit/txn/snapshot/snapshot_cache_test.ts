@@ -22,18 +22,14 @@ test("[TXN-144] a value cached without a commitTs is a miss for versioned reads,
       ? "none"
       : [text(found.value), found.commitTs];
   };
-  assert.deepEqual(["plain", "versioned", "none", "other"].map((key) => known(key, false)), [
-    ["v", 0n],
-    ["v", 0n],
-    "none",
-    "unknown",
-  ]);
-  assert.deepEqual(["plain", "versioned", "none", "other"].map((key) => known(key, true)), [
-    "unknown",
-    ["v", 7n],
-    "none",
-    "unknown",
-  ]);
+  assert.deepEqual(
+    ["plain", "versioned", "none", "other"].map((key) => known(key, false)),
+    [["v", 0n], ["v", 0n], "none", "unknown"],
+  );
+  assert.deepEqual(
+    ["plain", "versioned", "none", "other"].map((key) => known(key, true)),
+    ["unknown", ["v", 7n], "none", "unknown"],
+  );
 });
 
 test("[TXN-144] the cache is bounded, skips oversized entries and evicts in FIFO order", () => {
@@ -56,16 +52,16 @@ test("[TXN-144] the cache is bounded, skips oversized entries and evicts in FIFO
 });
 
 test("[TXN-144] a batch larger than the cache leaves its last keys cached", async () => {
-  await using world = await SnapshotFixture.start();
+  await using fixture = await SnapshotFixture.start();
   const names = Array.from({ length: 30 }, (_, index) => `k${String(index).padStart(2, "0")}`);
-  await world.put(...names);
-  const snapshot = await world.snapshot({ cacheBytes: 10 * 300 });
-  const found = await world.run(snapshot.batchGet(names));
+  await fixture.put(...names);
+  const snapshot = await fixture.snapshot({ cacheBytes: 10 * 300 });
+  const found = await fixture.run(snapshot.batchGet(names));
   assert.deepEqual([...found.keys()].map(text), names);
   const reads = async (key: string): Promise<number> => {
-    world.takeCalls();
-    assert.equal(text(await world.run(snapshot.get(key)) ?? bytes("")), `${key}!`);
-    return world.takeCalls()["KvGet"] ?? 0;
+    fixture.takeCalls();
+    assert.equal(text(await fixture.run(snapshot.get(key)) ?? bytes("")), `${key}!`);
+    return fixture.takeCalls()["KvGet"] ?? 0;
   };
   assert.deepEqual([await reads("k29"), await reads("k25"), await reads("k10")], [0, 0, 1]);
 });
@@ -81,24 +77,24 @@ test("[TXN-144] the cache copies keys and values on set() and get()", () => {
 });
 
 test('[TXN-144] [T-47] scans, "latest" reads and cacheBytes 0 bypass the cache', async () => {
-  await using world = await SnapshotFixture.start();
-  await world.put("a", "b");
+  await using fixture = await SnapshotFixture.start();
+  await fixture.put("a", "b");
   const requests = async (...reads: (() => Promise<unknown>)[]): Promise<Record<string, number>> => {
-    world.takeCalls();
-    for (const read of reads) await world.run(read());
-    return world.takeCalls();
+    fixture.takeCalls();
+    for (const read of reads) await fixture.run(read());
+    return fixture.takeCalls();
   };
-  const one = await world.snapshot();
+  const one = await fixture.snapshot();
   assert.deepEqual(await requests(() => one.scan({}).toArray(), () => one.get("a"), () => one.get("a")), {
     KvScan: 1,
     KvGet: 1,
   });
-  const off = await world.snapshot({ cacheBytes: 0 });
+  const off = await fixture.snapshot({ cacheBytes: 0 });
   assert.deepEqual(await requests(() => off.get("a"), () => off.get("a"), () => off.batchGet(["a"])), {
     KvGet: 2,
     KvBatchGet: 1,
   });
-  const latest = await world.snapshot({ ts: "latest" });
+  const latest = await fixture.snapshot({ ts: "latest" });
   assert.deepEqual(await requests(() => latest.get("a"), () => latest.has("a")), { KvGet: 2 });
   // A batch requests only its uncached keys.
   assert.deepEqual(await requests(() => one.batchGet(["a", "b", "c"]), () => one.batchGet(["c", "b"])), {

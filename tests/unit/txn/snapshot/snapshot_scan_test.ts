@@ -11,15 +11,15 @@ const SEEDS = 12;
 const KEYS = Array.from({ length: 40 }, (_, index) => `k${String(index).padStart(2, "0")}`);
 
 /** Leaves random committed data and locks, and returns the keys that a later snapshot must see. */
-async function leaveLocks(world: SnapshotFixture, pick: (bound: number) => number): Promise<Set<string>> {
+async function leaveLocks(fixture: SnapshotFixture, pick: (bound: number) => number): Promise<Set<string>> {
   const visible = new Set<string>();
   const base = KEYS.filter(() => pick(100) < 60);
-  if (base.length > 0) await world.put(...base);
+  if (base.length > 0) await fixture.put(...base);
   for (const key of base) visible.add(key);
   const free = KEYS.filter(() => pick(100) < 60);
   while (free.length > 0) {
     const keys = free.splice(0, 1 + pick(4));
-    const startTs = await world.ts();
+    const startTs = await fixture.ts();
     const isAsync = pick(3) === 0;
     const secondaries = isAsync ? keys.slice(1) : undefined;
     const txnSize = pick(4) === 0 ? 600n : undefined;
@@ -27,20 +27,20 @@ async function leaveLocks(world: SnapshotFixture, pick: (bound: number) => numbe
     switch (pick(4)) {
       case 0:
         // Resolves as rolled back, or as committed if it is an async commit.
-        await world.prewrite(keys, { startTs, secondaries, txnSize, ttlMs });
+        await fixture.prewrite(keys, { startTs, secondaries, txnSize, ttlMs });
         if (isAsync) { for (const key of keys) visible.add(key); }
         break;
       case 1:
-        await world.prewrite(keys, { startTs, secondaries, txnSize, ttlMs });
-        await world.commit(keys.slice(0, 1), startTs);
+        await fixture.prewrite(keys, { startTs, secondaries, txnSize, ttlMs });
+        await fixture.commit(keys.slice(0, 1), startTs);
         for (const key of keys) visible.add(key);
         break;
       case 2:
         // The primary is never prewritten.
-        await world.prewrite(keys.slice(1), { startTs, primary: keys[0] ?? "", txnSize, ttlMs });
+        await fixture.prewrite(keys.slice(1), { startTs, primary: keys[0] ?? "", txnSize, ttlMs });
         break;
       default:
-        await world.lockPessimistically(keys, { startTs, ttlMs });
+        await fixture.lockPessimistically(keys, { startTs, ttlMs });
     }
   }
   return visible;
@@ -48,14 +48,14 @@ async function leaveLocks(world: SnapshotFixture, pick: (bound: number) => numbe
 
 test("[TXN-146] [TXN-147] [T-52] [T-53] [T-54] scans and batches return exactly the committed keys despite leftover locks", async () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
-    await using world = await SnapshotFixture.start();
+    await using fixture = await SnapshotFixture.start();
     const random = new SeededRandom(seed);
     const pick = (bound: number): number => Math.floor(random.next() * bound);
     const key = (): string => KEYS[pick(KEYS.length)] ?? "";
-    for (let splits = pick(5); splits > 0; splits--) await world.cluster.split(key());
-    const visible = await leaveLocks(world, pick);
+    for (let splits = pick(5); splits > 0; splits--) await fixture.cluster.split(key());
+    const visible = await leaveLocks(fixture, pick);
     for (let round = 0; round < 6; round++) {
-      const snapshot = await world.snapshot();
+      const snapshot = await fixture.snapshot();
       const [a, b] = [pick(3) === 0 ? "" : key(), pick(3) === 0 ? "" : key()];
       const [start, end] = b !== "" && a > b ? [b, a] : [a, b];
       const reverse = pick(2) === 0;
@@ -67,57 +67,61 @@ test("[TXN-146] [TXN-147] [T-52] [T-53] [T-54] scans and batches return exactly 
       const expected = (reverse ? all.reverse() : all).slice(0, limit);
       const options = { reverse, limit, batchSize };
       if (pick(2) === 0) {
-        const found = await world.run(snapshot.scanKeys(range, options).toArray());
+        const found = await fixture.run(snapshot.scanKeys(range, options).toArray());
         assert.deepEqual(found.map(text), expected, note);
       } else {
-        const found = await world.run(snapshot.scan(range, options).toArray());
+        const found = await fixture.run(snapshot.scan(range, options).toArray());
         const shown = found.map((entry) => [text(entry.key), text(entry.value)]);
         assert.deepEqual(shown, expected.map((one) => [one, `${one}!`]), note);
       }
       const keys = Array.from({ length: pick(9) }, key);
-      const read = await world.run(snapshot.batchGet(keys));
+      const read = await fixture.run(snapshot.batchGet(keys));
       const there = [...new Set(keys)].filter((one) => visible.has(one));
       assert.deepEqual([...read.keys()].map(text), there, note);
-      if (pick(4) === 0) await world.cluster.split(key());
+      if (pick(4) === 0) await fixture.cluster.split(key());
     }
   }
 });
 
 test("[TXN-142] batchGet() splits keys into requests of 5120", async () => {
-  await using world = await SnapshotFixture.start();
+  await using fixture = await SnapshotFixture.start();
   const keys = Array.from({ length: 12_000 }, (_, index) => `n${String(index).padStart(5, "0")}`);
-  await world.put("n00000", "n11999");
-  const snapshot = await world.snapshot();
-  world.takeCalls();
-  const found = await world.run(snapshot.batchGet(keys));
+  await fixture.put("n00000", "n11999");
+  const snapshot = await fixture.snapshot();
+  fixture.takeCalls();
+  const found = await fixture.run(snapshot.batchGet(keys));
   assert.deepEqual([...found.keys()].map(text), ["n00000", "n11999"]);
-  assert.deepEqual(world.takeCalls(), { KvBatchGet: 3 });
+  assert.deepEqual(fixture.takeCalls(), { KvBatchGet: 3 });
 });
 
 test("[TXN-146] [T-53] a reverse scan stays correct if regions split or merge between pages", async () => {
-  await using world = await SnapshotFixture.start();
+  await using fixture = await SnapshotFixture.start();
   const keys = ["a", "b", "c", "d", "e", "f", "g"];
-  await world.put(...keys);
-  const snapshot = await world.snapshot();
+  await fixture.put(...keys);
+  const snapshot = await fixture.snapshot();
   const pages = snapshot.scanKeys({ start: "b", end: "g" }, { reverse: true, batchSize: 1 }).pages();
   const seen: string[] = [];
-  for (let page = await world.run(pages.next()); page.done !== true; page = await world.run(pages.next())) {
+  for (
+    let page = await fixture.run(pages.next());
+    page.done !== true;
+    page = await fixture.run(pages.next())
+  ) {
     const [key = ""] = page.value.map(text);
     seen.push(key);
     // Splits at the next key, which then starts the right-hand region.
-    if (key === "e") await world.cluster.split("d");
-    if (key === "d") await world.cluster.merge("d");
+    if (key === "e") await fixture.cluster.split("d");
+    if (key === "d") await fixture.cluster.merge("d");
   }
   assert.deepEqual(seen, ["f", "e", "d", "c", "b"]);
 });
 
 test("[TXN-147] sampleStep returns every n-th key, and invalid scan options are rejected", async () => {
-  await using world = await SnapshotFixture.start();
-  await world.put(...KEYS);
-  const snapshot = await world.snapshot();
-  const found = await world.run(snapshot.scanKeys({}, { sampleStep: 8 }).toArray());
+  await using fixture = await SnapshotFixture.start();
+  await fixture.put(...KEYS);
+  const snapshot = await fixture.snapshot();
+  const found = await fixture.run(snapshot.scanKeys({}, { sampleStep: 8 }).toArray());
   assert.deepEqual(found.map(text), KEYS.filter((_, index) => index % 8 === 0));
-  const few = await world.run(snapshot.scanKeys({}, { sampleStep: 8, limit: 2 }).toArray());
+  const few = await fixture.run(snapshot.scanKeys({}, { sampleStep: 8, limit: 2 }).toArray());
   assert.deepEqual(few.map(text), ["k00", "k08"]);
   assert.throws(() => snapshot.scan({}, { sampleStep: -1 }), RangeError);
   assert.throws(() => snapshot.scan({}, { batchSize: 0 }), RangeError);
@@ -125,13 +129,13 @@ test("[TXN-147] sampleStep returns every n-th key, and invalid scan options are 
 });
 
 test("[TXN-148] [TXN-142] [TXN-146] read-committed batches and scans ignore locks", async () => {
-  await using world = await SnapshotFixture.start();
-  await world.put("a", "b");
-  await world.prewrite(["a", "c"], { startTs: await world.ts(), ttlMs: 60_000n });
-  const loose = await world.snapshot({ isolation: "read-committed" });
-  world.takeCalls();
-  const found = await world.run(loose.batchGet(["a", "b", "c"]));
+  await using fixture = await SnapshotFixture.start();
+  await fixture.put("a", "b");
+  await fixture.prewrite(["a", "c"], { startTs: await fixture.ts(), ttlMs: 60_000n });
+  const loose = await fixture.snapshot({ isolation: "read-committed" });
+  fixture.takeCalls();
+  const found = await fixture.run(loose.batchGet(["a", "b", "c"]));
   assert.deepEqual([...found.keys()].map(text), ["a", "b"]);
-  assert.deepEqual((await world.run(loose.scanKeys({}).toArray())).map(text), ["a", "b"]);
-  assert.deepEqual(world.takeCalls(), { KvBatchGet: 1, KvScan: 1 });
+  assert.deepEqual((await fixture.run(loose.scanKeys({}).toArray())).map(text), ["a", "b"]);
+  assert.deepEqual(fixture.takeCalls(), { KvBatchGet: 1, KvScan: 1 });
 });

@@ -21,64 +21,63 @@ function shown(value: Uint8Array | undefined): string | undefined {
 }
 
 test("[TXN-140] [TXN-141] get() sees only commits before the snapshot's timestamp", async () => {
-  await using world = await SnapshotFixture.start();
-  const before = await world.snapshot();
-  await world.put("a");
-  const after = await world.snapshot();
-  assert.deepEqual([shown(await world.run(before.get("a"))), shown(await world.run(after.get("a")))], [
+  await using fixture = await SnapshotFixture.start();
+  const before = await fixture.snapshot();
+  await fixture.put("a");
+  const after = await fixture.snapshot();
+  assert.deepEqual([shown(await fixture.run(before.get("a"))), shown(await fixture.run(after.get("a")))], [
     undefined,
     "a!",
   ]);
-  assert.equal(shown(await world.run(after.at(before.ts).get("a"))), undefined);
-  assert.deepEqual([await world.run(after.has("a")), await world.run(after.has("b"))], [true, false]);
+  assert.equal(shown(await fixture.run(after.at(before.ts).get("a"))), undefined);
+  assert.deepEqual([await fixture.run(after.has("a")), await fixture.run(after.has("b"))], [true, false]);
 });
 
 test("[TXN-142] batchGet() spans regions, keeps the request order and omits missing keys", async () => {
-  await using world = await SnapshotFixture.start();
-  await world.put("a", "b", "z");
-  await world.cluster.split("m");
-  const snapshot = await world.snapshot();
-  const found = await world.run(snapshot.batchGet(["z", "none", "a", "z", "b"]));
-  assert.deepEqual([...found].map(([key, value]) => [text(key), text(value)]), [
-    ["z", "z!"],
-    ["a", "a!"],
-    ["b", "b!"],
-  ]);
+  await using fixture = await SnapshotFixture.start();
+  await fixture.put("a", "b", "z");
+  await fixture.cluster.split("m");
+  const snapshot = await fixture.snapshot();
+  const found = await fixture.run(snapshot.batchGet(["z", "none", "a", "z", "b"]));
+  assert.deepEqual(
+    [...found].map(([key, value]) => [text(key), text(value)]),
+    [["z", "z!"], ["a", "a!"], ["b", "b!"]],
+  );
 });
 
 test("[TXN-146] [T-53] scans span regions in both directions, with limits and bounds", async () => {
-  await using world = await SnapshotFixture.start();
-  await world.put("a", "b", "c", "m", "n", "z");
-  await world.cluster.split("c");
-  await world.cluster.split("n");
-  const snapshot = await world.snapshot();
+  await using fixture = await SnapshotFixture.start();
+  await fixture.put("a", "b", "c", "m", "n", "z");
+  await fixture.cluster.split("c");
+  await fixture.cluster.split("n");
+  const snapshot = await fixture.snapshot();
   const keys = async (...args: Parameters<typeof snapshot.scanKeys>): Promise<string[]> =>
-    (await world.run(snapshot.scanKeys(...args).toArray())).map(text);
+    (await fixture.run(snapshot.scanKeys(...args).toArray())).map(text);
   assert.deepEqual(await keys({}), ["a", "b", "c", "m", "n", "z"]);
   assert.deepEqual(await keys({}, { reverse: true }), ["z", "n", "m", "c", "b", "a"]);
   assert.deepEqual(await keys({ start: "b", end: "n" }), ["b", "c", "m"]);
   assert.deepEqual(await keys({ start: "b", end: "n" }, { reverse: true, batchSize: 1 }), ["m", "c", "b"]);
   assert.deepEqual(await keys({}, { limit: 4, batchSize: 3 }), ["a", "b", "c", "m"]);
-  const entries = await world.run(snapshot.scan({ prefix: "m" }).toArray());
+  const entries = await fixture.run(snapshot.scan({ prefix: "m" }).toArray());
   assert.deepEqual(entries.map(({ key, value }) => [text(key), text(value)]), [["m", "m!"]]);
 });
 
 test("[TXN-146] [T-52] a scan rereads locked keys individually and continues after a fully locked page", async () => {
   for (const isKeysOnly of [false, true]) {
     for (const reverse of [false, true]) {
-      await using world = await SnapshotFixture.start();
-      await world.put("a", "e", "f");
+      await using fixture = await SnapshotFixture.start();
+      await fixture.put("a", "e", "f");
       // "b" is committed but still locked; "c" and "d" are never committed.
-      const startTs = await world.ts();
-      await world.prewrite(["a0", "b"], { startTs });
-      await world.commit(["a0"], startTs);
-      await world.prewrite(["c", "d"], { startTs: await world.ts(), ttlMs: 1n });
-      await world.clock.advance(1_000);
-      const snapshot = await world.snapshot();
+      const startTs = await fixture.ts();
+      await fixture.prewrite(["a0", "b"], { startTs });
+      await fixture.commit(["a0"], startTs);
+      await fixture.prewrite(["c", "d"], { startTs: await fixture.ts(), ttlMs: 1n });
+      await fixture.clock.advance(1_000);
+      const snapshot = await fixture.snapshot();
       const options = { batchSize: 2, reverse };
       const found = isKeysOnly
-        ? await world.run(snapshot.scanKeys({}, options).toArray())
-        : (await world.run(snapshot.scan({}, options).toArray())).map(({ key }) => key);
+        ? await fixture.run(snapshot.scanKeys({}, options).toArray())
+        : (await fixture.run(snapshot.scan({}, options).toArray())).map(({ key }) => key);
       const expected = ["a", "a0", "b", "e", "f"];
       assert.deepEqual(found.map(text), reverse ? expected.reverse() : expected);
     }
@@ -86,16 +85,16 @@ test("[TXN-146] [T-52] a scan rereads locked keys individually and continues aft
 });
 
 test("[TXN-144] [TXN-154] [REG-058] [OBS-064] values and absences are cached, and ReadDetails counts the hits", async () => {
-  await using world = await SnapshotFixture.start();
-  await world.put("a", "b");
+  await using fixture = await SnapshotFixture.start();
+  await fixture.put("a", "b");
   const details = new ReadDetails();
-  const snapshot = await world.snapshot({ details });
-  await world.run(snapshot.get("a"));
-  await world.run(snapshot.get("none"));
-  const first = await world.run(snapshot.get("a"));
+  const snapshot = await fixture.snapshot({ details });
+  await fixture.run(snapshot.get("a"));
+  await fixture.run(snapshot.get("none"));
+  const first = await fixture.run(snapshot.get("a"));
   first?.fill(0);
-  assert.equal(shown(await world.run(snapshot.get("a"))), "a!");
-  const found = await world.run(snapshot.batchGet(["a", "none", "b"]));
+  assert.equal(shown(await fixture.run(snapshot.get("a"))), "a!");
+  const found = await fixture.run(snapshot.batchGet(["a", "none", "b"]));
   assert.deepEqual([...found.keys()].map(text), ["a", "b"]);
   assert.equal(details.requests.get("KvGet")?.count, 2);
   assert.equal(details.requests.get("KvBatchGet")?.count, 1);
@@ -108,82 +107,82 @@ test("[TXN-144] [TXN-154] [REG-058] [OBS-064] values and absences are cached, an
 });
 
 test("[TXN-145] [T-58] getVersioned() returns the commitTs even if the value was cached without it", async () => {
-  await using world = await SnapshotFixture.start();
-  const commitTs = await world.put("a", "b");
-  const snapshot = await world.snapshot();
-  await world.run(snapshot.get("a"));
-  const found = await world.run(snapshot.getVersioned("a"));
+  await using fixture = await SnapshotFixture.start();
+  const commitTs = await fixture.put("a", "b");
+  const snapshot = await fixture.snapshot();
+  await fixture.run(snapshot.get("a"));
+  const found = await fixture.run(snapshot.getVersioned("a"));
   assert.deepEqual([shown(found?.value), found?.commitTs], ["a!", commitTs]);
-  assert.equal(await world.run(snapshot.getVersioned("none")), undefined);
-  const both = await world.run(snapshot.batchGetVersioned(["b", "none"]));
+  assert.equal(await fixture.run(snapshot.getVersioned("none")), undefined);
+  const both = await fixture.run(snapshot.batchGetVersioned(["b", "none"]));
   assert.deepEqual([...both].map(([key, one]) => [text(key), one.commitTs]), [["b", commitTs]]);
 });
 
 test("[TXN-145] getVersioned() waits for a committed lock to be resolved, because a lock has no commitTs", async () => {
-  await using world = await SnapshotFixture.start();
-  const startTs = await world.ts();
-  await world.prewrite(["p", "s"], { startTs });
-  const commitTs = await world.commit(["p"], startTs);
-  const snapshot = await world.snapshot();
-  using _slow = world.cluster.faults.add({ method: "KvResolveLock", times: 1 }, fault.delay(500));
-  world.takeCalls();
-  const found = await world.run(snapshot.getVersioned("s"));
+  await using fixture = await SnapshotFixture.start();
+  const startTs = await fixture.ts();
+  await fixture.prewrite(["p", "s"], { startTs });
+  const commitTs = await fixture.commit(["p"], startTs);
+  const snapshot = await fixture.snapshot();
+  using _slow = fixture.cluster.faults.add({ method: "KvResolveLock", times: 1 }, fault.delay(500));
+  fixture.takeCalls();
+  const found = await fixture.run(snapshot.getVersioned("s"));
   assert.deepEqual([shown(found?.value), found?.commitTs], ["s!", commitTs]);
-  assert.equal(world.takeCalls()["KvGet"], 2);
+  assert.equal(fixture.takeCalls()["KvGet"], 2);
 });
 
 test('[TXN-140] [T-47] a "latest" snapshot allows only point reads and caches nothing', async () => {
-  await using world = await SnapshotFixture.start();
-  const latest = await world.snapshot({ ts: "latest" });
-  assert.equal(await world.run(latest.get("a")), undefined);
-  await world.put("a");
-  assert.equal(shown(await world.run(latest.get("a"))), "a!");
-  await assert.rejects(world.run(latest.batchGet(["a"])), hasKind("misuse"));
+  await using fixture = await SnapshotFixture.start();
+  const latest = await fixture.snapshot({ ts: "latest" });
+  assert.equal(await fixture.run(latest.get("a")), undefined);
+  await fixture.put("a");
+  assert.equal(shown(await fixture.run(latest.get("a"))), "a!");
+  await assert.rejects(fixture.run(latest.batchGet(["a"])), hasKind("misuse"));
   assert.throws(() => latest.scan({}), hasKind("misuse"));
   assert.throws(() => latest.scanKeys({}), hasKind("misuse"));
 });
 
 test("[TXN-140] reserved timestamps and invalid options are rejected", async () => {
-  await using world = await SnapshotFixture.start();
+  await using fixture = await SnapshotFixture.start();
   for (const ts of [0n, -1n, 0x7fff_ffff_ffff_ffffn, 0xffff_ffff_ffff_fffen]) {
-    await assert.rejects(world.snapshot({ ts: ts as Timestamp }), RangeError);
+    await assert.rejects(fixture.snapshot({ ts: ts as Timestamp }), RangeError);
   }
-  await assert.rejects(world.snapshot({ ts: 5 as unknown as Timestamp }), TypeError);
-  await assert.rejects(world.snapshot({ isolation: "none" as "snapshot" }), RangeError);
-  await assert.rejects(world.snapshot({ isolaton: "snapshot" } as object), /did you mean "isolation"/);
+  await assert.rejects(fixture.snapshot({ ts: 5 as unknown as Timestamp }), TypeError);
+  await assert.rejects(fixture.snapshot({ isolation: "none" as "snapshot" }), RangeError);
+  await assert.rejects(fixture.snapshot({ isolaton: "snapshot" } as object), /did you mean "isolation"/);
 });
 
 test("[TXN-148] read-committed ignores locks, and read-committed-check-ts fails on them", async () => {
-  await using world = await SnapshotFixture.start();
-  await world.put("a");
-  await world.prewrite(["a"], { startTs: await world.ts(), ttlMs: 60_000n });
-  const loose = await world.snapshot({ isolation: "read-committed" });
-  assert.equal(shown(await world.run(loose.get("a"))), "a!");
-  const strict = await world.snapshot({ isolation: "read-committed-check-ts" });
+  await using fixture = await SnapshotFixture.start();
+  await fixture.put("a");
+  await fixture.prewrite(["a"], { startTs: await fixture.ts(), ttlMs: 60_000n });
+  const loose = await fixture.snapshot({ isolation: "read-committed" });
+  assert.equal(shown(await fixture.run(loose.get("a"))), "a!");
+  const strict = await fixture.snapshot({ isolation: "read-committed-check-ts" });
   await assert.rejects(
-    world.run(strict.get("a")),
+    fixture.run(strict.get("a")),
     (error) =>
       TikvError.is(error) && error.kind === "write-conflict" && error.reason === "read-committed-check-ts",
   );
 });
 
 test("[TXN-012] [T-55] SafePoint.check() rejects a timestamp below the safe point and accepts an equal one", async () => {
-  await using world = await SnapshotFixture.start();
-  const old = await world.snapshot();
-  await world.put("a");
-  await world.run(old.get("a"));
-  const kept = await world.snapshot();
+  await using fixture = await SnapshotFixture.start();
+  const old = await fixture.snapshot();
+  await fixture.put("a");
+  await fixture.run(old.get("a"));
+  const kept = await fixture.snapshot();
   const load = (): Promise<SnapshotBound> => Promise.resolve({ ts: kept.ts, isCollecting: false });
-  const { background, settings } = world.session;
+  const { background, settings } = fixture.session;
   const moved = new SafePoint({
     load,
     background,
     environment: settings.environment,
     observe: settings.observe,
   });
-  const operation = world.operation();
+  const operation = fixture.operation();
   await assert.rejects(
-    world.run(Promise.resolve(moved.check(old.ts, operation))),
+    fixture.run(Promise.resolve(moved.check(old.ts, operation))),
     (error) =>
       TikvError.is(error) && error.kind === "snapshot-too-old" && error.safePoint === kept.ts &&
       error.ts === old.ts,
@@ -192,31 +191,31 @@ test("[TXN-012] [T-55] SafePoint.check() rejects a timestamp below the safe poin
 });
 
 test("[TXN-155] views of a snapshot share its cache", async () => {
-  await using world = await SnapshotFixture.start();
-  await world.put("user/ada");
-  const snapshot = await world.snapshot();
+  await using fixture = await SnapshotFixture.start();
+  await fixture.put("user/ada");
+  const snapshot = await fixture.snapshot();
   const users = snapshot.sub("user/");
-  assert.equal(shown(await world.run(users.get("ada"))), "user/ada!");
-  world.takeCalls();
-  assert.equal(shown(await world.run(snapshot.get("user/ada"))), "user/ada!");
-  assert.deepEqual(world.takeCalls(), {});
-  assert.deepEqual((await world.run(users.scanKeys({}).toArray())).map(text), ["ada"]);
+  assert.equal(shown(await fixture.run(users.get("ada"))), "user/ada!");
+  fixture.takeCalls();
+  assert.equal(shown(await fixture.run(snapshot.get("user/ada"))), "user/ada!");
+  assert.deepEqual(fixture.takeCalls(), {});
+  assert.deepEqual((await fixture.run(users.scanKeys({}).toArray())).map(text), ["ada"]);
 });
 
 test("[TXN-142] a batch within one cached region is one request of up to 5120 keys, and survives a split", async () => {
-  await using world = await SnapshotFixture.start();
+  await using fixture = await SnapshotFixture.start();
   const keys = Array.from({ length: 5_121 }, (_, index) => `n${String(index).padStart(4, "0")}`);
-  await world.put("n0000", "n5119");
-  const snapshot = await world.snapshot({ cacheBytes: 0 });
+  await fixture.put("n0000", "n5119");
+  const snapshot = await fixture.snapshot({ cacheBytes: 0 });
   const requestsFor = async (some: readonly string[]): Promise<number | undefined> => {
-    world.takeCalls();
-    const found = await world.run(snapshot.batchGet(some));
+    fixture.takeCalls();
+    const found = await fixture.run(snapshot.batchGet(some));
     assert.deepEqual([...found.values()].map(text), ["n0000!", "n5119!"]);
-    return world.takeCalls()["KvBatchGet"];
+    return fixture.takeCalls()["KvBatchGet"];
   };
   assert.equal(await requestsFor(keys.slice(0, -1)), 1);
   assert.equal(await requestsFor(keys), 2);
-  await world.cluster.split("n3");
+  await fixture.cluster.split("n3");
   // The first and the last key are in the same region.
   const spread = ["n0000", "n5119", "n0001"];
   assert.equal(await requestsFor(spread), 3);
@@ -224,25 +223,29 @@ test("[TXN-142] a batch within one cached region is one request of up to 5120 ke
 });
 
 test("[TXN-155] the result of a typed batch has the view's keys, and leaves the cache undecoded", async () => {
-  await using world = await SnapshotFixture.start();
-  await world.put("user/", "user/ada");
-  const snapshot = await world.snapshot();
+  await using fixture = await SnapshotFixture.start();
+  await fixture.put("user/", "user/ada");
+  const snapshot = await fixture.snapshot();
   const users = snapshot.sub("user/", { key: utf8, value: utf8 });
   for (const source of ["store", "cache"]) {
-    const found = await world.run(users.batchGet(["none", "ada", "", "ada"]));
+    const found = await fixture.run(users.batchGet(["none", "ada", "", "ada"]));
     assert.deepEqual([...found], [["ada", "user/ada!"], ["", "user/!"]], source);
     assert.deepEqual([found.size, found.get("ada"), found.get("")], [2, "user/ada!", "user/!"]);
     assert.deepEqual([found.has("none"), found.has("user/ada")], [false, false]);
   }
-  assert.deepEqual(await world.run(snapshot.get("user/ada")), bytes("user/ada!"));
+  assert.deepEqual(await fixture.run(snapshot.get("user/ada")), bytes("user/ada!"));
 });
 
 test("[TXN-142] a batch waits for keys whose promise is not an instance of the global Promise", async () => {
-  await using world = await SnapshotFixture.start();
-  await world.put("a");
-  const reads = new SnapshotReads(world.dependencies, await world.ts(), checkSnapshotOptions({}, new Map()));
+  await using fixture = await SnapshotFixture.start();
+  await fixture.put("a");
+  const reads = new SnapshotReads(
+    fixture.dependencies,
+    await fixture.ts(),
+    checkSnapshotOptions({}, new Map()),
+  );
   // As is the promise of every async function once a library has replaced `globalThis.Promise`.
   const keys: Promise<Uint8Array[]> = runInNewContext("Promise.resolve(keys)", { keys: [bytes("a")] });
-  const found = await world.run(reads.batchGetVersioned(keys, world.operation()));
+  const found = await fixture.run(reads.batchGetVersioned(keys, fixture.operation()));
   assert.equal(shown(found.get("a")?.value), "a!");
 });

@@ -12,26 +12,27 @@ import { SeededRandom } from "../../../../src/testing/seeded_random.ts";
 import { LockClock } from "../../../../src/txn/locks/lock_clock.ts";
 import { SafeTs, type SafeTsStore, StaleTime } from "../../../../src/txn/snapshot/stale_read.ts";
 import { logicalOf, physicalMsOf, type Timestamp, timestampOf } from "../../../../src/types.ts";
+import { hasKind } from "../../../helpers/error_kind.ts";
 
 const NONE: ReadonlyMap<string, string> = new Map();
 
 /** Scripted PD and stores on a clock that starts at 1,000,000 ms. */
-class Scene {
+class Fixture {
   readonly clock = new ManualClock(1_000_000);
   readonly events: ClientEvent[] = [];
   readonly background = new Background(() => {});
   readonly environment = { clock: this.clock, random: new SeededRandom(1) };
   readonly observe = (event: ClientEvent): void => void this.events.push(event);
-  asked = 0;
+  requests = 0;
   pdFails = false;
   pdDelayMs = 0;
   stores: SafeTsStore[] = [store(1n), store(2n), store(3n)];
   storeCalls: bigint[] = [];
-  answer: (id: bigint) => bigint | Promise<bigint> = () => 0n;
+  respond: (id: bigint) => bigint | Promise<bigint> = () => 0n;
 
   readonly lockClock = new LockClock({
     timestamp: async () => {
-      this.asked++;
+      this.requests++;
       const ts = timestampOf(BigInt(this.clock.now()), 7n);
       const delayMs = this.pdDelayMs;
       if (delayMs > 0) await new Promise<void>((resolve) => this.clock.timer(delayMs, resolve));
@@ -43,7 +44,7 @@ class Scene {
     stores: () => Promise.resolve(this.stores),
     load: async ({ id }) => {
       this.storeCalls.push(id);
-      return await this.answer(id);
+      return await this.respond(id);
     },
     background: this.background,
     environment: this.environment,
@@ -83,160 +84,160 @@ function store(id: bigint, zone?: string): SafeTsStore {
 const at = (ms: number): bigint => timestampOf(BigInt(1_000_000 + ms), 0n);
 
 test("[TXN-009] [ORA-007] ago() extrapolates from one cached timestamp", async () => {
-  const scene = new Scene();
-  assert.equal(await scene.ago(5_000), at(-5_000));
-  await scene.clock.advance(2_000);
-  assert.equal(await scene.ago(5_000), at(-3_000));
-  assert.equal(await scene.ago(4_000), at(-2_000));
-  assert.equal(scene.asked, 1);
+  const fixture = new Fixture();
+  assert.equal(await fixture.ago(5_000), at(-5_000));
+  await fixture.clock.advance(2_000);
+  assert.equal(await fixture.ago(5_000), at(-3_000));
+  assert.equal(await fixture.ago(4_000), at(-2_000));
+  assert.equal(fixture.requests, 1);
 });
 
 test("[TXN-009] [TXN-008] [ORA-007] [ORA-008] ago() refreshes its timestamp in the background, and waits if it is too old", async () => {
-  const scene = new Scene();
-  await scene.ago(5_000);
-  await scene.clock.advance(2_501);
+  const fixture = new Fixture();
+  await fixture.ago(5_000);
+  await fixture.clock.advance(2_501);
   // Older than half the staleness: still usable, but triggers a refresh.
-  assert.equal(await scene.ago(5_000), at(-2_499));
-  await scene.clock.advance(0);
-  assert.equal(scene.asked, 2);
-  await scene.clock.advance(5_001);
-  assert.equal(await scene.ago(5_000), at(2_502));
-  assert.equal(scene.asked, 3);
+  assert.equal(await fixture.ago(5_000), at(-2_499));
+  await fixture.clock.advance(0);
+  assert.equal(fixture.requests, 2);
+  await fixture.clock.advance(5_001);
+  assert.equal(await fixture.ago(5_000), at(2_502));
+  assert.equal(fixture.requests, 3);
   // A smaller staleness needs a fresher timestamp.
-  await scene.clock.advance(600);
-  assert.equal(await scene.ago(500), at(7_602));
-  assert.equal(scene.asked, 4);
+  await fixture.clock.advance(600);
+  assert.equal(await fixture.ago(500), at(7_602));
+  assert.equal(fixture.requests, 4);
 });
 
 test("[TXN-009] ago() never exceeds the last TSO timestamp, even if PD responds slowly", async () => {
-  const scene = new Scene();
-  scene.pdDelayMs = 900;
-  const ago = await scene.ago(100);
-  assert.ok(ago <= (scene.lockClock.last?.ts ?? 0n), "the TSO latency exceeded the staleness");
+  const fixture = new Fixture();
+  fixture.pdDelayMs = 900;
+  const ago = await fixture.ago(100);
+  assert.ok(ago <= (fixture.lockClock.last?.ts ?? 0n), "the TSO latency exceeded the staleness");
   assert.equal(ago, timestampOf(1_000_000n, 7n));
   assert.equal(logicalOf(ago), 7);
 });
 
 test("[TXN-009] while PD is unreachable, ago() uses the last timestamp until its age exceeds the staleness", async () => {
-  const scene = new Scene();
-  await scene.ago(5_000);
-  scene.pdFails = true;
-  await scene.clock.advance(4_000);
-  assert.equal(physicalMsOf(await scene.ago(5_000)), 999_000);
-  await scene.clock.advance(500);
-  assert.deepEqual(scene.events.map(({ type }) => type), ["warning"]);
-  await scene.clock.advance(600);
-  await assert.rejects(scene.ago(5_000), (error) => TikvError.is(error) && error.kind === "connection");
+  const fixture = new Fixture();
+  await fixture.ago(5_000);
+  fixture.pdFails = true;
+  await fixture.clock.advance(4_000);
+  assert.equal(physicalMsOf(await fixture.ago(5_000)), 999_000);
+  await fixture.clock.advance(500);
+  assert.deepEqual(fixture.events.map(({ type }) => type), ["warning"]);
+  await fixture.clock.advance(600);
+  await assert.rejects(fixture.ago(5_000), hasKind("connection"));
 });
 
 test("[TXN-009] [ORA-007] ago() rejects a staleness that reaches back to the epoch", async () => {
-  const scene = new Scene();
-  await assert.rejects(scene.ago(1_000_000), RangeError);
-  assert.equal(await scene.ago(999_999), timestampOf(1n, 0n));
+  const fixture = new Fixture();
+  await assert.rejects(fixture.ago(1_000_000), RangeError);
+  assert.equal(await fixture.ago(999_999), timestampOf(1n, 0n));
 });
 
 test("[ORA-004] [ORA-005] the last timestamp never decreases if responses are reordered", async () => {
-  const scene = new Scene();
-  const operation = scene.operation();
-  scene.pdDelayMs = 100;
-  const slow = scene.lockClock.timestamp(operation);
-  await scene.clock.advance(50);
-  scene.pdDelayMs = 0;
-  const fast = await scene.clock.run(scene.lockClock.timestamp(operation));
-  await scene.clock.run(slow);
-  assert.equal(scene.lockClock.last?.ts, fast);
+  const fixture = new Fixture();
+  const operation = fixture.operation();
+  fixture.pdDelayMs = 100;
+  const slow = fixture.lockClock.timestamp(operation);
+  await fixture.clock.advance(50);
+  fixture.pdDelayMs = 0;
+  const fast = await fixture.clock.run(fixture.lockClock.timestamp(operation));
+  await fixture.clock.run(slow);
+  assert.equal(fixture.lockClock.last?.ts, fast);
 });
 
 test("[TXN-011] [KV-007] minimum() returns the smallest nonzero safe timestamp of the stores", async () => {
-  const scene = new Scene();
-  scene.answer = (id) => [at(-300), at(-200), 0n][Number(id) - 1] ?? 0n;
-  assert.equal(await scene.minimum(), at(-300));
-  scene.stores = [];
-  assert.equal(await new Scene().minimum(), 0n, "no store has a safe timestamp");
+  const fixture = new Fixture();
+  fixture.respond = (id) => [at(-300), at(-200), 0n][Number(id) - 1] ?? 0n;
+  assert.equal(await fixture.minimum(), at(-300));
+  fixture.stores = [];
+  assert.equal(await new Fixture().minimum(), 0n, "no store has a safe timestamp");
 });
 
 test("[TXN-011] [KV-007] minimum() uses the stores that match the labels, or all if none does", async () => {
-  const scene = new Scene();
-  scene.stores = [store(1n, "a"), store(2n, "b"), store(3n, "b")];
-  scene.answer = (id) => at(-100 * Number(id));
-  assert.equal(await scene.minimum(new Map([["zone", "a"]])), at(-100));
-  assert.equal(await scene.minimum(new Map([["zone", "b"]])), at(-300));
-  assert.equal(await scene.minimum(new Map([["zone", "c"]])), at(-300));
+  const fixture = new Fixture();
+  fixture.stores = [store(1n, "a"), store(2n, "b"), store(3n, "b")];
+  fixture.respond = (id) => at(-100 * Number(id));
+  assert.equal(await fixture.minimum(new Map([["zone", "a"]])), at(-100));
+  assert.equal(await fixture.minimum(new Map([["zone", "b"]])), at(-300));
+  assert.equal(await fixture.minimum(new Map([["zone", "c"]])), at(-300));
 });
 
 test("[TXN-011] [KV-007] a store's safe timestamp never decreases, and 0 and the maximum are ignored", async () => {
-  const scene = new Scene();
-  scene.answer = (id) => id === 1n ? at(-100) : 0xffff_ffff_ffff_ffffn;
-  assert.equal(await scene.minimum(), at(-100));
-  scene.answer = (id) => id === 1n ? at(-400) : 0n;
-  await scene.clock.advance(20_000);
-  assert.equal(await scene.minimum(), at(-100));
+  const fixture = new Fixture();
+  fixture.respond = (id) => id === 1n ? at(-100) : 0xffff_ffff_ffff_ffffn;
+  assert.equal(await fixture.minimum(), at(-100));
+  fixture.respond = (id) => id === 1n ? at(-400) : 0n;
+  await fixture.clock.advance(20_000);
+  assert.equal(await fixture.minimum(), at(-100));
 });
 
 test("[TXN-011] [KV-007] stores are polled on demand, at most every 2 s", async () => {
-  const scene = new Scene();
-  scene.answer = () => at(-100);
-  await scene.clock.advance(60_000);
-  assert.equal(scene.storeCalls.length, 0);
-  const both = [1, 2].map(() => scene.safeTs.minimum(NONE, scene.operation()));
-  await scene.clock.run(Promise.all(both));
-  assert.equal(scene.storeCalls.length, 3);
-  await scene.clock.advance(1_999);
-  await scene.minimum();
-  assert.equal(scene.storeCalls.length, 3);
-  await scene.clock.advance(1);
-  scene.answer = () => at(60_000);
-  assert.equal(await scene.minimum(), at(-100), "it is not waited for");
-  await scene.clock.advance(0);
-  assert.equal(await scene.minimum(), at(60_000));
-  assert.equal(scene.storeCalls.length, 6);
+  const fixture = new Fixture();
+  fixture.respond = () => at(-100);
+  await fixture.clock.advance(60_000);
+  assert.equal(fixture.storeCalls.length, 0);
+  const both = [1, 2].map(() => fixture.safeTs.minimum(NONE, fixture.operation()));
+  await fixture.clock.run(Promise.all(both));
+  assert.equal(fixture.storeCalls.length, 3);
+  await fixture.clock.advance(1_999);
+  await fixture.minimum();
+  assert.equal(fixture.storeCalls.length, 3);
+  await fixture.clock.advance(1);
+  fixture.respond = () => at(60_000);
+  assert.equal(await fixture.minimum(), at(-100), "it is not waited for");
+  await fixture.clock.advance(0);
+  assert.equal(await fixture.minimum(), at(60_000));
+  assert.equal(fixture.storeCalls.length, 6);
 });
 
 test("[TXN-011] [KV-007] after an idle period, minimum() waits for a refresh and skips stores that fail", async () => {
-  const scene = new Scene();
-  scene.answer = () => at(-100);
-  await scene.minimum();
-  await scene.clock.advance(10_000);
-  scene.answer = (id) => {
+  const fixture = new Fixture();
+  fixture.respond = () => at(-100);
+  await fixture.minimum();
+  await fixture.clock.advance(10_000);
+  fixture.respond = (id) => {
     if (id === 1n) throw new TikvError("connection", "store 1 is unreachable");
     return at(9_000 + Number(id));
   };
-  assert.equal(await scene.minimum(), at(9_002));
+  assert.equal(await fixture.minimum(), at(9_002));
 });
 
 test("[TXN-011] if the refresh fails, minimum() uses cached values and emits a warning", async () => {
-  const scene = new Scene();
-  scene.answer = () => at(-100);
-  await scene.minimum();
-  await scene.clock.advance(10_000);
-  Object.defineProperty(scene, "stores", {
+  const fixture = new Fixture();
+  fixture.respond = () => at(-100);
+  await fixture.minimum();
+  await fixture.clock.advance(10_000);
+  Object.defineProperty(fixture, "stores", {
     get: () => {
       throw new TikvError("connection", "PD is unreachable");
     },
   });
-  assert.equal(await scene.minimum(), at(-100));
-  const types = new Set(scene.events.map(({ type }) => type));
+  assert.equal(await fixture.minimum(), at(-100));
+  const types = new Set(fixture.events.map(({ type }) => type));
   assert.deepEqual([...types], ["safe-ts", "warning"]);
 });
 
 test("[TXN-011] a closed client polls no store", async () => {
-  const scene = new Scene();
-  scene.background.abort();
-  assert.equal(await scene.minimum(), 0n);
-  assert.equal(scene.storeCalls.length, 0);
+  const fixture = new Fixture();
+  fixture.background.abort();
+  assert.equal(await fixture.minimum(), 0n);
+  assert.equal(fixture.storeCalls.length, 0);
 });
 
 test("[TXN-011] [TXN-151] newest() clamps the minimum safe timestamp between the staleness bound and now", async () => {
-  const scene = new Scene();
-  scene.answer = () => at(-1_500);
-  assert.equal(await scene.newest(5_000), at(-1_500));
-  scene.answer = () => at(-60_000);
-  const other = new Scene();
-  other.answer = () => at(-60_000);
+  const fixture = new Fixture();
+  fixture.respond = () => at(-1_500);
+  assert.equal(await fixture.newest(5_000), at(-1_500));
+  fixture.respond = () => at(-60_000);
+  const other = new Fixture();
+  other.respond = () => at(-60_000);
   assert.equal(await other.newest(5_000), at(-5_000));
-  const wrong = new Scene();
-  wrong.answer = () => at(60_000);
+  const wrong = new Fixture();
+  wrong.respond = () => at(60_000);
   assert.equal(await wrong.newest(5_000), timestampOf(1_000_000n, 7n));
-  const silent = new Scene();
+  const silent = new Fixture();
   assert.equal(await silent.newest(5_000), at(-5_000));
 });

@@ -18,6 +18,7 @@ import {
   openRecording,
   type RecordingClient,
   seed,
+  startRecording,
   text,
   valueOf,
 } from "../../../helpers/lock_world.ts";
@@ -28,18 +29,17 @@ const CURRENT = { current: true };
 const FAIR = [true, false] as const;
 
 test("[TXN-121] a current-read statement reads the latest data, and other reads stay at startTs", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { a: "1", b: "1" });
-  const txn = await begin(world, client);
-  await seed(world, client, { a: "2", c: "2" });
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { a: "1", b: "1" });
+  const txn = await begin(fixture, client);
+  await seed(fixture, client, { a: "2", c: "2" });
   txn.put("own", "3");
   const seen = await clock.run(txn.statement(async () => {
     const one = text(await txn.get("a"));
     const many = await txn.batchGet(["a", "b", "own"]);
     // All reads of the statement share one timestamp.
-    await seed(world, client, { b: "9" });
+    await seed(fixture, client, { b: "9" });
     const scanned = await txn.scan({ prefix: "" }).toArray();
     return [one, [...many].map(([, value]) => text(value)), scanned.map(({ value }) => text(value))];
   }, CURRENT));
@@ -51,20 +51,20 @@ test("[TXN-121] a current-read statement reads the latest data, and other reads 
 });
 
 test("[TXN-121] a statement is retried if a key that it locks was written after its reads", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const other = await openRecording(world);
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
+  const other = await openRecording(fixture);
   for (const fairLocking of FAIR) {
-    await seed(world, other, { a: "1" });
-    const client = await openRecording(world);
-    const txn = await begin(world, client, { fairLocking });
+    await seed(fixture, other, { a: "1" });
+    const client = await openRecording(fixture);
+    const txn = await begin(fixture, client, { fairLocking });
     const seen: (string | undefined)[] = [];
     client.sent.length = 0;
     const result = await clock.run(txn.statement(async () => {
       const value = text(await txn.get("a"));
       seen.push(value);
       txn.put(`run${seen.length}`, "x");
-      if (seen.length === 1) await seed(world, other, { a: "2" });
+      if (seen.length === 1) await seed(fixture, other, { a: "2" });
       await txn.lock(["a"]);
       txn.put("a", `${value} and more`);
       return "done";
@@ -79,31 +79,31 @@ test("[TXN-121] a statement is retried if a key that it locks was written after 
     );
     assert.equal(retries.length, 1);
     await clock.run(txn.commit());
-    assert.equal(await valueOf(world, other, "a"), "2 and more");
+    assert.equal(await valueOf(fixture, other, "a"), "2 and more");
     // The first attempt's writes are undone.
-    assert.equal(await valueOf(world, other, "run1"), undefined);
-    assert.equal(await valueOf(world, other, "run2"), "x");
-    assert.deepEqual(await locksIn(world, other), []);
+    assert.equal(await valueOf(fixture, other, "run1"), undefined);
+    assert.equal(await valueOf(fixture, other, "run2"), "x");
+    assert.deepEqual(await locksIn(fixture, other), []);
   }
 });
 
 test("[TXN-121] a statement locks its written keys at its read timestamp", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const other = await openRecording(world);
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
+  const other = await openRecording(fixture);
   for (const fairLocking of FAIR) {
-    await seed(world, other, { a: "1", b: "1" });
-    const client = await openRecording(world);
-    const txn = await begin(world, client, { fairLocking });
+    await seed(fixture, other, { a: "1", b: "1" });
+    const client = await openRecording(fixture);
+    const txn = await begin(fixture, client, { fairLocking });
     let runs = 0;
     const add = async (key: string): Promise<void> => {
       const value = Number(text(await txn.get(key)));
-      if (++runs === 1) await seed(world, other, { [key]: "10" });
+      if (++runs === 1) await seed(fixture, other, { [key]: "10" });
       txn.put(key, String(value + 1));
     };
     await clock.run(txn.statement(() => add("a"), CURRENT));
     assert.equal(runs, 2);
-    assert.deepEqual(await locksIn(world, other), [`a@${txn.startTs}`]);
+    assert.deepEqual(await locksIn(fixture, other), [`a@${txn.startTs}`]);
     runs = 0;
     // Several keys are locked in one request, which fails on a conflict.
     await clock.run(txn.statement(async () => {
@@ -112,20 +112,20 @@ test("[TXN-121] a statement locks its written keys at its read timestamp", async
     }, CURRENT));
     assert.equal(runs, 2);
     await clock.run(txn.commit());
-    assert.deepEqual([await valueOf(world, other, "a"), await valueOf(world, other, "b")], ["11", "11"]);
+    assert.deepEqual([await valueOf(fixture, other, "a"), await valueOf(fixture, other, "b")], ["11", "11"]);
   }
 });
 
 test("[TXN-121] a statement that locks before it reads needs no retry after a concurrent commit", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const other = await openRecording(world);
-  const client = await openRecording(world);
-  await seed(world, other, { a: "1" });
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
+  const other = await openRecording(fixture);
+  const client = await openRecording(fixture);
+  await seed(fixture, other, { a: "1" });
   for (const isStatement of [true, false]) {
-    const holder = await begin(world, other);
+    const holder = await begin(fixture, other);
     await clock.run(holder.lock(["a"]));
-    const txn = await begin(world, client);
+    const txn = await begin(fixture, client);
     client.sent.length = 0;
     let runs = 0;
     const body = () => {
@@ -142,15 +142,14 @@ test("[TXN-121] a statement that locks before it reads needs no retry after a co
     assert.deepEqual(client.sent.map(({ method }) => method), ["KvPessimisticLock"]);
     txn.put("a", "own");
     await clock.run(txn.commit());
-    assert.equal(await valueOf(world, other, "a"), "own");
+    assert.equal(await valueOf(fixture, other, "a"), "own");
   }
 });
 
 test("[TXN-121] [T-41] an exception undoes a statement's writes and releases its locks", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client);
   await clock.run(txn.lock(["before"]));
   txn.put("before", "1");
   const failure = new Error("of the body");
@@ -168,7 +167,7 @@ test("[TXN-121] [T-41] an exception undoes a statement's writes and releases its
   for (const body of failing) {
     await assert.rejects(clock.run(txn.statement(body, CURRENT)), (error) => error === failure);
     await clock.advance(500);
-    assert.deepEqual(await locksIn(world, client), [`before@${txn.startTs}`]);
+    assert.deepEqual(await locksIn(fixture, client), [`before@${txn.startTs}`]);
   }
   assert.equal(txn.keyCount, 1);
   // The next statement starts with clean state.
@@ -176,26 +175,26 @@ test("[TXN-121] [T-41] an exception undoes a statement's writes and releases its
   await clock.run(txn.commit());
   assert.deepEqual(
     [
-      await valueOf(world, client, "before"),
-      await valueOf(world, client, "y"),
-      await valueOf(world, client, "z"),
+      await valueOf(fixture, client, "before"),
+      await valueOf(fixture, client, "y"),
+      await valueOf(fixture, client, "z"),
     ],
     ["1", undefined, "1"],
   );
 });
 
 test("[TXN-121] a statement is retried even if its callback swallows or replaces the conflict", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const other = await openRecording(world);
-  const client = await openRecording(world);
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
+  const other = await openRecording(fixture);
+  const client = await openRecording(fixture);
   for (const how of ["hides", "fails", "ignores"]) {
-    await seed(world, other, { a: "1" });
-    const txn = await begin(world, client);
+    await seed(fixture, other, { a: "1" });
+    const txn = await begin(fixture, client);
     let runs = 0;
     await clock.run(txn.statement(async () => {
       const value = Number(text(await txn.get("a")));
-      if (++runs === 1) await seed(world, other, { a: "10" });
+      if (++runs === 1) await seed(fixture, other, { a: "10" });
       try {
         await txn.lock(["a"]);
       } catch (error) {
@@ -207,15 +206,15 @@ test("[TXN-121] a statement is retried even if its callback swallows or replaces
     }, CURRENT));
     assert.equal(runs, 2);
     await clock.run(txn.commit());
-    assert.equal(await valueOf(world, other, "a"), "11");
+    assert.equal(await valueOf(fixture, other, "a"), "11");
   }
 });
 
 test("[TXN-121] a statement that exceeds maxRuns retries the whole transaction", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const other = await openRecording(world);
-  const client = await openRecording(world);
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
+  const other = await openRecording(fixture);
+  const client = await openRecording(fixture);
   let runs = 0;
   let attempts = 0;
   await clock.run(client.txns.run(async (txn) => {
@@ -223,27 +222,27 @@ test("[TXN-121] a statement that exceeds maxRuns retries the whole transaction",
     await txn.statement(async () => {
       await txn.get(`a${runs}`);
       // Each run conflicts on a different key until the third transaction attempt.
-      if (runs < 6) await seed(world, other, { [`a${runs}`]: "x" });
+      if (runs < 6) await seed(fixture, other, { [`a${runs}`]: "x" });
       await txn.lock([`a${runs++}`]);
     }, { current: true, maxRuns: 3 });
     txn.put("done", "1");
   }, { mode: "pessimistic" }));
   assert.deepEqual([runs, attempts], [7, 3]);
   await clock.advance(1_000);
-  assert.deepEqual(await locksIn(world, other), []);
-  const txn = await begin(world, client);
+  assert.deepEqual(await locksIn(fixture, other), []);
+  const txn = await begin(fixture, client);
   await assert.rejects(clock.run(txn.statement(() => {}, { current: true, maxRuns: 0 })), RangeError);
   await assert.rejects(clock.run(txn.statement(() => {}, { currant: true } as never)), TypeError);
   await clock.run(txn.rollback());
 });
 
 test("[TXN-121] [T-36] a statement is retried after a deadlock on keys of the same lock call", async () => {
-  await using world = await startTxnFixture({ splitKeys: ["m"] });
-  const { clock } = world;
-  let letGo = (): void => {};
+  await using fixture = await startTxnFixture({ splitKeys: ["m"] });
+  const { clock } = fixture;
+  let unblock = (): void => {};
   let isHeld = true;
-  const held = new Promise<void>((resolve) => letGo = resolve);
-  const client = await openRecording(world, {
+  const held = new Promise<void>((resolve) => unblock = resolve);
+  const client = await openRecording(fixture, {
     interceptors: [async (call, next) => {
       if (call.method === "KvPessimisticLock" && isHeld && keysOf(call.request as never).includes("z")) {
         await held;
@@ -251,9 +250,9 @@ test("[TXN-121] [T-36] a statement is retried after a deadlock on keys of the sa
       return await next(call);
     }],
   });
-  const other = await begin(world, await openRecording(world));
+  const other = await begin(fixture, await openRecording(fixture));
   await clock.run(other.lock(["z"]));
-  const txn = await begin(world, client);
+  const txn = await begin(fixture, client);
   let runs = 0;
   const running = txn.statement(async () => {
     runs++;
@@ -263,28 +262,27 @@ test("[TXN-121] [T-36] a statement is retried after a deadlock on keys of the sa
   const waiting = other.lock(["a"]);
   await clock.advance(100);
   isHeld = false;
-  letGo();
+  unblock();
   await clock.run(waiting);
   await clock.advance(500);
   await clock.run(other.rollback());
   await clock.run(running);
   assert.equal(runs, 2);
-  assert.deepEqual(await locksIn(world, client, ["a", "z"]), [`a@${txn.startTs}`, `z@${txn.startTs}`]);
+  assert.deepEqual(await locksIn(fixture, client, ["a", "z"]), [`a@${txn.startTs}`, `z@${txn.startTs}`]);
   await clock.run(txn.rollback());
 });
 
 test("[TXN-121] commit() is rejected while a statement is running", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client);
   await clock.run(txn.statement(async () => {
     await txn.lock(["a"]);
     await assert.rejects(txn.commit(), hasKind("misuse"));
   }, CURRENT));
   txn.put("a", "1");
   await clock.run(txn.commit());
-  assert.equal(await valueOf(world, client, "a"), "1");
+  assert.equal(await valueOf(fixture, client, "a"), "1");
   // In `transaction()`, a statement that is not awaited fails the attempt and leaves no locks.
   const running = client.txns.run(async (txn) => {
     await txn.lock(["b"]);
@@ -296,18 +294,17 @@ test("[TXN-121] commit() is rejected while a statement is running", async () => 
   }, { mode: "pessimistic" });
   await assert.rejects(clock.run(running), hasKind("misuse"));
   await clock.advance(1_000);
-  assert.deepEqual(await locksIn(world, client), []);
+  assert.deepEqual(await locksIn(fixture, client), []);
 });
 
 test("[TXN-119] [TXN-121] a rollback during a statement releases all locks", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client);
   let runs = 0;
   const running = txn.statement(async () => {
     await txn.get("a");
-    if (++runs === 1) await seed(world, client, { a: "1" });
+    if (++runs === 1) await seed(fixture, client, { a: "1" });
     await txn.lock(["a"]);
     await txn.lock(["b"]);
     // Releases the locks of both runs.
@@ -317,20 +314,19 @@ test("[TXN-119] [TXN-121] a rollback during a statement releases all locks", asy
   await assert.rejects(clock.run(running), hasKind("misuse"));
   assert.equal(runs, 2);
   assert.equal(txn.state, "rolled-back");
-  assert.deepEqual(await locksIn(world, client), []);
+  assert.deepEqual(await locksIn(fixture, client), []);
   await clock.advance(60_000);
-  assert.deepEqual(await locksIn(world, client), []);
+  assert.deepEqual(await locksIn(fixture, client), []);
   assert.deepEqual(client.bodies("KvTxnHeartBeat"), []);
 });
 
 test("[TXN-121] current-read statements cannot nest or run in an optimistic transaction", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const optimistic = await begin(world, client, { mode: "optimistic" });
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const optimistic = await begin(fixture, client, { mode: "optimistic" });
   await assert.rejects(clock.run(optimistic.statement(() => {}, CURRENT)), hasKind("misuse"));
   await clock.run(optimistic.statement(() => optimistic.put("a", "1")));
-  const txn = await begin(world, client);
+  const txn = await begin(fixture, client);
   await clock.run(txn.statement(async () => {
     await assert.rejects(txn.statement(() => {}, CURRENT), hasKind("misuse"));
     await assert.rejects(
@@ -343,15 +339,14 @@ test("[TXN-121] current-read statements cannot nest or run in an optimistic tran
     await txn.statement(() => txn.put("kept", "1"));
   }, CURRENT));
   await clock.run(txn.commit());
-  assert.equal(await valueOf(world, client, "undone"), undefined);
-  assert.equal(await valueOf(world, client, "kept"), "1");
+  assert.equal(await valueOf(fixture, client, "undone"), undefined);
+  assert.equal(await valueOf(fixture, client, "kept"), "1");
 });
 
 test("[TXN-121] a current-read statement inside a plain statement is undone with it", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client);
   await clock.run(txn.statement(async () => {
     await txn.statement(() => txn.put("a", "1"), CURRENT);
     txn.put("b", "1");
@@ -363,17 +358,16 @@ test("[TXN-121] a current-read statement inside a plain statement is undone with
   await assert.rejects(clock.run(failed), /of the whole/);
   await clock.run(txn.commit());
   const values = [];
-  for (const key of ["a", "b", "c"]) values.push(await valueOf(world, client, key));
+  for (const key of ["a", "b", "c"]) values.push(await valueOf(fixture, client, key));
   assert.deepEqual(values, ["1", "1", undefined]);
 });
 
 test("[TXN-121] a lock call still pending when its statement fails is canceled", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const holder = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const holder = await begin(fixture, client);
   await clock.run(holder.lock(["held"]));
-  const txn = await begin(world, client);
+  const txn = await begin(fixture, client);
   const from = clock.now();
   let left: Promise<unknown> | undefined;
   const failing = txn.statement(async () => {
@@ -391,44 +385,42 @@ test("[TXN-121] a lock call still pending when its statement fails is canceled",
 });
 
 test("[TXN-121] an insert in a statement fails with key-exists if the key was created concurrently", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client);
   let runs = 0;
   const failing = txn.statement(async () => {
     assert.equal(await txn.has("a"), runs > 0);
-    if (++runs === 1) await seed(world, client, { a: "1" });
+    if (++runs === 1) await seed(fixture, client, { a: "1" });
     txn.insert("a", "2");
   }, CURRENT);
   await assert.rejects(clock.run(failing), KeyExistsError);
   assert.equal(runs, 2);
   await clock.run(txn.statement(() => txn.insert("b", "2"), CURRENT));
   await clock.run(txn.commit());
-  assert.deepEqual([await valueOf(world, client, "a"), await valueOf(world, client, "b")], ["1", "2"]);
+  assert.deepEqual([await valueOf(fixture, client, "a"), await valueOf(fixture, client, "b")], ["1", "2"]);
 });
 
 test("[TXN-121] [TXN-125] a statement does not lock lazy inserts or inserts that it deleted", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client);
   await clock.run(txn.statement(() => {
     txn.insert("lazy", "1", { lazy: true });
     txn.insert("gone", "1");
     txn.delete("gone");
     txn.put("a", "1");
   }, CURRENT));
-  assert.deepEqual(await locksIn(world, client), [`a@${txn.startTs}`]);
+  assert.deepEqual(await locksIn(fixture, client), [`a@${txn.startTs}`]);
   await clock.run(txn.commit());
-  assert.equal(await valueOf(world, client, "lazy"), "1");
+  assert.equal(await valueOf(fixture, client, "lazy"), "1");
 });
 
 test("[TXN-121] concurrent increments lose no update and retry no transaction", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
   for (const fairLocking of FAIR) {
-    const clients = await Promise.all([1, 2, 3, 4].map(() => openRecording(world)));
+    const clients = await Promise.all([1, 2, 3, 4].map(() => openRecording(fixture)));
     let attempts = 0;
     const addAll = async (add: (txn: Transaction) => Promise<unknown>): Promise<void> => {
       await Promise.all(clients.flatMap(({ txns }) =>
@@ -460,48 +452,47 @@ test("[TXN-121] concurrent increments lose no update and retry no transaction", 
 });
 
 test("[TXN-122] [T-39] the commit fails if a delayed request replaced the lock with another for_update_ts", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
+  await using fixture = await startTxnFixture();
+  const { clock } = fixture;
   for (const fairLocking of [true, false]) {
-    const client = await openRecording(world);
-    await seed(world, client, { a: "1" });
-    const txn = await begin(world, client, { fairLocking });
+    const client = await openRecording(fixture);
+    await seed(fixture, client, { a: "1" });
+    const txn = await begin(fixture, client, { fairLocking });
     client.sent.length = 0;
     await clock.run(txn.getForUpdate("a"));
     const [first] = client.bodies("KvPessimisticLock");
     txn.put("a", "2");
     // The lock is lost, and a delayed duplicate request then acquires it again.
-    world.cluster.losePessimisticLocks("a");
-    await sendLate(world, client, first as PessimisticLockBody);
-    assert.deepEqual(await locksIn(world, client), [`a@${txn.startTs}`]);
+    fixture.cluster.losePessimisticLocks("a");
+    await sendLate(fixture, client, first as PessimisticLockBody);
+    assert.deepEqual(await locksIn(fixture, client), [`a@${txn.startTs}`]);
     await assert.rejects(clock.run(txn.commit()), TxnAbortedError);
     await clock.advance(500);
-    assert.equal(await valueOf(world, client, "a"), "1");
+    assert.equal(await valueOf(fixture, client, "a"), "1");
   }
 });
 
 async function sendLate(
-  world: TxnFixture,
+  fixture: TxnFixture,
   { parts }: RecordingClient,
   body: PessimisticLockBody,
 ): Promise<void> {
   const { session } = parts.txn();
   const operation = new Operation("test", {
-    deadline: Deadline.after(world.clock, 10_000),
+    deadline: Deadline.after(fixture.clock, 10_000),
     environment: session.settings.environment,
   });
-  const forUpdateTs = await world.clock.run(session.oracle.timestamp(operation));
+  const forUpdateTs = await fixture.clock.run(session.oracle.timestamp(operation));
   const request = session.routing.sender.request(COMMANDS.KvPessimisticLock, { ...body, forUpdateTs });
-  await world.clock.run(sendToKey(session.routing, utf8Encode("a"), { request, operation }));
+  await fixture.clock.run(sendToKey(session.routing, utf8Encode("a"), { request, operation }));
 }
 
 test("[TXN-122] [T-39] a prewrite carries a for_update_ts constraint for every locked key", async () => {
-  await using world = await startTxnFixture({ splitKeys: ["m"] });
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client, { commit: "2pc" });
+  await using fixture = await startRecording({ splitKeys: ["m"] });
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client, { commit: "2pc" });
   await clock.run(txn.lock(["a"]));
-  await seed(world, client, { z: "0" });
+  await seed(fixture, client, { z: "0" });
   await clock.run(txn.lock(["b", "c"]));
   await clock.run(txn.lock(["z"]));
   for (const key of ["a", "b", "y", "z"]) txn.put(key, "1");

@@ -9,7 +9,7 @@ import { TransactionDetails } from "../../../../src/txn/transaction/details.ts";
 const MS = 1_000_000n;
 
 /** Records requests with the given send and response times. */
-function noteAll(
+function recordAll(
   details: TransactionDetails,
   requests: readonly (readonly [name: string, sentAt: number, endedAt: number, regionId: bigint])[],
 ): void {
@@ -31,15 +31,15 @@ function noteAll(
 
 test("[TXN-042] requests are aggregated per RPC: count, regions, total, busy and slowest time", () => {
   const details = new TransactionDetails();
-  noteAll(details, [
+  recordAll(details, [
     ["KvPrewrite", 0, 10, 1n],
     ["KvPrewrite", 5, 30, 2n],
     ["KvPrewrite", 50, 55, 1n],
     ["KvCommit", 60, 64, 1n],
   ]);
   assert.deepEqual(
-    Object.fromEntries([...details.requests].map(([name, tally]) => {
-      const { count, totalMs, busyMs, regions, slowest } = tally;
+    Object.fromEntries([...details.requests].map(([name, stats]) => {
+      const { count, totalMs, busyMs, regions, slowest } = stats;
       return [name, { count, totalMs, busyMs, regions, slowest }];
     })),
     {
@@ -64,8 +64,8 @@ test("[TXN-042] requests are aggregated per RPC: count, regions, total, busy and
 test("[TXN-042] merge() sums all counters and leaves its argument unchanged", () => {
   const one = new TransactionDetails();
   const two = new TransactionDetails();
-  noteAll(one, [["KvPrewrite", 0, 10, 1n]]);
-  noteAll(two, [["KvPrewrite", 0, 30, 1n], ["KvPrewrite", 0, 5, 2n], ["KvCommit", 0, 7, 3n]]);
+  recordAll(one, [["KvPrewrite", 0, 10, 1n]]);
+  recordAll(two, [["KvPrewrite", 0, 30, 1n], ["KvPrewrite", 0, 5, 2n], ["KvCommit", 0, 7, 3n]]);
   for (const details of [one, two]) {
     details.addAttempt();
     details.addMutations(2, 20);
@@ -160,7 +160,7 @@ test("[TXN-042] [OBS-065] toString() summarizes the details in one line", () => 
     "attempts: 0; written: 0 keys, 0 bytes; steps: none; requests: none; waits: none; " +
       `locks: 0 in 0 ms; reads: (${details.reads})`,
   );
-  noteAll(details, [["KvPrewrite", 0, 10, 1n]]);
+  recordAll(details, [["KvPrewrite", 0, 10, 1n]]);
   details.addStep("commit", 12.34);
   assert.match(
     String(details),

@@ -5,17 +5,25 @@ import { test } from "node:test";
 import { Op, PrewriteRequest_PessimisticAction } from "../../../../gen/kvrpcpb_pb.ts";
 import type { ClientOptions } from "../../../../src/config/client_options.ts";
 import { KeyExistsError, WriteConflictError } from "../../../../src/errors.ts";
-import { begin, keysOf, locksIn, openRecording, seed, text, valueOf } from "../../../helpers/lock_world.ts";
+import {
+  begin,
+  keysOf,
+  locksIn,
+  openRecording,
+  seed,
+  startRecording,
+  text,
+  valueOf,
+} from "../../../helpers/lock_world.ts";
 import { startTxnFixture } from "../../../helpers/txn_world.ts";
 
 const LAZY = { lazy: true };
 const { DO_CONSTRAINT_CHECK, DO_PESSIMISTIC_CHECK } = PrewriteRequest_PessimisticAction;
 
 test("[TXN-125] a lazy insert is not locked and is checked in the prewrite", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client);
   txn.insert("lazy", "1", LAZY);
   txn.insert("eager", "1");
   txn.put("put", "1");
@@ -31,14 +39,13 @@ test("[TXN-125] a lazy insert is not locked and is checked in the prewrite", asy
       ["put", Op.Put, DO_PESSIMISTIC_CHECK],
     ],
   );
-  assert.equal(await valueOf(world, client, "lazy"), "1");
+  assert.equal(await valueOf(fixture, client, "lazy"), "1");
 });
 
 test("[TXN-125] a transaction with only lazy inserts commits in one request", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client);
   txn.insert("a", "1", LAZY);
   txn.insert("b", "1", LAZY);
   client.sent.length = 0;
@@ -47,39 +54,37 @@ test("[TXN-125] a transaction with only lazy inserts commits in one request", as
   const [prewrite] = client.bodies("KvPrewrite");
   // TiKV treats a prewrite without for_update_ts as optimistic.
   assert.ok(prewrite !== undefined && (prewrite.forUpdateTs ?? 0n) >= txn.startTs);
-  assert.equal(await valueOf(world, client, "b"), "1");
+  assert.equal(await valueOf(fixture, client, "b"), "1");
 });
 
 test("[TXN-125] a lazy insert fails with key-exists on an old key and a write conflict on a concurrent one", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { old: "1" });
-  const one = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { old: "1" });
+  const one = await begin(fixture, client);
   one.insert("old", "2", LAZY);
   one.put("x", "1");
   await assert.rejects(clock.run(one.commit()), KeyExistsError);
-  const two = await begin(world, client);
+  const two = await begin(fixture, client);
   await clock.run(two.lock(["x"]));
   two.insert("new", "2", LAZY);
-  await seed(world, client, { new: "1" });
+  await seed(fixture, client, { new: "1" });
   const error = await clock.run(two.commit()).catch((error) => error);
   assert.ok(error instanceof WriteConflictError);
-  assert.deepEqual([error.reason, text(error.key), error.retry], [
-    "lazy-uniqueness-check",
-    "new",
-    "transaction",
-  ]);
+  assert.deepEqual(
+    [error.reason, text(error.key), error.retry],
+    ["lazy-uniqueness-check", "new", "transaction"],
+  );
   await clock.advance(1_000);
-  assert.deepEqual(await locksIn(world, client), []);
-  assert.deepEqual([await valueOf(world, client, "x"), await valueOf(world, client, "new")], [
+  assert.deepEqual(await locksIn(fixture, client), []);
+  assert.deepEqual([await valueOf(fixture, client, "x"), await valueOf(fixture, client, "new")], [
     undefined,
     "1",
   ]);
   // The retry sees the key and fails with key-exists.
   let attempts = 0;
   const running = client.txns.run(async (txn) => {
-    if (++attempts === 1) await seed(world, client, { again: "1" });
+    if (++attempts === 1) await seed(fixture, client, { again: "1" });
     txn.insert("again", "2", LAZY);
   }, { mode: "pessimistic" });
   await assert.rejects(clock.run(running), KeyExistsError);
@@ -87,10 +92,9 @@ test("[TXN-125] a lazy insert fails with key-exists on an old key and a write co
 });
 
 test("[TXN-125] a lazy insert that is also locked or overwritten gets a pessimistic check instead", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client);
   await clock.run(txn.lock(["before"]));
   txn.insert("before", "1", LAZY);
   txn.insert("after", "1", LAZY);
@@ -105,19 +109,18 @@ test("[TXN-125] a lazy insert that is also locked or overwritten gets a pessimis
     prewrite?.pessimisticActions?.map(Number),
     [1, 1, 1].map(() => Number(DO_PESSIMISTIC_CHECK)),
   );
-  assert.equal(await valueOf(world, client, "twice"), "2");
-  const next = await begin(world, client);
+  assert.equal(await valueOf(fixture, client, "twice"), "2");
+  const next = await begin(fixture, client);
   next.insert("twice", "3", LAZY);
   await assert.rejects(clock.run(next.lock(["twice"])), KeyExistsError);
   await clock.run(next.rollback());
 });
 
 test("[TXN-125] [T-43] a lazy insert undone by a savepoint or statement is not checked", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { a: "1", b: "1" });
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { a: "1", b: "1" });
+  const txn = await begin(fixture, client);
   const savepoint = txn.savepoint();
   txn.insert("a", "2", LAZY);
   txn.rollbackTo(savepoint);
@@ -136,14 +139,13 @@ test("[TXN-125] [T-43] a lazy insert undone by a savepoint or statement is not c
 
 for (const commit of ["1pc", "async", "2pc"] as const) {
   test(`[TXN-125] a lazy insert waits for another transaction's lock (${commit})`, async () => {
-    await using world = await startTxnFixture({ splitKeys: ["m"] });
-    const { clock } = world;
-    const client = await openRecording(world);
+    await using fixture = await startRecording({ splitKeys: ["m"] });
+    const { client, clock } = fixture;
     for (const end of ["commit", "rollback"] as const) {
       const key = `a/${end}`;
-      const holder = await begin(world, await openRecording(world));
+      const holder = await begin(fixture, await openRecording(fixture));
       assert.equal(await clock.run(holder.getForUpdate(key)), undefined);
-      const txn = await begin(world, client, { commit });
+      const txn = await begin(fixture, client, { commit });
       txn.insert(key, "mine", LAZY);
       if (commit !== "1pc") txn.put("z", "mine");
       const committing = txn.commit().then(() => "committed", (error) => error.kind as string);
@@ -152,22 +154,21 @@ for (const commit of ["1pc", "async", "2pc"] as const) {
       if (end === "commit") await clock.run(holder.commit());
       else await clock.run(holder.rollback());
       assert.equal(await clock.run(committing), end === "commit" ? "write-conflict" : "committed");
-      assert.equal(await valueOf(world, client, key), end === "commit" ? "theirs" : "mine");
+      assert.equal(await valueOf(fixture, client, key), end === "commit" ? "theirs" : "mine");
     }
     await clock.advance(1_000);
-    assert.deepEqual(await locksIn(world, client, ["a", "z"]), []);
+    assert.deepEqual(await locksIn(fixture, client, ["a", "z"]), []);
   });
 }
 
 test("[TXN-125] a deadlock between a lazy insert and another transaction is detected", async () => {
-  await using world = await startTxnFixture({ splitKeys: ["m"] });
-  const { clock } = world;
-  const client = await openRecording(world);
+  await using fixture = await startRecording({ splitKeys: ["m"] });
+  const { client, clock } = fixture;
   for (const isLocked of [true, false]) {
     const [first, last] = [`a/${isLocked}`, `z/${isLocked}`];
-    const other = await begin(world, await openRecording(world));
+    const other = await begin(fixture, await openRecording(fixture));
     await clock.run(other.lock([first]));
-    const txn = await begin(world, client, { commit: "2pc" });
+    const txn = await begin(fixture, client, { commit: "2pc" });
     // Covers both a pessimistic lock and a lock written by the prewrite.
     if (isLocked) await clock.run(txn.lock([last]));
     txn.insert(first, "mine", LAZY);
@@ -183,36 +184,35 @@ test("[TXN-125] a deadlock between a lazy insert and another transaction is dete
 });
 
 test("[TXN-125] a lazy insert resolves the expired lock of a crashed transaction", async () => {
-  await using world = await startTxnFixture();
-  const { clock, cluster } = world;
-  const dead = await begin(world, await openRecording(world, { interceptors: [mute("KvTxnHeartBeat")] }));
+  await using fixture = await startTxnFixture();
+  const { clock, cluster } = fixture;
+  const dead = await begin(fixture, await openRecording(fixture, { interceptors: [mute("KvTxnHeartBeat")] }));
   await clock.run(dead.lock(["a"]));
-  const client = await openRecording(world);
+  const client = await openRecording(fixture);
   cluster.jumpTso(30_000);
-  const txn = await begin(world, client);
+  const txn = await begin(fixture, client);
   txn.insert("a", "mine", LAZY);
   await clock.run(txn.commit());
-  assert.equal(await valueOf(world, client, "a"), "mine");
+  assert.equal(await valueOf(fixture, client, "a"), "mine");
 });
 
 test("[TXN-125] [TXN-123] the primary stays alive while lazy inserts wait for successive locks", async () => {
-  await using world = await startTxnFixture({ splitKeys: ["m", "z"] });
-  const { clock } = world;
-  const client = await openRecording(world);
-  const [first, second] = [await begin(world, client), await begin(world, client)];
+  await using fixture = await startRecording({ splitKeys: ["m", "z"] });
+  const { client, clock } = fixture;
+  const [first, second] = [await begin(fixture, client), await begin(fixture, client)];
   await clock.run(first.lock(["y"]));
   await clock.run(second.lock(["z"]));
-  const txn = await begin(world, await openRecording(world), { commit: "2pc" });
+  const txn = await begin(fixture, await openRecording(fixture), { commit: "2pc" });
   for (const key of ["a", "y", "z"]) txn.insert(key, "mine", LAZY);
   const committing = txn.commit().then(() => "committed", (error) => error.kind as string);
   await clock.advance(1_000);
   await clock.run(first.rollback());
   await clock.advance(8_000);
   // This read would roll back an expired primary.
-  assert.equal(await valueOf(world, client, "a"), undefined);
+  assert.equal(await valueOf(fixture, client, "a"), undefined);
   await clock.run(second.rollback());
   assert.equal(await clock.run(committing), "committed");
-  assert.equal(await valueOf(world, client, "a"), "mine");
+  assert.equal(await valueOf(fixture, client, "a"), "mine");
 });
 
 function mute(method: string): NonNullable<ClientOptions["interceptors"]>[number] {
@@ -220,11 +220,10 @@ function mute(method: string): NonNullable<ClientOptions["interceptors"]>[number
 }
 
 test("[TXN-125] the lazy option has no effect in an optimistic transaction", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
   for (const options of [LAZY, {}]) {
-    const txn = await begin(world, client, { mode: "optimistic" });
+    const txn = await begin(fixture, client, { mode: "optimistic" });
     txn.insert(`a${options === LAZY}`, "1", options);
     client.sent.length = 0;
     await clock.run(txn.commit());

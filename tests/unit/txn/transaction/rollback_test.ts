@@ -4,15 +4,22 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8Decode } from "../../../../src/bytes/utf8.ts";
 import { fault } from "../../../../src/playground/mod.ts";
-import { begin, keysOf, locksIn, openRecording, seed, valueOf } from "../../../helpers/lock_world.ts";
+import {
+  begin,
+  keysOf,
+  locksIn,
+  openRecording,
+  seed,
+  startRecording,
+  valueOf,
+} from "../../../helpers/lock_world.ts";
 import { startTxnFixture } from "../../../helpers/txn_world.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 test("[TXN-119] an optimistic rollback sends no request", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client, { mode: "optimistic" });
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client, { mode: "optimistic" });
   txn.put("a", "1");
   await clock.run(txn.lock(["b"]));
   client.sent.length = 0;
@@ -25,20 +32,19 @@ test("[TXN-119] an optimistic rollback sends no request", async () => {
 });
 
 test("[TXN-118] [TXN-119] a pessimistic rollback releases every lock before it resolves", async () => {
-  await using world = await startTxnFixture({ splitKeys: ["m"] });
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording({ splitKeys: ["m"] });
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client);
   await clock.run(txn.lock(["a", "z"]));
   await clock.run(txn.lock(["b"]));
   txn.put("c", "1");
   client.sent.length = 0;
   await clock.run(txn.rollback());
   // Checked without waiting for background tasks.
-  assert.deepEqual(await locksIn(world, client, ["a", "z"]), []);
-  const back = client.bodies("KVPessimisticRollback");
-  assert.deepEqual(back.map(({ keys }) => keys.map(utf8Decode).sort()).sort(), [["a", "b"], ["z"]]);
-  assert.deepEqual(new Set(back.map(({ startVersion }) => startVersion)), new Set([txn.startTs]));
+  assert.deepEqual(await locksIn(fixture, client, ["a", "z"]), []);
+  const releases = client.bodies("KVPessimisticRollback");
+  assert.deepEqual(releases.map(({ keys }) => keys.map(utf8Decode).sort()).sort(), [["a", "b"], ["z"]]);
+  assert.deepEqual(new Set(releases.map(({ startVersion }) => startVersion)), new Set([txn.startTs]));
   assert.deepEqual(
     client.sent.filter(({ method }) => method !== "KVPessimisticRollback").map(({ method }) => method),
     [
@@ -49,23 +55,21 @@ test("[TXN-118] [TXN-119] a pessimistic rollback releases every lock before it r
 });
 
 test("[TXN-118] a rollback releases all locks despite a region split and a lost response", async () => {
-  await using world = await startTxnFixture();
-  const { clock, cluster } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock, cluster } = fixture;
+  const txn = await begin(fixture, client);
   await clock.run(txn.lock(["a", "z"]));
   await clock.run(cluster.split("m"));
   cluster.faults.add({ method: "KVPessimisticRollback", times: 1 }, fault.dropReply());
   await clock.run(txn.rollback());
-  assert.deepEqual(await locksIn(world, client, ["a", "z"]), []);
+  assert.deepEqual(await locksIn(fixture, client, ["a", "z"]), []);
 });
 
 test("[TXN-118] [TXN-119] an aborted or timed-out rollback continues in the background", async () => {
-  await using world = await startTxnFixture();
-  const { clock, cluster } = world;
-  const client = await openRecording(world);
+  await using fixture = await startRecording();
+  const { client, clock, cluster } = fixture;
   for (const how of ["abort", "timeout"]) {
-    const txn = await begin(world, client);
+    const txn = await begin(fixture, client);
     await clock.run(txn.lock(["a"]));
     cluster.faults.add({ method: "KVPessimisticRollback" }, fault.dropRequest());
     const controller = new AbortController();
@@ -76,16 +80,16 @@ test("[TXN-118] [TXN-119] an aborted or timed-out rollback continues in the back
     assert.equal(txn.state, "rolled-back");
     cluster.faults.clear();
     await clock.advance(15_000);
-    assert.deepEqual(await locksIn(world, client), [], how);
+    assert.deepEqual(await locksIn(fixture, client), [], how);
     const warnings = client.events.filter(({ type }) => type === "warning");
     assert.ok(warnings.length > 0);
   }
 });
 
 test("[TXN-119] a rollback also releases a lock whose response is still in flight", async () => {
-  await using world = await startTxnFixture({ splitKeys: ["m"] });
-  const { clock } = world;
-  const client = await openRecording(world, {
+  await using fixture = await startTxnFixture({ splitKeys: ["m"] });
+  const { clock } = fixture;
+  const client = await openRecording(fixture, {
     interceptors: [async (call, next) => {
       // The store grants the lock, but the response arrives after the rollback.
       const reply = await next(call);
@@ -95,27 +99,26 @@ test("[TXN-119] a rollback also releases a lock whose response is still in fligh
       return reply;
     }],
   });
-  const txn = await begin(world, client);
+  const txn = await begin(fixture, client);
   const locking = txn.lock(["a", "z"]);
   locking.catch(() => {});
   await clock.advance(100);
-  assert.equal((await locksIn(world, client, ["a", "z"])).length, 2);
+  assert.equal((await locksIn(fixture, client, ["a", "z"])).length, 2);
   await clock.run(txn.rollback());
   await assert.rejects(clock.run(locking), hasKind("misuse"));
   await clock.advance(1_000);
-  assert.deepEqual(await locksIn(world, client, ["a", "z"]), []);
+  assert.deepEqual(await locksIn(fixture, client, ["a", "z"]), []);
   await clock.advance(60_000);
   assert.deepEqual(client.bodies("KvTxnHeartBeat"), []);
 });
 
 test("[TXN-119] disposal and an exception in the callback both roll back", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  const txn = await begin(fixture, client);
   await clock.run(txn.lock(["a"]));
   await clock.run(Promise.resolve(txn[Symbol.asyncDispose]()));
-  assert.deepEqual(await locksIn(world, client), []);
+  assert.deepEqual(await locksIn(fixture, client), []);
   const failure = new Error("of the body");
   const running = client.txns.run(async (inner) => {
     await inner.lock(["a"]);
@@ -123,16 +126,15 @@ test("[TXN-119] disposal and an exception in the callback both roll back", async
     throw failure;
   }, { mode: "pessimistic" });
   await assert.rejects(clock.run(running), (error) => error === failure);
-  assert.deepEqual(await locksIn(world, client), []);
-  assert.equal(await valueOf(world, client, "a"), undefined);
+  assert.deepEqual(await locksIn(fixture, client), []);
+  assert.equal(await valueOf(fixture, client, "a"), undefined);
 });
 
 test("[TXN-118] [T-43] locks survive a savepoint or statement rollback and are held until commit", async () => {
-  await using world = await startTxnFixture();
-  const { clock } = world;
-  const client = await openRecording(world);
-  await seed(world, client, { a: "1" });
-  const txn = await begin(world, client);
+  await using fixture = await startRecording();
+  const { client, clock } = fixture;
+  await seed(fixture, client, { a: "1" });
+  const txn = await begin(fixture, client);
   const savepoint = txn.savepoint();
   txn.put("a", "2");
   await clock.run(txn.lock(["a"]));
@@ -145,13 +147,17 @@ test("[TXN-118] [T-43] locks survive a savepoint or statement rollback and are h
     })),
     /of the body/,
   );
-  assert.deepEqual(await locksIn(world, client), [`a@${txn.startTs}`, `b@${txn.startTs}`]);
+  assert.deepEqual(await locksIn(fixture, client), [`a@${txn.startTs}`, `b@${txn.startTs}`]);
   txn.put("c", "1");
   await clock.run(txn.commit());
   await clock.advance(500);
-  assert.deepEqual(await locksIn(world, client), []);
+  assert.deepEqual(await locksIn(fixture, client), []);
   assert.deepEqual(
-    [await valueOf(world, client, "a"), await valueOf(world, client, "b"), await valueOf(world, client, "c")],
+    [
+      await valueOf(fixture, client, "a"),
+      await valueOf(fixture, client, "b"),
+      await valueOf(fixture, client, "c"),
+    ],
     ["1", undefined, "1"],
   );
 });

@@ -21,11 +21,11 @@ interface Expected {
 
 /** The transaction's writes layered over its snapshot. */
 class Model {
-  readonly #there: ReadonlyMap<string, string>;
+  readonly #stored: ReadonlyMap<string, string>;
   readonly #own = new Map<string, string | undefined>();
 
-  constructor(there: ReadonlyMap<string, string>) {
-    this.#there = new Map(there);
+  constructor(stored: ReadonlyMap<string, string>) {
+    this.#stored = new Map(stored);
   }
 
   write(key: string, value: string | undefined): void {
@@ -33,12 +33,12 @@ class Model {
   }
 
   get(key: string): string | undefined {
-    return this.#own.has(key) ? this.#own.get(key) : this.#there.get(key);
+    return this.#own.has(key) ? this.#own.get(key) : this.#stored.get(key);
   }
 
   /** Returns the range's entries in scan order. */
   range(start: string, end: string, isReverse: boolean): Expected[] {
-    const keys = [...new Set([...this.#there.keys(), ...this.#own.keys()])].sort();
+    const keys = [...new Set([...this.#stored.keys(), ...this.#own.keys()])].sort();
     const found = keys.flatMap((key) => {
       const value = this.get(key);
       return value === undefined || key < start || (end !== "" && key >= end) ? [] : [{ key, value }];
@@ -47,7 +47,7 @@ class Model {
   }
 }
 
-class Dice {
+class Rng {
   readonly #random: SeededRandom;
 
   constructor(seed: number) {
@@ -68,21 +68,21 @@ class Dice {
 }
 
 interface Run {
-  readonly world: TxnFixture;
-  readonly dice: Dice;
+  readonly fixture: TxnFixture;
+  readonly rng: Rng;
   readonly txn: Transaction;
   readonly model: Model;
   readonly note: string;
 }
 
-function writeSome({ dice, txn, model }: Run, count: number): void {
+function writeSome({ rng, txn, model }: Run, count: number): void {
   for (let index = 0; index < count; index++) {
-    const key = dice.key();
-    if (dice.chance(40)) {
+    const key = rng.key();
+    if (rng.chance(40)) {
       txn.delete(key);
       model.write(key, undefined);
     } else {
-      const value = `own${dice.below(1_000)}`;
+      const value = `own${rng.below(1_000)}`;
       txn.put(key, value);
       model.write(key, value);
     }
@@ -91,13 +91,13 @@ function writeSome({ dice, txn, model }: Run, count: number): void {
 
 /** Runs one scan with writes and splits between pages. Each page must reflect the writes before it. */
 async function scanOnce(run: Run): Promise<void> {
-  const { world, dice, txn, model } = run;
-  const [a, b] = [dice.chance(30) ? "" : dice.key(), dice.chance(30) ? "" : dice.key()];
+  const { fixture, rng, txn, model } = run;
+  const [a, b] = [rng.chance(30) ? "" : rng.key(), rng.chance(30) ? "" : rng.key()];
   const [start, end] = b !== "" && a > b ? [b, a] : [a, b];
-  const reverse = dice.chance(50);
-  const limit = dice.chance(50) ? Infinity : 1 + dice.below(12);
-  const batchSize = dice.chance(30) ? undefined : 1 + dice.below(9);
-  const isKeysOnly = dice.chance(30);
+  const reverse = rng.chance(50);
+  const limit = rng.chance(50) ? Infinity : 1 + rng.below(12);
+  const batchSize = rng.chance(30) ? undefined : 1 + rng.below(9);
+  const isKeysOnly = rng.chance(30);
   const range = { ...(start === "" ? {} : { start }), ...(end === "" ? {} : { end }) };
   const options = { reverse, limit, batchSize };
   const note = `${run.note} ${JSON.stringify({ ...range, ...options, isKeysOnly })}`;
@@ -112,7 +112,7 @@ async function scanOnce(run: Run): Promise<void> {
     );
   for (;;) {
     const expected = rest();
-    const { done, value: page } = await world.clock.run(pages.next());
+    const { done, value: page } = await fixture.clock.run(pages.next());
     if (done === true) {
       assert.deepEqual(seen === limit ? [] : expected, [], `more was expected: ${note}`);
       return;
@@ -124,9 +124,9 @@ async function scanOnce(run: Run): Promise<void> {
     seen += page.length;
     assert.ok(seen <= limit, note);
     last = found.at(-1)?.key;
-    if (dice.chance(40)) writeSome(run, dice.below(4));
-    if (dice.chance(5)) await world.cluster.split(dice.key());
-    if (dice.chance(3)) {
+    if (rng.chance(40)) writeSome(run, rng.below(4));
+    if (rng.chance(5)) await fixture.cluster.split(rng.key());
+    if (rng.chance(3)) {
       await pages.return();
       return;
     }
@@ -139,199 +139,198 @@ async function* onlyKeys(
   for await (const page of pages) yield page.map((key) => ({ key, value: new Uint8Array(0) }));
 }
 
-async function readOnce({ world, dice, txn, model, note }: Run): Promise<void> {
-  const key = dice.key();
-  const value = await world.clock.run(txn.get(key));
+async function readOnce({ fixture, rng, txn, model, note }: Run): Promise<void> {
+  const key = rng.key();
+  const value = await fixture.clock.run(txn.get(key));
   assert.equal(value === undefined ? undefined : text(value), model.get(key), note);
-  assert.equal(await world.clock.run(txn.has(key)), model.get(key) !== undefined, note);
-  const keys = Array.from({ length: dice.below(12) }, () => dice.key());
-  const found = await world.clock.run(txn.batchGet(keys));
+  assert.equal(await fixture.clock.run(txn.has(key)), model.get(key) !== undefined, note);
+  const keys = Array.from({ length: rng.below(12) }, () => rng.key());
+  const found = await fixture.clock.run(txn.batchGet(keys));
   const expected = [...new Set(keys)].flatMap((one) => {
-    const there = model.get(one);
-    return there === undefined ? [] : [[one, there]];
+    const stored = model.get(one);
+    return stored === undefined ? [] : [[one, stored]];
   });
-  assert.deepEqual([...found].map(([one, there]) => [text(one), text(there)]), expected, note);
+  assert.deepEqual([...found].map(([one, stored]) => [text(one), text(stored)]), expected, note);
 }
 
 test("[TXN-030] [TXN-031] [TXN-032] [T-73] random reads and scans match a model of the snapshot plus buffered writes", async () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
-    await using world = await startTxnFixture();
-    const { txns } = await world.open();
-    const dice = new Dice(seed);
-    const there = new Map<string, string>();
-    for (const key of KEYS) if (dice.chance(60)) there.set(key, `there${dice.below(1_000)}`);
-    await world.clock.run(txns.run((txn) => {
-      for (const [key, value] of there) txn.put(key, value);
+    await using fixture = await startTxnFixture();
+    const { txns } = await fixture.open();
+    const rng = new Rng(seed);
+    const stored = new Map<string, string>();
+    for (const key of KEYS) if (rng.chance(60)) stored.set(key, `there${rng.below(1_000)}`);
+    await fixture.clock.run(txns.run((txn) => {
+      for (const [key, value] of stored) txn.put(key, value);
     }));
-    for (let splits = dice.below(5); splits > 0; splits--) await world.cluster.split(dice.key());
-    const txn = await world.clock.run(txns.begin());
+    for (let splits = rng.below(5); splits > 0; splits--) await fixture.cluster.split(rng.key());
+    const txn = await fixture.clock.run(txns.begin());
     // Commits after startTs must stay invisible.
-    await world.clock.run(txns.run((other) => {
-      for (let count = 0; count < 10; count++) other.put(dice.key(), "too late");
+    await fixture.clock.run(txns.run((other) => {
+      for (let count = 0; count < 10; count++) other.put(rng.key(), "too late");
     }));
-    const run: Run = { world, dice, txn, model: new Model(there), note: `seed ${seed}` };
+    const run: Run = { fixture, rng, txn, model: new Model(stored), note: `seed ${seed}` };
     for (let round = 0; round < 12; round++) {
-      writeSome(run, dice.below(8));
+      writeSome(run, rng.below(8));
       await scanOnce(run);
       await readOnce(run);
     }
-    await world.clock.run(txn.rollback());
+    await fixture.clock.run(txn.rollback());
   }
 });
 
 test("[TXN-030] [TXN-031] buffered keys are not requested from the store, and batchGet() keeps the request order", async () => {
-  await using world = await startTxnFixture();
-  const asked: string[] = [];
-  const { txns } = await world.open({
+  await using fixture = await startTxnFixture();
+  const requested: string[] = [];
+  const { txns } = await fixture.open({
     interceptors: [(call, next) => {
       const { key, keys } = call.request as { key?: Uint8Array; keys?: readonly Uint8Array[] };
-      if (call.method === "KvGet" && key !== undefined) asked.push(text(key));
-      if (call.method === "KvBatchGet") asked.push((keys ?? []).map(text).join(" "));
+      if (call.method === "KvGet" && key !== undefined) requested.push(text(key));
+      if (call.method === "KvBatchGet") requested.push((keys ?? []).map(text).join(" "));
       return next(call);
     }],
   });
-  await world.clock.run(txns.run((txn) => {
+  await fixture.clock.run(txns.run((txn) => {
     for (const key of ["a", "b", "c"]) txn.put(key, "there");
   }));
-  const txn = await world.clock.run(txns.begin());
+  const txn = await fixture.clock.run(txns.begin());
   txn.put("b", "own");
   txn.put("n", "own");
   txn.delete("c");
   txn.delete("none");
-  const found = await world.clock.run(txn.batchGet(["n", "x", "c", "a", "none", "b", "a"]));
-  assert.deepEqual([...found].map(([key, value]) => [text(key), text(value)]), [
-    ["n", "own"],
-    ["a", "there"],
-    ["b", "own"],
-  ]);
-  assert.deepEqual(asked.splice(0), ["x a"]);
-  assert.equal((await world.clock.run(txn.batchGet(["b", "c"]))).size, 1);
-  assert.equal(await world.clock.run(txn.has("c")), false);
-  assert.equal(text(await world.clock.run(txn.get("n")) ?? new Uint8Array(0)), "own");
-  assert.deepEqual(asked, []);
+  const found = await fixture.clock.run(txn.batchGet(["n", "x", "c", "a", "none", "b", "a"]));
+  assert.deepEqual(
+    [...found].map(([key, value]) => [text(key), text(value)]),
+    [["n", "own"], ["a", "there"], ["b", "own"]],
+  );
+  assert.deepEqual(requested.splice(0), ["x a"]);
+  assert.equal((await fixture.clock.run(txn.batchGet(["b", "c"]))).size, 1);
+  assert.equal(await fixture.clock.run(txn.has("c")), false);
+  assert.equal(text(await fixture.clock.run(txn.get("n")) ?? new Uint8Array(0)), "own");
+  assert.deepEqual(requested, []);
   // After `rollbackTo()`, the read returns the snapshot's value again.
   const savepoint = txn.savepoint();
   txn.delete("a");
-  assert.equal(await world.clock.run(txn.get("a")), undefined);
+  assert.equal(await fixture.clock.run(txn.get("a")), undefined);
   txn.rollbackTo(savepoint);
-  assert.equal(text(await world.clock.run(txn.get("a")) ?? new Uint8Array(0)), "there");
-  await world.clock.run(txn.rollback());
+  assert.equal(text(await fixture.clock.run(txn.get("a")) ?? new Uint8Array(0)), "there");
+  await fixture.clock.run(txn.rollback());
 });
 
 test("[TXN-032] a limited scan over many deleted keys doubles its page size", async () => {
-  await using world = await startTxnFixture();
-  const asked: number[] = [];
-  const { txns } = await world.open({
+  await using fixture = await startTxnFixture();
+  const requested: number[] = [];
+  const { txns } = await fixture.open({
     interceptors: [(call, next) => {
-      if (call.method === "KvScan") asked.push((call.request as { limit: number }).limit);
+      if (call.method === "KvScan") requested.push((call.request as { limit: number }).limit);
       return next(call);
     }],
   });
   const keys = Array.from({ length: 600 }, (_, index) => `t${String(index).padStart(3, "0")}`);
-  await world.clock.run(txns.run((txn) => {
+  await fixture.clock.run(txns.run((txn) => {
     for (const key of keys) txn.put(key, "v");
   }));
-  const txn = await world.clock.run(txns.begin());
+  const txn = await fixture.clock.run(txns.begin());
   for (const key of keys.slice(0, -1)) txn.delete(key);
-  const found = await world.clock.run(txn.scanKeys({}, { limit: 1 }).toArray());
+  const found = await fixture.clock.run(txn.scanKeys({}, { limit: 1 }).toArray());
   assert.deepEqual(found.map(text), ["t599"]);
-  assert.deepEqual(asked.slice(0, 6), [1, 2, 4, 8, 16, 32]);
-  assert.ok(asked.length < 15, asked.join(" "));
-  await world.clock.run(txn.rollback());
+  assert.deepEqual(requested.slice(0, 6), [1, 2, 4, 8, 16, 32]);
+  assert.ok(requested.length < 15, requested.join(" "));
+  await fixture.clock.run(txn.rollback());
 });
 
 test("[TXN-032] a scan reflects deletes and puts made ahead of its position", async () => {
-  await using world = await startTxnFixture();
-  const { txns } = await world.open();
-  await world.clock.run(txns.run((txn) => {
+  await using fixture = await startTxnFixture();
+  const { txns } = await fixture.open();
+  await fixture.clock.run(txns.run((txn) => {
     for (const key of ["a", "b", "c", "d"]) txn.put(key, key);
   }));
-  const txn = await world.clock.run(txns.begin());
+  const txn = await fixture.clock.run(txns.begin());
   const seen: string[] = [];
   const pages = txn.scanKeys({}, { batchSize: 1 }).pages();
-  for (let page = await world.clock.run(pages.next()); page.done !== true;) {
+  for (let page = await fixture.clock.run(pages.next()); page.done !== true;) {
     const [key = new Uint8Array(0)] = page.value;
     seen.push(text(key));
     txn.delete(text(key));
     if (text(key) === "a") txn.delete("c");
     if (text(key) === "b") txn.put("bb", "new");
-    page = await world.clock.run(pages.next());
+    page = await fixture.clock.run(pages.next());
   }
   assert.deepEqual(seen, ["a", "b", "bb", "d"]);
-  await world.clock.run(txn.rollback());
+  await fixture.clock.run(txn.rollback());
 });
 
 test("[TXN-032] a scan that is closed or reaches its limit leaves no request in flight", async () => {
-  await using world = await startTxnFixture();
-  let underWay = 0;
-  const { txns } = await world.open({
+  await using fixture = await startTxnFixture();
+  let inFlight = 0;
+  const { txns } = await fixture.open({
     interceptors: [async (call, next) => {
-      underWay++;
+      inFlight++;
       try {
         return await next(call);
       } finally {
-        underWay--;
+        inFlight--;
       }
     }],
   });
-  await world.clock.run(txns.run((txn) => {
+  await fixture.clock.run(txns.run((txn) => {
     for (const key of ["b", "c", "d", "e"]) txn.put(key, key);
   }));
-  const txn = await world.clock.run(txns.begin());
+  const txn = await fixture.clock.run(txns.begin());
   txn.put("a", "own");
   const left = txn.scanKeys({}, { batchSize: 1 }).pages();
-  await world.clock.run(left.next());
-  await world.clock.run(left.next());
-  using _slow = world.cluster.faults.add({ method: "KvScan", skip: 1 }, fault.delay(60_000));
+  await fixture.clock.run(left.next());
+  await fixture.clock.run(left.next());
+  using _slow = fixture.cluster.faults.add({ method: "KvScan", skip: 1 }, fault.delay(60_000));
   const limited = txn.scanKeys({ start: "a" }, { batchSize: 1, limit: 2 });
-  const before = world.clock.now();
-  assert.deepEqual((await world.clock.run(limited.toArray())).map(text), ["a", "b"]);
-  await world.clock.run(left.return());
-  await world.clock.advance(0);
-  assert.equal(underWay, 0);
-  assert.ok(world.clock.now() - before < 1_000);
-  await world.clock.run(txn.rollback());
+  const before = fixture.clock.now();
+  assert.deepEqual((await fixture.clock.run(limited.toArray())).map(text), ["a", "b"]);
+  await fixture.clock.run(left.return());
+  await fixture.clock.advance(0);
+  assert.equal(inFlight, 0);
+  assert.ok(fixture.clock.now() - before < 1_000);
+  await fixture.clock.run(txn.rollback());
 });
 
 test("[TXN-032] commit() is rejected during a scan request, and rollback() fails open scans", async () => {
-  await using world = await startTxnFixture();
-  const { txns } = await world.open();
-  const txn = await world.clock.run(txns.begin());
+  await using fixture = await startTxnFixture();
+  const { txns } = await fixture.open();
+  const txn = await fixture.clock.run(txns.begin());
   for (const key of ["a", "b", "c"]) txn.put(key, "own");
   const half = txn.scanKeys({}, { batchSize: 1 }).pages();
-  assert.equal((await world.clock.run(half.next())).done, false);
-  using slow = world.cluster.faults.add({ method: "KvScan" }, fault.delay(60_000));
+  assert.equal((await fixture.clock.run(half.next())).done, false);
+  using slow = fixture.cluster.faults.add({ method: "KvScan" }, fault.delay(60_000));
   const ended = assert.rejects(txn.scanKeys({}).toArray(), hasKind("misuse"));
-  await world.clock.advance(10);
-  await assert.rejects(world.clock.run(txn.commit()), hasKind("misuse"));
-  const before = world.clock.now();
-  await world.clock.run(txn.rollback());
-  await world.clock.run(ended);
-  assert.ok(world.clock.now() - before < 1_000);
+  await fixture.clock.advance(10);
+  await assert.rejects(fixture.clock.run(txn.commit()), hasKind("misuse"));
+  const before = fixture.clock.now();
+  await fixture.clock.run(txn.rollback());
+  await fixture.clock.run(ended);
+  assert.ok(fixture.clock.now() - before < 1_000);
   assert.ok(slow.hits > 0);
-  await assert.rejects(world.clock.run(half.next()), hasKind("misuse"));
+  await assert.rejects(fixture.clock.run(half.next()), hasKind("misuse"));
 });
 
 test("[TXN-032] scans are rejected while a commit is in flight", async () => {
-  await using world = await startTxnFixture();
-  const { txns } = await world.open();
-  const txn = await world.clock.run(txns.begin());
+  await using fixture = await startTxnFixture();
+  const { txns } = await fixture.open();
+  const txn = await fixture.clock.run(txns.begin());
   txn.put("a", "own");
   const [before, begun] = [txn.scanKeys({}), txn.scanKeys({}, { batchSize: 1 }).pages()];
-  await world.clock.run(begun.next());
-  using _slow = world.cluster.faults.add({ method: "KvPrewrite" }, fault.delay(100));
+  await fixture.clock.run(begun.next());
+  using _slow = fixture.cluster.faults.add({ method: "KvPrewrite" }, fault.delay(100));
   const committing = txn.commit();
-  await assert.rejects(world.clock.run(begun.next()), hasKind("misuse"));
-  await assert.rejects(world.clock.run(before.pages().next()), hasKind("misuse"));
-  assert.notEqual((await world.clock.run(committing)).commitTs, undefined);
+  await assert.rejects(fixture.clock.run(begun.next()), hasKind("misuse"));
+  await assert.rejects(fixture.clock.run(before.pages().next()), hasKind("misuse"));
+  assert.notEqual((await fixture.clock.run(committing)).commitTs, undefined);
 });
 
 test("[TXN-032] scans handle an empty range, an empty buffer and buffered keys only", async () => {
-  await using world = await startTxnFixture();
-  const { txns } = await world.open();
-  const txn = await world.clock.run(txns.begin());
+  await using fixture = await startTxnFixture();
+  const { txns } = await fixture.open();
+  const txn = await fixture.clock.run(txns.begin());
   const keys = async (...args: Parameters<typeof txn.scanKeys>): Promise<string[]> =>
-    (await world.clock.run(txn.scanKeys(...args).toArray())).map(text);
+    (await fixture.clock.run(txn.scanKeys(...args).toArray())).map(text);
   assert.deepEqual(await keys({}), []);
   txn.put("b", "1");
   txn.put("a", "2");
@@ -341,12 +340,12 @@ test("[TXN-032] scans handle an empty range, an empty buffer and buffered keys o
   assert.deepEqual(await keys({ start: "b", end: "b" }), []);
   assert.deepEqual(await keys({ prefix: "b" }), ["b"]);
   assert.deepEqual(await keys({}, { limit: 1, reverse: true }), ["b"]);
-  const first = await world.clock.run(txn.scan({}).toArray());
+  const first = await fixture.clock.run(txn.scan({}).toArray());
   // Results are copies.
   first[0]?.value.fill(0);
   first[0]?.key.fill(0);
   assert.deepEqual(await keys({}), ["a", "b"]);
-  assert.equal(text(await world.clock.run(txn.get("a")) ?? new Uint8Array(0)), "2");
-  await world.clock.run(txn.rollback());
+  assert.equal(text(await fixture.clock.run(txn.get("a")) ?? new Uint8Array(0)), "2");
+  await fixture.clock.run(txn.rollback());
   assert.throws(() => txn.scan({}), (error) => TikvError.is(error) && error.kind === "misuse");
 });
