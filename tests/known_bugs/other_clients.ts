@@ -164,7 +164,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     caughtBy: {
       file: "tests/unit/plan/scan_test.ts",
       filter: "a page that is too large is asked for again",
-      failure: "TikvError: the answer is too large",
+      failure: "TikvError: the response is too large",
     },
   },
   {
