@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import assert from "node:assert/strict";
+import { notEqual } from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import { Op } from "../../gen/kvrpcpb_pb.ts";
 import { type Client, Rpc, type Timestamp } from "../../mod.ts";
@@ -19,7 +19,7 @@ export async function delayedCommit(
       .toKeys([key], () => ({})).retryRegionErrors().run();
     await client.plan(Rpc.kvCommit, { startVersion, commitVersion: ts, keys: [key] })
       .toKeys([key], () => ({})).retryRegionErrors().run();
-    assert.notEqual(await (await client.snapshot({ ts })).get(key), undefined);
+    notEqual(await (await client.snapshot({ ts })).get(key), undefined);
   };
   return { ts, commit };
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { once } from "node:events";
-import net, { type AddressInfo, type Socket } from "node:net";
+import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import tls from "node:tls";
 import { createAuthority } from "./certificates.ts";
 
@@ -17,7 +17,7 @@ export async function startBrokenTlsServer(): Promise<BrokenTlsServer> {
   const authority = createAuthority();
   const sockets: Socket[] = [];
   const tracked = (socket: Socket): Socket => (sockets.push(socket), socket.on("error", () => {}));
-  const portOf = (server: net.Server): number => (server.address() as AddressInfo).port;
+  const portOf = (server: Server): number => (server.address() as AddressInfo).port;
   let requests = 0;
   const secure = tls.createServer(authority.issue({ ips: ["127.0.0.1"] }), (socket) => {
     tracked(socket).once("data", () => {
@@ -26,8 +26,8 @@ export async function startBrokenTlsServer(): Promise<BrokenTlsServer> {
     });
   });
   // A TLS socket cannot write plain bytes, so a proxy does.
-  const proxy = net.createServer((socket) => {
-    tracked(socket).pipe(tracked(net.connect(portOf(secure), "127.0.0.1"))).pipe(socket);
+  const proxy = createServer((socket) => {
+    tracked(socket).pipe(tracked(connect(portOf(secure), "127.0.0.1"))).pipe(socket);
   });
   for (const server of [secure, proxy]) await once(server.listen(0, "127.0.0.1"), "listening");
   return {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import process from "node:process";
+import { env } from "node:process";
 
 /** Whether the HTTP/2 transport tests use the session manager of `@connectrpc/connect-node`. */
-export const usesConnectNode: boolean = process.env["TIKV_TRANSPORT"] === "connect-node";
+export const usesConnectNode: boolean = env["TIKV_TRANSPORT"] === "connect-node";
