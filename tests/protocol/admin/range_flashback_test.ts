@@ -14,11 +14,11 @@ import {
 import { utf8Decode } from "../../../src/bytes/utf8.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { hasKind, rejectsKind } from "../../helpers/error_kind.ts";
-import { type CallScene, startScene } from "../txn/call_fixture.ts";
+import { type ClientFixture, startClientFixture } from "../txn/call_fixture.ts";
 
 const RANGE = { prefix: "r/" };
 
-interface Fixture extends CallScene {
+interface Fixture extends ClientFixture {
   put(entries: Readonly<Record<string, string | null>>): Promise<void>;
   /** Returns all entries as one string. */
   read(ts?: Timestamp): Promise<string>;
@@ -27,7 +27,7 @@ interface Fixture extends CallScene {
 }
 
 async function setUp({ apiVersion = 1 }: { readonly apiVersion?: 1 | 2 } = {}): Promise<Fixture> {
-  const base = await startScene({}, { apiVersion });
+  const base = await startClientFixture({}, { apiVersion });
   const { client, run } = base;
   return {
     ...base,

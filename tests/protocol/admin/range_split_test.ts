@@ -7,10 +7,10 @@ import { connect, type RangeInput } from "../../../mod.ts";
 import { utf8Decode } from "../../../src/bytes/utf8.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
-import { type CallScene, startScene } from "../txn/call_fixture.ts";
+import { type ClientFixture, startClientFixture } from "../txn/call_fixture.ts";
 
 /** Returns the start keys of the range's regions, according to PD. */
-async function startKeys({ client, run }: CallScene, range: RangeInput = {}): Promise<string[]> {
+async function startKeys({ client, run }: ClientFixture, range: RangeInput = {}): Promise<string[]> {
   return (await run(Array.fromAsync(client.pd.regions(range)))).map(({ start }) => utf8Decode(start));
 }
 
@@ -18,7 +18,7 @@ function numbered(prefix: string, count: number): string[] {
   return Array.from({ length: count }, (_, index) => `${prefix}${String(index).padStart(5, "0")}`);
 }
 
-async function fill({ client, run }: CallScene, keys: readonly string[], value = "v"): Promise<void> {
+async function fill({ client, run }: ClientFixture, keys: readonly string[], value = "v"): Promise<void> {
   await run(client.transaction((txn) => {
     for (const key of keys) txn.put(key, value);
   }));
@@ -26,7 +26,7 @@ async function fill({ client, run }: CallScene, keys: readonly string[], value =
 
 for (const apiVersion of [1, 2] as const) {
   test(`[TXN-185] split() creates regions with equal entry counts (API version ${apiVersion})`, async () => {
-    await using fixture = await startScene({}, { apiVersion });
+    await using fixture = await startClientFixture({}, { apiVersion });
     const { client, cluster, run } = fixture;
     await fill(fixture, [...numbered("a/", 50), ...numbered("b/", 60), ...numbered("c/", 50)]);
     const { boundaries, ...rest } = await run(client.ranges.split({ prefix: "b/" }, { regions: 4 }));
@@ -43,7 +43,7 @@ for (const apiVersion of [1, 2] as const) {
 }
 
 test("[TXN-185] split() creates regions of regionBytes, regardless of existing boundaries", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, cluster, run } = fixture;
   await fill(fixture, numbered("small/", 100));
   await fill(fixture, numbered("tall/", 20), "v".repeat(990));
@@ -57,7 +57,7 @@ test("[TXN-185] split() creates regions of regionBytes, regardless of existing b
 });
 
 test("[TXN-185] split() divides a large range about evenly with few scans", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, cluster, run } = fixture;
   const keys = numbered("n/", 10_000);
   await fill(fixture, keys, "v".repeat(20));
@@ -77,7 +77,7 @@ test("[TXN-185] split() divides a large range about evenly with few scans", asyn
 });
 
 test("[TXN-185] split() retries after a lost response until every split key is a boundary", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, cluster, run } = fixture;
   await fill(fixture, numbered("k/", 10));
   const lost = cluster.faults.add({ method: "SplitRegion", times: 1 }, fault.dropReply());
@@ -87,7 +87,7 @@ test("[TXN-185] split() retries after a lost response until every split key is a
 });
 
 test("[TXN-185] [KV-008] [KV-009] scatter() spreads region leaders evenly across stores", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   await run(client.pd.splitRegions(numbered("s/", 300)));
   const { regions, failedRegionIds } = await run(client.ranges.scatter({ prefix: "s/" }));
@@ -103,7 +103,7 @@ test("[TXN-185] [KV-008] [KV-009] scatter() spreads region leaders evenly across
 });
 
 test("[TXN-185] split() and scatter() reject invalid arguments, and an empty range is not split", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   const { ranges } = client;
   await assert.rejects(ranges.split({ start: "m", end: "b" }, { regions: 2 }), RangeError);

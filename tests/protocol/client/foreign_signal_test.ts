@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CallOptions, Client } from "../../../mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
-import { startScene } from "../txn/call_fixture.ts";
+import { startClientFixture } from "../txn/call_fixture.ts";
 
 /** An AbortSignal lookalike, as from a polyfill or another realm. */
 class ForeignSignal extends EventTarget {
@@ -30,7 +30,7 @@ const CALLS: Readonly<Record<string, (client: Client, options: CallOptions) => P
 
 test("a cross-realm signal aborts every kind of call with its reason", async () => {
   for (const [name, call] of Object.entries(CALLS)) {
-    await using fixture = await startScene({ dataMode: "mixed" }, { stores: 1, dataMode: undefined });
+    await using fixture = await startClientFixture({ dataMode: "mixed" }, { stores: 1, dataMode: undefined });
     fixture.cluster.faults.add({ storeId: 1n }, fault.dropReply());
     const signal = new ForeignSignal();
     const calling = call(fixture.client, { signal: signal as unknown as AbortSignal });

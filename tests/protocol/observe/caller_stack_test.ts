@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, codec, Rpc, TikvError, type Transaction } from "../../../mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
-import { type CallScene, startScene } from "../txn/call_fixture.ts";
+import { type ClientFixture, startClientFixture } from "../txn/call_fixture.ts";
 
 type Call = (client: Client) => Promise<unknown>;
 
@@ -63,7 +63,7 @@ const FAULTS = {
 } as const;
 
 /** Runs the call from a function named `loadOrders` and returns the stack of its error. */
-async function stackOf(fixture: CallScene, call: Call): Promise<string> {
+async function stackOf(fixture: ClientFixture, call: Call): Promise<string> {
   async function loadOrders(): Promise<void> {
     await call(fixture.client);
   }
@@ -76,7 +76,7 @@ async function stackOf(fixture: CallScene, call: Call): Promise<string> {
 
 for (const [what, injected] of Object.entries(FAULTS)) {
   test(`the stack of an error names the caller's function: ${what}`, async () => {
-    await using fixture = await startScene({ dataMode: "mixed" }, { stores: 1, dataMode: undefined });
+    await using fixture = await startClientFixture({ dataMode: "mixed" }, { stores: 1, dataMode: undefined });
     fixture.cluster.faults.add({ storeId: 1n }, injected);
     const missing: string[] = [];
     for (const [name, call] of Object.entries(CALLS)) {
@@ -88,7 +88,7 @@ for (const [what, injected] of Object.entries(FAULTS)) {
 }
 
 test("the stacks of write-conflict, key-exists and undetermined errors name the caller's function", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, cluster, run } = fixture;
   await run(client.transaction((txn) => txn.put("k", "v")));
   const conflict: Call = async () => {
@@ -105,7 +105,7 @@ test("the stacks of write-conflict, key-exists and undetermined errors name the 
 });
 
 test("the stack of a DecodeError names the caller's function", async () => {
-  await using fixture = await startScene({ dataMode: "raw" }, { dataMode: "raw" });
+  await using fixture = await startClientFixture({ dataMode: "raw" }, { dataMode: "raw" });
   await fixture.run(fixture.client.raw.put("k", "no json"));
   const view = fixture.client.raw.sub("", { value: codec.json() });
   const calls: readonly Call[] = [
@@ -117,7 +117,7 @@ test("the stack of a DecodeError names the caller's function", async () => {
 });
 
 test("calls cancelled by close() get separate errors and stacks", async () => {
-  await using fixture = await startScene({ dataMode: "raw" }, { dataMode: "raw" });
+  await using fixture = await startClientFixture({ dataMode: "raw" }, { dataMode: "raw" });
   const { client, cluster, run } = fixture;
   cluster.faults.add({ method: ["RawGet", "RawPut"] }, fault.serverIsBusy());
   async function readOne(): Promise<void> {
@@ -140,7 +140,7 @@ test("calls cancelled by close() get separate errors and stacks", async () => {
 });
 
 test("an abort reason is rethrown unchanged, including its stack", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const own = new TikvError("server", "the caller's own");
   const { stack } = own;
   const controller = new AbortController();

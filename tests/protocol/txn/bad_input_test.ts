@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { type BeginOptions, codec, type ErrorKind, TikvError, type Transaction } from "../../../mod.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 import { unhandledDuring } from "../../helpers/unhandled.ts";
-import { startScene } from "./call_fixture.ts";
+import { startClientFixture } from "./call_fixture.ts";
 
 type Step = (txn: Transaction) => void | Promise<unknown>;
 
@@ -72,7 +72,7 @@ const INTENTS: readonly (readonly [steps: readonly Verb[], absent: End, present:
 for (const mode of ["optimistic", "pessimistic"] as const) {
   for (const [steps, absent, present] of INTENTS) {
     test(`[TXN-034] [TXN-057] ${steps.join(", ")} on one key gives the expected result for an absent and an existing key (${mode})`, async () => {
-      await using fixture = await startScene();
+      await using fixture = await startClientFixture();
       const { client, run } = fixture;
       for (const [end, before] of [[absent, undefined], [present, "old"]] as const) {
         if (before === undefined) await run(client.transaction((txn) => txn.delete("k")));
@@ -121,7 +121,7 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
 }
 
 test("[TXN-033] [T-74] writing an empty value throws a RangeError, also if a codec produced it", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   await run(client.transaction((txn) => txn.put("k", "old")));
   await run(client.transaction((txn) => {
@@ -138,7 +138,7 @@ test("[TXN-033] [T-74] writing an empty value throws a RangeError, also if a cod
 });
 
 test("an object value or a RawKV option throws a TypeError that names the alternative", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   const txn = await run(client.begin());
   assert.throws(() => txn.put("k", { n: 1 } as never), (error) => {
@@ -153,7 +153,7 @@ test("an object value or a RawKV option throws a TypeError that names the altern
 });
 
 test("a codec that returns no Uint8Array throws a TypeError and writes nothing", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   for (const wrong of ["text", undefined, 7, new ArrayBuffer(3)]) {
     const encode = (): Uint8Array => wrong as unknown as Uint8Array;
@@ -167,7 +167,7 @@ test("a codec that returns no Uint8Array throws a TypeError and writes nothing",
 });
 
 test("the empty key can be written and read", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   await run(client.transaction(async (txn) => {
     txn.put("", "v");
@@ -193,7 +193,7 @@ const TOO_LARGE:
 
 for (const [name, options, write] of TOO_LARGE) {
   test(`[TXN-051] [T-67] exceeding the limit on ${name} rejects the write and leaves the transaction usable`, async () => {
-    await using fixture = await startScene();
+    await using fixture = await startClientFixture();
     const { client, run } = fixture;
     const txn = await run(client.begin(options));
     txn.put("a", "1");
@@ -209,7 +209,7 @@ for (const [name, options, write] of TOO_LARGE) {
 }
 
 test("[TXN-051] size limits apply by default, and Infinity disables one", async () => {
-  await using fixture = await startScene({ maxEntryBytes: 1_000 });
+  await using fixture = await startClientFixture({ maxEntryBytes: 1_000 });
   const { client, run } = fixture;
   const MIB = 1024 * 1024;
   const txn = await run(client.begin());
@@ -229,7 +229,7 @@ test("[TXN-051] size limits apply by default, and Infinity disables one", async 
 });
 
 test("lock() beyond maxKeys is rejected before the lock is acquired", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   const txn = await run(client.begin({ mode: "pessimistic", maxKeys: 2 }));
   await run(txn.lock(["a", "b"]));
@@ -241,7 +241,7 @@ test("lock() beyond maxKeys is rejected before the lock is acquired", async () =
 });
 
 test("[TXN-036] calls on a finished transaction are misuse errors, but repeating commit or rollback is idempotent", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   const ends: Record<string, [end: (txn: Transaction) => Promise<unknown>, words: RegExp]> = {
     committed: [(txn) => txn.commit(), /the transaction was committed$/],
@@ -292,7 +292,7 @@ test("[TXN-036] calls on a finished transaction are misuse errors, but repeating
 });
 
 test("[T-73] [TXN-061] writes and rollback are rejected during a commit", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   for (const mode of ["optimistic", "pessimistic"] as const) {
     const txn = await run(client.begin({ mode, commit: "2pc" }));
@@ -307,7 +307,7 @@ test("[T-73] [TXN-061] writes and rollback are rejected during a commit", async 
 });
 
 test("[TXN-052] a failed statement discards its writes and keeps earlier ones", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   await run(client.transaction(async (txn) => {
     txn.put("a", "before");
@@ -328,7 +328,7 @@ test("[TXN-052] a failed statement discards its writes and keeps earlier ones", 
 });
 
 test("[TXN-052] concurrent statements fail the transaction with a misuse error", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, clock, run } = fixture;
   const unhandled = await unhandledDuring(async () => {
     const running = client.transaction(async (txn) => {
@@ -353,7 +353,7 @@ test("[TXN-052] concurrent statements fail the transaction with a misuse error",
 });
 
 test("[TXN-053] [T-75] rollbackTo() undoes a same-length overwrite and rejects another transaction's savepoint", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   const other = await run(client.begin());
   await run(client.transaction((txn) => {
@@ -377,7 +377,7 @@ test("[TXN-053] [T-75] rollbackTo() undoes a same-length overwrite and rejects a
 });
 
 test("[TXN-004] invalid options are rejected by name before any request", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, calls, run } = fixture;
   const types: readonly Record<string, unknown>[] = [
     { mod: "pessimistic" },

@@ -5,7 +5,7 @@ import { type Client, connect, type ConnectOptions, type InterceptedCall, Rpc } 
 import { Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
 
-export interface CallScene extends AsyncDisposable {
+export interface ClientFixture extends AsyncDisposable {
   readonly cluster: Playground;
   readonly clock: ManualClock;
   readonly client: Client;
@@ -20,10 +20,10 @@ export interface CallScene extends AsyncDisposable {
   lockedKeys(): Promise<string[]>;
 }
 
-export async function startScene(
+export async function startClientFixture(
   options: ConnectOptions = {},
   clusterOptions: PlaygroundOptions = {},
-): Promise<CallScene> {
+): Promise<ClientFixture> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ stores: 3, dataMode: "txn", clock, seed: 1, ...clusterOptions });
   const calls: InterceptedCall[] = [];

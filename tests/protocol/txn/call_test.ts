@@ -15,13 +15,13 @@ import {
 import { defineCollection } from "../../../src/collection/mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { unhandledDuring } from "../../helpers/unhandled.ts";
-import { startScene } from "./call_fixture.ts";
+import { startClientFixture } from "./call_fixture.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
 
 const numbers = { key: codec.utf8, value: codec.uint64 };
 
 test("a write conflict reruns the callback in a new transaction, and the old one reports the conflict", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   const handles: Transaction[] = [];
   const value = await run(client.transaction(async (txn) => {
@@ -53,7 +53,7 @@ test("a write conflict reruns the callback in a new transaction, and the old one
 });
 
 test("a write conflict wrapped as the cause of another error is retried", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   let runs = 0;
   const value = await run(client.transaction(async () => {
@@ -73,7 +73,7 @@ test("a write conflict wrapped as the cause of another error is retried", async 
 
 for (const commit of ["auto", "2pc"] as const) {
   test(`[T-01] a commit (${commit}) whose response is lost is not retried, and resolve() returns its outcome`, async () => {
-    await using fixture = await startScene();
+    await using fixture = await startClientFixture();
     const { client, cluster, clock, run } = fixture;
     await run(client.transaction((txn) => txn.put("a", "old")));
     let runs = 0;
@@ -97,7 +97,7 @@ for (const commit of ["auto", "2pc"] as const) {
 }
 
 test("[T-01] a callback that has committed is not rerun after a conflict in another transaction", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   let runs = 0;
   const running = client.transaction(async (txn) => {
@@ -115,7 +115,7 @@ test("[T-01] a callback that has committed is not rerun after a conflict in anot
 });
 
 test("transaction() honors a commit or rollback made by the callback", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   assert.equal(
     await run(client.transaction(async (txn) => {
@@ -193,7 +193,7 @@ const AWAITED = {
 
 for (const [forgotten, call] of Object.entries(AWAITED)) {
   test(`a missing await of ${forgotten} fails with a misuse error that names it, and writes nothing`, async () => {
-    await using fixture = await startScene();
+    await using fixture = await startClientFixture();
     const { client, run } = fixture;
     await run(client.transaction((txn) => txn.put("k", "old")));
     let runs = 0;
@@ -221,7 +221,7 @@ for (const [forgotten, call] of Object.entries(AWAITED)) {
 }
 
 test("a callback that never settles times out and releases its locks", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, clock, run } = fixture;
   let handle: Transaction | undefined;
   const begin = clock.now();
@@ -241,7 +241,7 @@ test("a callback that never settles times out and releases its locks", async () 
 });
 
 test("[T-18] [TXN-013] an abort rejects immediately during a wait, read or lock, and releases the locks", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, cluster, clock, run } = fixture;
   const reason = new Error("the caller went away");
   const bodies: Record<string, (txn: Transaction, abort: () => void) => Promise<unknown>> = {
@@ -279,7 +279,7 @@ test("[T-18] [TXN-013] an abort rejects immediately during a wait, read or lock,
 });
 
 test("[TXN-002] close() during the callback rejects with a closed error and releases the locks", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { clock, run } = fixture;
   const client = await fixture.open();
   let handle: Transaction | undefined;
@@ -306,7 +306,7 @@ test("[TXN-002] close() during the callback rejects with a closed error and rele
 });
 
 test("[TXN-002] close() releases the locks of an open transaction", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { run } = fixture;
   const client = await fixture.open();
   const txn = await run(client.begin({ mode: "pessimistic" }));
@@ -317,7 +317,7 @@ test("[TXN-002] close() releases the locks of an open transaction", async () => 
 });
 
 test("[TXN-110] after a conflict the retry locks the keys up front and does not conflict again", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, clock, calls, run } = fixture;
   const other = await fixture.open();
   const modes: string[] = [];
@@ -343,7 +343,7 @@ test("[TXN-110] after a conflict the retry locks the keys up front and does not 
 });
 
 test("[TXN-110] leftover locks of a committed transaction do not cause a retry", async () => {
-  await using fixture = await startScene({}, { splitKeys: ["m"] });
+  await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
   const { client, cluster, run } = fixture;
   cluster.faults.add({ method: "KvCommit", key: "z" }, fault.delay(100));
   let runs = 0;
@@ -360,7 +360,7 @@ test("[TXN-110] leftover locks of a committed transaction do not cause a retry",
 });
 
 test("[TXN-110] an optimistic attempt that can retry pessimistically does not wait for a lock while it holds others", async () => {
-  await using fixture = await startScene({}, { splitKeys: ["m"] });
+  await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
   const { client, clock, run } = fixture;
   const locking = await run(client.begin({ mode: "pessimistic" }));
   await run(locking.getForUpdate("z"));
@@ -385,7 +385,7 @@ test("[TXN-110] an optimistic attempt that can retry pessimistically does not wa
 
 for (const commit of ["1pc", "async"] as const) {
   test(`[TXN-092] [TXN-098] a causally consistent commit (${commit}) has a commitTs above every version that it read`, async () => {
-    await using fixture = await startScene({}, { splitKeys: ["m"] });
+    await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
     const { client, cluster, run } = fixture;
     await run(cluster.moveLeader("z", cluster.stores().at(-1)?.id));
     // The new leader syncs its max_ts with PD now, and not again.
@@ -405,7 +405,7 @@ for (const commit of ["1pc", "async"] as const) {
 }
 
 test("a function that takes a Reader accepts transactions, views and snapshots", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   const users = { key: codec.utf8, value: codec.json<{ name: string }>() };
   const nameOf = async (kv: Reader<typeof users.key, typeof users.value>, id: string) => {
@@ -429,7 +429,7 @@ test("a function that takes a Reader accepts transactions, views and snapshots",
 });
 
 test("[TXN-004] await using rolls back an uncommitted transaction and releases its locks", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, clock, run } = fixture;
   let left: Transaction | undefined;
   await run((async () => {
@@ -453,7 +453,7 @@ test("[TXN-004] await using rolls back an uncommitted transaction and releases i
 });
 
 test("update() waits for a promise that is not an instance of the global Promise", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const later = (value: unknown): Promise<unknown> => runInNewContext("Promise.resolve(value)", { value });
   await fixture.run(fixture.client.transaction(async (txn) => {
     const documents = txn.sub("", { value: codec.json() });

@@ -19,10 +19,10 @@ import { fault, Playground, type RegionErrorInit } from "../../../src/playground
 import { ManualClock } from "../../../src/testing/mod.ts";
 import { startInBackground } from "../../../src/txn/background.ts";
 import { CommitFixture } from "../../helpers/commit_world.ts";
-import { startScene } from "./call_fixture.ts";
+import { startClientFixture } from "./call_fixture.ts";
 
 test("[KV-016] [TXN-001] keyspaces isolate transactions, and connect() rejects an unknown keyspace", async () => {
-  await using fixture = await startScene({}, { apiVersion: "v2" });
+  await using fixture = await startClientFixture({}, { apiVersion: "v2" });
   const { cluster, run } = fixture;
   cluster.createKeyspace("orders");
   const orders = await fixture.open({ keyspace: "orders" });
@@ -81,7 +81,7 @@ test("[TXN-002] close() waits for secondary commits, releases locks and leaks no
 });
 
 test("[TXN-002] a commit in flight during close() settles with an outcome that matches the data", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { cluster, clock, run } = fixture;
   for (const delayMs of [100, 10_000]) {
     const client = await fixture.open();
@@ -141,7 +141,7 @@ test("[TXN-003] background tasks beyond the limit are dropped with a warning", a
 });
 
 test("[TXN-005] begin() waits out a TSO outage, bounded by its timeout and signal", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, cluster, clock, run } = fixture;
   const before = await run(client.begin());
   cluster.stallTso(2_000);
@@ -180,7 +180,7 @@ test("[TXN-006] timestamps convert losslessly to and from physical and logical p
 });
 
 test("[TXN-004] the startTs option sets the read timestamp, and the transaction gets a new start timestamp", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   await run(client.transaction((txn) => txn.put("k", "1")));
   const ts = await run(client.pd.timestamp());
@@ -255,7 +255,7 @@ for (const [name, error] of Object.entries(FINAL)) {
 }
 
 test("[KV-004] [KV-021] [TXN-186] [TXN-016] [TXN-019] [REG-050] [RPC-028] a plan sends a raw command to every transactional region at a given timestamp", async () => {
-  await using fixture = await startScene({}, { splitKeys: ["m"] });
+  await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
   const { client, run } = fixture;
   await run(client.transaction((txn) => (txn.put("a", "1"), txn.put("z", "2"))));
   const version = await run(client.pd.timestamp());

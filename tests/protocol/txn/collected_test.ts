@@ -8,12 +8,12 @@ import type { UndeterminedError } from "../../../mod.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { unary } from "../../helpers/gen_client.ts";
-import { type CallScene, startScene } from "./call_fixture.ts";
+import { type ClientFixture, startClientFixture } from "./call_fixture.ts";
 
 const NULL_KEYSPACE = 0xffff_ffff;
 
 /** Advances both safe points to the current timestamp. */
-async function collect({ cluster, client, run }: CallScene): Promise<void> {
+async function collect({ cluster, client, run }: ClientFixture): Promise<void> {
   const { pd: [address = ""], transport } = cluster.connectOptions();
   const request = {
     header: { clusterId: client.clusterId },
@@ -26,7 +26,7 @@ async function collect({ cluster, client, run }: CallScene): Promise<void> {
 
 test("[TXN-160] the outcome of a transaction below the safe point is unknown, not rolled back", async () => {
   for (const isCollected of [false, true]) {
-    await using fixture = await startScene();
+    await using fixture = await startClientFixture();
     const { client, cluster, run } = fixture;
     const txn = await run(client.begin({ commit: "2pc" }));
     txn.put("k", "1");
@@ -55,7 +55,7 @@ test("[TXN-160] the outcome of a transaction below the safe point is unknown, no
 });
 
 test("[TXN-160] outcome() uses the cached safe point while PD is unreachable", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, cluster, run, clock } = fixture;
   await run(client.transaction((txn) => txn.put("k", "1")));
   const startTs = await run(client.pd.timestamp());
@@ -66,7 +66,7 @@ test("[TXN-160] outcome() uses the cached safe point while PD is unreachable", a
 });
 
 test("[TXN-160] resolve() returns the outcome of a recent transaction even without a safe point", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { cluster, run, clock } = fixture;
   using _silent = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
   const client = await fixture.open();
@@ -87,7 +87,7 @@ test("[TXN-160] resolve() returns the outcome of a recent transaction even witho
 for (const mode of ["optimistic", "pessimistic"] as const) {
   test(`[TXN-012] [TXN-083] a transaction below the safe point cannot overwrite a collected delete (${mode})`, async () => {
     for (const isOlder of [false, true]) {
-      await using fixture = await startScene();
+      await using fixture = await startClientFixture();
       const { client, run, clock } = fixture;
       await run(client.transaction((txn) => txn.put("licence", "valid")));
       const snapshot = await run(client.snapshot());
@@ -107,7 +107,7 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
 }
 
 test("[TXN-012] [TXN-083] a transaction suspended past the safe point cannot overwrite a collected delete", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run, clock } = fixture;
   await run(client.transaction((txn) => txn.put("licence", "valid")));
   const other = await fixture.open();
@@ -123,7 +123,7 @@ test("[TXN-012] [TXN-083] a transaction suspended past the safe point cannot ove
 });
 
 test("[KV-005] [TXN-012] only long transactions fetch the safe point from PD before they commit", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, cluster, run, clock } = fixture;
   await run(client.transaction((txn) => txn.put("k", "1")));
   cluster.calls.clear();
@@ -140,7 +140,7 @@ test("[KV-005] [TXN-012] only long transactions fetch the safe point from PD bef
 });
 
 test("[KV-005] [TXN-012] a long transaction commits with the cached safe point while PD is unreachable", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, cluster, run, clock } = fixture;
   const txn = await run(client.begin());
   assert.equal(await run(txn.get("k")), undefined);
@@ -155,7 +155,7 @@ test("[KV-005] [TXN-012] a long transaction commits with the cached safe point w
 });
 
 test("[TXN-012] a short write-only transaction does not wait for the safe point", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, cluster, run, clock } = fixture;
   using silent = cluster.faults.add({ method: "GetGCState" }, fault.dropRequest());
   const beganAt = clock.now();

@@ -6,10 +6,10 @@ import { type ClientEvent, TransactionDetails } from "../../../mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { bytes, text } from "../../helpers/fake_store.ts";
 import { CommitFixture } from "../../helpers/commit_world.ts";
-import { startScene } from "./call_fixture.ts";
+import { startClientFixture } from "./call_fixture.ts";
 
 test("[TXN-042] [ORA-012] [OBS-027] [OBS-066] [OBS-001] [OBS-060] [OBS-062] details record a transaction's steps, requests and regions, including background commits", async () => {
-  await using fixture = await startScene({}, { splitKeys: ["m"] });
+  await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
   const { client, cluster, clock, run } = fixture;
   using _far = cluster.faults.add({}, fault.delay(2));
   await run(client.transaction((txn) => (txn.put("a", "0"), txn.put("z", "0"))));
@@ -40,7 +40,7 @@ test("[TXN-042] [ORA-012] [OBS-027] [OBS-066] [OBS-001] [OBS-060] [OBS-062] deta
 });
 
 test("[TXN-042] [OBS-062] details accumulate attempts, backoffs and encountered locks across retries", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, cluster, run } = fixture;
   const details = new TransactionDetails();
   let runs = 0;
@@ -65,7 +65,7 @@ test("[TXN-042] [OBS-062] details accumulate attempts, backoffs and encountered 
 });
 
 test("[TXN-042] details record the wait for a local latch as a step", async () => {
-  await using fixture = await startScene({ localLatches: 16 });
+  await using fixture = await startClientFixture({ localLatches: 16 });
   const { client, cluster, run } = fixture;
   const details = new TransactionDetails();
   using _slow = cluster.faults.add({ method: "KvPrewrite", times: 1 }, fault.delay(40));
@@ -80,14 +80,14 @@ test("[TXN-042] details record the wait for a local latch as a step", async () =
 });
 
 test("[TXN-042] a details option that is not a TransactionDetails is rejected", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const wrong = {} as unknown as TransactionDetails;
   await assert.rejects(fixture.run(fixture.client.begin({ details: wrong })), TypeError);
 });
 
 test("[TXN-041] onMemoryChange reports buffer growth, and its exceptions become warnings", async () => {
   const events: ClientEvent[] = [];
-  await using fixture = await startScene({ observe: (event) => events.push(event) });
+  await using fixture = await startClientFixture({ observe: (event) => events.push(event) });
   const { client, run } = fixture;
   const reported: number[] = [];
   const txn = await run(client.begin({ onMemoryChange: (memoryBytes) => reported.push(memoryBytes) }));

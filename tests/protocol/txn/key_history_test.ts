@@ -8,11 +8,11 @@ import { EMPTY } from "../../../src/bytes/concat.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
-import { startScene } from "./call_fixture.ts";
+import { startClientFixture } from "./call_fixture.ts";
 
 for (const apiVersion of [1, 2] as const) {
   test(`[TXN-188] keyHistory() returns every version, newest first (API version ${apiVersion})`, async () => {
-    await using fixture = await startScene({}, { stores: 1, apiVersion });
+    await using fixture = await startClientFixture({}, { stores: 1, apiVersion });
     const { client, run } = fixture;
     const done: unknown[] = [];
     const write = async (
@@ -42,7 +42,7 @@ for (const apiVersion of [1, 2] as const) {
 }
 
 test("[TXN-188] keyHistory() returns the lock and its pending value", async () => {
-  await using fixture = await startScene({}, { stores: 1 });
+  await using fixture = await startClientFixture({}, { stores: 1 });
   const { client, cluster, run } = fixture;
   const open = await run(client.begin({ mode: "pessimistic" }));
   await run(open.lock(["first", "k"]));
@@ -62,7 +62,7 @@ test("[TXN-188] keyHistory() returns the lock and its pending value", async () =
 });
 
 test("[TXN-188] keyHistory() returns rollbacks, including an overlapped rollback", async () => {
-  await using fixture = await startScene({}, { stores: 1 });
+  await using fixture = await startClientFixture({}, { stores: 1 });
   const { client, run } = fixture;
   const txn = await run(client.begin());
   txn.put("k", "1");
@@ -85,7 +85,7 @@ test("[TXN-188] keyHistory() returns rollbacks, including an overlapped rollback
 });
 
 test("[TXN-188] keyHistory() serializes to JSON, retries region errors and rejects invalid input", async () => {
-  await using fixture = await startScene({}, { stores: 1 });
+  await using fixture = await startClientFixture({}, { stores: 1 });
   const { client, cluster, run } = fixture;
   await run(client.transaction((txn) => txn.put("k", "1")));
   cluster.faults.add({ method: "MvccGetByKey", times: 2 }, fault.epochNotMatch());
@@ -99,7 +99,7 @@ test("[TXN-188] keyHistory() serializes to JSON, retries region errors and rejec
 });
 
 test("[TXN-188] plan() can send GetLockWaitInfo and MvccGetByStartTs", async () => {
-  await using fixture = await startScene({}, { stores: 1 });
+  await using fixture = await startClientFixture({}, { stores: 1 });
   const { client, run } = fixture;
   const holder = await run(client.begin({ mode: "pessimistic" }));
   await run(holder.lock(["k"]));

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { type Client, type ClientEvent, TikvError, type Transaction } from "../../../mod.ts";
-import { startScene } from "./call_fixture.ts";
+import { startClientFixture } from "./call_fixture.ts";
 
 const SECRET = "secret-customer-4711";
 const OTHER = "secret-customer-4712";
@@ -59,7 +59,7 @@ for (const [kind, way] of Object.entries(WAYS)) {
   for (const revealKeys of [false, true]) {
     test(`[TXN-191] [OBS-073] a "${kind}" error shows keys only with revealKeys (${revealKeys})`, async () => {
       const events: ClientEvent[] = [];
-      await using fixture = await startScene({ revealKeys, observe: (event) => events.push(event) });
+      await using fixture = await startClientFixture({ revealKeys, observe: (event) => events.push(event) });
       await fixture.run(fixture.client.transaction((txn) => txn.put(SECRET, "before")));
       const error: unknown = await fixture.run(way(fixture.client)).then(() => undefined, (thrown) => thrown);
       assert.ok(TikvError.is(error), `${error}`);

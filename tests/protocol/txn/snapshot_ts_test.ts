@@ -6,13 +6,13 @@ import { test } from "node:test";
 import { type BeginOptions, type Client, Rpc, type Timestamp, type Transaction } from "../../../mod.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { fault } from "../../../src/playground/mod.ts";
-import { type CallScene, startScene } from "./call_fixture.ts";
+import { type ClientFixture, startClientFixture } from "./call_fixture.ts";
 
 const MODES = ["optimistic", "pessimistic"] as const;
 const PATHS = ["1pc", "async", "2pc"] as const;
 
 /** Writes "k" and "gone", and returns a timestamp after that commit. */
-async function seedOldData({ client, run }: CallScene): Promise<Timestamp> {
+async function seedOldData({ client, run }: ClientFixture): Promise<Timestamp> {
   await run(client.transaction((txn) => {
     txn.put("k", "old");
     txn.put("gone", "1");
@@ -23,7 +23,7 @@ async function seedOldData({ client, run }: CallScene): Promise<Timestamp> {
 for (const mode of MODES) {
   test(`[TXN-004] two transactions with the same read timestamp conflict instead of losing a write (${mode})`, async () => {
     for (const commit of PATHS) {
-      await using fixture = await startScene();
+      await using fixture = await startClientFixture();
       const { client, run } = fixture;
       const startTs = await seedOldData(fixture);
       const [one, two] = [
@@ -52,7 +52,7 @@ for (const mode of MODES) {
 }
 
 test("[TXN-004] transactions with the same read timestamp do not share an exclusive lock", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   const startTs = await seedOldData(fixture);
   const one = await run(client.begin({ startTs, mode: "pessimistic" }));
@@ -65,7 +65,7 @@ test("[TXN-004] transactions with the same read timestamp do not share an exclus
 });
 
 test("[TXN-004] the lock TTL counts from the real start, not from the read timestamp", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, clock, run } = fixture;
   const startTs = await seedOldData(fixture);
   await clock.advance(60_000);
@@ -103,7 +103,7 @@ const USES: Readonly<Record<string, (txn: Transaction, key: string) => unknown>>
 for (const [change, make] of Object.entries(CHANGES)) {
   for (const [use, write] of Object.entries(USES)) {
     test(`[TXN-004] a transaction that ${use} a key conflicts if another ${change} after its read timestamp`, async () => {
-      await using fixture = await startScene({}, { splitKeys: ["n"] });
+      await using fixture = await startClientFixture({}, { splitKeys: ["n"] });
       const { client, run } = fixture;
       const startTs = await seedOldData(fixture);
       await run(make(client));
@@ -128,7 +128,7 @@ for (const [change, make] of Object.entries(CHANGES)) {
 
 test("[TXN-004] keys unchanged since the read timestamp commit, including inserts and assertions", async () => {
   for (const mode of MODES) {
-    await using fixture = await startScene({ localLatches: 64 }, { splitKeys: ["n"] });
+    await using fixture = await startClientFixture({ localLatches: 64 }, { splitKeys: ["n"] });
     const { client, run } = fixture;
     const startTs = await seedOldData(fixture);
     await run(client.transaction((txn) => txn.put("unrelated", "1")));
@@ -161,7 +161,7 @@ test("[TXN-004] keys unchanged since the read timestamp commit, including insert
 
 test("[TXN-004] a write committed before the start is detected even if the pessimistic lock was lost", async () => {
   for (const mode of MODES) {
-    await using fixture = await startScene();
+    await using fixture = await startClientFixture();
     const { client, cluster, run, clock } = fixture;
     const startTs = await seedOldData(fixture);
     // With causal consistency and 1PC, the rival's commitTs is below the other transaction's startTs.
@@ -192,7 +192,7 @@ test("[TXN-004] a write committed before the start is detected even if the pessi
 });
 
 test('[TXN-004] with onLock "conflict" and an older read timestamp, a lock is an immediate conflict', async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run, clock } = fixture;
   const startTs = await seedOldData(fixture);
   const holder = await run(client.begin({ mode: "pessimistic" }));
@@ -206,7 +206,7 @@ test('[TXN-004] with onLock "conflict" and an older read timestamp, a lock is an
 });
 
 test("[TXN-004] a read-only transaction at an older timestamp sends no extra store request", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run, calls } = fixture;
   const startTs = await seedOldData(fixture);
   calls.length = 0;

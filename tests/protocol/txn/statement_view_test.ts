@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { codec, type Reader } from "../../../mod.ts";
-import { startScene } from "./call_fixture.ts";
+import { startClientFixture } from "./call_fixture.ts";
 
 const texts = { key: codec.utf8, value: codec.utf8 };
 type Texts = Reader<typeof texts.key, typeof texts.value>;
@@ -26,7 +26,7 @@ async function contentOf(kv: Texts): Promise<string> {
 
 for (const mode of ["optimistic", "pessimistic"] as const) {
   test(`[TXN-056] a statement's reader sees the state at the start of the statement (${mode})`, async () => {
-    await using fixture = await startScene({}, { splitKeys: ["c"] });
+    await using fixture = await startClientFixture({}, { splitKeys: ["c"] });
     const { client, run } = fixture;
     await run(client.transaction((txn) => {
       const kv = txn.sub("", texts);
@@ -61,7 +61,7 @@ for (const mode of ["optimistic", "pessimistic"] as const) {
 }
 
 test("[TXN-056] a scan through a statement's reader skips keys that the statement writes", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   await run(client.transaction(async (txn) => {
     const kv = txn.sub("", texts);
@@ -79,7 +79,7 @@ test("[TXN-056] a scan through a statement's reader skips keys that the statemen
 });
 
 test("[TXN-056] a statement's reader is invalid after the statement succeeds or fails", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   await run(client.transaction(async (txn) => {
     const kv = txn.sub("", texts);
@@ -100,7 +100,7 @@ test("[TXN-056] a statement's reader is invalid after the statement succeeds or 
 });
 
 test("[TXN-056] [TXN-121] in a current-read statement, the reader sees the latest data without the statement's writes", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, run } = fixture;
   await run(client.transaction((txn) => txn.put("a", "0")));
   await run(client.transaction(async (txn) => {

@@ -6,12 +6,12 @@ import { test } from "node:test";
 import { RequestOrigin } from "../../../../gen/kvrpcpb_pb.ts";
 import { Rpc, type Timestamp } from "../../../../mod.ts";
 import { CommitFixture } from "../../../helpers/commit_world.ts";
-import { startScene } from "../call_fixture.ts";
+import { startClientFixture } from "../call_fixture.ts";
 
 const HOUR_MS = 3_600_000;
 
 test("[ORA-009] [TXN-010] a future timestamp is rejected before any request reaches a store", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { clock, client, cluster } = fixture;
   const future = await clock.run(client.pd.timestamp()) + (BigInt(HOUR_MS) << 18n) as Timestamp;
   cluster.calls.clear();
@@ -34,7 +34,7 @@ test("[ORA-009] [TXN-010] a future timestamp is rejected before any request reac
 });
 
 test("the status of a lock with a future startTs is not checked until the TSO reaches it", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { clock, cluster } = fixture;
   const stray = await fixture.open();
   // Simulates a client that derives timestamps from its local clock.

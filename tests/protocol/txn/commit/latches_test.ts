@@ -4,11 +4,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { codec, WriteConflictError } from "../../../../mod.ts";
 import { fault } from "../../../../src/playground/mod.ts";
-import { type CallScene, startScene } from "../call_fixture.ts";
+import { type ClientFixture, startClientFixture } from "../call_fixture.ts";
 
 const numbers = { key: codec.utf8, value: codec.uint64 };
 
-async function countersAfter(fixture: CallScene, others: readonly CallScene["client"][]): Promise<bigint> {
+async function countersAfter(
+  fixture: ClientFixture,
+  others: readonly ClientFixture["client"][],
+): Promise<bigint> {
   const { clock, run } = fixture;
   const all = [fixture.client, ...others];
   await run(
@@ -30,7 +33,7 @@ async function countersAfter(fixture: CallScene, others: readonly CallScene["cli
 }
 
 test("[TXN-088] [CFG-025] without localLatches, the store detects write conflicts", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { client, calls, run } = fixture;
   const txn = await run(client.begin());
   await run(client.transaction((other) => other.put("k", "theirs")));
@@ -42,7 +45,7 @@ test("[TXN-088] [CFG-025] without localLatches, the store detects write conflict
 });
 
 test("[TXN-088] with localLatches, a conflict within the client is detected without a request", async () => {
-  await using fixture = await startScene({ localLatches: 64 });
+  await using fixture = await startClientFixture({ localLatches: 64 });
   const { client, calls, run } = fixture;
   const reported: unknown[] = [];
   const txn = await run(client.begin({ onCommit: (info) => reported.push(info) }));
@@ -61,7 +64,7 @@ test("[TXN-088] with localLatches, a conflict within the client is detected with
 });
 
 test("[TXN-088] with localLatches, commits of one key queue locally instead of conflicting in the store", async () => {
-  await using fixture = await startScene({ localLatches: 64 });
+  await using fixture = await startClientFixture({ localLatches: 64 });
   assert.equal(await countersAfter(fixture, []), 30n);
   const { calls } = fixture;
   // One prewrite per successful commit, and none for stale attempts.
@@ -69,13 +72,13 @@ test("[TXN-088] with localLatches, commits of one key queue locally instead of c
 });
 
 test("[T-68] [TXN-088] with localLatches, stores still detect conflicts between clients", async () => {
-  await using fixture = await startScene({ localLatches: 64 });
+  await using fixture = await startClientFixture({ localLatches: 64 });
   const others = [await fixture.open({ localLatches: 64 }), await fixture.open()];
   assert.equal(await countersAfter(fixture, others), 30n);
 });
 
 test("[T-68] [TXN-088] a pessimistic transaction bypasses latches", async () => {
-  await using fixture = await startScene({ localLatches: 64 });
+  await using fixture = await startClientFixture({ localLatches: 64 });
   const { client, cluster, run } = fixture;
   const held = await run(client.begin());
   held.put("a", "1");
@@ -90,7 +93,7 @@ test("[T-68] [TXN-088] a pessimistic transaction bypasses latches", async () => 
 });
 
 test("[TXN-088] an undetermined commit releases its latch", async () => {
-  await using fixture = await startScene({ localLatches: 64 });
+  await using fixture = await startClientFixture({ localLatches: 64 });
   const { client, cluster, run } = fixture;
   const lost = cluster.faults.add({ method: "KvPrewrite" }, fault.dropReply());
   const first = client.transaction((txn) => txn.put("k", "first"), { timeoutMs: 2_000 });
@@ -102,7 +105,7 @@ test("[TXN-088] an undetermined commit releases its latch", async () => {
 });
 
 test("[TXN-088] close() without a grace period fails a commit that waits for a latch", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { cluster, run } = fixture;
   const client = await fixture.open({ localLatches: 64 });
   using _slow = cluster.faults.add({ method: "KvPrewrite" }, fault.delay(2_000));

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, codec, type TikvError } from "../../../../mod.ts";
 import { fault } from "../../../../src/playground/mod.ts";
-import { startScene } from "../call_fixture.ts";
+import { startClientFixture } from "../call_fixture.ts";
 
 interface Load {
   readonly clients: number;
@@ -20,7 +20,7 @@ interface Load {
 async function run(
   { clients, callers, calls, callbackMs, timeoutMs }: Load,
 ): Promise<{ failures: string[]; ofSerial: number }> {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const { clock, cluster } = fixture;
   const sleep = (ms: number) => new Promise<void>((resolve) => clock.timer(ms, resolve));
   const opened: Client[] = [];

@@ -24,7 +24,7 @@ import {
 } from "../../../../mod.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { rejectsKind } from "../../../helpers/error_kind.ts";
-import { type CallScene, startScene } from "../call_fixture.ts";
+import { type ClientFixture, startClientFixture } from "../call_fixture.ts";
 
 const LOAD = { callers: 32, calls: 96, clients: 1, regions: 2, seed: 1 } as const;
 const transfer = (variant: keyof typeof VARIANTS) => (pick: Pick): Call =>
@@ -70,7 +70,7 @@ test("overlapping scans from eight clients keep the p99 within three times that 
   assert.ok(p99Of(result) <= 3_000 * 64 / serial, `p99 ${p99Of(result)} ms`);
 });
 
-function sleep({ clock }: CallScene, ms: number): Promise<void> {
+function sleep({ clock }: ClientFixture, ms: number): Promise<void> {
   return new Promise((resolve) => clock.timer(ms, resolve));
 }
 
@@ -79,8 +79,8 @@ function increment(client: Client, options?: TransactionOptions): Promise<bigint
 }
 
 /** Runs `work` while two clients keep the key "hot" contended, and checks that they lost no update. */
-async function whileHot(work: (fixture: CallScene) => Promise<bigint | void>): Promise<void> {
-  await using fixture = await startScene({}, { splitKeys: ["m"] });
+async function whileHot(work: (fixture: ClientFixture) => Promise<bigint | void>): Promise<void> {
+  await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
   fixture.cluster.faults.add({ method: ["KvGet", "KvPrewrite", "KvPessimisticLock"] }, fault.delay(20));
   const clients = [fixture.client, await fixture.open()];
   let [isDone, count] = [false, 0n];
@@ -97,7 +97,7 @@ async function whileHot(work: (fixture: CallScene) => Promise<bigint | void>): P
 
 /** Increments "hot", and runs `body` in attempts that locked it up front. */
 async function lockedAhead(
-  { client }: CallScene,
+  { client }: ClientFixture,
   body: (txn: Transaction) => unknown,
   options?: TransactionOptions,
 ): Promise<bigint> {
@@ -209,7 +209,7 @@ test('calls with mode "optimistic" or a single attempt neither queue nor lock', 
   }));
 
 test("after contention has ended, a call runs once and sends the requests of an uncontended one", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const clients = [fixture.client, await fixture.open()];
   await fixture.run(
     Promise.all(Array.from({ length: 12 }, (_, at) => increment(clients[at % 2] ?? fixture.client))),
@@ -223,7 +223,7 @@ test("after contention has ended, a call runs once and sends the requests of an 
 });
 
 test("the next attempt in the queue reads through its predecessor's locks, and commits after they are gone", async () => {
-  await using fixture = await startScene({}, { splitKeys: ["m"] });
+  await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
   const { client, cluster, run } = fixture;
   cluster.faults.add({ method: "KvCommit" }, fault.delay(200));
   const reads: [number, bigint][] = [];
@@ -241,7 +241,7 @@ test("the next attempt in the queue reads through its predecessor's locks, and c
 });
 
 test("keys that a pessimistic retry has only read are not locked beyond maxKeys", async () => {
-  await using fixture = await startScene();
+  await using fixture = await startClientFixture();
   const rival = await fixture.open();
   let runs = 0;
   await fixture.run(fixture.client.transaction(async (txn) => {
@@ -256,7 +256,7 @@ test("keys that a pessimistic retry has only read are not locked beyond maxKeys"
 });
 
 test("a lock call that waits for a key holds no later key", async () => {
-  await using fixture = await startScene({}, { splitKeys: ["h", "p"] });
+  await using fixture = await startClientFixture({}, { splitKeys: ["h", "p"] });
   const { client, run } = fixture;
   const [holder, waiter] = [
     await run(client.begin({ mode: "pessimistic" })),
@@ -274,7 +274,7 @@ test("a lock call that waits for a key holds no later key", async () => {
 
 for (const [isolation, outcome] of [["serializable", "write-conflict"], ["snapshot", "committed"]] as const) {
   test(`a lazy insert does not deadlock with a lock holder that reads the commit's writes (${isolation})`, async () => {
-    await using fixture = await startScene({}, { splitKeys: ["m"] });
+    await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
     const { client, clock, run } = fixture;
     const writer = await run(client.begin({ mode: "pessimistic", isolation }));
     await run(writer.get("c"));
@@ -293,7 +293,7 @@ for (const [isolation, outcome] of [["serializable", "write-conflict"], ["snapsh
 }
 
 test("a reader does not wait for the TTL of a lock that is gone while its primary has no record", async () => {
-  await using fixture = await startScene({}, { splitKeys: ["m"] });
+  await using fixture = await startClientFixture({}, { splitKeys: ["m"] });
   const { client, cluster, clock, run } = fixture;
   const [loser, next] = [await run(client.begin()), await run(client.begin())];
   await run(client.transaction((txn) => txn.put("a", "winner")));
