@@ -12,8 +12,12 @@ import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
 import { clusterControl } from "../contract/cluster_control.ts";
 import { restartStores } from "../contract/process_control.ts";
 import { until } from "../helpers/until.ts";
-import { simulateMixed, TRANSACTIONS_PER_SEED } from "../simulation/mixed_simulation.ts";
-import { type Findings, MixedWorkload } from "../simulation/mixed_workload.ts";
+import {
+  type Findings,
+  MixedWorkload,
+  simulateMixed,
+  TRANSACTIONS_PER_SEED,
+} from "../simulation/mixed_workload.ts";
 import { forEachSeed } from "../simulation/seeds.ts";
 import { Elle, elleProgram } from "./elle.ts";
 

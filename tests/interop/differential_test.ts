@@ -5,13 +5,11 @@
 import assert from "node:assert/strict";
 import process from "node:process";
 import { test } from "node:test";
-import { connect } from "../../mod.ts";
-import type { ApiVersion, Client } from "../../mod.ts";
+import { type ApiVersion, type Client, connect } from "../../mod.ts";
 import { hex } from "../../src/bytes/hex.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { goProgram } from "../../tools/native_programs.ts";
-import { clusterActions } from "./cluster_actions.ts";
-import { runGoSession } from "./go_session.ts";
+import { clusterActions, runGoSession } from "./go_session.ts";
 import { type Answered, type ClusterChanges, runWorkload } from "./workload.ts";
 
 type Api = "v1" | "v1ttl" | "v2";

@@ -3,6 +3,8 @@
 
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
+import { parseHex } from "../../src/bytes/hex.ts";
+import type { Playground } from "../../src/playground/mod.ts";
 
 /** One line of output. */
 export type Line = Readonly<Record<string, unknown>>;
@@ -57,4 +59,28 @@ async function perform(name: string, request: Line, actions: Actions): Promise<L
   } catch (error) {
     return { ok: false, error: String(error) };
   }
+}
+
+/** Applies the Go program's control requests to a playground. Keys have no keyspace prefix. */
+export function clusterActions(cluster: Playground, keyspace?: string): Actions {
+  const options = keyspace === undefined ? {} : { keyspace };
+  return {
+    async split(request): Promise<void> {
+      for (const key of request["keys"] as string[]) await cluster.split(parseHex(key), options);
+    },
+    moveLeader: (request) => cluster.moveLeader(keyOf(request), undefined, options),
+    merge: (request) => cluster.merge(cluster.regionOf(keyOf(request), options).start, { isEncoded: true }),
+    readdress: (request) => cluster.readdressStore(storeOf(request)),
+    stopStore: (request) => cluster.stopStore(storeOf(request)),
+    startStore: (request) => cluster.startStore(storeOf(request)),
+    movePdLeader: () => cluster.movePdLeader(),
+  };
+}
+
+function keyOf(request: Line): Uint8Array {
+  return parseHex(String(request["key"]));
+}
+
+function storeOf(request: Line): bigint {
+  return BigInt(Number(request["store"]));
 }

@@ -6,8 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
 import { goProgram } from "../../tools/native_programs.ts";
-import { clusterActions } from "./cluster_actions.ts";
-import { runGoSession, type SessionResult } from "./go_session.ts";
+import { clusterActions, runGoSession, type SessionResult } from "./go_session.ts";
 import { writeIdentities } from "./tls_files.ts";
 
 type Api = "v1" | "v1ttl" | "v2";

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { simulateMixed } from "./mixed_simulation.ts";
+import { simulateMixed } from "./mixed_workload.ts";
 import { forEachSeed } from "./seeds.ts";
 
 test("serializable transactions can be replayed in the order of their commit timestamps", async () => {

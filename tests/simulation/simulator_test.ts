@@ -5,8 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { forEachSeed } from "./seeds.ts";
 import { play } from "./simulator/run.ts";
-import { changedScenario, scenarioOf } from "./simulator/scenario.ts";
-import { shrink } from "./simulator/shrink.ts";
+import { changedScenario, scenarioOf, shrink } from "./simulator/scenario.ts";
 import { Digest } from "./simulator/trace.ts";
 
 /** Generous, because other tests may load the machine. */

@@ -7,8 +7,12 @@ import { availableParallelism } from "node:os";
 import { cpuUsage } from "node:process";
 import { parseArgs } from "node:util";
 import { Porcupine } from "../../tests/checkers/porcupine.ts";
-import { changedScenario, type Scenario, scenarioOf } from "../../tests/simulation/simulator/scenario.ts";
-import { shrink } from "../../tests/simulation/simulator/shrink.ts";
+import {
+  changedScenario,
+  type Scenario,
+  scenarioOf,
+  shrink,
+} from "../../tests/simulation/simulator/scenario.ts";
 import { playAll, Thread } from "../../tests/simulation/simulator/threads.ts";
 import type { Told } from "../../tests/simulation/simulator/worker.ts";
 import { goProgram } from "../native_programs.ts";
