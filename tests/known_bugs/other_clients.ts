@@ -102,7 +102,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/region/deadline_test.ts",
-      filter: "a write gets through",
+      filter: "a write succeeds if",
       failure: "after 4000 ms",
     },
   },
@@ -163,7 +163,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/unit/plan/scan_test.ts",
-      filter: "a page that is too large is asked for again",
+      filter: "an oversized page is retried",
       failure: "TikvError: the response is too large",
     },
   },
@@ -178,7 +178,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/pd/tso_test.ts",
-      filter: "a stream that breaks is opened again",
+      filter: "a broken stream is reopened",
       failure: "pd-1:2379): the connection was lost",
     },
   },
@@ -222,7 +222,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/raw/undetermined_test.ts",
-      filter: "whose answer was lost is not done again",
+      filter: "whose response is lost is not retried",
       failure: "it did not fail",
     },
   },

@@ -22,7 +22,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/raw/undetermined_test.ts",
-      filter: "whatever kind of error RawPut",
+      filter: "aborting an in-flight RawPut",
       failure: "AssertionError: TikvError: Something else has failed",
     },
   },
@@ -37,7 +37,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/raw/undetermined_test.ts",
-      filter: "a swap that has happened is never answered",
+      filter: "an applied compare-and-swap is undetermined",
       failure: "expected an error of kind undetermined, got [object Object]",
     },
   },
@@ -175,7 +175,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/region/plan_test.ts",
-      filter: "those that are being removed too",
+      filter: "includes offline stores",
       failure: "[ 1, - 2, 4 ]",
     },
   },
@@ -230,7 +230,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/rpc/batch_failure_test.ts",
-      filter: "fails its own command, and none of those",
+      filter: "not the rest of the batch",
       failure: "Cannot read the batch: it is too large",
     },
   },
@@ -246,7 +246,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/pd/services_test.ts",
-      filter: "takes no timestamp of another one",
+      filter: "gets no more timestamps from PD",
       failure: '2 !== 1 assert.equal(cluster.calls.get("Tso"',
     },
   },
@@ -328,7 +328,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/changes/changes_test.ts",
-      filter: "never a gap",
+      filter: "fails instead of skipping changes",
       failure: 'of kind "snapshot-too-old", got AssertionError',
     },
   },
@@ -343,7 +343,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/changes/changes_test.ts",
-      filter: "is not forgotten",
+      filter: "is resubscribed after a buffer overflow",
       failure: "'' !== '0,1,2,3,4'",
     },
   },
@@ -418,7 +418,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/changes/changes_test.ts",
-      filter: "of what a pipelined transaction writes twice",
+      filter: "a pipelined transaction writes twice",
       failure: "+ 'a:->first' - 'a:->second'",
     },
   },
@@ -434,7 +434,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/changes/changes_test.ts",
-      filter: "refused often, and then falls silent",
+      filter: "stalls after many ServerIsBusy errors",
       failure: "pending after 600000 ms",
     },
   },
@@ -449,7 +449,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/changes/changes_test.ts",
-      filter: "raw changes have all that is written",
+      filter: "a raw feed includes a write",
       failure: "+ [] - [ - 'a:->1' - ]",
     },
   },
