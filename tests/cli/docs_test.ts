@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { type Client, connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
-import { leaveLock } from "../helpers/left_locks.ts";
+import { leaveLock } from "../helpers/orphan_locks.ts";
 import { shell } from "../helpers/shell.ts";
 
 interface Stage {

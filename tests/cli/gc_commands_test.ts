@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
-import { startCli } from "../helpers/backup_world.ts";
+import { startCli } from "../helpers/backup_fixture.ts";
 import { temporaryFiles, tikv, tikvOk } from "../helpers/command_line.ts";
 import { until } from "../helpers/until.ts";
 

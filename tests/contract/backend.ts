@@ -7,7 +7,7 @@ import { test } from "node:test";
 import type { Client, ConnectOptions, KeyInput } from "../../mod.ts";
 import { assertNoTimers, countingEnvironment } from "../helpers/leaks.ts";
 import { sharding } from "../helpers/shard.ts";
-import { forceTwoPhaseCommit } from "../helpers/two_phases.ts";
+import { forceTwoPhaseCommit } from "../helpers/force_2pc.ts";
 
 /** Optional cluster capabilities and their meaning. */
 export const CAPABILITIES = {

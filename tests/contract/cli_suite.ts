@@ -11,7 +11,7 @@ import { interruptLater, temporaryFiles, tikv, tikvOk } from "../helpers/command
 import { until } from "../helpers/until.ts";
 import { type Backend, type Capability, contract, type Fixture } from "./backend.ts";
 import { writeEmpty } from "./txn_empty_suite.ts";
-import { scanAll, splitAt, text, write } from "./txn_scene.ts";
+import { scanAll, splitAt, text, write } from "./txn_fixture.ts";
 
 const WAIT_MS = 120_000;
 const DATA = { "café": "thé\r\n", "formula": "=1+1", "path": "C:\\x41\\\\", "phone": "+44 20" };

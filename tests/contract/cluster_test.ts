@@ -13,7 +13,7 @@ import { test } from "node:test";
 import type { ApiVersion, ConnectOptions } from "../../mod.ts";
 import { streamTransport } from "../../src/rpc/edge/mod.ts";
 import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
-import { socketDialer, usesEdgeTransport } from "../helpers/socket_dialer.ts";
+import { socketDialer, usesEdgeTransport } from "../helpers/transports.ts";
 import {
   type Backend,
   CAPABILITIES,

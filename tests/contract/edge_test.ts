@@ -2,7 +2,7 @@
 // The suites over the HTTP/2 client of `@tikv/client/edge`.
 
 import { streamTransport } from "../../src/rpc/edge/mod.ts";
-import { socketDialer } from "../helpers/socket_dialer.ts";
+import { socketDialer } from "../helpers/transports.ts";
 import { playgroundBackend } from "./playground_backend.ts";
 import { runSuites } from "./suites.ts";
 

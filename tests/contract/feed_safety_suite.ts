@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { type ChangeEvent, codec } from "../../mod.ts";
 import { changesUpTo, leaveStaleLock, started } from "../helpers/feed_events.ts";
 import { type Backend, contract } from "./backend.ts";
-import { namesOf, splitAt, text, write } from "./txn_scene.ts";
+import { namesOf, splitAt, text, write } from "./txn_fixture.ts";
 
 const needs = ["change-feed"] as const;
 

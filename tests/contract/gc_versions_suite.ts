@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import type { Client, Timestamp } from "../../mod.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 import { type Backend, contract } from "./backend.ts";
-import { text, write } from "./txn_scene.ts";
+import { text, write } from "./txn_fixture.ts";
 
 const NOW = { waitMs: 0 };
 const HOUR_MS = 3_600_000;

@@ -9,13 +9,7 @@ import { utf8Encode } from "../../src/bytes/utf8.ts";
 import { GRPC, RpcError } from "../../src/rpc/grpc_status.ts";
 import { type Backend, type Capability, contract } from "./backend.ts";
 import { KEY_NOT_IN_REGION, type KeyRequest, REQUESTS } from "./strictness_requests.ts";
-import {
-  type DirectFixture,
-  directFixture,
-  errorMessageOf,
-  LEFT_KEY,
-  RIGHT_KEY,
-} from "./strictness_stage.ts";
+import { type DirectFixture, directFixture, errorMessageOf, LEFT_KEY, RIGHT_KEY } from "./direct_fixture.ts";
 
 /** TiKV's defaults for `raft-entry-max-size` and `storage.max-key-size`. */
 const MAX_ENTRY_BYTES = 8 * 1024 * 1024;

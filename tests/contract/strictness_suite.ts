@@ -9,7 +9,7 @@ import { APIVersion, type Context } from "../../gen/kvrpcpb_pb.ts";
 import { RegionEpochSchema } from "../../gen/metapb_pb.ts";
 import { equalBytes } from "../../src/bytes/compare.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
-import { plain } from "../helpers/arbitrary_message.ts";
+import { plain } from "../helpers/arbitraries.ts";
 import { type Backend, type Capability, contract } from "./backend.ts";
 import { methodOf, type RegionLocation } from "./direct_calls.ts";
 import { KEY_NOT_IN_REGION, type KeyRequest, REQUESTS } from "./strictness_requests.ts";
@@ -20,7 +20,7 @@ import {
   LEFT_KEY,
   peerOf,
   RIGHT_KEY,
-} from "./strictness_stage.ts";
+} from "./direct_fixture.ts";
 
 /** An invalid request and the region error that it must cause. */
 interface Row {

@@ -8,7 +8,7 @@ import { expirySuite } from "./expiry_suite.ts";
 import { feedSafetySuite, rawFeedSuite } from "./feed_safety_suite.ts";
 import { gcVersionsSuite } from "./gc_versions_suite.ts";
 import { kvSuite } from "./kv_suite.ts";
-import { movementSuite } from "./movement_suite.ts";
+import { movementSuite } from "./topology_suite.ts";
 import { pagingSuite } from "./paging_suite.ts";
 import { pdSuite } from "./pd_suite.ts";
 import { planSuite } from "./plan_suite.ts";
@@ -20,9 +20,9 @@ import { rawSizeLimitsSuite, txnSizeLimitsSuite } from "./size_limits_suite.ts";
 import { strictnessLimitsSuite } from "./strictness_limits_suite.ts";
 import { strictnessPdSuite } from "./strictness_pd_suite.ts";
 import { strictnessSuite } from "./strictness_suite.ts";
-import { rawFaultsSuite } from "./trouble_suite.ts";
+import { rawFaultsSuite } from "./raw_faults_suite.ts";
 import { txnAnomaliesSuite } from "./txn_anomalies_suite.ts";
-import { mvccSuite } from "./txn_answers_suite.ts";
+import { mvccSuite } from "./mvcc_suite.ts";
 import { txnChangeSuite } from "./txn_change_suite.ts";
 import { txnEmptySuite } from "./txn_empty_suite.ts";
 import { txnLocksSuite } from "./txn_locks_suite.ts";
@@ -37,7 +37,7 @@ import { txnSettingsSuite } from "./txn_settings_suite.ts";
 import { txnSerializableSuite } from "./txn_serializable_suite.ts";
 import { txnStatementsSuite } from "./txn_statements_suite.ts";
 import { txnSuite } from "./txn_suite.ts";
-import { txnFaultsSuite } from "./txn_trouble_suite.ts";
+import { txnFaultsSuite } from "./txn_faults_suite.ts";
 
 /** Registers every suite for the backend's data mode, in order. */
 export function runSuites(backend: Backend): void {

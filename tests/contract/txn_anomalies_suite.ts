@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { codec, type Transaction, WriteConflictError } from "../../mod.ts";
 import { type Backend, contract } from "./backend.ts";
-import { resolveAllLocks, splitAt } from "./txn_scene.ts";
+import { resolveAllLocks, splitAt } from "./txn_fixture.ts";
 
 const ROWS = { key: codec.utf8, value: codec.json<number>() };
 type Table = Transaction<typeof ROWS.key, typeof ROWS.value>;

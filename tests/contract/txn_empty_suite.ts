@@ -6,7 +6,7 @@ import { codec, type Reader, Rpc, type Timestamp } from "../../mod.ts";
 import { Op } from "../../gen/kvrpcpb_pb.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 import { type Backend, contract, type Fixture } from "./backend.ts";
-import { snapshotNow, text } from "./txn_scene.ts";
+import { snapshotNow, text } from "./txn_fixture.ts";
 
 /** Commits empty values with bare Prewrite and Commit requests. */
 export async function writeEmpty({ client, prefix }: Fixture, names: readonly string[]): Promise<Timestamp> {

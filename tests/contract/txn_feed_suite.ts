@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { type ChangeEvent, codec, type Timestamp } from "../../mod.ts";
 import { type Backend, contract, type Fixture } from "./backend.ts";
-import { scanAll, splitAt, text, write } from "./txn_scene.ts";
+import { scanAll, splitAt, text, write } from "./txn_fixture.ts";
 
 /** Applies a feed's changes to a map until `isEnough` returns true. */
 async function follow(

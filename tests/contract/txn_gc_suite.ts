@@ -6,7 +6,7 @@ import { type Client, Rpc, type Transaction } from "../../mod.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 import { until } from "../helpers/until.ts";
 import { type Backend, contract, type Fixture } from "./backend.ts";
-import { scanAll, text, write } from "./txn_scene.ts";
+import { scanAll, text, write } from "./txn_fixture.ts";
 
 const NOW = { waitMs: 0 };
 

@@ -18,7 +18,7 @@ import {
   text,
   untilUnlocked,
   write,
-} from "./txn_scene.ts";
+} from "./txn_fixture.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 
 /** Begins a pessimistic transaction, with a view of the test's prefix. */

@@ -13,7 +13,7 @@ import {
   text,
   untilUnlocked,
   write,
-} from "./txn_scene.ts";
+} from "./txn_fixture.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 
 /** Increments a decimal value with `getForUpdate()`. */

@@ -15,7 +15,7 @@ import {
   text,
   untilUnlocked,
   write,
-} from "./txn_scene.ts";
+} from "./txn_fixture.ts";
 import { until } from "../helpers/until.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 

@@ -7,7 +7,7 @@ import { Pd } from "../../src/pd/mod.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 import { until } from "../helpers/until.ts";
 import { type Backend, contract, type Fixture } from "./backend.ts";
-import { lockedKeys, scanAll, splitAt, text, write } from "./txn_scene.ts";
+import { lockedKeys, scanAll, splitAt, text, write } from "./txn_fixture.ts";
 
 /** An even number of equal changes in each region: they cancel out in TiKV's checksum. */
 const OLD = { a1: "3", a2: "3", m1: "3", m2: "3" };

@@ -17,7 +17,7 @@ import {
   untilUnlocked,
   withLockTtl,
   write,
-} from "./txn_scene.ts";
+} from "./txn_fixture.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 import { until } from "../helpers/until.ts";
 

@@ -12,7 +12,7 @@ import {
 } from "../../mod.ts";
 import { until } from "../helpers/until.ts";
 import { type Backend, contract, type Fixture } from "./backend.ts";
-import { crash, entriesOf, resolveAllLocks, splitAt, text, write } from "./txn_scene.ts";
+import { crash, entriesOf, resolveAllLocks, splitAt, text, write } from "./txn_fixture.ts";
 
 const READS: ReadonlySet<string> = new Set(["KvGet", "KvBatchGet", "KvScan"]);
 const REPLICA_READS: readonly ReplicaRead[] = [

@@ -6,7 +6,7 @@ import { codec, KeyExistsError, type Transaction, WriteConflictError } from "../
 import { defineCollection } from "../../src/collection/mod.ts";
 import { defineExpiring } from "../../src/expiry/mod.ts";
 import { type Backend, type Capability, contract, type Fixture } from "./backend.ts";
-import { namesOf, resolveAllLocks, scanAll, splitAt, text, write } from "./txn_scene.ts";
+import { namesOf, resolveAllLocks, scanAll, splitAt, text, write } from "./txn_fixture.ts";
 
 const SERIALIZABLE = { isolation: "serializable" } as const;
 const MODES = ["optimistic", "pessimistic"] as const;

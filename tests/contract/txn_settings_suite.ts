@@ -21,7 +21,7 @@ import {
   snapshotNow,
   untilUnlocked,
   write,
-} from "./txn_scene.ts";
+} from "./txn_fixture.ts";
 
 export function txnSettingsSuite(backend: Backend): void {
   contract(

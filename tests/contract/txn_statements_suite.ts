@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { codec, KeyExistsError } from "../../mod.ts";
 import { until } from "../helpers/until.ts";
 import { type Backend, contract } from "./backend.ts";
-import { lockedKeys, resolveAllLocks, scanAll, text, untilUnlocked, write } from "./txn_scene.ts";
+import { lockedKeys, resolveAllLocks, scanAll, text, untilUnlocked, write } from "./txn_fixture.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 
 const CURRENT = { current: true };

@@ -22,7 +22,7 @@ import {
   text,
   untilUnlocked,
   write,
-} from "./txn_scene.ts";
+} from "./txn_fixture.ts";
 
 export function txnSuite(backend: Backend): void {
   for (const commit of ["auto", "2pc"] as const) {

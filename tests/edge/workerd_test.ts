@@ -10,7 +10,7 @@ import { Playground } from "../../src/playground/mod.ts";
 import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
 import { processControl } from "../contract/process_control.ts";
 import { RELAY_TOKEN, startRelay } from "../helpers/relay.ts";
-import { startTcpProxy } from "../helpers/tcp_proxy.ts";
+import { startTcpProxy } from "../helpers/network_faults.ts";
 import { until } from "../helpers/until.ts";
 import { bundle, type RunningWorker, startWorker } from "./workerd.ts";
 

@@ -9,7 +9,7 @@ import { MinCommitTs } from "../../src/txn/commit/limits.ts";
 import { type HeldLock, PessimisticLocks } from "../../src/txn/pessimistic/pessimistic.ts";
 import type { LockCallOptions, LockedKey } from "../../src/txn/pessimistic/pessimistic_request.ts";
 import { openRecording, type RecordingClient, text } from "./lock_world.ts";
-import type { TxnFixture } from "./txn_world.ts";
+import type { TxnFixture } from "./txn_fixture.ts";
 
 export interface PessimisticLocksFixture {
   readonly client: RecordingClient;

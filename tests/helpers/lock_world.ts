@@ -12,7 +12,7 @@ import type { PessimisticLockBody, PrewriteBody } from "../../src/rpc/commands/b
 import { COMMANDS } from "../../src/rpc/commands/table.ts";
 import type { Transactions } from "../../src/txn/transactions.ts";
 import type { Transaction } from "../../src/txn/mod.ts";
-import { startTxnFixture, type TxnFixture } from "./txn_world.ts";
+import { startTxnFixture, type TxnFixture } from "./txn_fixture.ts";
 
 /** One attempt of a request. */
 export interface SentAttempt {

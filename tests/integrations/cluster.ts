@@ -6,7 +6,7 @@ import { type Client, connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import type { Capability } from "../contract/backend.ts";
 import { SERVER_PROFILES } from "../contract/server_profiles.ts";
-import { forceTwoPhaseCommit } from "../helpers/two_phases.ts";
+import { forceTwoPhaseCommit } from "../helpers/force_2pc.ts";
 
 export interface SuiteCluster {
   readonly client: Client;

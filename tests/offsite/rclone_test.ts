@@ -18,7 +18,7 @@ import {
   startCli,
   stateOf,
   untilRestorable,
-} from "../helpers/backup_world.ts";
+} from "../helpers/backup_fixture.ts";
 import { tikv } from "../helpers/command_line.ts";
 
 const ROOT = fileURLToPath(new URL("../..", import.meta.url));

@@ -12,8 +12,8 @@ import { streamTransport } from "../../src/rpc/edge/mod.ts";
 import { encodeFrame, FrameDecoder } from "../../src/rpc/grpc_frame.ts";
 import { loadGzip } from "../../src/rpc/grpc_gzip.ts";
 import { rejectsKind, throwsKind } from "../helpers/error_kind.ts";
-import { socketDialer, usesEdgeTransport } from "../helpers/socket_dialer.ts";
-import { startTcpProxy, type TcpProxy } from "../helpers/tcp_proxy.ts";
+import { socketDialer, usesEdgeTransport } from "../helpers/transports.ts";
+import { startTcpProxy, type TcpProxy } from "../helpers/network_faults.ts";
 
 const gzip = loadGzip();
 

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { connect, TikvError } from "../../mod.ts";
 import { fault, Playground } from "../../src/playground/mod.ts";
 import { FRAME } from "../helpers/h2_peer.ts";
-import { startTcpProxy } from "../helpers/tcp_proxy.ts";
+import { startTcpProxy } from "../helpers/network_faults.ts";
 import { until } from "../helpers/until.ts";
 
 const WORKERS = 16;

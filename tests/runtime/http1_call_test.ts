@@ -11,7 +11,7 @@ import type { RpcError } from "../../src/rpc/grpc_status.ts";
 import type { TlsOptions } from "../../src/rpc/http2/tls.ts";
 import { startBrokenTlsServer } from "../helpers/broken_tls_server.ts";
 import { createAuthority } from "../helpers/certificates.ts";
-import { usesEdgeTransport } from "../helpers/socket_dialer.ts";
+import { usesEdgeTransport } from "../helpers/transports.ts";
 import { failureOf, within, withTransport } from "../helpers/wire.ts";
 
 const GET = { method: "GET", target: "/pd/api/v1/members?key=secret" };

@@ -9,9 +9,9 @@ import { listenHttp2 } from "../../src/server/server.ts";
 import type { ServerCall } from "../../src/rpc/server.ts";
 import type { WireStatus } from "../../src/rpc/transport.ts";
 import { usesConnectNode } from "../helpers/connect_node.ts";
-import { usesEdgeTransport } from "../helpers/socket_dialer.ts";
+import { usesEdgeTransport } from "../helpers/transports.ts";
 import { FRAME, startPeer } from "../helpers/h2_peer.ts";
-import { startTcpProxy } from "../helpers/tcp_proxy.ts";
+import { startTcpProxy } from "../helpers/network_faults.ts";
 import { until } from "../helpers/until.ts";
 import {
   assertLost,

@@ -27,7 +27,7 @@ import { lockSocketFile } from "../../src/server/data_directory.ts";
 import { WalFile } from "../../src/server/wal_file.ts";
 import { checkHistory, writeHistory } from "../compat/data_dir/history.ts";
 import { temporaryFiles, tikv } from "../helpers/command_line.ts";
-import { leaveLock } from "../helpers/left_locks.ts";
+import { leaveLock } from "../helpers/orphan_locks.ts";
 
 const SLOW = { timeout: 120_000 };
 const TEXT = { key: codec.utf8, value: codec.utf8 };

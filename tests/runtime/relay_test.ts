@@ -21,7 +21,7 @@ import { startBrokenTlsServer } from "../helpers/broken_tls_server.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 import { temporaryFiles, tikv } from "../helpers/command_line.ts";
 import { RELAY_TOKEN, startRelay } from "../helpers/relay.ts";
-import { startTcpProxy } from "../helpers/tcp_proxy.ts";
+import { startTcpProxy } from "../helpers/network_faults.ts";
 import { until } from "../helpers/until.ts";
 import { failureOf, within } from "../helpers/wire.ts";
 

@@ -6,7 +6,7 @@ import { connect, type ConnectOptions } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { streamTransport } from "../../src/rpc/edge/mod.ts";
 import { FRAME, startPeer, uint32 } from "../helpers/h2_peer.ts";
-import { socketDialer } from "../helpers/socket_dialer.ts";
+import { socketDialer } from "../helpers/transports.ts";
 import { until } from "../helpers/until.ts";
 
 const TRANSPORTS: Readonly<Record<string, ConnectOptions["transport"]>> = {

@@ -25,7 +25,7 @@ import {
   startCli,
   stateOf,
   untilRestorable,
-} from "../../helpers/backup_world.ts";
+} from "../../helpers/backup_fixture.ts";
 import { type CliResult, temporaryFiles, tikv } from "../../helpers/command_line.ts";
 
 const { TIKV_CLUSTER_DIR: FOLDER, TIKV_SEED: SEED = "1", TIKV_BACKUP_ROUNDS: ROUNDS = "1" } = process.env;

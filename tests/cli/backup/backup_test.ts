@@ -24,7 +24,7 @@ import {
   startCli,
   stateOf,
   untilRestorable,
-} from "../../helpers/backup_world.ts";
+} from "../../helpers/backup_fixture.ts";
 import { type CliResult, temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
 

@@ -21,7 +21,7 @@ import {
   startCli,
   stateOf,
   untilRestorable,
-} from "../../helpers/backup_world.ts";
+} from "../../helpers/backup_fixture.ts";
 import { temporaryFiles, tikvOk } from "../../helpers/command_line.ts";
 
 const { TIKV_CLUSTER_DIR: FOLDER, TIKV_SEED: SEED = String(Date.now() % 1e6) } = process.env;

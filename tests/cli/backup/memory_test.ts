@@ -10,7 +10,7 @@ import { test } from "node:test";
 import { connect } from "../../../mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { LocalCluster } from "../../../tools/cluster/local_cluster.ts";
-import { type CliProcess, readManifest, startCli, untilRestorable } from "../../helpers/backup_world.ts";
+import { type CliProcess, readManifest, startCli, untilRestorable } from "../../helpers/backup_fixture.ts";
 import { temporaryFiles } from "../../helpers/command_line.ts";
 
 const FOLDER = process.env["TIKV_CLUSTER_DIR"];

@@ -12,7 +12,7 @@ import { streamTransport, webSocketDialer } from "../../../src/rpc/edge/mod.ts";
 import { createAuthority, type Identity } from "../../helpers/certificates.ts";
 import { temporaryFiles } from "../../helpers/command_line.ts";
 import { RELAY_TOKEN, startRelay } from "../../helpers/relay.ts";
-import { startTcpProxy } from "../../helpers/tcp_proxy.ts";
+import { startTcpProxy } from "../../helpers/network_faults.ts";
 import { until } from "../../helpers/until.ts";
 
 function captureErrors(): { readonly lines: string[] } & Disposable {

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { type Client, connect } from "../../../mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { type CliResult, tikv } from "../../helpers/command_line.ts";
-import { leaveLock } from "../../helpers/left_locks.ts";
+import { leaveLock } from "../../helpers/orphan_locks.ts";
 import { until } from "../../helpers/until.ts";
 
 interface Stage {

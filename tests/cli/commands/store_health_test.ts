@@ -11,7 +11,7 @@ import type { Client } from "../../../mod.ts";
 import type { PdStore, PdStoreReport } from "../../../src/pd/mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { tikv } from "../../helpers/command_line.ts";
-import { CommitFixture } from "../../helpers/commit_world.ts";
+import { CommitFixture } from "../../helpers/commit_fixture.ts";
 
 const GIB = 2 ** 30;
 

@@ -18,7 +18,7 @@ import { utf8Decode } from "../../../src/bytes/utf8.ts";
 import { fault, Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
-import { leaveLock } from "../../helpers/left_locks.ts";
+import { leaveLock } from "../../helpers/orphan_locks.ts";
 import { inVirtualTime } from "../../helpers/virtual_world.ts";
 
 const NOW = { waitMs: 0 };

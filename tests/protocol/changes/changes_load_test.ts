@@ -17,7 +17,7 @@ import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import "../../../src/changes/feed_streams.ts";
 import "../../../src/changes/reader.ts";
 import { changesUpTo, leaveStaleLock, started } from "../../helpers/feed_events.ts";
-import { openFeed } from "../../helpers/feed_stream.ts";
+import { openFeed } from "../../helpers/feeds.ts";
 
 interface Fixture {
   readonly cluster: Playground;

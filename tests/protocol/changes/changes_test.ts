@@ -11,7 +11,7 @@ import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import "../../../src/changes/feed_streams.ts";
 import "../../../src/changes/reader.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
-import { leaveLock } from "../../helpers/left_locks.ts";
+import { leaveLock } from "../../helpers/orphan_locks.ts";
 import { withVirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 function format({ changes }: ChangeEvent): string {

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
 import { ChangeDataRequest_DeregisterSchema, Event_LogType, type Event_Row } from "../../../gen/cdcpb_pb.ts";
 import { utf8Decode } from "../../../src/bytes/utf8.ts";
-import { openFeed } from "../../helpers/feed_stream.ts";
+import { openFeed } from "../../helpers/feeds.ts";
 import { startVirtualCluster, type VirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 function format({ type, key, value, oldValue }: Event_Row): string {

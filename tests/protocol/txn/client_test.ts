@@ -18,7 +18,7 @@ import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { fault, Playground, type RegionErrorInit } from "../../../src/playground/mod.ts";
 import { ManualClock } from "../../../src/testing/mod.ts";
 import { startInBackground } from "../../../src/txn/background.ts";
-import { CommitFixture } from "../../helpers/commit_world.ts";
+import { CommitFixture } from "../../helpers/commit_fixture.ts";
 import { startClientFixture } from "./call_fixture.ts";
 
 test("[KV-016] [TXN-001] keyspaces isolate transactions, and connect() rejects an unknown keyspace", async () => {

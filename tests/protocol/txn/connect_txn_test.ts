@@ -8,7 +8,7 @@ import { defineCollection } from "../../../src/collection/mod.ts";
 import { defineExpiring } from "../../../src/expiry/mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { connectTxn, streamTransport, type TxnClient } from "../../../src/rpc/edge/mod.ts";
-import { socketDialer } from "../../helpers/socket_dialer.ts";
+import { socketDialer } from "../../helpers/transports.ts";
 import { until } from "../../helpers/until.ts";
 
 const text = (bytes: Uint8Array | undefined): string | undefined => bytes && new TextDecoder().decode(bytes);

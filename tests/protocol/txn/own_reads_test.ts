@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { startTxnFixture } from "../../helpers/txn_world.ts";
+import { startTxnFixture } from "../../helpers/txn_fixture.ts";
 
 const TEXT = new TextDecoder();
 

@@ -31,7 +31,7 @@ import { COMMANDS } from "../../../src/rpc/commands/table.ts";
 import { encodeFrame, FrameDecoder } from "../../../src/rpc/grpc_frame.ts";
 import { readPem } from "../../../src/rpc/http2/pem.ts";
 import { SeededRandom } from "../../../src/testing/mod.ts";
-import { arbitraryMessage } from "../../helpers/arbitrary_message.ts";
+import { arbitraryMessage } from "../../helpers/arbitraries.ts";
 import { createAuthority } from "../../helpers/certificates.ts";
 import { mutated } from "../../helpers/mutations.ts";
 import { forEachSeed } from "../../simulation/seeds.ts";

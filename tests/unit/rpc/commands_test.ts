@@ -7,7 +7,7 @@ import * as fc from "fast-check";
 import * as kvrpc from "../../../gen/kvrpcpb_pb.ts";
 import * as tikv from "../../../gen/tikvpb_pb.ts";
 import { type CommandName, COMMANDS } from "../../../src/rpc/commands/table.ts";
-import { arbitraryMessage, plain } from "../../helpers/arbitrary_message.ts";
+import { arbitraryMessage, plain } from "../../helpers/arbitraries.ts";
 
 const all = Object.values(COMMANDS);
 

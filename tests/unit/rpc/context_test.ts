@@ -7,7 +7,7 @@ import * as fc from "fast-check";
 import { type Context, ContextSchema, ResourceControlContextSchema } from "../../../gen/kvrpcpb_pb.ts";
 import { concatBytes } from "../../../src/bytes/concat.ts";
 import { type ContextFields, encodeFields, encodeRegionContext } from "../../../src/rpc/commands/context.ts";
-import { arbitraryMessage, plain } from "../../helpers/arbitrary_message.ts";
+import { arbitraryMessage, plain } from "../../helpers/arbitraries.ts";
 
 // Context fields that this test does not generate.
 const UNUSED = [

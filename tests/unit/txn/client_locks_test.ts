@@ -14,8 +14,8 @@ import { createLocks, type Locks } from "../../../src/txn/locks/client_locks.ts"
 import type { Timestamp } from "../../../src/types.ts";
 import { text } from "../../helpers/fake_store.ts";
 import { begin, openRecording } from "../../helpers/lock_world.ts";
-import { SnapshotFixture } from "../../helpers/snapshot_world.ts";
-import { startTxnFixture } from "../../helpers/txn_world.ts";
+import { SnapshotFixture } from "../../helpers/snapshot_fixture.ts";
+import { startTxnFixture } from "../../helpers/txn_fixture.ts";
 
 function locksOf(fixture: SnapshotFixture): Locks {
   return createLocks(fixture.dependencies, {});

@@ -16,7 +16,7 @@ import {
   valueOf,
 } from "../../helpers/lock_world.ts";
 import { openLocks } from "../../helpers/fair_world.ts";
-import { startTxnFixture } from "../../helpers/txn_world.ts";
+import { startTxnFixture } from "../../helpers/txn_fixture.ts";
 
 function beats(client: RecordingClient): [string | undefined, bigint][] {
   return client.bodies("KvTxnHeartBeat").map((

@@ -9,8 +9,8 @@ import type { BeginOptions } from "../../../src/txn/transaction/options.ts";
 import { openSnapshot } from "../../../src/txn/snapshot/snapshot.ts";
 import type { SnapshotOptions } from "../../../src/txn/snapshot/snapshot_options.ts";
 import type { Timestamp } from "../../../src/types.ts";
-import { SnapshotFixture } from "../../helpers/snapshot_world.ts";
-import { startTxnFixture, type TxnFixture } from "../../helpers/txn_world.ts";
+import { SnapshotFixture } from "../../helpers/snapshot_fixture.ts";
+import { startTxnFixture, type TxnFixture } from "../../helpers/txn_fixture.ts";
 
 interface Counted {
   readonly txns: Transactions;

@@ -8,7 +8,7 @@ import { fault } from "../../../../src/playground/mod.ts";
 import type { BeginOptions } from "../../../../src/txn/transaction/options.ts";
 import type { Transaction } from "../../../../src/txn/transaction/api.ts";
 import { abortReasons } from "../../../helpers/abort_reasons.ts";
-import { CommitFixture, failureOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, failureOf } from "../../../helpers/commit_fixture.ts";
 
 type Commit = NonNullable<BeginOptions["commit"]>;
 

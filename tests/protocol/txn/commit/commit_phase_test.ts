@@ -12,7 +12,7 @@ import type { BackgroundTask } from "../../../../src/txn/identity.ts";
 import type { CommitInfo } from "../../../../src/txn/transaction/options.ts";
 import type { Timestamp } from "../../../../src/types.ts";
 import { bytes } from "../../../helpers/fake_store.ts";
-import { CommitFixture, failureOf, textOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, failureOf, textOf } from "../../../helpers/commit_fixture.ts";
 
 const HOUR = 3_600_000n << 18n;
 

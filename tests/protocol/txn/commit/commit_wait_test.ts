@@ -6,7 +6,7 @@ import { test } from "node:test";
 import type { BeginOptions, CommitInfo } from "../../../../src/txn/transaction/options.ts";
 import type { TikvError } from "../../../../src/errors.ts";
 import { type Timestamp, timestampOf } from "../../../../src/types.ts";
-import { CommitFixture, failureOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, failureOf } from "../../../helpers/commit_fixture.ts";
 
 /** Returns the timestamp that the TSO reaches in `ms`. */
 function ahead(fixture: CommitFixture, ms: number): Timestamp {

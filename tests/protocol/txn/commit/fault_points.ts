@@ -10,7 +10,7 @@ import type { Transactions } from "../../../../src/txn/transactions.ts";
 import type { Transaction } from "../../../../src/txn/transaction/api.ts";
 import { utf8Decode } from "../../../../src/bytes/utf8.ts";
 import type { ClientLayers } from "../../../../src/client/layers.ts";
-import { lockedKeys, startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
+import { lockedKeys, startTxnFixture, type TxnFixture } from "../../../helpers/txn_fixture.ts";
 
 const ALL_KEYS = ["a", "b", "m", "y", "z"];
 const OLD = "old";

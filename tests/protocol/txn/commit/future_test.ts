@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RequestOrigin } from "../../../../gen/kvrpcpb_pb.ts";
 import { Rpc, type Timestamp } from "../../../../mod.ts";
-import { CommitFixture } from "../../../helpers/commit_world.ts";
+import { CommitFixture } from "../../../helpers/commit_fixture.ts";
 import { startClientFixture } from "../call_fixture.ts";
 
 const HOUR_MS = 3_600_000;

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { UndeterminedError } from "../../../../src/errors.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
-import { CommitFixture, failureOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, failureOf } from "../../../helpers/commit_fixture.ts";
 
 const AMBIGUOUS_ERRORS = { staleCommand: fault.staleCommand, regionNotFound: fault.regionNotFound } as const;
 

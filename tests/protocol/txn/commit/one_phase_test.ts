@@ -7,7 +7,7 @@ import { fault } from "../../../../src/playground/mod.ts";
 import type { PrewriteReply } from "../../../../src/rpc/commands/bodies.ts";
 import type { Timestamp } from "../../../../src/types.ts";
 import type { BeginOptions } from "../../../../src/txn/transaction/options.ts";
-import { CommitFixture, failureOf, textOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, failureOf, textOf } from "../../../helpers/commit_fixture.ts";
 
 type Path = [usesAsyncCommit: boolean, triesOnePc: boolean];
 

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AssertionLevel, Op } from "../../../../gen/kvrpcpb_pb.ts";
 import { fault } from "../../../../src/playground/mod.ts";
-import { CommitFixture, textOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, textOf } from "../../../helpers/commit_fixture.ts";
 import { rejectsKind } from "../../../helpers/error_kind.ts";
 
 const EACH = { pipelined: { flushBytes: 1 } } as const;

@@ -20,7 +20,7 @@ import { SeededRandom } from "../../../../src/testing/mod.ts";
 import { hasKind, rejectsKind, throwsKind } from "../../../helpers/error_kind.ts";
 import { fullGc } from "../../../helpers/heap.ts";
 import { until } from "../../../helpers/until.ts";
-import { lockedKeys, startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
+import { lockedKeys, startTxnFixture, type TxnFixture } from "../../../helpers/txn_fixture.ts";
 
 /** Flushes after every write. */
 const EACH = { pipelined: { flushBytes: 1 } } as const satisfies BeginOptions;

@@ -10,7 +10,7 @@ import type { PrewriteReply } from "../../../../src/rpc/commands/bodies.ts";
 import type { KeyExistsError, WriteConflictError } from "../../../../src/errors.ts";
 import { physicalMsOf } from "../../../../src/types.ts";
 import { bytes } from "../../../helpers/fake_store.ts";
-import { CommitFixture, failureOf, textOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, failureOf, textOf } from "../../../helpers/commit_fixture.ts";
 
 function keysOf(mutations: readonly { readonly key: Uint8Array }[]): string {
   return textOf(mutations.map(({ key }) => key)).join("");

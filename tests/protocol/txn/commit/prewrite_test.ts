@@ -13,7 +13,7 @@ import { COMMIT_LIMITS } from "../../../../src/txn/commit/limits.ts";
 import { physicalMsOf, timestampOf } from "../../../../src/types.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { bytes, text } from "../../../helpers/fake_store.ts";
-import { CommitFixture, textOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, textOf } from "../../../helpers/commit_fixture.ts";
 
 const MAX_U64 = 0xffff_ffff_ffff_ffffn;
 

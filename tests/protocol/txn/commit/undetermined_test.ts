@@ -8,7 +8,7 @@ import { fault } from "../../../../src/playground/mod.ts";
 import type { Timestamp } from "../../../../src/types.ts";
 import type { Transaction } from "../../../../src/txn/transaction/api.ts";
 import { bytes } from "../../../helpers/fake_store.ts";
-import { CommitFixture, failureOf, textOf } from "../../../helpers/commit_world.ts";
+import { CommitFixture, failureOf, textOf } from "../../../helpers/commit_fixture.ts";
 
 const SHORT_ATTEMPTS = { client: { attemptTimeoutMs: 1_000 } } as const;
 

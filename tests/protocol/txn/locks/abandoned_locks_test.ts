@@ -16,7 +16,7 @@ import {
   text,
   valueOf,
 } from "../../../helpers/lock_world.ts";
-import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
+import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_fixture.ts";
 
 for (const fairLocking of [true, false]) {
   const how = fairLocking ? "fair locking" : "no fair locking";

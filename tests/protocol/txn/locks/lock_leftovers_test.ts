@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fault } from "../../../../src/playground/mod.ts";
-import { startTxnFixture } from "../../../helpers/txn_world.ts";
+import { startTxnFixture } from "../../../helpers/txn_fixture.ts";
 
 const TEXT = new TextDecoder();
 const KEYS = Array.from({ length: 40 }, (_, i) => `k${String(i).padStart(2, "0")}`);

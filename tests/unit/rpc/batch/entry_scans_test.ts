@@ -9,7 +9,7 @@ import * as kvrpc from "../../../../gen/kvrpcpb_pb.ts";
 import { concatBytes } from "../../../../src/bytes/concat.ts";
 import { SCAN_ENTRIES, SCAN_RAW_ENTRIES } from "../../../../src/rpc/commands/entry_scans.ts";
 import { COMMANDS } from "../../../../src/rpc/commands/table.ts";
-import { arbitraryMessage, unknownFields } from "../../../helpers/arbitrary_message.ts";
+import { arbitraryMessage, unknownFields } from "../../../helpers/arbitraries.ts";
 
 interface WholePair {
   readonly key: Uint8Array;

@@ -12,7 +12,7 @@ import type { Descriptor } from "../../../../src/rpc/commands/descriptor.ts";
 import { type CommandName, COMMANDS } from "../../../../src/rpc/commands/table.ts";
 import type { DetailedReply } from "../../../../src/rpc/commands/bodies.ts";
 import { execDetailsOf } from "../../../../src/rpc/commands/exec_details.ts";
-import { arbitraryMessage, plain, unknownFields } from "../../../helpers/arbitrary_message.ts";
+import { arbitraryMessage, plain, unknownFields } from "../../../helpers/arbitraries.ts";
 import { throwsKind } from "../../../helpers/error_kind.ts";
 
 const HOT: Partial<Record<CommandName, readonly [DescMessage, DescMessage]>> = {

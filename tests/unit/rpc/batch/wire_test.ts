@@ -19,7 +19,7 @@ import {
   writeBatchRequest,
 } from "../../../../src/rpc/batch/wire.ts";
 import { encodeLargePut } from "../../../../src/rpc/commands/wire_raw.ts";
-import { arbitraryMessage, unknownFields } from "../../../helpers/arbitrary_message.ts";
+import { arbitraryMessage, unknownFields } from "../../../helpers/arbitraries.ts";
 import { throwsKind } from "../../../helpers/error_kind.ts";
 
 const ids = fc.oneof(fc.constantFrom(1, 127, 128, 2 ** 32, 2 ** 53 - 1), fc.maxSafeNat());

@@ -8,7 +8,7 @@ import { fault } from "../../../../src/playground/mod.ts";
 import { commitTransaction } from "../../../../src/txn/commit/committer.ts";
 import { type CommitMutation, CommitRun } from "../../../../src/txn/commit/run.ts";
 import { MinCommitTs } from "../../../../src/txn/commit/limits.ts";
-import { CommitFixture } from "../../../helpers/commit_world.ts";
+import { CommitFixture } from "../../../helpers/commit_fixture.ts";
 
 test("[TXN-059] a commit drops its values after the prewrite, while secondaries are still committing", async () => {
   await using fixture = await CommitFixture.start();

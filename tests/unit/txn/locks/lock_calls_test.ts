@@ -15,7 +15,7 @@ import {
   text,
   valueOf,
 } from "../../../helpers/lock_world.ts";
-import { startTxnFixture } from "../../../helpers/txn_world.ts";
+import { startTxnFixture } from "../../../helpers/txn_fixture.ts";
 
 test("[TXN-110] [TXN-111] lock() locks immediately in pessimistic mode and at commit in optimistic mode", async () => {
   await using fixture = await startRecording();

@@ -11,7 +11,7 @@ import { ManualClock } from "../../../../src/testing/manual_clock.ts";
 import { LockClock } from "../../../../src/txn/locks/lock_clock.ts";
 import { type Timestamp, timestampOf } from "../../../../src/types.ts";
 import { operationOn } from "../../../helpers/fake_regions.ts";
-import { SnapshotFixture } from "../../../helpers/snapshot_world.ts";
+import { SnapshotFixture } from "../../../helpers/snapshot_fixture.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 interface Fixture {

@@ -9,7 +9,7 @@ import { utf8Encode } from "../../../../src/bytes/utf8.ts";
 import { TikvError } from "../../../../src/errors.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { text } from "../../../helpers/fake_store.ts";
-import { SnapshotFixture } from "../../../helpers/snapshot_world.ts";
+import { SnapshotFixture } from "../../../helpers/snapshot_fixture.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 function lockOf(key: string, primary: string, init: MessageInitShape<typeof LockInfoSchema>): LockInfo {

@@ -7,7 +7,7 @@ import { utf8Decode, utf8Encode } from "../../../../src/bytes/utf8.ts";
 import { KeyExistsError, LockWaitTimeoutError, WriteConflictError } from "../../../../src/errors.ts";
 import { openLocks, type PessimisticLocksFixture } from "../../../helpers/fair_world.ts";
 import { begin, keysOf, locksIn, openRecording, seed, text } from "../../../helpers/lock_world.ts";
-import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
+import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_fixture.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 /** Returns the keys of each PessimisticLock request since the last call. */

@@ -15,7 +15,7 @@ import {
   text,
   valueOf,
 } from "../../../helpers/lock_world.ts";
-import { startTxnFixture } from "../../../helpers/txn_world.ts";
+import { startTxnFixture } from "../../../helpers/txn_fixture.ts";
 
 const REGIONS = ["a", "n", "z"];
 

@@ -7,7 +7,7 @@ import { KeyExistsError, LockWaitTimeoutError, TikvError, TimeoutError } from ".
 import { fault } from "../../../../src/playground/mod.ts";
 import { openLocks } from "../../../helpers/fair_world.ts";
 import { begin, keysOf, locksIn, seed, startRecording, text, valueOf } from "../../../helpers/lock_world.ts";
-import { startTxnFixture } from "../../../helpers/txn_world.ts";
+import { startTxnFixture } from "../../../helpers/txn_fixture.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 test("[TXN-113] a lock call queued behind another honors its own timeout and signal", async () => {

@@ -16,7 +16,7 @@ import {
   text,
   valueOf,
 } from "../../../helpers/lock_world.ts";
-import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
+import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_fixture.ts";
 
 /** Returns the promise's error, if any, and the time it took to settle. */
 async function settle(

@@ -15,7 +15,7 @@ import {
   text,
   valueOf,
 } from "../../../helpers/lock_world.ts";
-import { type TxnFixture } from "../../../helpers/txn_world.ts";
+import { type TxnFixture } from "../../../helpers/txn_fixture.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 const SHARED = { shared: true };

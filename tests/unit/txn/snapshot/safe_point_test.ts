@@ -16,7 +16,7 @@ import { SafePoint } from "../../../../src/txn/snapshot/safe_point.ts";
 import type { Timestamp } from "../../../../src/types.ts";
 import { unary } from "../../../helpers/gen_client.ts";
 import { text } from "../../../helpers/fake_store.ts";
-import { SnapshotFixture } from "../../../helpers/snapshot_world.ts";
+import { SnapshotFixture } from "../../../helpers/snapshot_fixture.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 const NULL_KEYSPACE = 0xffff_ffff;

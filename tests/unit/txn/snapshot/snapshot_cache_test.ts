@@ -7,7 +7,7 @@ import { KeyMap } from "../../../../src/bytes/key_map.ts";
 import { ManualClock, SeededRandom } from "../../../../src/testing/mod.ts";
 import { SnapshotCache, type Versioned } from "../../../../src/txn/snapshot/snapshot_cache.ts";
 import { bytes, text } from "../../../helpers/fake_store.ts";
-import { SnapshotFixture } from "../../../helpers/snapshot_world.ts";
+import { SnapshotFixture } from "../../../helpers/snapshot_fixture.ts";
 
 test("[TXN-144] a value cached without a commitTs is a miss for versioned reads, but a cached absence is a hit", () => {
   const cache = new SnapshotCache(1_000_000);

@@ -13,7 +13,7 @@ import { ReadDetails } from "../../../../src/txn/snapshot/read_details.ts";
 import { checkSnapshotOptions } from "../../../../src/txn/snapshot/snapshot_options.ts";
 import { SnapshotReads } from "../../../../src/txn/snapshot/snapshot_reads.ts";
 import { bytes, text } from "../../../helpers/fake_store.ts";
-import { SnapshotFixture } from "../../../helpers/snapshot_world.ts";
+import { SnapshotFixture } from "../../../helpers/snapshot_fixture.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 function shown(value: Uint8Array | undefined): string | undefined {

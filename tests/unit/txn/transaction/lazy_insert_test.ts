@@ -15,7 +15,7 @@ import {
   text,
   valueOf,
 } from "../../../helpers/lock_world.ts";
-import { startTxnFixture } from "../../../helpers/txn_world.ts";
+import { startTxnFixture } from "../../../helpers/txn_fixture.ts";
 
 const LAZY = { lazy: true };
 const { DO_CONSTRAINT_CHECK, DO_PESSIMISTIC_CHECK } = PrewriteRequest_PessimisticAction;

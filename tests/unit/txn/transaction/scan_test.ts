@@ -8,7 +8,7 @@ import { fault } from "../../../../src/playground/mod.ts";
 import { SeededRandom } from "../../../../src/testing/mod.ts";
 import type { Transaction } from "../../../../src/txn/transaction/api.ts";
 import { text } from "../../../helpers/fake_store.ts";
-import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_world.ts";
+import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_fixture.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 const SEEDS = 40;

@@ -29,7 +29,7 @@ import type { CommitLimits } from "../../src/txn/commit/limits.ts";
 import type { Transaction } from "../../src/txn/transaction/api.ts";
 import type { Oracle } from "../../src/txn/session.ts";
 import type { CallOptions, Timestamp } from "../../src/types.ts";
-import { SnapshotFixture } from "./snapshot_world.ts";
+import { SnapshotFixture } from "./snapshot_fixture.ts";
 
 interface Bodies {
   readonly Prewrite: PrewriteRequest;

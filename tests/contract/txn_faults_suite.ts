@@ -18,7 +18,7 @@ import {
   untilUnlocked,
   withLockTtl,
   write,
-} from "./txn_scene.ts";
+} from "./txn_fixture.ts";
 import { rejectsKind } from "../helpers/error_kind.ts";
 
 const OLD = { a: "old", n: "old", z: "old" };

@@ -6,8 +6,8 @@ import { type KeyError, type LockInfo, type MvccInfo, Op } from "../../gen/kvrpc
 import { utf8Decode } from "../../src/bytes/utf8.ts";
 import { type Backend, type Capability, contract } from "./backend.ts";
 import { methodOf } from "./direct_calls.ts";
-import { type DirectFixture, directFixture } from "./strictness_stage.ts";
-import { HISTORIES, type History, type Run } from "./txn_answers.ts";
+import { type DirectFixture, directFixture } from "./direct_fixture.ts";
+import { HISTORIES, type History, type Run } from "./mvcc_histories.ts";
 
 /** Summarizes responses, omitting details that differ between stores: sizes, messages and primary keys. */
 class Summarizer {
