@@ -236,7 +236,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
       by: "",
     }],
     caughtBy: {
-      file: "tests/protocol/txn/call_test.ts",
+      file: "tests/protocol/txn/run_transaction_test.ts",
       filter: "whose answer is lost is not run again",
       failure: "AssertionError: TimeoutError",
     },

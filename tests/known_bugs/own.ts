@@ -98,7 +98,7 @@ export const OWN: readonly KnownBug[] = [
       by: "",
     }],
     caughtBy: {
-      file: "tests/protocol/txn/commit/future_test.ts",
+      file: "tests/protocol/txn/commit/future_timestamp_test.ts",
       filter: "with a timestamp of the future",
       failure: "Missing expected rejection (RangeError)",
     },
@@ -113,7 +113,7 @@ export const OWN: readonly KnownBug[] = [
       by: "",
     }],
     caughtBy: {
-      file: "tests/protocol/txn/collected_test.ts",
+      file: "tests/protocol/txn/gc_safe_point_test.ts",
       filter: "of a transaction that was collected",
       failure: "+ 'rolled-back' - 'unknown'",
     },
@@ -128,7 +128,7 @@ export const OWN: readonly KnownBug[] = [
       by: "return;",
     }],
     caughtBy: {
-      file: "tests/protocol/txn/collected_test.ts",
+      file: "tests/protocol/txn/gc_safe_point_test.ts",
       filter: "who began before the safe point",
       failure: "Missing expected rejection. await assert.rejects(run(txn.commit())",
     },
@@ -462,7 +462,7 @@ export const OWN: readonly KnownBug[] = [
       text: "export const MANAGED_LOCK_TTL_MS = 18_000;",
       by: "export const MANAGED_LOCK_TTL_MS = 20_000;",
     }],
-    caughtBy: { file: "tests/protocol/txn/locks/dead_owner_test.ts", failure: "Uncaught TimeoutError" },
+    caughtBy: { file: "tests/protocol/txn/locks/crashed_client_test.ts", failure: "Uncaught TimeoutError" },
   },
   {
     name: "rerun-reuses-modified-value",

@@ -14,7 +14,7 @@ import {
 import { utf8Decode } from "../../../src/bytes/utf8.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { hasKind, rejectsKind } from "../../helpers/error_kind.ts";
-import { type ClientFixture, startClientFixture } from "../txn/call_fixture.ts";
+import { type ClientFixture, startClientFixture } from "../txn/client_fixture.ts";
 
 const RANGE = { prefix: "r/" };
 

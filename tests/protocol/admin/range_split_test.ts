@@ -7,7 +7,7 @@ import { connect, type RangeInput } from "../../../mod.ts";
 import { utf8Decode } from "../../../src/bytes/utf8.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
-import { type ClientFixture, startClientFixture } from "../txn/call_fixture.ts";
+import { type ClientFixture, startClientFixture } from "../txn/client_fixture.ts";
 
 /** Returns the start keys of the range's regions, according to PD. */
 async function startKeys({ client, run }: ClientFixture, range: RangeInput = {}): Promise<string[]> {

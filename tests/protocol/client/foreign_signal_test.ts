@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CallOptions, Client } from "../../../mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
-import { startClientFixture } from "../txn/call_fixture.ts";
+import { startClientFixture } from "../txn/client_fixture.ts";
 
 /** An AbortSignal lookalike, as from a polyfill or another realm. */
 class ForeignSignal extends EventTarget {

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, codec, Rpc, TikvError, type Transaction } from "../../../mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
-import { type ClientFixture, startClientFixture } from "../txn/call_fixture.ts";
+import { type ClientFixture, startClientFixture } from "../txn/client_fixture.ts";
 
 type Call = (client: Client) => Promise<unknown>;
 

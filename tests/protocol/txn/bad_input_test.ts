@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { type BeginOptions, codec, type ErrorKind, TikvError, type Transaction } from "../../../mod.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 import { unhandledDuring } from "../../helpers/unhandled.ts";
-import { startClientFixture } from "./call_fixture.ts";
+import { startClientFixture } from "./client_fixture.ts";
 
 type Step = (txn: Transaction) => void | Promise<unknown>;
 

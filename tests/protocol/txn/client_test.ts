@@ -19,7 +19,7 @@ import { fault, Playground, type RegionErrorInit } from "../../../src/playground
 import { ManualClock } from "../../../src/testing/mod.ts";
 import { startInBackground } from "../../../src/txn/background.ts";
 import { CommitFixture } from "../../helpers/commit_fixture.ts";
-import { startClientFixture } from "./call_fixture.ts";
+import { startClientFixture } from "./client_fixture.ts";
 
 test("[KV-016] [TXN-001] keyspaces isolate transactions, and connect() rejects an unknown keyspace", async () => {
   await using fixture = await startClientFixture({}, { apiVersion: "v2" });

@@ -6,7 +6,7 @@ import { type ClientEvent, TransactionDetails } from "../../../mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { bytes, text } from "../../helpers/fake_store.ts";
 import { CommitFixture } from "../../helpers/commit_fixture.ts";
-import { startClientFixture } from "./call_fixture.ts";
+import { startClientFixture } from "./client_fixture.ts";
 
 test("[TXN-042] [ORA-012] [OBS-027] [OBS-066] [OBS-001] [OBS-060] [OBS-062] details record a transaction's steps, requests and regions, including background commits", async () => {
   await using fixture = await startClientFixture({}, { splitKeys: ["m"] });

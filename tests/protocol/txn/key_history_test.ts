@@ -8,7 +8,7 @@ import { EMPTY } from "../../../src/bytes/concat.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
-import { startClientFixture } from "./call_fixture.ts";
+import { startClientFixture } from "./client_fixture.ts";
 
 for (const apiVersion of [1, 2] as const) {
   test(`[TXN-188] keyHistory() returns every version, newest first (API version ${apiVersion})`, async () => {

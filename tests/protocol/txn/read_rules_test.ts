@@ -24,7 +24,7 @@ import {
   READ_TS,
   scriptedFixture,
   START_MS,
-} from "./fixture.ts";
+} from "./scripted_fixture.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
 
 function keysOf({ body }: SentRequest): string[] {

@@ -8,7 +8,16 @@ import { KeyErrorSchema } from "../../../gen/kvrpcpb_pb.ts";
 import { STALE } from "../../../src/region/send.ts";
 import type { Timestamp } from "../../../src/types.ts";
 import { bytes, text } from "../../helpers/fake_store.ts";
-import { COMMITTED, FOUND, LOCK_TS, locked, NOTHING, pair, READ_TS, scriptedFixture } from "./fixture.ts";
+import {
+  COMMITTED,
+  FOUND,
+  LOCK_TS,
+  locked,
+  NOTHING,
+  pair,
+  READ_TS,
+  scriptedFixture,
+} from "./scripted_fixture.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
 
 test("[TXN-149] a read retried after resolving a committed lock sends committed_locks", async () => {

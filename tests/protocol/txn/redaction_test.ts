@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { type Client, type ClientEvent, TikvError, type Transaction } from "../../../mod.ts";
-import { startClientFixture } from "./call_fixture.ts";
+import { startClientFixture } from "./client_fixture.ts";
 
 const SECRET = "secret-customer-4711";
 const OTHER = "secret-customer-4712";

@@ -7,7 +7,16 @@ import type { ReadRoute } from "../../../src/region/replica/selector.ts";
 import type { SnapshotOptions } from "../../../src/txn/mod.ts";
 import { checkBeginOptions } from "../../../src/txn/transaction/options.ts";
 import { text } from "../../helpers/fake_store.ts";
-import { COMMITTED, FOUND, LOCK_TS, locked, NOTHING, pair, READ_TS, scriptedFixture } from "./fixture.ts";
+import {
+  COMMITTED,
+  FOUND,
+  LOCK_TS,
+  locked,
+  NOTHING,
+  pair,
+  READ_TS,
+  scriptedFixture,
+} from "./scripted_fixture.ts";
 
 const SHARED = { isStale: false, labels: new Map(), storeIds: new Set(), busyThresholdMs: 0 };
 const CLIENT = { labels: { zone: "a" } };

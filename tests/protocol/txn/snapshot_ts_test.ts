@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { type BeginOptions, type Client, Rpc, type Timestamp, type Transaction } from "../../../mod.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { fault } from "../../../src/playground/mod.ts";
-import { type ClientFixture, startClientFixture } from "./call_fixture.ts";
+import { type ClientFixture, startClientFixture } from "./client_fixture.ts";
 
 const MODES = ["optimistic", "pessimistic"] as const;
 const PATHS = ["1pc", "async", "2pc"] as const;

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { codec, type Reader } from "../../../mod.ts";
-import { startClientFixture } from "./call_fixture.ts";
+import { startClientFixture } from "./client_fixture.ts";
 
 const texts = { key: codec.utf8, value: codec.utf8 };
 type Texts = Reader<typeof texts.key, typeof texts.value>;

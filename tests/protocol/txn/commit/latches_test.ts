@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { codec, WriteConflictError } from "../../../../mod.ts";
 import { fault } from "../../../../src/playground/mod.ts";
-import { type ClientFixture, startClientFixture } from "../call_fixture.ts";
+import { type ClientFixture, startClientFixture } from "../client_fixture.ts";
 
 const numbers = { key: codec.utf8, value: codec.uint64 };
 

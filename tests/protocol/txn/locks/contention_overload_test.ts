@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, codec, type TikvError } from "../../../../mod.ts";
 import { fault } from "../../../../src/playground/mod.ts";
-import { startClientFixture } from "../call_fixture.ts";
+import { startClientFixture } from "../client_fixture.ts";
 
 interface Load {
   readonly clients: number;

@@ -24,7 +24,7 @@ import {
 } from "../../../../mod.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import { rejectsKind } from "../../../helpers/error_kind.ts";
-import { type ClientFixture, startClientFixture } from "../call_fixture.ts";
+import { type ClientFixture, startClientFixture } from "../client_fixture.ts";
 
 const LOAD = { callers: 32, calls: 96, clients: 1, regions: 2, seed: 1 } as const;
 const transfer = (variant: keyof typeof VARIANTS) => (pick: Pick): Call =>

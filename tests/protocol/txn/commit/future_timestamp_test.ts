@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { RequestOrigin } from "../../../../gen/kvrpcpb_pb.ts";
 import { Rpc, type Timestamp } from "../../../../mod.ts";
 import { CommitFixture } from "../../../helpers/commit_fixture.ts";
-import { startClientFixture } from "../call_fixture.ts";
+import { startClientFixture } from "../client_fixture.ts";
 
 const HOUR_MS = 3_600_000;
 

@@ -8,7 +8,7 @@ import type { UndeterminedError } from "../../../mod.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { unary } from "../../helpers/gen_client.ts";
-import { type ClientFixture, startClientFixture } from "./call_fixture.ts";
+import { type ClientFixture, startClientFixture } from "./client_fixture.ts";
 
 const NULL_KEYSPACE = 0xffff_ffff;
 

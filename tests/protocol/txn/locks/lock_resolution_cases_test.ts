@@ -19,7 +19,7 @@ import {
   type ScriptedFixture,
   scriptedFixture,
   START_MS,
-} from "../fixture.ts";
+} from "../scripted_fixture.ts";
 
 /** A startTs whose 3 s locks have expired. */
 const OLD_TS = timestampOf(START_MS - 10_000n, 1n);

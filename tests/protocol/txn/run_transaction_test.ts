@@ -15,7 +15,7 @@ import {
 import { defineCollection } from "../../../src/collection/mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { unhandledDuring } from "../../helpers/unhandled.ts";
-import { startClientFixture } from "./call_fixture.ts";
+import { startClientFixture } from "./client_fixture.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
 
 const numbers = { key: codec.utf8, value: codec.uint64 };

@@ -29,7 +29,7 @@ import {
   READ_TS,
   scriptedFixture,
   START_MS,
-} from "../fixture.ts";
+} from "../scripted_fixture.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 const OLD_TS = timestampOf(START_MS - 10_000n, 1n);
