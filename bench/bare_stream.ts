@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The floor: one batch stream directly on the transport. It encodes, batches and decodes, and has no region
-// cache, deadlines, retries, validation or result maps.
+// The lower bound of the benchmark: one batch stream directly on the transport. It encodes, batches and
+// decodes, and has no region cache, deadlines, retries, validation or result maps.
 
 import { microtask, systemClock } from "../src/async/time/clock.ts";
 import { Deadline } from "../src/async/time/deadline.ts";
@@ -61,7 +61,7 @@ export class BareStream {
     return new BareStream(transport, address);
   }
 
-  /** Encodes a request at once, which is the one copy that buffer ownership requires. */
+  /** Encodes the request synchronously, which is the one copy that buffer ownership requires. */
   call<I, O>(command: Descriptor<I, O>, plain: I): Promise<O> {
     return new Promise<unknown>((resolve, reject) => {
       if (this.#queue.length === 0) microtask(() => this.#flush());

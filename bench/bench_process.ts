@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Programs of the benchmark: the server on one processor, a client on another, where the machine
-// can pin them.
+// Starts the server and client processes, each pinned to its own CPU where `taskset` exists.
 
 import { TextLineStream } from "./lines.ts";
 import type { Phase, Result } from "./load.ts";
@@ -8,16 +7,15 @@ import type { Phase, Result } from "./load.ts";
 const SERVER_CPU = "1";
 const CLIENT_CPU = "0";
 
-/** Longest wait for a phase beyond the time that it takes by itself. */
+/** Timeout for a phase, in addition to its duration. */
 const PATIENCE_MS = 30_000;
 
-/** A running server. */
 export interface BenchServer {
   readonly address: string;
   close(): Promise<void>;
 }
 
-/** Starts a cluster that says where it serves on its first line. */
+/** Starts a server that prints its address on its first line. */
 export async function startServer(
   program: string,
   args: readonly string[],
@@ -28,7 +26,7 @@ export async function startServer(
     .getReader();
   const { value = "" } = await lines.read();
   const address = /^serving (\S+)$/.exec(value)?.[1];
-  if (address === undefined) throw new Error(`Cannot start the server: it said "${value}"`);
+  if (address === undefined) throw new Error(`Cannot start the server: it printed "${value}"`);
   return {
     address,
     async close(): Promise<void> {
@@ -39,7 +37,7 @@ export async function startServer(
   };
 }
 
-/** A client that is told phases on its standard input and answers each with one line. */
+/** A client process that reads phases on stdin and prints one JSON result line for each. */
 export class BenchProcess {
   readonly name: string;
   readonly #child: Deno.ChildProcess;
@@ -59,13 +57,12 @@ export class BenchProcess {
       .getReader();
   }
 
-  /** Runs one phase. */
   async run({ operation, callers, seconds, rate }: Phase): Promise<Result> {
     const line = `${operation} ${callers} ${seconds} ${rate}`;
     return await this.ask<Result>(line, seconds * 2_000 + PATIENCE_MS);
   }
 
-  /** Writes a line and returns what the one that answers it has in JSON. */
+  /** Sends a line and parses the JSON response. Kills the process on timeout. */
   async ask<T>(line: string, patienceMs = PATIENCE_MS): Promise<T> {
     await this.#input.write(new TextEncoder().encode(`${line}\n`));
     const late = setTimeout(() => this.#child.kill("SIGKILL"), patienceMs);
@@ -78,7 +75,7 @@ export class BenchProcess {
     }
   }
 
-  /** Ends the program by the end of its input. */
+  /** Stops the process by closing its stdin. */
   async close(): Promise<void> {
     const late = setTimeout(() => this.#child.kill("SIGKILL"), PATIENCE_MS);
     try {

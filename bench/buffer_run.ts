@@ -11,7 +11,7 @@ interface BufferResult {
   readonly keys: number;
   readonly insertsPerSecond: number;
   readonly getsPerSecond: number;
-  /** Ours only. */
+  /** Not measured for client-go. */
   readonly scatteredGetsPerSecond?: number | undefined;
   readonly walkedPerSecond: number;
   readonly overheadBytesPerKey: number;
@@ -23,9 +23,9 @@ const FLAGS: Readonly<Record<string, readonly string[]>> = {
   node: ["--expose-gc", "--no-warnings"],
 };
 
-/** Measures one client after the other, and prints a table by the order of the keys. */
+/** Measures the clients sequentially, and prints a table grouped by key order. */
 export async function runBuffers(go: string, runtimes: readonly RuntimeName[]): Promise<void> {
-  // client-go has its buffer in a transaction only, and that in a cluster.
+  // client-go exposes its buffer only through a transaction, which needs a cluster.
   const server = await startServer(go, ["serve"]);
   const results: BufferResult[] = [];
   try {
@@ -57,11 +57,11 @@ function tableOf(results: readonly BufferResult[]): string {
     "order",
     "client",
     "insert µs",
-    "of client-go",
+    "vs. client-go",
     "get µs",
-    "get in no order µs",
-    "walk µs",
-    "bytes beside key and value",
+    "random get µs",
+    "iterate µs",
+    "overhead, bytes/key",
   ]];
   for (const order of new Set(results.map((result) => result.order))) {
     const ofOrder = results.filter((result) => result.order === order);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Follows a range of many regions that is written to all the time, in virtual time: what a change costs, how long it is
-// on its way, and whether memory grows.
+// Change feed soak test in virtual time: follows many regions under constant writes, and reports delivery
+// latency and heap growth.
 //
 //   deno run -A --v8-flags=--expose-gc bench/changes.ts --seconds 60 --regions 100 --rate 10000
 
@@ -23,7 +23,7 @@ const [seconds, regions, rate, reportEvery] = [values.seconds, values.regions, v
     Number,
   ) as [number, number, number, number];
 
-/** Transactions in a second, each in the regions that its keys are in. */
+/** Transactions per second. */
 const TRANSACTIONS = 20;
 const KEYS = 50_000;
 
@@ -43,7 +43,7 @@ let told = 0;
 const delays: number[] = [];
 const stop = new AbortController();
 
-// From before the first write: the feed may begin whenever it likes.
+// Taken before the first write, so the feed misses nothing however late it subscribes.
 const since = await clock.run(client.pd.timestamp());
 
 async function follow(): Promise<void> {
@@ -83,7 +83,7 @@ async function write(): Promise<void> {
     const spent = Math.round((performance.now() - startedAt) / 1000);
     const delay = `${at(0.5)} ms median, ${at(1)} ms at most`;
     console.log(
-      `${second} s: ${told} of ${written} changes told, ${delay}; heap ${heap} MB; took ${spent} s`,
+      `${second} s: ${told} of ${written} changes delivered, ${delay}; heap ${heap} MB; took ${spent} s`,
     );
     delays.length = 0;
   }

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-// How long a client that knows no region yet takes for many reads at once, where PD answers for many keys in one
-// request (QueryRegion) and where it does not, as PD 8.5 and before. In turns, each with a new client:
+// Latency of concurrent reads with a cold region cache, with batched lookups (QueryRegion) and without them,
+// as on PD 8.5. Rounds alternate, each with a new client.
 //
-//   deno run -A bench/cold_regions_bench.ts      (bun and node too)
+//   deno run -A bench/cold_regions_bench.ts      (also bun and node)
 
 import { spawn } from "node:child_process";
 import process from "node:process";
@@ -13,10 +13,10 @@ import { fault, Playground } from "../src/playground/mod.ts";
 const READS = 1_000;
 const ROUNDS = 15;
 const WARM_UP = 3;
-/** Regions of the cluster, and how far away PD is. */
+/** Region count, and PD latency in milliseconds. */
 const CASES = [[1, 0], [10, 0], [1_000, 0], [1_000, 2]] as const;
 
-/** Of one client, from the first read to the last answer. */
+/** Measured from the first request to the last response. */
 interface Cost {
   readonly ms: number;
   readonly cpuMs: number;
@@ -96,7 +96,7 @@ function median(values: readonly number[]): number {
   return [...values].sort((a, b) => a - b)[Math.floor(values.length / 2)] ?? NaN;
 }
 
-/** Deno wants to be told what a program may do. */
+/** Deno needs permission flags. */
 function runFlags(): readonly string[] {
   return "Deno" in globalThis ? ["run", "-A", "--no-check"] : process.execArgv;
 }

@@ -18,7 +18,6 @@ export interface Contender {
   readonly env?: Readonly<Record<string, string>>;
 }
 
-/** Selects the clients. */
 export interface ContenderOptions {
   readonly go: string;
   readonly runtimes: readonly RuntimeName[];
@@ -30,7 +29,7 @@ export interface ContenderOptions {
   readonly against: string | undefined;
 }
 
-/** How long each workload runs, and how fast. */
+/** Duration and request rate of each workload. */
 export interface Schedule {
   readonly rounds: number;
   readonly seconds: number;

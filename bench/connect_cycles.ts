@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Connects, reads one key and closes, again and again: open files and heap must stay where they
-// are. Runs in every runtime:
+// Repeats connect, get and close, and fails if file descriptors or the heap grow. Runs in every runtime:
 //
 //   deno run -A --v8-flags=--expose-gc bench/connect_cycles.ts
 //   bun bench/connect_cycles.ts

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Floors for two reads: only the work that their API requires, each in one async function. They check options, copy
-// keys, have a deadline and are routed. They have no retries, lock handling, second region, codecs or events.
+// Lower bounds for two reads: only the work that their API requires, each in one async function. They check
+// options, copy keys, have a deadline and are routed. They have no retries, lock handling, second region,
+// codecs or events.
 
 import { Deadline } from "../src/async/time/deadline.ts";
 import { Operation } from "../src/async/operation/operation.ts";

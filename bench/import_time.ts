@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What the package costs in Node, beside clients of other databases: the processor time of an import, each time
-// in a new process, and the size of all that its installation brings.
+// Import CPU time in a new Node process, and install size, compared with other database clients.
 //
 //   deno run -A bench/import_time.ts [--runs 21]
 
@@ -13,17 +12,17 @@ import { pack } from "../tools/pack/pack.ts";
 import { runtimeBinary, VERSIONS } from "../tools/runtimes.ts";
 import { aligned, median } from "./table.ts";
 
-/** What is imported of each package. */
+/** The entry points to import, by package. */
 const ENTRIES = {
   "@tikv/client": ["", "/raw", "/codec", "/pd", "/proto", "/playground"],
   "ioredis": [""],
   "mongodb": [""],
 } as const;
 
-/** What the figures are divided by. */
+/** The baseline packages and their versions. */
 const OTHERS = { ioredis: "6.1.0", mongodb: "7.10.0" } as const;
 
-/** Runs a program to its end; resolves to what it printed. */
+/** Runs a program and returns its stdout. */
 async function run(program: string, args: readonly string[], cwd: string): Promise<string> {
   const command = new Deno.Command(program, { args: [...args], cwd, stdin: "null" });
   const { success, stdout, stderr } = await command.output();
@@ -32,14 +31,14 @@ async function run(program: string, args: readonly string[], cwd: string): Promi
   return text.decode(stdout);
 }
 
-/** Installs a package and what it depends on, alone in a new folder. */
+/** Installs a package and its dependencies in a new folder. */
 async function install(folder: string, specifier: string): Promise<void> {
   await mkdir(folder, { recursive: true });
   await writeFile(join(folder, "package.json"), "{}");
   await run(await runtimeBinary("bun"), ["add", "--ignore-scripts", specifier], folder);
 }
 
-/** Processor time of one import in a new process, in milliseconds. */
+/** CPU time of one import in a new process, in milliseconds. */
 async function importMs(name: string, folder: string): Promise<number> {
   const program = `const start = process.cpuUsage();
     await import(${JSON.stringify(name)});
@@ -56,7 +55,7 @@ async function sizeMb(folder: string): Promise<number> {
   return sizes.reduce((sum, { size }) => sum + size, 0) / 1e6;
 }
 
-/** Rows of the table: each figure, and what it is of the others'. */
+/** Returns each figure with its ratios to the baselines. */
 function rows(what: string, figures: ReadonlyMap<string, number>): string[][] {
   const others = Object.keys(OTHERS).map((name) => figures.get(name) ?? NaN);
   return [...figures].map(([name, figure]) => [
@@ -79,7 +78,7 @@ try {
   const imports = Object.entries(ENTRIES).flatMap(([name, entries]) =>
     entries.map((entry) => ({ name: `${name}${entry}`, folder: join(root, name), times: [] as number[] }))
   );
-  // In turns: what else the machine does meets all of them alike.
+  // Interleaved, so that machine noise affects all packages equally.
   for (let round = 0; round < runs; round++) {
     for (const { name, folder, times } of imports) times.push(await importMs(name, folder));
   }

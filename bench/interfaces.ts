@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// Operations per second of Deno KV, Keyv, unstorage, Level, express-session and rate-limiter-flexible on TiKV's
-// protocol, next to Redis, SQLite or LevelDB behind the same interface. The embedded cluster runs in a process of its
-// own, as Redis does.
+// Operations per second of Deno KV, Keyv, unstorage, Level, express-session and rate-limiter-flexible on
+// TiKV's protocol, next to Redis, SQLite or LevelDB behind the same interface. The playground runs in a
+// process of its own, as Redis does.
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -41,7 +41,7 @@ const { values } = parseArgs({
 });
 const [seconds, callers] = [Number(values.seconds), Number(values.callers)];
 
-/** Starts a program; resolves when it has printed what says that it serves, to what matched. */
+/** Starts a server, waits for its output to match `ready`, and returns the first capture group. */
 async function start(
   command: string,
   args: readonly string[],
@@ -57,7 +57,7 @@ async function start(
   throw new Error(`${command} has ended: ${text}`);
 }
 
-/** Runs an operation by several callers at once; resolves to how often in a second. */
+/** Returns the operations per second of concurrent callers. */
 async function rate(operation: (i: number) => Promise<unknown>): Promise<number> {
   const measure = async (ms: number): Promise<number> => {
     const end = performance.now() + ms;

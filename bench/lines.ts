@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** Cuts a stream of text into lines, without their ends. */
+/** Splits a text stream into lines. */
 export class TextLineStream extends TransformStream<string, string> {
   constructor() {
     let rest = "";

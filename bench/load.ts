@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// The load that both clients are put under, and how it is measured: as many callers as asked for,
-// each with one call at a time, for some seconds. `bench/go/load.go` is its twin.
+// The load generator: concurrent callers, each with one call in flight. `bench/go/load.go` is the Go
+// equivalent.
 
 import process from "node:process";
 import { GCProfiler } from "node:v8";
 
-/** One result; the same fields as the lines of the Go program. */
+/** The result of a phase, with the same fields as the Go program's output. */
 export interface Result {
   readonly client: string;
   readonly runtime: string;
@@ -19,20 +19,20 @@ export interface Result {
   /** User and system time of the whole process, per operation. */
   readonly cpuUsPerOp: number;
   readonly rssMb: number;
-  /** What the garbage collector takes of the processor time; absent where there is none. */
+  /** The fraction of CPU time spent in GC; absent for Rust. */
   readonly gcShare?: number | undefined;
 }
 
-/** What is measured. */
+/** One timed run of an operation. */
 export interface Phase {
   readonly operation: string;
   readonly callers: number;
   readonly seconds: number;
-  /** Calls a second of all callers together; 0 for as many as they can. */
+  /** Total calls per second; 0 for no limit. */
   readonly rate: number;
 }
 
-/** One operation; `turn` picks the keys. */
+/** One operation; `iteration` selects the keys. */
 export type Call = (turn: number) => Promise<unknown>;
 
 export const KEY_COUNT = 16_384;
@@ -43,7 +43,7 @@ export const VALUE: Uint8Array = new Uint8Array(Number(process.env.BENCH_VALUE_B
 /** The operations that `bare_stream.ts` implements. */
 export const BARE_OPERATIONS: readonly string[] = ["get", "put", "scan", "snapshotBatchGet"];
 
-/** The mixes of YCSB: how many of a hundred calls are the first one, and what the others are. */
+/** The YCSB mixes: the percentage of the first operation, and the operations that make up the rest. */
 const MIXES: Readonly<Record<string, readonly [share: number, first: string, ...others: string[]]>> = {
   "ycsb-a": [50, "get", "put"],
   "ycsb-b": [95, "get", "put"],
@@ -53,25 +53,25 @@ const MIXES: Readonly<Record<string, readonly [share: number, first: string, ...
   "ycsb-f": [50, "get", "get", "put"],
 };
 
-/** The call of a mix; undefined for what is none. */
+/** Returns the call of a YCSB mix, or undefined if `operation` is not a mix. */
 export function mixOf(calls: Readonly<Record<string, Call>>, operation: string): Call | undefined {
   const [share, name = "", ...names] = MIXES[operation] ?? [];
   const first = calls[name];
   if (share === undefined || first === undefined) return undefined;
   const others = names.flatMap((other) => calls[other] ?? []);
   return async (turn) => {
-    // A prime, so that the calls of each caller are spread.
+    // Multiplying by a prime interleaves the operations of each caller.
     for (const call of turn * 37 % 100 < share ? [first] : others) await call(turn);
   };
 }
 
-/** One call in so many is timed: the clock is not free. */
+/** Only every nth call is timed, because reading the clock costs CPU. */
 const LATENCY_SAMPLING = 8;
 
-/** Share of the time that is spent before, so that compilers and connections are warm. */
+/** The warm-up before each phase, as a fraction of its duration. */
 const WARM_UP = 0.25;
 
-/** The 23-byte keys of the figures that the goal was set with. */
+/** Returns 23-byte keys, the size that the goals assume. */
 export function benchKeys(): Uint8Array[] {
   const encoder = new TextEncoder();
   return Array.from(
@@ -80,7 +80,6 @@ export function benchKeys(): Uint8Array[] {
   );
 }
 
-/** Name and version of what runs this file. */
 export function runtimeName(): string {
   if ("Deno" in globalThis) return "deno";
   return "Bun" in globalThis ? "bun" : "node";
@@ -114,16 +113,16 @@ export async function measure(client: string, call: Call, phase: Phase): Promise
   };
 }
 
-/** Stops watching the garbage collector, and returns the microseconds of its pauses. */
+/** Stops the profiler, and returns the total GC pause in microseconds. */
 function gcTimeOf(profiler: GCProfiler): number {
   const cost = profiler.stop().statistics.reduce((sum, { cost }) => sum + cost, 0);
-  // Deno tells nanoseconds.
+  // Deno reports nanoseconds.
   return runtimeName() === "deno" ? cost / 1000 : cost;
 }
 
 interface Counted {
   readonly operations: number;
-  /** Some latencies, in microseconds. */
+  /** Sampled latencies, in microseconds. */
   readonly samples: number[];
 }
 
@@ -140,7 +139,7 @@ async function runPhase(call: Call, { callers, seconds, rate }: Phase): Promise<
     for (; !isOver; calls++) {
       if (intervalMs > 0) {
         if (dueAt > performance.now()) await alarms.at(dueAt);
-        // From when it was due: a client that is late makes the next ones late as well. Timers may be early.
+        // Measured from the scheduled start, to avoid coordinated omission. Timers may fire early.
         const from = Math.min(dueAt, performance.now());
         await call(first + calls);
         samples.push((performance.now() - from) * 1000);
@@ -165,7 +164,7 @@ async function runPhase(call: Call, { callers, seconds, rate }: Phase): Promise<
   return { operations, samples };
 }
 
-/** One timer for all who wait for the same millisecond: one for each call would cost more than the call. */
+/** Shares one timer per millisecond, because a timer per call would cost more than the call. */
 class Alarms {
   readonly #byMs = new Map<number, Promise<void>>();
 

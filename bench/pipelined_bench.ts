@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// One pipelined transaction of very many keys, and the memory that its process takes. Runs in every runtime:
+// Peak memory of one very large pipelined transaction. Runs in every runtime:
 //
 //   deno run -A bench/pipelined_bench.ts --pd HOST:PORT --keys 10000000
 //   bun bench/pipelined_bench.ts --pd HOST:PORT
@@ -15,7 +15,7 @@ const { values: options } = parseArgs({
   options: {
     pd: { type: "string", default: "127.0.0.1:2379" },
     keys: { type: "string", default: "1000000" },
-    /** In MiB of memory: it ends itself rather than the machine. */
+    /** RSS limit in MiB, which protects the machine from running out of memory. */
     most: { type: "string", default: "1024" },
   },
 });
@@ -52,6 +52,6 @@ await client.close();
 function look(): void {
   peakBytes = Math.max(peakBytes, process.memoryUsage.rss());
   if (peakBytes <= mostBytes) return;
-  console.error(`Cannot go on: the process has ${Math.round(peakBytes / MIB)} MiB`);
+  console.error(`Memory limit exceeded: RSS is ${Math.round(peakBytes / MIB)} MiB`);
   process.exit(1);
 }

@@ -5,7 +5,7 @@ import { runtimeBinary, type RuntimeName } from "../tools/runtimes.ts";
 import { startServer } from "./bench_process.ts";
 import { aligned } from "./table.ts";
 
-/** What `pipelined_bench.ts` prints. */
+/** The output of `pipelined_bench.ts`. */
 interface PipelinedResult {
   readonly runtime: string;
   readonly keys: number;
@@ -21,7 +21,7 @@ const FLAGS: Readonly<Record<string, readonly string[]>> = {
   node: ["--no-warnings"],
 };
 
-/** Measures one runtime after the other, and prints a table. */
+/** Measures the runtimes sequentially, and prints a table. */
 export async function runPipelined(
   go: string,
   { runtimes, keys }: { readonly runtimes: readonly RuntimeName[]; readonly keys: string },

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// Puts this client under the loads that `bench/go` puts client-go under. Each line of the standard
-// input is a phase ("get 256 1": operation, callers, seconds); each line out is a result.
+// The load generator of this client, equivalent to `bench/go`. Reads a phase per line of stdin ("get 256 1":
+// operation, callers, seconds) and prints a result for each. `--against` expects this file at this path in
+// other checkouts. `--client` selects:
 //
-//   public        `connect()` and its calls: region cache, deadline, retries, all that a user gets
+//   public        the full client, from `connect()`
 //   connect-node  the same over the HTTP/2 sessions of `@connectrpc/connect-node`
-//   bare          a batch stream straight on the transport: the ceiling of what the layers above can reach
-//   contract      only the work that the API of `scan` or `snapshotBatchGet` requires, in one function
+//   bare          a batch stream directly on the transport: the lower bound
+//   contract      only the work that the API of `scan` or `snapshotBatchGet` requires
 
 import process from "node:process";
 import { createInterface } from "node:readline";

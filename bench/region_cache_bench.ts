@@ -49,7 +49,7 @@ cache.close();
 function filledCache(): RegionCache {
   const settings = { regionCacheBytes: Infinity, regionCacheTtlMs: 600_000, pdTimeoutMs: 3_000 };
   const nothing = (): never => {
-    throw new Error("the benchmark asks PD for nothing");
+    throw new Error("Unexpected request to PD");
   };
   const loader = new RegionLoader({
     meta: {
@@ -94,11 +94,11 @@ function regionAt(index: number): Region {
   return new Region({ meta, peers: ofRegion, leaderIndex: 0 });
 }
 
-/** The key at which a region begins; each region has its own copy, as when it comes from PD. */
+/** Returns a region's start key as a new array, as when it is decoded from PD's response. */
 function border(index: number): Uint8Array {
   const key = new Uint8Array(KEY_BYTES);
   new DataView(key.buffer).setUint32(KEY_BYTES - 8, index);
-  // A copy, as regions have it: its buffer has never been asked for, which Bun makes up only then.
+  // Bun allocates an array's ArrayBuffer on first access to `buffer`. Real keys have none, so return a copy.
   return key.slice();
 }
 

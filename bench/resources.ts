@@ -1,32 +1,31 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a process holds, in every runtime: a program that runs for months must not hold ever more.
+// Samples file descriptors and memory in any runtime, to detect leaks.
 
 import { readdir } from "node:fs/promises";
 import process from "node:process";
 
-/** What is held at some point of a run. */
 export interface Resources {
-  /** Open files, sockets among them; undefined where the system does not tell. */
+  /** Open file descriptors, including sockets; undefined without `/proc`. */
   readonly files: number | undefined;
   readonly heapMb: number;
   readonly rssMb: number;
 }
 
-/** Sockets of the runtime itself may come and go. */
+/** Tolerates the runtime's own sockets. */
 const FILES_SLACK = 8;
 const HEAP_GROWTH = 1.5;
 const HEAP_SLACK_MB = 8;
 
-/** Counts what is held after a collection; Node and Deno need the flag `--expose-gc` for one. */
+/** Samples after a full GC, for which Node and Deno need `--expose-gc`. */
 export async function resources(): Promise<Resources> {
-  // Sockets are gone one turn of the event loop after their close.
+  // Closed sockets are released in a later event loop turn.
   await new Promise((resolve) => setTimeout(resolve, 50));
   collectGarbage();
   const { heapUsed, rss } = process.memoryUsage();
   return { files: await openFiles(), heapMb: inMb(heapUsed), rssMb: inMb(rss) };
 }
 
-/** Says what has grown; undefined when nothing has. */
+/** Describes a leak between the first and last sample, if there is one. */
 export function growthOf(checkpoints: readonly Resources[]): string | undefined {
   const first = checkpoints[0], last = checkpoints.at(-1);
   if (first === undefined || last === undefined) return undefined;

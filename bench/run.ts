@@ -23,16 +23,16 @@ What is measured (default: raw calls next to client-go):
   --mixes              the mixes of YCSB, A to F
   --buffer             the write buffer of a transaction
   --pipelined          the memory of one transaction of very many keys
-  --turns              how long large calls hold up a timer beside them
+  --turns              event loop delay caused by large calls
 
   --runtimes LIST      of deno, bun and node (default: all)
   --operations LIST    such as get,scan; firstGet is a new client with its first read
   --callers LIST       such as 16,256
   --rounds N           (default: 3)
-  --rate N             calls a second of all callers together (default: as many as they can)
-  --half-load          as many calls a second as half of what client-go can do, for all clients
+  --rate N             total calls per second (default: no limit)
+  --half-load          runs all clients at half of client-go's peak rate
   --value-bytes N      (default: 100)
-  --delay-ms N         what a round trip to the stub takes besides, as over a network (default: 0)
+  --delay-ms N         added round-trip latency to the stub (default: 0)
   --keys N             of --pipelined (default: 1000000)
   --seconds N          of each round (default: 0.5)
   --warm-up N          seconds before the first round of each operation (default: 1)
@@ -40,8 +40,8 @@ What is measured (default: raw calls next to client-go):
   --contract           adds floors for scan and snapshotBatchGet: only the work that their API requires
   --no-rust            leaves the official Rust client out, whose first build takes minutes
   --peer PROGRAM       one more client: it gets the address of PD, and reads and writes lines as rust/ does
-  --playground         measures against the embedded cluster instead of the stub
-  --pd HOST:PORT       measures against a cluster that runs already
+  --playground         measures against the playground instead of the stub
+  --pd HOST:PORT       measures against a running cluster
   --brief LIST         a small table for each of these figures: ${Object.keys(FIGURES).join(", ")}
   --summary            one row per workload: CPU, p99 latency and memory of all clients
   --json               prints every round as a line`;
@@ -117,7 +117,7 @@ function workloads(): Workload[] {
 const isStub = options.pd === undefined && !options.playground;
 const runtimes = options.runtimes.split(",") as RuntimeName[];
 
-// For the modes that start their own programs.
+// Inherited by the modes that spawn their own processes.
 Deno.env.set("BENCH_VALUE_BYTES", options["value-bytes"]);
 const go = await goProgram("bench/go");
 if (go.state === "absent") {

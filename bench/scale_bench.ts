@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// What a cluster of 200 stores and a million regions costs a client. Runs in every runtime:
+// Client CPU and memory with 200 stores and a million regions. Runs in every runtime:
 //
 //   deno run -A --v8-flags=--expose-gc bench/scale_bench.ts
 //   bun bench/scale_bench.ts
@@ -76,7 +76,7 @@ async function run(client: Client): Promise<void> {
   });
 }
 
-/** Does something, and prints what it took: time, processor time, and heap at most and in the end. */
+/** Runs a step, and prints its wall time, CPU time, and peak and final heap. */
 async function step(name: string, work: () => Promise<unknown>): Promise<void> {
   let peak = 0;
   const look = (): number => peak = Math.max(peak, process.memoryUsage().heapUsed);
@@ -114,7 +114,7 @@ async function startServer(): Promise<
   for await (const line of createInterface({ input: child.stdout })) {
     const [, address, cpuMs, rssMib] = /^serving (\S+) (\d+) (\d+)$/.exec(line) ?? [];
     if (address === undefined) continue;
-    return { child, address, about: `${cpuMs} ms of processor time to start, RSS ${rssMib} MiB` };
+    return { child, address, about: `${cpuMs} ms of CPU time to start, RSS ${rssMib} MiB` };
   }
   throw new Error("Cannot start the cluster: it ended at once");
 }

@@ -2,7 +2,7 @@
 
 const encoder = new TextEncoder();
 
-/** The key at which a region of the large cluster begins. */
+/** Returns the start key of a region of `scale_server.ts`. */
 export function regionKey(index: number): Uint8Array {
   return encoder.encode(`user/${String(index).padStart(11, "0")}`);
 }

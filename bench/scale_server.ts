@@ -13,7 +13,7 @@ const { values: options } = parseArgs({
 const cluster = await Playground.start({
   stores: Number(options.stores),
   dataMode: "raw",
-  // The first region begins before all keys.
+  // The first region starts at the empty key.
   splitKeys: Array.from({ length: Number(options.regions) - 1 }, (_, index) => regionKey(index + 1)),
   spreadsRegions: true,
   ports: {},

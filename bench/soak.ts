@@ -1,11 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
-// A day of a service in miniature: many writers, each with a model of what its keys may hold, on a cluster that
-// is split, moved, stopped, re-addressed and cut under them. Ends with code 1 when an answer was wrong, or when
-// the process holds ever more memory, files or listeners.
+// Soak test: writers check every result against a model of their keys, during splits, leader transfers,
+// restarts, address changes and dropped connections. Exits with 1 on a wrong result, or if memory, file
+// descriptors or listeners grow.
 //
-//   deno run -A --v8-flags=--expose-gc bench/soak.ts --seconds 600 --seed 1
-//   bun bench/soak.ts ...
-//   node --expose-gc bench/soak.ts ...
+//   deno run -A --v8-flags=--expose-gc bench/soak.ts --seconds 600 --seed 1   (also bun and node --expose-gc)
 
 import { getEventListeners } from "node:events";
 import process from "node:process";
@@ -19,20 +17,20 @@ import { Tally, Writer } from "./soak_writer.ts";
 
 const WRITERS = 16;
 const TIMEOUT_MS = 8_000;
-/** The chaos ends this long before the end, so that the last operations have a quiet cluster. */
+/** Faults stop this long before the end, so that the last operations run on a healthy cluster. */
 const QUIET_MS = 5_000;
 const LONGEST_MS = 3_600_000;
-/** How often is looked at what the process holds; the first times it is still growing into its work. */
+/** Number of resource samples. The first few are warm-up and are ignored. */
 const CHECKPOINTS = 12;
 const WARM_CHECKPOINTS = 3;
-/** How long old versions are kept: longer than any transaction takes. */
+/** GC retention, longer than any transaction. */
 const KEPT_MS = 30_000;
 
 async function pause(ms: number): Promise<void> {
   await new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-/** Breaks the cluster in every way that it can be broken without losing data. */
+/** Injects random faults that lose no data, and returns their number. */
 async function chaos(cluster: Playground, random: SeededRandom, endsAt: number): Promise<number> {
   const anyKey = (): string => `w${String.fromCharCode(97 + random.int(26))}/${random.int(20)}`;
   const anyStore = (): bigint => random.pick(cluster.stores()).id;
@@ -60,13 +58,13 @@ async function chaos(cluster: Playground, random: SeededRandom, endsAt: number):
       await random.pick(acts)();
       done++;
     } catch {
-      // Some acts do not apply to every state: a key that already is a border, a single region.
+      // Some faults do not apply to the current state, such as a split at an existing boundary.
     }
   }
   return done;
 }
 
-/** Calls that have ended listen to nobody's signal any more. */
+/** A finished call must have removed its abort listener. */
 function listenersOf(signal: AbortSignal): number {
   return getEventListeners(signal, "abort").length;
 }
@@ -92,7 +90,7 @@ async function main(): Promise<number> {
   const watch = async (): Promise<void> => {
     for (let i = 1; i <= CHECKPOINTS; i++) {
       await pause(Math.max(0, endsAt - runMs * (1 - i / CHECKPOINTS) - Date.now()));
-      // What nobody can read any more would look like growth of the client.
+      // The playground's old MVCC versions would otherwise look like a leak in the client.
       await client.gc({ keepMs: KEPT_MS }, { waitMs: 0 }).catch(() => {});
       const held = await resources();
       checkpoints.push(held);

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// Who works in a soak: every kind of call, on keys that nobody else writes, so that each answer can be judged.
+// A writer of the soak test. It owns its keys exclusively, so it can check every result.
 
 import { type Client, type ErrorKind, TikvError } from "../mod.ts";
 import type { SeededRandom } from "../src/testing/mod.ts";
 
-/** What an operation may end with while the cluster is being broken. */
+/** Error kinds that are acceptable during faults. */
 const EXPECTED: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "undetermined",
   "timeout",
@@ -13,20 +13,20 @@ const EXPECTED: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "server-busy",
 ]);
 
-/** What came of all operations. */
+/** Counters over all writers. */
 export class Tally {
   operations = 0;
   wrong = 0;
   longestMs = 0;
   readonly errors: Record<string, number> = {};
 
-  /** Notes an answer that cannot be right. */
+  /** Records a result that violates the model. */
   accuse(what: string): void {
     this.wrong++;
     console.error(`WRONG ${what}`);
   }
 
-  /** Notes what an operation has failed with. */
+  /** Counts an error, and records a violation if it is unexpected. */
   take(error: unknown, wasGivenUp: boolean): void {
     const name = TikvError.is(error) ? error.kind : error instanceof Error ? error.name : String(error);
     this.errors[name] = (this.errors[name] ?? 0) + 1;
@@ -35,17 +35,16 @@ export class Tally {
   }
 }
 
-/** What writers share. */
 export interface SoakScene {
   readonly client: Client;
   readonly tally: Tally;
-  /** Given to every call, as a service gives the signal of its end. */
+  /** Passed to every call, like a service's shutdown signal. */
   readonly signal: AbortSignal;
 }
 
 type Values = Set<string | undefined>;
 
-/** A writer: what each of its keys may hold is known, because nobody else writes them. */
+/** Tracks the possible values of each of its keys; a failed write adds one. */
 export class Writer {
   readonly #scene: SoakScene;
   readonly #random: SeededRandom;
@@ -64,7 +63,7 @@ export class Writer {
     const { tally, signal } = this.#scene;
     while (Date.now() < endsAt) {
       const started = Date.now();
-      // Some callers give up.
+      // Some calls are aborted early.
       const isImpatient = this.#random.int(20) === 0;
       const own = isImpatient ? AbortSignal.any([signal, AbortSignal.timeout(this.#random.int(10))]) : signal;
       try {
@@ -116,7 +115,7 @@ export class Writer {
 
   async #swap(key: string, signal: AbortSignal): Promise<void> {
     const held = mayHold(this.#raw, key);
-    if (held.size !== 1) return; // what to expect is not known
+    if (held.size !== 1) return; // the current value is ambiguous
     const [before] = held;
     const value = this.#next();
     held.add(value);
@@ -139,7 +138,7 @@ export class Writer {
     }
   }
 
-  /** Two keys, mostly of two regions, that always have the same value. */
+  /** Writes the same value to two keys, which are usually in different regions. */
   async #transact(signal: AbortSignal): Promise<void> {
     const name = `${this.#id}/${this.#random.int(20)}`;
     const held = mayHold(this.#txn, name);

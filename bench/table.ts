@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Results as a Markdown table: the median of the rounds, and what it is of client-go's.
+// Formats results as Markdown tables: medians of the rounds, and ratios to client-go.
 
 import type { Measured } from "./compare.ts";
 import type { Result } from "./load.ts";
@@ -7,17 +7,16 @@ import { labelOf } from "./workloads.ts";
 
 const REFERENCE = "client-go";
 
-/** What a brief table can show; a ratio is one to the first client, whose own figure is given. */
+/** The figures of a brief table. Ratios are relative to the first client, whose value is absolute. */
 export const FIGURES = {
   cpu: { title: "CPU µs", isRatio: true, of: (result) => result.cpuUsPerOp },
   ops: { title: "ops/s", isRatio: true, of: (result) => result.opsPerSecond },
   p50: { title: "p50 µs", isRatio: false, of: (result) => result.p50Us },
   p99: { title: "p99 µs", isRatio: false, of: (result) => result.p99Us },
   rss: { title: "RSS MB", isRatio: false, of: (result) => result.rssMb },
-  gc: { title: "collector %", isRatio: false, of: (result) => 100 * (result.gcShare ?? 0) },
+  gc: { title: "GC %", isRatio: false, of: (result) => 100 * (result.gcShare ?? 0) },
 } as const satisfies Record<string, Figure>;
 
-/** One thing that is measured. */
 export interface Figure {
   readonly title: string;
   readonly isRatio: boolean;
@@ -84,13 +83,13 @@ export function table(measured: readonly Measured[]): string {
     "operation, callers",
     "client",
     "CPU µs/op (min–max)",
-    "of client-go",
+    "vs. client-go",
     "ops/s",
-    "of client-go",
+    "vs. client-go",
     "p50 µs",
     "p99 µs",
     "RSS MB",
-    "collector %",
+    "GC %",
   ]];
   for (const { workload, results } of measured) {
     const reference = results.filter((result) => result.client === REFERENCE);
@@ -121,7 +120,6 @@ function short(value: number): string {
   return value < 10 ? value.toFixed(2) : value.toFixed(1);
 }
 
-/** The value in the middle. */
 export function median(values: readonly number[]): number {
   const sorted = [...values].sort((a, b) => a - b);
   const middle = sorted.length >> 1;
@@ -129,7 +127,7 @@ export function median(values: readonly number[]): number {
   return sorted.length % 2 === 1 ? upper : (upper + (sorted[middle - 1] ?? 0)) / 2;
 }
 
-/** Rows as a Markdown table; the first one is the head. */
+/** Formats rows as a Markdown table; the first row is the header. */
 export function aligned(rows: readonly (readonly string[])[]): string {
   const widths = rows[0]?.map((_, column) => Math.max(...rows.map((row) => row[column]?.length ?? 0))) ?? [];
   const line = (row: readonly string[]): string =>

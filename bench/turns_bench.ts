@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// How long large calls hold up everything else in the process. Each line of the standard input is a
-// call ("batchPut 100000": operation, keys); each line out says how it went. `turns_run.ts` drives it.
+// Measures the event loop delay that large calls cause. Reads a call per line of stdin ("batchPut 100000":
+// operation, keys) and prints a result for each. Driven by `turns_run.ts`.
 
 import process from "node:process";
 import { createInterface } from "node:readline";
@@ -8,21 +8,20 @@ import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
 import type { Client, connect as Connect } from "../mod.ts";
 
-/** How one call went. */
 export interface TurnsResult {
-  /** The longest time in which a timer did not get its turn. */
+  /** The longest delay of a concurrent timer. */
   readonly longestMs: number;
-  /** The most that the process computed before a timer got its turn: other programs do not show in it. */
+  /** The most CPU time between two timer ticks, which other processes do not affect. */
   readonly longestCpuMs: number;
-  /** From the call to its end. */
+  /** Wall time of the call. */
   readonly totalMs: number;
   /** User and system time of the process. */
   readonly cpuMs: number;
-  /** What the process has at its largest, as far as was seen. */
+  /** Peak sampled RSS. */
   readonly peakMb: number;
 }
 
-/** Begins a call; what is made before it is not measured. */
+/** Prepares a call. Only the returned function is measured. */
 type Load = (client: Client, keys: readonly Uint8Array[]) => () => Promise<unknown>;
 
 const VALUE = new Uint8Array(100).fill(0x76);
@@ -49,7 +48,7 @@ async function commit(
   const txn = await client.begin({ mode });
   for (const [index, key] of keys.entries()) {
     txn.put(key, VALUE);
-    // The writes are the caller's own loop: only the commit is to be seen.
+    // Yield in the caller's own loop, so that only the commit's delay is measured.
     if (index % 1_000 === 0) await turn();
   }
   await txn.commit();
@@ -76,11 +75,11 @@ async function measure(client: Client, operation: string, count: number): Promis
   if (load === undefined) throw new RangeError(`Cannot run the load: no operation "${operation}"`);
   const call = load(client, keys);
   await turn();
-  // Twice: looking at the clock all the time costs some as well.
+  // Two runs, because the timer of the first adds CPU time.
   return { ...await watched(call), ...await timed(call) };
 }
 
-/** The longest waits of a timer that runs beside the call. */
+/** Returns the longest delays of a timer that runs during the call. */
 async function watched(
   call: () => Promise<unknown>,
 ): Promise<Pick<TurnsResult, "longestMs" | "longestCpuMs">> {
@@ -126,9 +125,9 @@ const { values: options } = parseArgs({
     library: { type: "string", default: "mod.ts" },
   },
 });
-// Of any tree, so that two of them can be compared.
+// Imported by path, to compare two checkouts. Older ones accept only the `mode` spelling.
 const { connect } = await import(pathToFileURL(options.library).href) as { connect: typeof Connect };
-const client = await connect(options.pd, { dataMode: "mixed", timeoutMs: 120_000 });
+const client = await connect(options.pd, { mode: "mixed", timeoutMs: 120_000 });
 try {
   for await (const line of createInterface({ input: process.stdin })) {
     const [operation = "", count = "100000"] = line.trim().split(/\s+/);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// `deno task bench --turns`: how long a timer waits for its turn beside large calls, in three runtimes, and
-// what that is of another version of the library.
+// `deno task bench --turns`: event loop delay during large calls, in three runtimes, optionally relative to
+// another checkout.
 
 import { join } from "node:path";
 import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../tools/runtimes.ts";
@@ -8,7 +8,6 @@ import { BenchProcess } from "./bench_process.ts";
 import { aligned } from "./table.ts";
 import type { TurnsResult } from "./turns_bench.ts";
 
-/** What is measured, and with what. */
 export interface TurnsOptions {
   readonly pd: string;
   readonly runtimes: readonly RuntimeName[];
@@ -21,11 +20,11 @@ export interface TurnsOptions {
 interface Subject {
   readonly runtime: RuntimeName;
   readonly process: BenchProcess;
-  /** The other version. */
+  /** Whether it runs the `against` checkout. */
   readonly isReference: boolean;
 }
 
-/** Measures call after call, the versions in turn, and prints a table. */
+/** Measures each call, alternating between the checkouts, and prints a table. */
 export async function runTurns(options: TurnsOptions): Promise<void> {
   const calls = options.operations?.map((operation) => [operation, KEYS[operation] ?? 100_000] as const) ??
     Object.entries(KEYS);
@@ -35,7 +34,7 @@ export async function runTurns(options: TurnsOptions): Promise<void> {
     try {
       for (const [operation, keys] of calls) {
         const results = new Map<Subject, TurnsResult[]>(subjects.map((subject) => [subject, []]));
-        // The first round is for the compilers.
+        // The first round warms up the JIT.
         for (let round = 0; round <= options.rounds; round++) {
           for (const [subject, ofSubject] of results) {
             const result = await subject.process.ask<TurnsResult>(`${operation} ${keys}`, PATIENCE_MS);
@@ -63,7 +62,7 @@ async function subjectsOf(runtime: RuntimeName, { pd, against }: TurnsOptions): 
   });
 }
 
-/** The least of the rounds: whatever else the machine does only adds to a time. */
+/** Uses the minimum of the rounds, since machine noise only adds time. */
 function columns(results: ReadonlyMap<Subject, readonly TurnsResult[]>): string[] {
   return FIGURES.flatMap(([, figure]) => {
     const [now, before] = [false, true].map((isReference) => {
@@ -83,7 +82,7 @@ const FIGURES = [
   ["MB", "peakMb"],
 ] as const satisfies readonly (readonly [string, keyof TurnsResult])[];
 
-/** The calls, with as many keys as make them felt. */
+/** The key count of each call. */
 const KEYS: Readonly<Record<string, number>> = {
   batchPut: 100_000,
   batchGet: 100_000,

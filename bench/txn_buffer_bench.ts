@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Inserts, reads and walks of a transaction's buffer, and its bytes per small entry. Runs in every runtime:
+// Insert, read and iteration rates of the write buffer, and its overhead per entry. Runs in every runtime:
 //
 //   deno run -A --v8-flags=--expose-gc bench/txn_buffer_bench.ts
 //   bun bench/txn_buffer_bench.ts
@@ -18,7 +18,7 @@ const PREFIX = new TextEncoder().encode("t00000042_r");
 const KEY_BYTES = PREFIX.length + 8;
 const VALUE_BYTES = 8;
 const BATCH_KEYS = 10_000;
-/** A prime, so that steps of it reach every key if the number of keys is no multiple of it. */
+/** A prime stride, which visits every key unless the key count is a multiple of it. */
 const SCATTER = 100_003;
 
 const { values: options } = parseArgs({
@@ -32,7 +32,7 @@ const { values: options } = parseArgs({
 const count = Number(options.keys);
 const rounds = Number(options.rounds);
 const orders = options.order === "all" ? ["random", "ascending", "descending"] as const : [options.order];
-// The bytes of all keys, made before anything is measured: what is measured is the buffer alone.
+// Keys are generated in advance, so that only the buffer is measured.
 const block = new Uint8Array(count * KEY_BYTES);
 const value = new Uint8Array(VALUE_BYTES).fill(7);
 
@@ -57,7 +57,7 @@ function fill(order: string): void {
   const view = new DataView(block.buffer);
   for (let i = 0; i < count; i++) {
     block.set(PREFIX, i * KEY_BYTES);
-    // Spread over all numbers, as hashed or far apart identifiers are.
+    // Sparse, like hashed IDs.
     view.setBigUint64(i * KEY_BYTES + PREFIX.length, BigInt(numbers[i] ?? 0) * 1_000_003n);
   }
 }
@@ -65,7 +65,7 @@ function fill(order: string): void {
 interface Measured {
   readonly insertsPerSecond: number;
   readonly getsPerSecond: number;
-  /** Not in the order of the inserts, in which the buffer finds a key next to the one before. */
+  /** Reads out of insertion order, which bypass the sequential fast path. */
   readonly scatteredGetsPerSecond: number;
   readonly walkedPerSecond: number;
   readonly overheadBytesPerKey: number;
@@ -98,8 +98,8 @@ function measure(): Measured {
 }
 
 /**
- * Does something with all keys, a batch at a time. The keys of a batch are made before it begins: whoever writes
- * has them, and in Go that costs nothing.
+ * Yields batches of work over all keys. Key views are created outside the timed batch, because Go's slices
+ * cost nothing.
  */
 function* eachKey(use: (key: Uint8Array) => void, step = 1): Generator<() => void> {
   for (let start = 0; start < count; start += BATCH_KEYS) {
@@ -113,7 +113,7 @@ function* eachKey(use: (key: Uint8Array) => void, step = 1): Generator<() => voi
   }
 }
 
-/** By the CPU time of the process, which other work on the machine disturbs least. */
+/** Returns keys per second of CPU time, which machine noise affects least. */
 function rate(batches: Iterable<() => void>): number {
   let cpuUs = 0;
   for (const batch of batches) {

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
-// Loads of transactions and snapshots. `bench/go/txn_load.go` is their twin.
+// Transaction and snapshot workloads. `bench/go/txn_load.go` is the Go equivalent.
 
 import type { BeginOptions, Client, Timestamp } from "../mod.ts";
 import { BATCH_GET_KEYS, type Call, KEY_COUNT, SCAN_ROWS, VALUE } from "./load.ts";
 
-/** How a transaction is committed, by the last part of an operation's name: "txn1-1pc". */
+/** Commit options by the suffix of an operation's name, as in "txn1-1pc". */
 const PATHS: Readonly<Record<string, BeginOptions>> = {
   "1pc": { commit: "auto" },
   "async": { commit: "async" },
@@ -12,12 +12,11 @@ const PATHS: Readonly<Record<string, BeginOptions>> = {
   "pessimistic": { mode: "pessimistic", commit: "auto" },
 };
 
-/** Whether an operation is one of those in this file. */
 export function isTxnLoad(operation: string): boolean {
   return /^(txn|snapshot)/.test(operation);
 }
 
-/** The call of an operation; snapshots are new each time, so that nothing comes out of their caches. */
+/** Returns the call of an operation. Each read opens a new snapshot, to bypass its cache. */
 export function txnLoad(
   client: Client,
   operation: string,
