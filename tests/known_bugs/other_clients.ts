@@ -15,7 +15,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/txn/commit/one_phase_test.ts",
-      filter: "falls back, and so does the commit",
+      filter: "if the commitTs would exceed max_commit_ts",
       failure: "+ 'async', + 1 - '2pc', - 2",
     },
   },
@@ -30,7 +30,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/unit/txn/locks/lock_resolver_test.ts",
-      filter: "a live transaction is waited for",
+      filter: "rolled back only after its primary's TTL expires",
       failure: "1 !== 0 assert.equal(late.waitMs, 0)",
     },
   },
@@ -45,7 +45,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/unit/txn/locks/lock_resolver_test.ts",
-      filter: "an async commit whose owner is gone",
+      filter: "an abandoned async commit",
       failure: '"alive, async commit, expired"',
     },
   },
@@ -207,7 +207,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/unit/txn/heartbeat_test.ts",
-      filter: "nothing keeps a transaction alive that is over",
+      filter: "heartbeats stop on commit",
       failure: "rollback 2 !== 1",
     },
   },
@@ -237,7 +237,7 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/txn/run_transaction_test.ts",
-      filter: "whose answer is lost is not run again",
+      filter: "whose response is lost is not retried",
       failure: "AssertionError: TimeoutError",
     },
   },

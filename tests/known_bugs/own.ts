@@ -84,7 +84,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/txn/snapshot_ts_test.ts",
-      filter: "two transactions that read one moment",
+      filter: "two transactions with the same read timestamp",
       failure: "two.startTs > one.startTs",
     },
   },
@@ -99,7 +99,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/txn/commit/future_timestamp_test.ts",
-      filter: "with a timestamp of the future",
+      filter: "a future timestamp is rejected",
       failure: "Missing expected rejection (RangeError)",
     },
   },
@@ -114,7 +114,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/txn/gc_safe_point_test.ts",
-      filter: "of a transaction that was collected",
+      filter: "is unknown, not rolled back",
       failure: "+ 'rolled-back' - 'unknown'",
     },
   },
@@ -129,7 +129,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/txn/gc_safe_point_test.ts",
-      filter: "who began before the safe point",
+      filter: "a transaction below the safe point cannot overwrite",
       failure: "Missing expected rejection. await assert.rejects(run(txn.commit())",
     },
   },
@@ -145,7 +145,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/unit/txn/snapshot/safe_point_test.ts",
-      filter: "a machine that has slept",
+      filter: "after a system suspend",
       failure: "Missing expected rejection (isTooOld)",
     },
   },
@@ -160,7 +160,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/txn/locks/locked_reads_test.ts",
-      filter: "an update of a key that was locked",
+      filter: "a read-modify-write of a locked key",
       failure: "'2' !== '101'",
     },
   },
@@ -201,7 +201,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/unit/txn/transaction/lazy_insert_test.ts",
-      filter: "waits for a key",
+      filter: "waits for another transaction's lock",
       failure: "Uncaught TxnAbortedError",
     },
   },
@@ -272,7 +272,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/unit/txn/pessimistic/lock_failures_test.ts",
-      filter: "does not know whether it was written",
+      filter: "is retried after UndeterminedResult",
       failure: "undeterminedWrite: undetermined result",
     },
   },
@@ -287,7 +287,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/unit/txn/heartbeat_test.ts",
-      filter: "a sign of life that failed is sent again",
+      filter: "a failed heartbeat is retried",
       failure: "Missing expected rejection (LockWaitTimeoutError)",
     },
   },
@@ -520,7 +520,7 @@ export const OWN: readonly KnownBug[] = [
     }],
     caughtBy: {
       file: "tests/protocol/admin/gc_old_pd_test.ts",
-      filter: "a hold whose name leaves",
+      filter: "a hold whose name escapes",
       failure: "GC passed the hold",
     },
   },
