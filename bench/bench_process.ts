@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Starts the server and client processes, each pinned to its own CPU where `taskset` exists.
 
-import { TextLineStream } from "./lines.ts";
 import type { Phase, Result } from "./load.ts";
 
 const SERVER_CPU = "1";
@@ -114,5 +113,22 @@ function hasTaskset(): boolean {
       .outputSync().success;
   } catch {
     return false;
+  }
+}
+
+/** Splits a text stream into lines. */
+export class TextLineStream extends TransformStream<string, string> {
+  constructor() {
+    let rest = "";
+    super({
+      transform(text, controller): void {
+        const lines = (rest + text).split("\n");
+        rest = lines.pop() ?? "";
+        for (const line of lines) controller.enqueue(line);
+      },
+      flush(controller): void {
+        if (rest !== "") controller.enqueue(rest);
+      },
+    });
   }
 }

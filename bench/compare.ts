@@ -5,9 +5,10 @@ import { join } from "node:path";
 import { CACHE_DIR, runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../tools/runtimes.ts";
 import { rustProgram } from "../tools/native_programs.ts";
 import { BenchProcess } from "./bench_process.ts";
-import { bundleLoadGenerator } from "./bundle.ts";
 import { BARE_OPERATIONS, type Result } from "./load.ts";
-import type { Workload } from "./workloads.ts";
+import type { Workload } from "./table.ts";
+import { build } from "rolldown";
+import options from "../tools/pack/bundle.ts";
 
 /** A client program. Its last argument is the address of PD. */
 export interface Contender {
@@ -105,4 +106,18 @@ export async function compare(
     await Promise.all(clients.map((client) => client.close()));
   }
   return { workload, results };
+}
+
+/**
+ * Bundles the load generator of a checkout with the options of the npm package, and returns the program's path.
+ * Run from the sources, the process would also hold a TypeScript compiler.
+ */
+async function bundleLoadGenerator(checkout: string, dir: string): Promise<string> {
+  await build({
+    ...options,
+    input: { program: join(checkout, "bench/raw_bench.ts") },
+    plugins: [],
+    output: { ...options.output, dir, entryFileNames: "[name].mjs", chunkFileNames: "[name]-[hash].mjs" },
+  });
+  return join(dir, "program.mjs");
 }

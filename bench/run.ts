@@ -9,9 +9,20 @@ import { type BenchServer, startServer } from "./bench_process.ts";
 import { runBuffers } from "./buffer_run.ts";
 import { buildContenders, compare, type Measured, type Schedule } from "./compare.ts";
 import { runPipelined } from "./pipelined_run.ts";
-import { briefTable, type Figure, FIGURES, summaryTable, table } from "./table.ts";
+import {
+  briefTable,
+  type Figure,
+  FIGURES,
+  GOALS,
+  labelOf,
+  MIXES,
+  RAW_OPERATIONS,
+  summaryTable,
+  table,
+  TXN_OPERATIONS,
+  type Workload,
+} from "./table.ts";
 import { runTurns } from "./turns_run.ts";
-import { GOALS, labelOf, MIXES, RAW_OPERATIONS, TXN_OPERATIONS, type Workload } from "./workloads.ts";
 
 const USAGE = `Usage: deno task bench [options]
 
