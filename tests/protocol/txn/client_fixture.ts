@@ -1,20 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 // A full client on a playground with a manual clock; records its store RPCs.
 
-import { type Client, connect, type ConnectOptions, type InterceptedCall, Rpc } from "../../../mod.ts";
-import { Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
-import { ManualClock } from "../../../src/testing/mod.ts";
+import { type ConnectOptions, type InterceptedCall, Rpc } from "../../../mod.ts";
+import type { PlaygroundOptions } from "../../../src/playground/mod.ts";
+import { startVirtualCluster, type VirtualCluster } from "../../helpers/virtual_cluster.ts";
 
-export interface ClientFixture extends AsyncDisposable {
-  readonly cluster: Playground;
-  readonly clock: ManualClock;
-  readonly client: Client;
+export interface ClientFixture extends VirtualCluster {
   /** Every store RPC attempt, in order. */
   readonly calls: InterceptedCall[];
   /** Advances the clock until the promise settles. */
   run<T>(promise: Promise<T>): Promise<T>;
-  /** Connects another client. */
-  open(options?: ConnectOptions): Promise<Client>;
   /** Reads the latest value with a separate client. */
   valueOf(key: string): Promise<string | undefined>;
   lockedKeys(): Promise<string[]>;
@@ -22,31 +17,21 @@ export interface ClientFixture extends AsyncDisposable {
 
 export async function startClientFixture(
   options: ConnectOptions = {},
-  clusterOptions: PlaygroundOptions = {},
+  clusterOptions: Omit<PlaygroundOptions, "clock"> = {},
 ): Promise<ClientFixture> {
-  const clock = new ManualClock();
-  const cluster = await Playground.start({ stores: 3, dataMode: "txn", clock, seed: 1, ...clusterOptions });
   const calls: InterceptedCall[] = [];
-  const opened: Client[] = [];
-  const open = async (own: ConnectOptions = {}): Promise<Client> => {
-    const client = await clock.run(connect(cluster, own));
-    opened.push(client);
-    return client;
-  };
-  const client = await open({
+  const base = await startVirtualCluster({ dataMode: "txn", ...clusterOptions }, {
     ...options,
     interceptors: [(call, next) => {
       calls.push(call);
       return next(call);
     }, ...options.interceptors ?? []],
   });
-  const reader = await open();
+  const { clock } = base;
+  const reader = await base.open();
   return {
-    cluster,
-    clock,
-    client,
+    ...base,
     calls,
-    open,
     run: (promise) => clock.run(promise),
     async valueOf(key): Promise<string | undefined> {
       const snapshot = await clock.run(reader.snapshot());
@@ -60,10 +45,6 @@ export async function startClientFixture(
           .run(),
       );
       return replies.flatMap(({ locks }) => locks.map(({ key }) => new TextDecoder().decode(key))).sort();
-    },
-    async [Symbol.asyncDispose](): Promise<void> {
-      for (const one of opened) await clock.run(one.close());
-      await cluster.close();
     },
   };
 }

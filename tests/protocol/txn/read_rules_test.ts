@@ -13,10 +13,10 @@ import { ResolvedLocks } from "../../../src/txn/snapshot/snapshot_context.ts";
 import { ReadDetails } from "../../../src/txn/snapshot/read_details.ts";
 import { type Timestamp, timestampOf } from "../../../src/types.ts";
 import { bytes, text } from "../../helpers/fake_store.ts";
-import type { SentRequest } from "../../helpers/fake_regions.ts";
 import {
   COMMITTED,
   FOUND,
+  keysOf,
   LOCK_TS,
   locked,
   NOTHING,
@@ -26,10 +26,6 @@ import {
   START_MS,
 } from "./scripted_fixture.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
-
-function keysOf({ body }: SentRequest): string[] {
-  return (body as { keys: Uint8Array[] }).keys.map(text);
-}
 
 test("[TXN-141] [TXN-144] an empty value differs from a missing key, and both are cached", async () => {
   const { snapshot, clock, regions } = scriptedFixture(({ body }) => {
@@ -256,7 +252,7 @@ test("[TXN-155] context options of the wrong type are rejected", async () => {
 
 test("[TXN-154] ReadDetails counts attempts that fail or get a region error", async () => {
   const { snapshot, clock } = scriptedFixture(({ method }, round) => {
-    if (method === "KvBatchGet") throw new TikvError("connection", "away");
+    if (method === "KvBatchGet") throw new TikvError("connection", "unreachable");
     return round === 1 ? STALE : FOUND;
   });
   const details = new ReadDetails();

@@ -11,6 +11,7 @@ import { bytes, text } from "../../helpers/fake_store.ts";
 import {
   COMMITTED,
   FOUND,
+  keysOf,
   LOCK_TS,
   locked,
   NOTHING,
@@ -59,7 +60,7 @@ test("[T-51] [TXN-142] batchGet() retries all keys after a response-level lock, 
   const found = await clock.run((await snapshot()).batchGet(["a", "b", "c"]));
   assert.deepEqual([...found.values()].map(text), ["a!", "b!", "c!"]);
   const batches = regions.sent.filter(({ method }) => method === "KvBatchGet")
-    .map(({ body }) => (body as { keys: Uint8Array[] }).keys.map(text));
+    .map(keysOf);
   assert.deepEqual(batches, [["a", "b", "c"], ["a", "b", "c"], ["b"]]);
 });
 

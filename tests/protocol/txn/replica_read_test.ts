@@ -42,10 +42,7 @@ test('[TXN-150] [TXN-152] [REG-076] [CFG-033] "closest" matches the client\'s la
   assert.deepEqual(await routeWith({ replicaRead: "closest" }, CLIENT), closest);
   assert.deepEqual(
     await routeWith({ replicaRead: "closest", matchLabels: { zone: "b", rack: "1" } }, CLIENT),
-    {
-      ...closest,
-      labels: new Map([["zone", "b"], ["rack", "1"]]),
-    },
+    { ...closest, labels: new Map([["zone", "b"], ["rack", "1"]]) },
   );
   await assert.rejects(routeWith({ replicaRead: "closest" }), TypeError);
 });

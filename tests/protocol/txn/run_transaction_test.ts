@@ -243,7 +243,7 @@ test("a callback that never settles times out and releases its locks", async () 
 test("[T-18] [TXN-013] an abort rejects immediately during a wait, read or lock, and releases the locks", async () => {
   await using fixture = await startClientFixture();
   const { client, cluster, clock, run } = fixture;
-  const reason = new Error("the caller went away");
+  const reason = new Error("canceled");
   const bodies: Record<string, (txn: Transaction, abort: () => void) => Promise<unknown>> = {
     "while it waits for something else": (_, abort) => {
       abort();

@@ -24,7 +24,7 @@ import type { SnapshotDependencies } from "../../../src/txn/snapshot/snapshot_co
 import type { TxnSession } from "../../../src/txn/session.ts";
 import { type Timestamp, timestampOf } from "../../../src/types.ts";
 import { FakeRegions, type SentRequest } from "../../helpers/fake_regions.ts";
-import { bytes } from "../../helpers/fake_store.ts";
+import { bytes, text } from "../../helpers/fake_store.ts";
 
 /** Also records the options of each request. */
 export class Regions extends FakeRegions {
@@ -141,10 +141,7 @@ export function scriptedFixture(
       return new Operation("test", { deadline: Deadline.after(clock, timeoutMs), environment, observer });
     },
     snapshot: (options = {}) =>
-      openSnapshot(parts, {
-        ...defaultTsOf(options),
-        ...options,
-      }, {
+      openSnapshot(parts, { ...defaultTsOf(options), ...options }, {
         defaults: {},
         timestamp: () => Promise.reject(new Error("unexpected TSO request")),
       }),
@@ -174,4 +171,8 @@ export function pair(key: string, error?: KeyError): unknown {
   return error === undefined
     ? { key: bytes(key), value: bytes(`${key}!`), commitTs: 0n, error: undefined }
     : { key: bytes(""), value: bytes(""), commitTs: 0n, error };
+}
+
+export function keysOf({ body }: SentRequest): string[] {
+  return ((body as { keys?: Uint8Array[] }).keys ?? []).map(text);
 }

@@ -102,9 +102,7 @@ test("each attempt gets a new handle after the failed one is abandoned", async (
   assert.deepEqual(seen, [1, 2, 3]);
   assert.deepEqual(plans.map(({ isPessimistic }) => isPessimistic), [false, false, false]);
   assert.deepEqual(retries, ["write-conflict after 1", "write-conflict after 2"]);
-  assert.deepEqual(steps, [
-    ...["prepare 1", "abandon 1", "prepare 2", "abandon 2", "prepare 3", "finish 3"],
-  ]);
+  assert.deepEqual(steps, [...["prepare 1", "abandon 1", "prepare 2", "abandon 2", "prepare 3", "finish 3"]]);
 });
 
 const KINDS: Readonly<Record<string, boolean>> = {
@@ -181,7 +179,7 @@ test("retries stop within the timeout, with the last conflict as the cause", asy
 });
 
 test("[TXN-013] an abort interrupts both the callback and the backoff", async () => {
-  const reason = new Error("the caller went away");
+  const reason = new Error("canceled");
   const never = setUp();
   const whileRunning = new AbortController();
   await assert.rejects(

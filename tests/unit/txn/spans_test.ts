@@ -21,11 +21,7 @@ function recorder(): { readonly spans: Span[]; readonly tracer: TracerLike } {
       startSpan(name, options): SpanLike {
         const span: Span = { name, attributes: options?.attributes ?? {}, isError: false, ends: 0 };
         spans.push(span);
-        return {
-          setAttribute: () => {},
-          setStatus: () => span.isError = true,
-          end: () => void span.ends++,
-        };
+        return { setAttribute: () => {}, setStatus: () => span.isError = true, end: () => void span.ends++ };
       },
     },
   };

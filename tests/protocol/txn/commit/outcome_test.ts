@@ -50,11 +50,7 @@ const PATHS = [
   { name: "2PC", options: { commit: "2pc" }, method: "KvCommit" },
   { name: "async commit", options: { commit: "async" }, method: "KvPrewrite" },
   { name: "1PC", options: { commit: "1pc" }, method: "KvPrewrite", isOneRegion: true },
-  {
-    name: "2PC, pessimistic",
-    options: { commit: "2pc", mode: "pessimistic" },
-    method: "KvCommit",
-  },
+  { name: "2PC, pessimistic", options: { commit: "2pc", mode: "pessimistic" }, method: "KvCommit" },
   {
     name: "async commit, pessimistic",
     options: { commit: "async", mode: "pessimistic" },

@@ -37,14 +37,7 @@ async function startFixture(options: ClientOptions = {}, splitKeys = ["m"]): Pro
   const fixture = await startTxnFixture({ splitKeys });
   const { parts, txns } = await fixture.open(options);
   const run = <T>(work: Promise<T>): Promise<T> => fixture.clock.run(work, 120_000);
-  return {
-    ...fixture,
-    parts,
-    txns,
-    run,
-    all: async () => await run(txns.run(allOf, { timeoutMs: 60_000 })),
-    [Symbol.asyncDispose]: () => fixture[Symbol.asyncDispose](),
-  };
+  return { ...fixture, parts, txns, run, all: async () => await run(txns.run(allOf, { timeoutMs: 60_000 })) };
 }
 
 async function allOf(txn: Transaction): Promise<Record<string, string>> {

@@ -21,8 +21,7 @@ async function run(
   { clients, callers, calls, callbackMs, timeoutMs }: Load,
 ): Promise<{ failures: string[]; ofSerial: number }> {
   await using fixture = await startClientFixture();
-  const { clock, cluster } = fixture;
-  const sleep = (ms: number) => new Promise<void>((resolve) => clock.timer(ms, resolve));
+  const { clock, cluster, sleep } = fixture;
   const opened: Client[] = [];
   while (opened.length < clients) opened.push(await fixture.open());
   cluster.faults.add({ method: ["KvGet", "KvPrewrite", "KvPessimisticLock"] }, fault.delay(2));

@@ -70,10 +70,6 @@ test("overlapping scans from eight clients keep the p99 within three times that 
   assert.ok(p99Of(result) <= 3_000 * 64 / serial, `p99 ${p99Of(result)} ms`);
 });
 
-function sleep({ clock }: ClientFixture, ms: number): Promise<void> {
-  return new Promise((resolve) => clock.timer(ms, resolve));
-}
-
 function increment(client: Client, options?: TransactionOptions): Promise<bigint> {
   return client.transaction((txn) => txn.sub("", CODECS).increment("hot"), options);
 }
@@ -88,10 +84,10 @@ async function whileHot(work: (fixture: ClientFixture) => Promise<bigint | void>
     for (; !isDone; count++) await increment(client);
   });
   const [added] = await fixture.run(
-    Promise.all([sleep(fixture, 400).then(() => work(fixture)).finally(() => isDone = true), ...workers]),
+    Promise.all([fixture.sleep(400).then(() => work(fixture)).finally(() => isDone = true), ...workers]),
   );
   assert.equal(await fixture.run(increment(fixture.client)), count + (added ?? 0n) + 1n);
-  await fixture.run(sleep(fixture, 100));
+  await fixture.run(fixture.sleep(100));
   assert.deepEqual(await fixture.lockedKeys(), []);
 }
 
@@ -147,9 +143,9 @@ for (const conflict of ["written", "locked"] as const) {
         await rival.lock(["derived"]);
         rival.put("derived", "theirs");
         if (conflict === "written") await rival.commit();
-        else void sleep(fixture, 100).then(() => rival.commit());
+        else void fixture.sleep(100).then(() => rival.commit());
       });
-      await sleep(fixture, 200);
+      await fixture.sleep(200);
       assert.equal(
         await (await fixture.client.snapshot()).sub("", { value: codec.utf8 }).get("derived"),
         "theirs",
@@ -189,7 +185,7 @@ test("a queued call honors its signal and timeout without blocking the queue", (
   whileHot(async (fixture) => {
     const controller = new AbortController();
     const aborted = increment(fixture.client, { signal: controller.signal });
-    await sleep(fixture, 30);
+    await fixture.sleep(30);
     controller.abort(new RangeError("no longer needed"));
     await assert.rejects(aborted, RangeError);
     await rejectsKind(increment(fixture.client, { timeoutMs: 30 }), "timeout");
@@ -264,7 +260,7 @@ test("a lock call that waits for a key holds no later key", async () => {
   ];
   await run(holder.lock(["j"]));
   const waiting = waiter.lock(["q", "r", "j", "i", "k", "b", "a"]);
-  await run(sleep(fixture, 100));
+  await run(fixture.sleep(100));
   assert.deepEqual(await fixture.lockedKeys(), ["a", "b", "i", "j"]);
   await run(holder.lock(["k", "r"], { waitMs: 0 }));
   await run(Promise.all([holder.rollback(), waiting]));
@@ -285,7 +281,7 @@ for (const [isolation, outcome] of [["serializable", "write-conflict"], ["snapsh
     const startedAt = clock.now();
     const committing = writer.commit().then(() => "committed", (error: TikvError) => error.kind);
     // A current read is above the prewrite's min_commit_ts, so it cannot ignore the lock.
-    const reading = sleep(fixture, 50).then(() => reader.statement(() => reader.get("a"), { current: true }))
+    const reading = fixture.sleep(50).then(() => reader.statement(() => reader.get("a"), { current: true }))
       .finally(() => reader.rollback());
     assert.deepEqual(await run(Promise.all([committing, reading])), [outcome, undefined]);
     assert.ok(clock.now() - startedAt < 3_000);
@@ -306,8 +302,8 @@ test("a reader does not wait for the TTL of a lock that is gone while its primar
   cluster.faults.add({ method: "KvCheckTxnStatus", times: 1 }, fault.delay(100));
   const startedAt = clock.now();
   const failing = rejectsKind(loser.commit(), "write-conflict")
-    .then(() => sleep(fixture, 10)).then(() => rejectsKind(next.commit(), "write-conflict"));
-  await run(Promise.all([failing, sleep(fixture, 5).then(async () => (await client.snapshot()).get("z"))]));
+    .then(() => fixture.sleep(10)).then(() => rejectsKind(next.commit(), "write-conflict"));
+  await run(Promise.all([failing, fixture.sleep(5).then(async () => (await client.snapshot()).get("z"))]));
   assert.ok(cluster.calls.get("KvCheckTxnStatus") > 1, "the primary had no record");
   assert.ok(clock.now() - startedAt < 500, `${clock.now() - startedAt} ms`);
 });

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Lock resolution beyond the cases of `lock_table_test.ts`: background cleanup, async commit recovery
-// across splits, the status cache and GC.
+// Lock resolution beyond the cases of `lock_resolution_cases_test.ts`: background cleanup, async commit
+// recovery across splits, the status cache and GC.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -18,11 +18,12 @@ import { Transactions } from "../../../../src/txn/transactions.ts";
 import { MAX_TS, timestampOf } from "../../../../src/types.ts";
 import { LockCleaner } from "../../../../src/txn/locks/lock_cleaner.ts";
 import type { ResolveOptions } from "../../../../src/txn/locks/lock_resolver.ts";
-import { operationOn, type SentRequest } from "../../../helpers/fake_regions.ts";
-import { bytes, text } from "../../../helpers/fake_store.ts";
+import { operationOn } from "../../../helpers/fake_regions.ts";
+import { bytes } from "../../../helpers/fake_store.ts";
 import {
   COMMITTED,
   FOUND,
+  keysOf,
   LOCK_TS,
   locked,
   NOTHING,
@@ -45,10 +46,6 @@ function lockOf(key: string, init: MessageInitShape<typeof LockInfoSchema> = {})
     txnSize: 2n,
     ...init,
   });
-}
-
-function keysOf({ body }: SentRequest): string[] {
-  return ((body as { keys?: Uint8Array[] }).keys ?? []).map(text);
 }
 
 test("[TXN-164] [T-69] background ResolveLock keeps the reader's request source but not its resource group", async () => {
@@ -142,7 +139,7 @@ test("[TXN-164] beyond 256 background cleanups, readers resolve locks inline", a
   let isDone = false;
   await job(256, () => {
     isDone = true;
-    return Promise.reject(new TikvError("connection", "away"));
+    return Promise.reject(new TikvError("connection", "unreachable"));
   });
   assert.deepEqual([isDone, background.size], [true, 256]);
   // The failure is a warning, not a read error.

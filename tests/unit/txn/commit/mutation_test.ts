@@ -23,13 +23,7 @@ const ROWS: readonly Row[] = [
   ["a value of a locked key", "value", [], { lock: "exclusive" }, "put"],
   ["a value with presume-not-exists", "value", ["presume-not-exists"], {}, "insert"],
   ["a filtered value", "value", [], { isFiltered: true }, undefined],
-  [
-    "a filtered value of a locked key",
-    "value",
-    [],
-    { isFiltered: true, lock: "exclusive" },
-    "lock",
-  ],
+  ["a filtered value of a locked key", "value", [], { isFiltered: true, lock: "exclusive" }, "lock"],
   [
     "a filtered value of a share-locked key",
     "value",
@@ -39,13 +33,7 @@ const ROWS: readonly Row[] = [
   ],
   ["a delete", "tombstone", [], {}, "delete"],
   ["a filtered delete", "tombstone", [], { isFiltered: true }, undefined],
-  [
-    "a filtered delete of a locked key",
-    "tombstone",
-    [],
-    { isFiltered: true, lock: "exclusive" },
-    "lock",
-  ],
+  ["a filtered delete of a locked key", "tombstone", [], { isFiltered: true, lock: "exclusive" }, "lock"],
   ["a delete with presume-not-exists", "tombstone", ["presume-not-exists"], {}, "check-not-exists"],
   [
     "a delete of a new key with presume-not-exists",

@@ -100,7 +100,7 @@ test("[TXN-116] [T-70] an aborted or timed-out lock call releases its locks", as
     await clock.run(holder.lock(["z"]));
     const txn = await begin(fixture, client);
     const controller = new AbortController();
-    const reason = new Error("the caller went away");
+    const reason = new Error("canceled");
     const options = how === "abort" ? { signal: controller.signal } : { timeoutMs: 500 };
     const failing = txn.lock(["a", "z"], options);
     clock.timer(400, () => controller.abort(reason));

@@ -19,7 +19,7 @@ test("[TXN-113] a lock call queued behind another honors its own timeout and sig
   const beganAt = clock.now();
   const slow = txn.lock(["a"], { timeoutMs: 5_000 });
   const controller = new AbortController();
-  const reason = new Error("the caller went away");
+  const reason = new Error("canceled");
   clock.timer(200, () => controller.abort(reason));
   const late = assert.rejects(txn.lock(["b"], { timeoutMs: 300 }), TimeoutError).then(() => clock.now());
   const aborted = assert.rejects(txn.lock(["c"], { signal: controller.signal }), (error) => error === reason)

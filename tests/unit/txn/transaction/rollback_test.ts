@@ -47,10 +47,7 @@ test("[TXN-118] [TXN-119] a pessimistic rollback releases every lock before it r
   assert.deepEqual(new Set(releases.map(({ startVersion }) => startVersion)), new Set([txn.startTs]));
   assert.deepEqual(
     client.sent.filter(({ method }) => method !== "KVPessimisticRollback").map(({ method }) => method),
-    [
-      "KvScanLock",
-      "KvScanLock",
-    ],
+    ["KvScanLock", "KvScanLock"],
   );
 });
 
@@ -73,7 +70,7 @@ test("[TXN-118] [TXN-119] an aborted or timed-out rollback continues in the back
     await clock.run(txn.lock(["a"]));
     cluster.faults.add({ method: "KVPessimisticRollback" }, fault.dropRequest());
     const controller = new AbortController();
-    clock.timer(300, () => controller.abort(new Error("the caller went away")));
+    clock.timer(300, () => controller.abort(new Error("canceled")));
     const options = how === "abort" ? { signal: controller.signal } : { timeoutMs: 300 };
     // Resolves normally, because the caller could not act on the failure.
     await clock.run(txn.rollback(options));
