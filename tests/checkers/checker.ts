@@ -4,7 +4,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 
 /** A checker subprocess that reads one JSON history per line and writes one result per line. */
-export class Judge<History, Verdict> implements AsyncDisposable {
+export class Checker<History, PorcupineResult> implements AsyncDisposable {
   readonly #child: ChildProcessWithoutNullStreams;
   readonly #lines: AsyncIterator<string>;
   readonly #ended: Promise<void>;
@@ -22,11 +22,11 @@ export class Judge<History, Verdict> implements AsyncDisposable {
   }
 
   /** Checks one history. Calls must not overlap. */
-  async ask(history: History): Promise<Verdict> {
+  async request(history: History): Promise<PorcupineResult> {
     this.#child.stdin.write(`${JSON.stringify(history)}\n`);
     const { done, value } = await this.#lines.next();
     if (done === true) throw new Error(`The checker has exited: ${this.#stderr}`);
-    return JSON.parse(value) as Verdict;
+    return JSON.parse(value) as PorcupineResult;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

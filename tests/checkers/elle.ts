@@ -5,8 +5,8 @@ import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { goProgram, type NativeProgram } from "../../tools/native_programs.ts";
 import type { TxnRecord } from "../simulation/history.ts";
-import type { Look } from "../simulation/appends.ts";
-import { Judge } from "./checker.ts";
+import type { ListAccess } from "../simulation/appends.ts";
+import { Checker } from "./checker.ts";
 
 /** A read of a list, or an append if `append` is set. */
 export interface ListStep {
@@ -17,23 +17,23 @@ export interface ListStep {
 
 export interface ListTransaction {
   /** `info` means undetermined. */
-  readonly fate: "ok" | "fail" | "info";
-  readonly looks: readonly ListStep[];
+  readonly outcome: "ok" | "fail" | "info";
+  readonly ops: readonly ListStep[];
 }
 
-export interface ListVerdict {
+export interface ElleResult {
   readonly transactions: number;
   /** Names of the detected anomalies that the consistency model forbids. */
   readonly anomalies: readonly string[];
 }
 
-export class Elle extends Judge<unknown, ListVerdict> {
-  judge(
+export class Elle extends Checker<unknown, ElleResult> {
+  check(
     name: string,
     transactions: readonly ListTransaction[],
     model: "snapshot-isolation" | "serializable" = "snapshot-isolation",
-  ): Promise<ListVerdict> {
-    return this.ask({ name, model, transactions });
+  ): Promise<ElleResult> {
+    return this.request({ name, model, transactions });
   }
 }
 
@@ -45,16 +45,16 @@ export async function elleProgram(): Promise<NativeProgram> {
 }
 
 /** Groups list accesses by transaction, in Elle's format. */
-export function listTransactions(looks: readonly Look[]): ListTransaction[] {
+export function listTransactions(ops: readonly ListAccess[]): ListTransaction[] {
   const steps = new Map<TxnRecord, ListStep[]>();
-  for (const { txn, list, seen, appends } of looks) {
+  for (const { txn, list, seen, appends } of ops) {
     const all = steps.get(txn) ?? [];
     steps.set(txn, all);
     all.push({ list, seen });
     if (appends) all.push({ list, append: txn.id });
   }
-  return [...steps].map(([{ what, fate }, all]) => ({
-    fate: what === "snapshot" || fate === "committed" ? "ok" : fate === "failed" ? "fail" : "info",
-    looks: all,
+  return [...steps].map(([{ what, outcome }, all]) => ({
+    outcome: what === "snapshot" || outcome === "committed" ? "ok" : outcome === "failed" ? "fail" : "info",
+    ops: all,
   }));
 }

@@ -14,25 +14,25 @@ const path = program.state === "absent" ? "" : program.path;
 if (program.state === "absent") console.error(`SKIPPED, NOT PASSED: Porcupine checks: ${program.reason}`);
 
 test("Porcupine finds raw get, put and compare-and-swap linearizable under faults", options, async () => {
-  await using judge = new Porcupine(path);
-  let judged = 0;
+  await using checker = new Porcupine(path);
+  let checked = 0;
   let unknown = 0;
   let undecided = 0;
-  const isGate = await forEachSeed(10, async (seed) => {
+  const isDefaultSeeds = await forEachSeed(10, async (seed) => {
     const operations = await rawHistory(seed, { steps: 40 });
-    const verdict = await judge.judge(`seed ${seed}`, operations);
-    judged += verdict.operations;
+    const result = await checker.check(`seed ${seed}`, operations);
+    checked += result.operations;
     unknown += operations.filter((one) => one.return === undefined).length;
-    for (const key of verdict.illegal) {
+    for (const key of result.illegal) {
       console.error(operations.filter((one) => one.key === key).map((one) => JSON.stringify(one)).join("\n"));
     }
-    assert.deepEqual(verdict.illegal, []);
-    undecided += verdict.undecided.length;
+    assert.deepEqual(result.illegal, []);
+    undecided += result.undecided.length;
   });
   console.log(
-    `porcupine: ${judged} operations, ${unknown} undetermined, ${undecided} keys undecided`,
+    `porcupine: ${checked} operations, ${unknown} undetermined, ${undecided} keys undecided`,
   );
-  if (isGate) assert.ok(judged > 1_500 && unknown > 0 && undecided === 0);
+  if (isDefaultSeeds) assert.ok(checked > 1_500 && unknown > 0 && undecided === 0);
 });
 
 /** Legal and illegal histories, to detect a checker that accepts everything. */
@@ -84,8 +84,8 @@ const HISTORIES: Readonly<Record<string, readonly [isLegal: boolean, ...operatio
 
 for (const [name, [isLegal, ...operations]] of Object.entries(HISTORIES)) {
   test(`Porcupine ${isLegal ? "accepts" : "rejects"} ${name}`, options, async () => {
-    await using judge = new Porcupine(path);
-    const { illegal } = await judge.judge(name, operations);
+    await using checker = new Porcupine(path);
+    const { illegal } = await checker.check(name, operations);
     assert.deepEqual(illegal, isLegal ? [] : ["k"]);
   });
 }

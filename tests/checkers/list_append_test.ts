@@ -6,10 +6,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runAppends } from "../simulation/appends.ts";
 import { History } from "../simulation/history.ts";
-import { settleFates } from "../simulation/recorded.ts";
+import { resolveOutcomes } from "../simulation/recorded.ts";
 import { forEachSeed } from "../simulation/seeds.ts";
 import { simulate } from "../simulation/simulation.ts";
-import { Tally } from "../simulation/workers.ts";
+import { OutcomeStats } from "../simulation/workers.ts";
 import { Elle, elleProgram, type ListTransaction, listTransactions } from "./elle.ts";
 
 const program = await elleProgram();
@@ -21,34 +21,34 @@ test(
   "Elle finds no snapshot isolation anomaly in list-append transactions under faults",
   options,
   async () => {
-    await using judge = new Elle(path);
-    const tally = new Tally();
-    let judged = 0;
-    const isGate = await forEachSeed(10, async (seed) => {
+    await using checker = new Elle(path);
+    const stats = new OutcomeStats();
+    let checked = 0;
+    const isDefaultSeeds = await forEachSeed(10, async (seed) => {
       let transactions: readonly ListTransaction[] = [];
       await simulate(seed, {}, async (sim) => {
         const history = new History();
-        const looks = await runAppends(sim, { history, tally, isHot: seed % 4 === 0 });
+        const ops = await runAppends(sim, { history, stats, isHot: seed % 4 === 0 });
         return async () => {
-          await settleFates(sim, history);
-          transactions = listTransactions(looks);
+          await resolveOutcomes(sim, history);
+          transactions = listTransactions(ops);
         };
       });
-      const verdict = await judge.judge(`seed ${seed}`, transactions);
-      judged += verdict.transactions;
-      if (verdict.anomalies.length > 0) {
+      const result = await checker.check(`seed ${seed}`, transactions);
+      checked += result.transactions;
+      if (result.anomalies.length > 0) {
         console.error(transactions.map((one) => JSON.stringify(one)).join("\n"));
       }
-      assert.deepEqual(verdict.anomalies, []);
+      assert.deepEqual(result.anomalies, []);
     });
-    console.log(`Elle: ${judged} transactions, ${tally}`);
-    if (isGate) assert.ok(judged > 300 && tally.share > 0.15);
+    console.log(`Elle: ${checked} transactions, ${stats}`);
+    if (isDefaultSeeds) assert.ok(checked > 300 && stats.commitRatio > 0.15);
   },
 );
 
-const read = (list: string, ...seen: number[]): ListTransaction["looks"][number] => ({ list, seen });
-const append = (list: string, value: number): ListTransaction["looks"][number] => ({ list, append: value });
-const ok = (...looks: ListTransaction["looks"]): ListTransaction => ({ fate: "ok", looks });
+const read = (list: string, ...seen: number[]): ListTransaction["ops"][number] => ({ list, seen });
+const append = (list: string, value: number): ListTransaction["ops"][number] => ({ list, append: value });
+const ok = (...ops: ListTransaction["ops"]): ListTransaction => ({ outcome: "ok", ops });
 
 /** Legal and illegal histories, to detect a checker that accepts everything. */
 const HISTORIES: Readonly<Record<string, readonly [isLegal: boolean, ...transactions: ListTransaction[]]>> = {
@@ -72,10 +72,10 @@ const HISTORIES: Readonly<Record<string, readonly [isLegal: boolean, ...transact
     ok(read("a"), read("b", 2)),
     ok(read("a", 1), read("b", 2)),
   ],
-  "a read of an aborted write": [false, { fate: "fail", looks: [append("a", 1)] }, ok(read("a", 1))],
+  "a read of an aborted write": [false, { outcome: "fail", ops: [append("a", 1)] }, ok(read("a", 1))],
   "a read of an undetermined write": [
     true,
-    { fate: "info", looks: [append("a", 1)] },
+    { outcome: "info", ops: [append("a", 1)] },
     ok(read("a", 1)),
   ],
   "write skew under snapshot isolation only": [
@@ -88,11 +88,11 @@ const HISTORIES: Readonly<Record<string, readonly [isLegal: boolean, ...transact
 
 for (const [name, [isLegal, ...transactions]] of Object.entries(HISTORIES)) {
   test(`Elle ${isLegal ? "accepts" : "rejects"} ${name}`, options, async () => {
-    await using judge = new Elle(path);
-    const { anomalies } = await judge.judge(name, transactions);
+    await using checker = new Elle(path);
+    const { anomalies } = await checker.check(name, transactions);
     assert.equal(anomalies.length === 0, isLegal, anomalies.join());
     const isSkew = name.includes("write skew");
-    const serial = await judge.judge(name, transactions, "serializable");
+    const serial = await checker.check(name, transactions, "serializable");
     assert.equal(serial.anomalies.length === 0, isLegal && !isSkew, serial.anomalies.join());
   });
 }

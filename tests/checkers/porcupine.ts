@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Checks raw histories for linearizability with Porcupine.
 
-import { Judge } from "./checker.ts";
+import { Checker } from "./checker.ts";
 
 /** An operation on one key. An undefined value means that the key does not exist. */
 export interface RawOperation {
@@ -18,7 +18,7 @@ export interface RawOperation {
   readonly return?: number | undefined;
 }
 
-export interface Verdict {
+export interface PorcupineResult {
   readonly name: string;
   readonly operations: number;
   /** Keys whose history is not linearizable. */
@@ -27,8 +27,8 @@ export interface Verdict {
   readonly undecided: readonly string[];
 }
 
-export class Porcupine extends Judge<unknown, Verdict> {
-  judge(name: string, operations: readonly RawOperation[]): Promise<Verdict> {
-    return this.ask({ name, operations });
+export class Porcupine extends Checker<unknown, PorcupineResult> {
+  check(name: string, operations: readonly RawOperation[]): Promise<PorcupineResult> {
+    return this.request({ name, operations });
   }
 }

@@ -4,7 +4,7 @@
 import { utf8Decode } from "../../src/bytes/utf8.ts";
 import { TikvError, UndeterminedError } from "../../src/errors.ts";
 import type { Interceptor } from "../../src/observe/interceptor.ts";
-import { type SimClient, simulate, type Simulation, Vanished } from "../simulation/simulation.ts";
+import { ClientCrashed, type SimClient, simulate, type Simulation } from "../simulation/simulation.ts";
 import type { RawOperation } from "./porcupine.ts";
 
 const KEYS = ["b", "g", "k", "r"];
@@ -75,7 +75,7 @@ export async function read({ sim, client, seen }: Step, key: string): Promise<Ra
     seen.set(key, found);
     return [{ key, kind: "get", found, call, return: sim.tick() }];
   } catch (error) {
-    fateOf(sim, error);
+    classifyError(sim, error);
     return [];
   }
 }
@@ -93,7 +93,7 @@ async function write({ sim, client, sent, seen }: Step, key: string, value: stri
     seen.set(key, value);
     return [{ ...one, return: sim.tick() }, ...again()];
   } catch (error) {
-    return fateOf(sim, error) === "unknown" ? [one, ...again()] : [];
+    return classifyError(sim, error) === "unknown" ? [one, ...again()] : [];
   }
 }
 
@@ -108,15 +108,15 @@ async function swap({ sim, client, seen }: Step, key: string, value: string): Pr
     seen.set(key, isSwapped ? value : found);
     return [{ ...one, found, isSwapped, return: sim.tick() }];
   } catch (error) {
-    return fateOf(sim, error) === "unknown" ? [one] : [];
+    return classifyError(sim, error) === "unknown" ? [one] : [];
   }
 }
 
 /** Classifies a write error. Every kind except "undetermined" guarantees that the write was not applied. */
-function fateOf({ hasBrokenAnswers }: Simulation, error: unknown): "unknown" | "failed" {
-  if (error instanceof Vanished || error instanceof UndeterminedError) return "unknown";
+function classifyError({ hasCorruptResponses }: Simulation, error: unknown): "unknown" | "failed" {
+  if (error instanceof ClientCrashed || error instanceof UndeterminedError) return "unknown";
   if (TikvError.is(error) && EXPECTED_KINDS.has(error.kind)) return "failed";
-  if (hasBrokenAnswers && TikvError.is(error) && error.kind === "protocol") return "failed";
+  if (hasCorruptResponses && TikvError.is(error) && error.kind === "protocol") return "failed";
   throw error;
 }
 

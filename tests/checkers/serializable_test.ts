@@ -13,7 +13,7 @@ import { clusterControl } from "../contract/cluster_control.ts";
 import { restartStores } from "../contract/process_control.ts";
 import { until } from "../helpers/until.ts";
 import {
-  type Findings,
+  type CheckResult,
   MixedWorkload,
   simulateMixed,
   TRANSACTIONS_PER_SEED,
@@ -28,19 +28,19 @@ const { TIKV_CLUSTER_DIR: folder, TIKV_TRANSACTIONS: transactions = "5000" } = e
 const ROUND = 250;
 
 /** Accumulates the results of both checkers. */
-class Verdicts {
+class CheckerResults {
   attempts = 0;
   committed = 0;
   lockedAhead = 0;
   readonly byReplay: string[] = [];
   readonly byElle: string[] = [];
 
-  async add(elle: Elle, { anomalies, lists, attempts, committed, lockedAhead }: Findings): Promise<void> {
+  async add(elle: Elle, { anomalies, lists, attempts, committed, lockedAhead }: CheckResult): Promise<void> {
     this.attempts += attempts;
     this.committed += committed;
     this.lockedAhead += lockedAhead;
     this.byReplay.push(...anomalies);
-    this.byElle.push(...(await elle.judge("mixed workload", lists, "serializable")).anomalies);
+    this.byElle.push(...(await elle.check("mixed workload", lists, "serializable")).anomalies);
   }
 
   assertNone(): void {
@@ -62,26 +62,26 @@ class Verdicts {
 
 test("simulated serializable transactions have no anomaly", options, async () => {
   await using elle = new Elle(path);
-  const verdicts = new Verdicts();
+  const results = new CheckerResults();
   let calls = 0;
   await forEachSeed(1, async (seed) => {
-    await verdicts.add(elle, await simulateMixed(seed, "serializable"));
+    await results.add(elle, await simulateMixed(seed, "serializable"));
     calls += TRANSACTIONS_PER_SEED;
-    verdicts.assertNone();
+    results.assertNone();
   }, { differByRuntime: true });
-  console.log(`serializable: ${calls} transactions, ${verdicts}`);
-  assert.ok(verdicts.committed > calls / 10);
+  console.log(`serializable: ${calls} transactions, ${results}`);
+  assert.ok(results.committed > calls / 10);
 });
 
 test("both checkers find anomalies in the same simulation under snapshot isolation", options, async () => {
   await using elle = new Elle(path);
-  const verdicts = new Verdicts();
-  for (let seed = 2; seed < 12 && !verdicts.byElle.includes("G2-item"); seed++) {
-    await verdicts.add(elle, await simulateMixed(seed, "snapshot"));
+  const results = new CheckerResults();
+  for (let seed = 2; seed < 12 && !results.byElle.includes("G2-item"); seed++) {
+    await results.add(elle, await simulateMixed(seed, "snapshot"));
   }
-  console.log(`snapshot isolation: ${verdicts}`);
-  verdicts.assertBothFind();
-  assert.ok(verdicts.byElle.includes("G2-item"), "Elle finds write skew");
+  console.log(`snapshot isolation: ${results}`);
+  results.assertBothFind();
+  assert.ok(results.byElle.includes("G2-item"), "Elle finds write skew");
 });
 
 if (folder) {
@@ -89,9 +89,9 @@ if (folder) {
     "serializable transactions have no anomaly while stores are killed and leaders move",
     options,
     async () => {
-      const verdicts = await runOnCluster(new LocalCluster(folder), "serializable", Number(transactions));
-      verdicts.assertNone();
-      assert.ok(verdicts.committed > Number(transactions) / 2);
+      const results = await runOnCluster(new LocalCluster(folder), "serializable", Number(transactions));
+      results.assertNone();
+      assert.ok(results.committed > Number(transactions) / 2);
     },
   );
 
@@ -108,7 +108,7 @@ async function runOnCluster(
   cluster: LocalCluster,
   isolation: TransactionIsolation,
   count: number,
-): Promise<Verdicts> {
+): Promise<CheckerResults> {
   const connectOptions = { mode: "txn", apiVersion: cluster.spec.apiVersion === "v2" ? 2 : 1 } as const;
   const { split, merge, moveLeader } = clusterControl(cluster.pdAddresses, connectOptions);
   assert.ok(split && merge && moveLeader);
@@ -116,7 +116,7 @@ async function runOnCluster(
   await using other = await connect(cluster.pdAddresses, { ...connectOptions, timeoutMs: 60_000 });
   await using elle = new Elle(path);
   const random = new SeededRandom(Number(env.TIKV_SEED ?? 1));
-  const verdicts = new Verdicts();
+  const results = new CheckerResults();
   const faults = { kills: 0, transfers: 0, merges: 0 };
   for (let round = 0; round * ROUND < count; round++) {
     const prefix = `serializable/${(await client.snapshot()).ts}/`;
@@ -155,10 +155,10 @@ async function runOnCluster(
     } finally {
       await restartStores(cluster);
     }
-    await verdicts.add(elle, await workload.check(client));
-    console.log(`round ${round + 1}: ${verdicts}; ${JSON.stringify(faults)}`);
+    await results.add(elle, await workload.check(client));
+    console.log(`round ${round + 1}: ${results}; ${JSON.stringify(faults)}`);
   }
-  console.log(`${isolation} on TiKV: ${count} transactions, ${verdicts}; ${JSON.stringify(faults)}`);
+  console.log(`${isolation} on TiKV: ${count} transactions, ${results}; ${JSON.stringify(faults)}`);
   assert.ok(faults.transfers > 0 && faults.kills > 0);
-  return verdicts;
+  return results;
 }

@@ -2,22 +2,22 @@
 // The points at which a client can crash during a transaction, with the resulting locks and outcome.
 
 import { fault, type FaultRule } from "../../src/playground/mod.ts";
-import type { SeenLock } from "./locks.ts";
+import type { SeenLock } from "./our_client.ts";
 import type { Pair } from "./pair.ts";
-import type { BeginWith, TxnClientDriver } from "./txn_client.ts";
+import type { DriverBeginOptions, TxnClientDriver } from "./txn_client.ts";
 
 /** A crash point. `a`, `m` and `t` are in separate regions, and `a` is the primary. */
-export interface Abandoned {
+export interface CrashPoint {
   readonly name: string;
-  readonly begin: BeginWith;
+  readonly begin: DriverBeginOptions;
   /** The keys to write. A pessimistic transaction locks them first. */
   readonly names: readonly string[];
   /** The call that the client makes last. */
   readonly end: "commit" | "rollback" | "none";
   /** Requests that are dropped. */
-  readonly lost?: readonly (readonly [method: string, names: readonly string[]])[];
+  readonly lostRequests?: readonly (readonly [method: string, names: readonly string[]])[];
   /** Requests that are executed, but whose responses are dropped. */
-  readonly unanswered?: readonly (readonly [method: string, names: readonly string[]])[];
+  readonly lostResponses?: readonly (readonly [method: string, names: readonly string[]])[];
   /** The locks that remain after the crash. */
   readonly left: Readonly<Record<string, SeenLock["kind"]>>;
   /** The value that later readers must see in every key. */
@@ -29,94 +29,94 @@ const PUTS = { a: "put", m: "put", t: "put" } as const;
 
 function after(
   name: string,
-  fields: Omit<Abandoned, "name" | "names" | "end"> & Partial<Abandoned>,
-): Abandoned {
+  fields: Omit<CrashPoint, "name" | "names" | "end"> & Partial<CrashPoint>,
+): CrashPoint {
   return { name, names: ALL, end: "commit", ...fields };
 }
 
 /** Crash points common to optimistic and pessimistic transactions. */
-function ofBothModes(mode: "optimistic" | "pessimistic"): readonly Abandoned[] {
+function ofBothModes(mode: "optimistic" | "pessimistic"): readonly CrashPoint[] {
   const isPessimistic = mode === "pessimistic";
-  const unwritten = (...names: readonly string[]): Abandoned["left"] =>
+  const unwritten = (...names: readonly string[]): CrashPoint["left"] =>
     isPessimistic ? Object.fromEntries(names.map((name) => [name, "pessimistic"])) : {};
   return [
     after(`${mode}, 2PC: only the primary is prewritten`, {
       begin: { mode, commit: "2pc" },
-      lost: [["KvPrewrite", ["m", "t"]]],
+      lostRequests: [["KvPrewrite", ["m", "t"]]],
       left: { a: "put", ...unwritten("m", "t") },
       outcome: "old",
     }),
     after(`${mode}, 2PC: only the secondaries are prewritten`, {
       begin: { mode, commit: "2pc" },
-      lost: [["KvPrewrite", ["a"]]],
+      lostRequests: [["KvPrewrite", ["a"]]],
       left: { ...unwritten("a"), m: "put", t: "put" },
       outcome: "old",
     }),
     after(`${mode}, 2PC: all keys are prewritten`, {
       begin: { mode, commit: "2pc" },
-      lost: [["KvCommit", ["a"]]],
+      lostRequests: [["KvCommit", ["a"]]],
       left: PUTS,
       outcome: "old",
     }),
     after(`${mode}, 2PC: the primary is committed`, {
       begin: { mode, commit: "2pc" },
-      lost: [["KvCommit", ["m", "t"]]],
+      lostRequests: [["KvCommit", ["m", "t"]]],
       left: { m: "put", t: "put" },
       outcome: "new",
     }),
     after(`${mode}, 2PC: the primary is committed, its response is lost`, {
       begin: { mode, commit: "2pc" },
-      unanswered: [["KvCommit", ["a"]]],
+      lostResponses: [["KvCommit", ["a"]]],
       left: { m: "put", t: "put" },
       outcome: "new",
     }),
     after(`${mode}, async commit: a secondary is missing`, {
       begin: { mode, commit: "async" },
-      lost: [["KvPrewrite", ["m"]]],
+      lostRequests: [["KvPrewrite", ["m"]]],
       left: { a: "put", ...unwritten("m"), t: "put" },
       outcome: "old",
     }),
     after(`${mode}, async commit: the primary is missing`, {
       begin: { mode, commit: "async" },
-      lost: [["KvPrewrite", ["a"]]],
+      lostRequests: [["KvPrewrite", ["a"]]],
       left: { ...unwritten("a"), m: "put", t: "put" },
       outcome: "old",
     }),
     after(`${mode}, async commit: all keys are prewritten, a response is lost`, {
       begin: { mode, commit: "async" },
-      unanswered: [["KvPrewrite", ["t"]]],
+      lostResponses: [["KvPrewrite", ["t"]]],
       left: PUTS,
       outcome: "new",
     }),
     after(`${mode}, async commit: all keys are prewritten, none is committed`, {
       begin: { mode, commit: "async" },
-      lost: [["KvCommit", ALL]],
+      lostRequests: [["KvCommit", ALL]],
       left: PUTS,
       outcome: "new",
     }),
     after(`${mode}, async commit: only the secondaries are committed`, {
       begin: { mode, commit: "async" },
-      lost: [["KvCommit", ["a"]]],
+      lostRequests: [["KvCommit", ["a"]]],
       left: { a: "put" },
       outcome: "new",
     }),
     after(`${mode}, async commit: only the primary is committed`, {
       begin: { mode, commit: "async" },
-      lost: [["KvCommit", ["m", "t"]]],
+      lostRequests: [["KvCommit", ["m", "t"]]],
       left: { m: "put", t: "put" },
       outcome: "new",
     }),
     after(`${mode}, 1PC: the request is lost`, {
       begin: { mode, commit: "1pc" },
       names: ["a"],
-      lost: [["KvPrewrite", ["a"]]],
+      lostRequests: [["KvPrewrite", ["a"]]],
       left: unwritten("a"),
       outcome: "old",
     }),
     after(`${mode}, 1PC: the response is lost`, {
       begin: { mode, commit: "1pc" },
       names: ["a"],
-      unanswered: [["KvPrewrite", ["a"]]],
+      lostResponses: [["KvPrewrite", ["a"]]],
       left: {},
       outcome: "new",
     }),
@@ -125,29 +125,29 @@ function ofBothModes(mode: "optimistic" | "pessimistic"): readonly Abandoned[] {
 
 /** Enough keys for region-wide lock resolution, in two regions. */
 const MANY = Array.from({ length: 60 }, (_, i) => `${i < 30 ? "a" : "m"}${String(i).padStart(2, "0")}`);
-const MANY_PUTS: Abandoned["left"] = Object.fromEntries(MANY.map((name) => [name, "put"]));
+const MANY_PUTS: CrashPoint["left"] = Object.fromEntries(MANY.map((name) => [name, "put"]));
 
-export const ABANDONED: readonly Abandoned[] = [
+export const CRASH_POINTS: readonly CrashPoint[] = [
   ...ofBothModes("optimistic"),
   ...ofBothModes("pessimistic"),
   after("60 keys, 2PC: all keys are prewritten", {
     begin: { commit: "2pc" },
     names: MANY,
-    lost: [["KvCommit", ["a00"]]],
+    lostRequests: [["KvCommit", ["a00"]]],
     left: MANY_PUTS,
     outcome: "old",
   }),
   after("60 keys, 2PC: the region of the primary is committed", {
     begin: { commit: "2pc" },
     names: MANY,
-    lost: [["KvCommit", ["m30"]]],
+    lostRequests: [["KvCommit", ["m30"]]],
     left: Object.fromEntries(MANY.filter((name) => name >= "m").map((name) => [name, "put"])),
     outcome: "new",
   }),
   after("60 keys, async commit: all keys are prewritten, none is committed", {
     begin: { commit: "async" },
     names: MANY,
-    lost: [["KvCommit", ["a00", "m30"]]],
+    lostRequests: [["KvCommit", ["a00", "m30"]]],
     left: MANY_PUTS,
     outcome: "new",
   }),
@@ -160,14 +160,14 @@ export const ABANDONED: readonly Abandoned[] = [
   after("pessimistic: only the primary is locked", {
     begin: { mode: "pessimistic" },
     end: "none",
-    lost: [["KvPessimisticLock", ["m", "t"]]],
+    lostRequests: [["KvPessimisticLock", ["m", "t"]]],
     left: { a: "pessimistic" },
     outcome: "old",
   }),
   after("pessimistic: only the primary's lock is rolled back", {
     begin: { mode: "pessimistic" },
     end: "rollback",
-    lost: [["KVPessimisticRollback", ["m", "t"]]],
+    lostRequests: [["KVPessimisticRollback", ["m", "t"]]],
     left: { m: "pessimistic", t: "pessimistic" },
     outcome: "old",
   }),
@@ -176,10 +176,10 @@ export const ABANDONED: readonly Abandoned[] = [
 /** Runs the transaction up to its crash point, which is reached once every returned rule has a hit. */
 export function abandon(
   client: TxnClientDriver,
-  { begin, names, end, lost = [], unanswered = [] }: Abandoned,
+  { begin, names, end, lostRequests = [], lostResponses = [] }: CrashPoint,
   { key, pair }: { key(name: string): string; readonly pair: Pair },
 ): { readonly rules: readonly FaultRule[] } {
-  const rules = [[lost, fault.dropRequest()] as const, [unanswered, fault.dropReply()] as const]
+  const rules = [[lostRequests, fault.dropRequest()] as const, [lostResponses, fault.dropReply()] as const]
     .flatMap(([which, effect]) =>
       which.flatMap(([method, hit]) =>
         hit.map((name) => {

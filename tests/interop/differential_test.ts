@@ -10,7 +10,7 @@ import { hex } from "../../src/bytes/hex.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { goProgram } from "../../tools/native_programs.ts";
 import { clusterActions, runGoSession } from "./go_session.ts";
-import { type Answered, type ClusterChanges, runWorkload } from "./workload.ts";
+import { assertSameResults, type CallResult, type ClusterChanges, runWorkload } from "./workload.ts";
 
 type Api = "v1" | "v1ttl" | "v2";
 
@@ -35,7 +35,7 @@ if (program.state === "absent") {
           throughClientGo(program.path, api, seed),
           throughThisClient(api, seed),
         ]);
-        assertAlike(theirs, ours, seed);
+        assertSameResults(theirs, ours, { seed, calls: CALLS, file: "differential_test.ts" });
       });
     }
   }
@@ -46,27 +46,14 @@ if (program.state === "absent") {
         { timeout: LIMIT_MS },
         async () => {
           const [theirs, ours] = await onServers(program.path, servers, seed);
-          assertAlike(theirs, ours, seed);
+          assertSameResults(theirs, ours, { seed, calls: CALLS, file: "differential_test.ts" });
         },
       );
     }
   }
 }
 
-function assertAlike(theirs: readonly Answered[], ours: readonly Answered[], seed: number): void {
-  const replay = `replay with: TIKV_SEED=${seed} deno test -A tests/interop/differential_test.ts`;
-  for (const [i, line] of ours.entries()) {
-    const other = theirs[i];
-    if (line.call === other?.call && line.answer === other.answer) continue;
-    assert.fail(
-      `call ${i} differs\n  this client: ${line.call} → ${line.answer}\n  client-go:   ${other?.call} → ${other?.answer}\n  ${replay}`,
-    );
-  }
-  assert.equal(theirs.length, ours.length, replay);
-  assert.equal(ours.length > CALLS / 2, true, "the history has fewer calls than it should");
-}
-
-async function throughClientGo(path: string, api: Api, seed: number): Promise<Answered[]> {
+async function throughClientGo(path: string, api: Api, seed: number): Promise<CallResult[]> {
   await using cluster = await Playground.start({
     stores: 3,
     apiVersion: api,
@@ -80,16 +67,16 @@ async function goHistory(
   path: string,
   args: readonly string[],
   { seed, cluster }: { readonly seed: number; readonly cluster?: Playground },
-): Promise<Answered[]> {
+): Promise<CallResult[]> {
   const actions = cluster === undefined ? {} : clusterActions(cluster);
   const all = ["workload", ...args, "--seed", String(seed), "--calls", String(CALLS)];
   const { lines, stderr } = await runGoSession(path, all, { actions, limitMs: LIMIT_MS });
   const last = lines.at(-1);
   assert.equal(last?.["ok"], true, `client-go did not finish: ${JSON.stringify(last)} ${stderr}`);
-  return lines.slice(0, -1) as unknown as Answered[];
+  return lines.slice(0, -1) as unknown as CallResult[];
 }
 
-async function throughThisClient(api: Api, seed: number): Promise<Answered[]> {
+async function throughThisClient(api: Api, seed: number): Promise<CallResult[]> {
   await using cluster = await Playground.start({
     stores: 3,
     apiVersion: api,
@@ -105,7 +92,7 @@ async function throughThisClient(api: Api, seed: number): Promise<Answered[]> {
 }
 
 /** Runs the clients in turn, clearing the key range before each. */
-async function onServers(path: string, pd: string, seed: number): Promise<[Answered[], Answered[]]> {
+async function onServers(path: string, pd: string, seed: number): Promise<[CallResult[], CallResult[]]> {
   await using client = await connect(pd.split(","), { apiVersion: "v1ttl" });
   await client.raw.deleteRange({ start: "k", end: "l" });
   const theirs = await goHistory(path, ["--pd", pd, "--api", "v1ttl", "--control", "pd"], { seed });

@@ -5,13 +5,13 @@ import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { hex, parseHex } from "../../src/bytes/hex.ts";
 import {
-  type BeginWith,
   type Committed,
+  type DriverBeginOptions,
+  DriverError,
+  type DriverLockOptions,
+  type DriverScanOptions,
   type Entries,
   type Found,
-  type LockWith,
-  Refused,
-  type ScanWith,
   type SnapshotDriver,
   type TxnClientDriver,
   type TxnDriver,
@@ -92,7 +92,7 @@ export class GoClient implements TxnClientDriver {
     return BigInt(String(await this.call("timestamp")));
   }
 
-  async begin(options: BeginWith & { readonly pipelined?: boolean } = {}): Promise<GoTxn> {
+  async begin(options: DriverBeginOptions & { readonly pipelined?: boolean } = {}): Promise<GoTxn> {
     const { mode, commit = "2pc", causal, startTs, failsOnLock, strict, pipelined } = options;
     const txn = `t${++this.#txns}`;
     const started = await this.call("begin", {
@@ -136,7 +136,7 @@ export class GoClient implements TxnClientDriver {
     const error = line["error"] as Readonly<Record<string, unknown>> | undefined;
     if (error === undefined) pending?.resolve(line["result"]);
     else if (error["kind"] === "panic") pending?.reject(new Error(String(error["message"])));
-    else pending?.reject(new Refused(String(error["kind"]), String(error["message"]), error));
+    else pending?.reject(new DriverError(String(error["kind"]), String(error["message"]), error));
   }
 }
 
@@ -165,7 +165,7 @@ export class GoTxn implements TxnDriver {
     await this.#do("insert", { keys: [encode(key)], value: encode(value) });
   }
 
-  async insertLocked(key: string, value: string, options: LockWith = {}): Promise<void> {
+  async insertLocked(key: string, value: string, options: DriverLockOptions = {}): Promise<void> {
     await this.#do("insertLocked", { keys: [encode(key)], value: encode(value), ...waitOf(options) });
   }
 
@@ -177,7 +177,7 @@ export class GoTxn implements TxnDriver {
     await this.#do("assert", { keys: [encode(key)], exists });
   }
 
-  async lock(keys: readonly string[], options: LockWith = {}): Promise<Found> {
+  async lock(keys: readonly string[], options: DriverLockOptions = {}): Promise<Found> {
     return (await this.lockFairly(keys, options)).found;
   }
 
@@ -187,7 +187,7 @@ export class GoTxn implements TxnDriver {
    */
   async lockFairly(
     keys: readonly string[],
-    options: LockWith = {},
+    options: DriverLockOptions = {},
   ): Promise<{ readonly found: Found; readonly conflicts: Readonly<Record<string, bigint>> }> {
     const { onlyIfExists } = options;
     const fields = { keys: keys.map(encode), onlyIfExists, ...waitOf(options) };
@@ -231,7 +231,7 @@ function readerOf(
       return value === null || value === undefined ? undefined : decode(String(value));
     },
     batchGet: async (keys) => foundOf(await call("batchGet", { keys: keys.map(encode) }) as Found),
-    scan: async ({ start = "", end = "", limit, reverse }: ScanWith = {}): Promise<Entries> => {
+    scan: async ({ start = "", end = "", limit, reverse }: DriverScanOptions = {}): Promise<Entries> => {
       const found = await call("scan", { start: encode(start), end: encode(end), limit, reverse });
       return (found as [string, string][]).map(([key, value]) => [decode(key), decode(value)]);
     },
@@ -239,7 +239,7 @@ function readerOf(
 }
 
 /** JSON cannot encode Infinity, so -1 means no timeout. */
-function waitOf({ waitMs = Infinity }: LockWith): { readonly waitMs: number } {
+function waitOf({ waitMs = Infinity }: DriverLockOptions): { readonly waitMs: number } {
   return { waitMs: waitMs === Infinity ? -1 : waitMs };
 }
 

@@ -12,7 +12,7 @@ import { writeIdentities } from "./tls_files.ts";
 type Api = "v1" | "v1ttl" | "v2";
 
 /** A cluster configuration and the cases to run on it. */
-interface Judged {
+interface ClusterConfig {
   readonly api: Api;
   readonly only?: RegExp;
   readonly withTls?: boolean;
@@ -25,7 +25,7 @@ const KEYSPACE = "orders";
 
 const LIMIT_MS = 180_000;
 
-const JUDGED: Readonly<Record<string, Judged>> = {
+const CONFIGS: Readonly<Record<string, ClusterConfig>> = {
   "v1": { api: "v1" },
   "v1ttl": { api: "v1ttl" },
   "v2": { api: "v2" },
@@ -43,10 +43,10 @@ if (program.state === "absent") {
   // The first test runs all cases on all clusters concurrently; each test then checks its result.
   let running: ReadonlyMap<string, Promise<SessionResult>> | undefined;
   const resultOf = async (kind: string): Promise<SessionResult> => {
-    running ??= new Map(Object.entries(JUDGED).map(([name, judged]) => [name, judge(path, judged)]));
+    running ??= new Map(Object.entries(CONFIGS).map(([name, config]) => [name, runSuite(path, config)]));
     return await running.get(kind) ?? assert.fail();
   };
-  for (const [kind, { api, only }] of Object.entries(JUDGED)) {
+  for (const [kind, { api, only }] of Object.entries(CONFIGS)) {
     for (const { name, apis } of cases) {
       if (!apis.includes(api) || only?.test(name) === false) continue;
       test(
@@ -73,7 +73,10 @@ async function listCases(path: string): Promise<readonly { readonly name: string
   return lines as unknown as readonly { readonly name: string; readonly apis: Api[] }[];
 }
 
-async function judge(path: string, { api, only, withTls, withServices }: Judged): Promise<SessionResult> {
+async function runSuite(
+  path: string,
+  { api, only, withTls, withServices }: ClusterConfig,
+): Promise<SessionResult> {
   const keyspace = api === "v2" ? KEYSPACE : undefined;
   await using tls = withTls === true ? await writeIdentities() : undefined;
   const ports = tls === undefined ? {} : { tls: tls.server };

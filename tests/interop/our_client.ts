@@ -1,16 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 // Adapts this client to the driver interface of `txn_client.ts`.
 
+import { Op } from "../../gen/kvrpcpb_pb.ts";
+import { Rpc } from "../../src/plan/mod.ts";
 import { connect, TikvError } from "../../mod.ts";
 import type { AnyTikvError, Client, ConnectOptions, Snapshot, Timestamp, Transaction } from "../../mod.ts";
 import {
-  type BeginWith,
   type Committed,
+  type DriverBeginOptions,
+  DriverError,
+  type DriverLockOptions,
+  type DriverScanOptions,
   type Entries,
   type Found,
-  type LockWith,
-  Refused,
-  type ScanWith,
   type SnapshotDriver,
   type TxnClientDriver,
   type TxnDriver,
@@ -29,13 +31,13 @@ export class OurClient implements TxnClientDriver {
   }
 
   timestamp(): Promise<bigint> {
-    return told(this.client.pd.timestamp());
+    return mapErrors(this.client.pd.timestamp());
   }
 
-  async begin(options: BeginWith = {}): Promise<OurTxn> {
+  async begin(options: DriverBeginOptions = {}): Promise<OurTxn> {
     const { mode, commit = "2pc", causal, startTs, failsOnLock, strict } = options;
     return new OurTxn(
-      await told(this.client.begin({
+      await mapErrors(this.client.begin({
         mode,
         commit,
         causalConsistency: causal,
@@ -71,55 +73,57 @@ export class OurTxn implements TxnDriver {
   }
 
   put(key: string, value: string): Promise<void> {
-    return told(() => this.inner.put(key, value));
+    return mapErrors(() => this.inner.put(key, value));
   }
 
   insert(key: string, value: string): Promise<void> {
-    return told(() => this.inner.insert(key, value));
+    return mapErrors(() => this.inner.insert(key, value));
   }
 
-  insertLocked(key: string, value: string, { waitMs = Infinity }: LockWith = {}): Promise<void> {
-    return told(this.inner.statement(async () => {
+  insertLocked(key: string, value: string, { waitMs = Infinity }: DriverLockOptions = {}): Promise<void> {
+    return mapErrors(this.inner.statement(async () => {
       this.inner.insert(key, value);
       await this.inner.lock([key], { waitMs });
     }));
   }
 
   delete(key: string): Promise<void> {
-    return told(() => this.inner.delete(key));
+    return mapErrors(() => this.inner.delete(key));
   }
 
   assert(key: string, exists: boolean): Promise<void> {
-    return told(() => exists ? this.inner.assertExists(key) : this.inner.assertNotExists(key));
+    return mapErrors(() => exists ? this.inner.assertExists(key) : this.inner.assertNotExists(key));
   }
 
   async lock(
     keys: readonly string[],
-    { waitMs = Infinity, onlyIfExists = false }: LockWith = {},
+    { waitMs = Infinity, onlyIfExists = false }: DriverLockOptions = {},
   ): Promise<Found> {
-    return foundOf(await told(this.inner.batchGetForUpdate(keys, { waitMs, onlyIfExists })));
+    return foundOf(await mapErrors(this.inner.batchGetForUpdate(keys, { waitMs, onlyIfExists })));
   }
 
   async commit(): Promise<Committed> {
-    const { commitTs = 0n, path } = await told(this.inner.commit());
+    const { commitTs = 0n, path } = await mapErrors(this.inner.commit());
     return { commitTs, path };
   }
 
   rollback(): Promise<void> {
-    return told(this.inner.rollback());
+    return mapErrors(this.inner.rollback());
   }
 }
 
 function readerOf(open: () => Promise<Snapshot | Transaction>): SnapshotDriver {
   return {
     get: async (key: string): Promise<string | undefined> => {
-      const value = await told(open().then((reader) => reader.get(key)));
+      const value = await mapErrors(open().then((reader) => reader.get(key)));
       return value === undefined ? undefined : TEXT.decode(value);
     },
     batchGet: async (keys: readonly string[]): Promise<Found> =>
-      foundOf(await told(open().then((reader) => reader.batchGet(keys)))),
-    scan: async ({ start, end, limit = Infinity, reverse = false }: ScanWith = {}): Promise<Entries> => {
-      const found = await told(
+      foundOf(await mapErrors(open().then((reader) => reader.batchGet(keys)))),
+    scan: async (
+      { start, end, limit = Infinity, reverse = false }: DriverScanOptions = {},
+    ): Promise<Entries> => {
+      const found = await mapErrors(
         open().then((reader) => reader.scan({ start, end }, { limit, reverse }).toArray()),
       );
       return found.map(({ key, value }) => [TEXT.decode(key), TEXT.decode(value)]);
@@ -128,12 +132,12 @@ function readerOf(open: () => Promise<Snapshot | Transaction>): SnapshotDriver {
 }
 
 /** Converts a `TikvError` to a {@linkcode DriverError}. */
-async function told<T>(work: Promise<T> | (() => T)): Promise<T> {
+async function mapErrors<T>(work: Promise<T> | (() => T)): Promise<T> {
   try {
     return await (typeof work === "function" ? work() : work);
   } catch (error) {
     if (!TikvError.is(error)) throw error;
-    throw new Refused(error.kind, error.message, detailsOf(error));
+    throw new DriverError(error.kind, error.message, detailsOf(error));
   }
 }
 
@@ -149,3 +153,33 @@ function foundOf(found: ReadonlyMapLike): Found {
 type ReadonlyMapLike = Iterable<readonly [Uint8Array, Uint8Array]>;
 
 const TEXT = new TextDecoder();
+
+export interface SeenLock {
+  readonly key: string;
+  readonly primary: string;
+  readonly kind: "put" | "delete" | "lock" | "pessimistic" | "other";
+  readonly startTs: bigint;
+  readonly isAsyncCommit: boolean;
+}
+
+/** Returns every lock in the cluster, sorted by key. */
+export async function locksOf({ client }: OurClient): Promise<readonly SeenLock[]> {
+  // ScanLock advances the store's max_ts, so a future timestamp would break later commits.
+  const maxVersion = await client.pd.timestamp();
+  const replies = await client.plan(Rpc.kvScanLock, { maxVersion })
+    .toRegionsOf({}, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors().run();
+  return replies.flatMap(({ locks }) => locks).map((lock) => ({
+    key: TEXT.decode(lock.key),
+    primary: TEXT.decode(lock.primaryLock),
+    kind: KINDS[lock.lockType] ?? "other",
+    startTs: lock.lockVersion,
+    isAsyncCommit: lock.useAsyncCommit,
+  })).sort((a, b) => a.key < b.key ? -1 : 1);
+}
+
+const KINDS: Readonly<Record<number, SeenLock["kind"]>> = {
+  [Op.Put]: "put",
+  [Op.Del]: "delete",
+  [Op.Lock]: "lock",
+  [Op.PessimisticLock]: "pessimistic",
+};

@@ -4,24 +4,24 @@
 import assert from "node:assert/strict";
 import { until } from "../helpers/until.ts";
 import type { Pair } from "./pair.ts";
-import { contentOf, type Entries, type ScanWith, type TxnClientDriver } from "./txn_client.ts";
+import { contentOf, type DriverScanOptions, type Entries, type TxnClientDriver } from "./txn_client.ts";
 
 /** Split keys, relative to a scenario's prefix, that give it three regions. */
 export const REGION_STARTS = ["m", "t"];
 
-export interface Stage {
+export interface ScenarioContext {
   readonly one: TxnClientDriver;
   readonly other: TxnClientDriver;
   readonly pair: Pair;
   /** Prepends the scenario's prefix. */
   key(name: string): string;
   /** The scenario's key range. */
-  readonly range: Required<Pick<ScanWith, "start" | "end">>;
+  readonly range: Required<Pick<DriverScanOptions, "start" | "end">>;
 }
 
 export interface Scenario {
   readonly name: string;
-  play(stage: Stage): Promise<void>;
+  run(context: ScenarioContext): Promise<void>;
 }
 
 /** Commits the values and returns the commit timestamp. */
@@ -36,7 +36,7 @@ export async function write(
 
 /** Asserts that both clients read exactly these values. Keys are given without the prefix. */
 export async function assertContent(
-  { one, other, range, key }: Stage,
+  { one, other, range, key }: ScenarioContext,
   values: Readonly<Record<string, string>>,
 ): Promise<void> {
   const expected: Entries = Object.entries(values).map(([name, value]) => [key(name), value] as const)
@@ -47,7 +47,11 @@ export async function assertContent(
 }
 
 /** Calls `start` and resolves once a store has received another request of this method. */
-export async function whenCalled({ pair }: Stage, method: string, start: () => unknown): Promise<void> {
+export async function whenCalled(
+  { pair }: ScenarioContext,
+  method: string,
+  start: () => unknown,
+): Promise<void> {
   const before = pair.cluster.calls.get(method);
   start();
   await until(() => pair.cluster.calls.get(method) > before, `a call of ${method}`);

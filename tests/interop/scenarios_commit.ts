@@ -4,8 +4,8 @@
 import assert from "node:assert/strict";
 import { fault } from "../../src/playground/mod.ts";
 import { until } from "../helpers/until.ts";
-import { assertContent, type Scenario, type Stage, write } from "./scenario.ts";
-import { contentOf, refusalOf } from "./txn_client.ts";
+import { assertContent, type Scenario, type ScenarioContext, write } from "./scenario.ts";
+import { contentOf, errorKindOf } from "./txn_client.ts";
 
 /** Commits with the given option and expects the protocol `path`. */
 function commitsAs(
@@ -16,8 +16,8 @@ function commitsAs(
   return {
     name:
       `a commit with "${commit}" over ${names.length} region(s) uses "${path}" and is visible immediately`,
-    play: async (stage) => {
-      const { one, other, range, key } = stage;
+    run: async (context) => {
+      const { one, other, range, key } = context;
       const before = await other.timestamp();
       const txn = await one.begin({ commit });
       for (const name of names) await txn.put(key(name), `value of ${name}`);
@@ -36,8 +36,8 @@ function commitsAs(
 }
 
 /** Runs `work` while the KvCommit of `one`'s primary is delayed. */
-async function whileCommitIsHeld(stage: Stage, work: () => Promise<void>): Promise<bigint> {
-  const { one, pair, key } = stage;
+async function whileCommitIsHeld(context: ScenarioContext, work: () => Promise<void>): Promise<bigint> {
+  const { one, pair, key } = context;
   const txn = await one.begin();
   for (const name of ["a", "m"]) await txn.put(key(name), "new");
   using rule = pair.cluster.faults.add({ method: "KvCommit", key: key("a"), times: 1 }, fault.delay(2_000));
@@ -59,7 +59,7 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
   commitsAs("auto", ["a", "m"], "async"),
   {
     name: "with causal consistency, a transaction is visible together with the writes that it read",
-    play: async ({ one, other, key, range }) => {
+    run: async ({ one, other, key, range }) => {
       for (const commit of ["async", "1pc"] as const) {
         const first = await one.begin({ commit, causal: true });
         await first.put(key("a"), commit);
@@ -74,8 +74,8 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
   },
   {
     name: "a commit with causal consistency is ordered after earlier reads of its keys",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       for (const commit of ["async", "1pc"] as const) {
         const txn = await one.begin({ commit, causal: true });
         for (const name of commit === "1pc" ? ["a"] : ["a", "m"]) await txn.put(key(name), commit);
@@ -86,13 +86,13 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
         assert.equal(done.commitTs > readAt, true, `${done.commitTs} is not after ${readAt}`);
         assert.equal(await other.snapshot(readAt).get(key("a")), before);
       }
-      await assertContent(stage, { a: "1pc", m: "async" });
+      await assertContent(context, { a: "1pc", m: "async" });
     },
   },
   {
     name: "a commit that would exceed max_commit_ts falls back to 2PC",
-    play: async (stage) => {
-      const { one, other, pair, key } = stage;
+    run: async (context) => {
+      const { one, other, pair, key } = context;
       for (const commit of ["async", "1pc"] as const) {
         const txn = await one.begin({ commit });
         for (const name of commit === "1pc" ? ["a"] : ["a", "m"]) await txn.put(key(name), commit);
@@ -101,27 +101,27 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
         await other.snapshot(await other.timestamp()).batchGet([key("a"), key("m")]);
         assert.equal((await txn.commit()).path, "2pc");
       }
-      await assertContent(stage, { a: "1pc", m: "async" });
+      await assertContent(context, { a: "1pc", m: "async" });
     },
   },
   {
     name: "the later of two conflicting writers fails and writes nothing",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       for (const commit of ["2pc", "async", "1pc"] as const) {
         const late = await one.begin({ commit });
         await write(other, { [key("a")]: "first" });
         await late.put(key("a"), "second");
         if (commit !== "1pc") await late.put(key("m"), "second");
-        assert.equal(await refusalOf(late.commit()), "write-conflict");
-        await assertContent(stage, { a: "first" });
+        assert.equal(await errorKindOf(late.commit()), "write-conflict");
+        await assertContent(context, { a: "first" });
       }
     },
   },
   {
     name: "a locked key conflicts like a written key, which prevents write skew",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       await write(one, { [key("a")]: "1", [key("m")]: "1" });
       const [left, right] = [await one.begin(), await other.begin()];
       assert.deepEqual(await left.lock([key("a"), key("m")]), { [key("a")]: "1", [key("m")]: "1" });
@@ -129,49 +129,49 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
       await left.put(key("a"), "0");
       await right.put(key("m"), "0");
       assert.equal((await left.commit()).path, "2pc");
-      assert.equal(await refusalOf(right.commit()), "write-conflict");
-      await assertContent(stage, { a: "0", m: "1" });
+      assert.equal(await errorKindOf(right.commit()), "write-conflict");
+      await assertContent(context, { a: "0", m: "1" });
     },
   },
   {
     name: "an insert fails if the key exists, unless the transaction deleted it",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       await write(other, { [key("a")]: "old", [key("m")]: "old" });
       for (const commit of ["2pc", "async", "1pc"] as const) {
-        const refused = await one.begin({ commit });
-        await refused.insert(key("a"), "new");
-        if (commit !== "1pc") await refused.put(key("t"), "new");
-        assert.equal(await refusalOf(refused.commit()), "key-exists");
+        const duplicate = await one.begin({ commit });
+        await duplicate.insert(key("a"), "new");
+        if (commit !== "1pc") await duplicate.put(key("t"), "new");
+        assert.equal(await errorKindOf(duplicate.commit()), "key-exists");
       }
       const own = await one.begin();
       await own.delete(key("a"));
       await own.insert(key("a"), "over a delete");
       await own.insert(key("t"), "fresh");
-      assert.equal(await refusalOf(own.insert(key("t"), "again")), "key-exists");
+      assert.equal(await errorKindOf(own.insert(key("t"), "again")), "key-exists");
       await own.commit();
-      await assertContent(stage, { a: "over a delete", m: "old", t: "fresh" });
+      await assertContent(context, { a: "over a delete", m: "old", t: "fresh" });
     },
   },
   {
     name: "an insert followed by a delete only checks that the key does not exist",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       await write(other, { [key("a")]: "old" });
       for (const [name, expected] of [["a", "key-exists"], ["b", "none"]] as const) {
         const txn = await one.begin();
         await txn.insert(key(name), "new");
         await txn.delete(key(name));
         await txn.put(key("m"), name);
-        assert.equal(await refusalOf(txn.commit()), expected);
+        assert.equal(await errorKindOf(txn.commit()), expected);
       }
-      await assertContent(stage, { a: "old", m: "b" });
+      await assertContent(context, { a: "old", m: "b" });
     },
   },
   {
     name: "a true assertion passes, and a false one fails the commit",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       await write(other, { [key("a")]: "old" });
       const cases = [["a", true, "none"], ["a", false, "assertion-failed"], ["m", true, "assertion-failed"], [
         "m",
@@ -183,18 +183,18 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
         await txn.put(key(name), "new");
         await txn.assert(key(name), exists);
         await txn.put(key("t"), "beside");
-        assert.equal(await refusalOf(txn.commit()), expected, `${name} ${exists}`);
+        assert.equal(await errorKindOf(txn.commit()), expected, `${name} ${exists}`);
       }
-      await assertContent(stage, { a: "new", m: "new", t: "beside" });
+      await assertContent(context, { a: "new", m: "new", t: "beside" });
     },
   },
   {
     name: "a read does not wait for a commit in flight, but pushes its commit timestamp",
-    play: async (stage) => {
-      const { one, other, key, range } = stage;
+    run: async (context) => {
+      const { one, other, key, range } = context;
       await write(one, { [key("a")]: "old", [key("m")]: "old" });
       let readAt = 0n;
-      const commitTs = await whileCommitIsHeld(stage, async () => {
+      const commitTs = await whileCommitIsHeld(context, async () => {
         readAt = await other.timestamp();
         const reader = other.snapshot(readAt);
         assert.equal(await reader.get(key("m")), "old");
@@ -205,41 +205,41 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
         assert.deepEqual(await reader.scan(range), [[key("a"), "old"], [key("m"), "old"]]);
       });
       assert.equal(commitTs > readAt, true, "the commit came before the read");
-      await assertContent(stage, { a: "new", m: "new" });
+      await assertContent(context, { a: "new", m: "new" });
     },
   },
   {
     name: "a write waits for a commit in flight, then fails with a write conflict",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       await write(one, { [key("a")]: "old", [key("m")]: "old" });
-      await whileCommitIsHeld(stage, async () => {
-        const eager = await other.begin({ failsOnLock: true });
-        await eager.put(key("m"), "third");
-        assert.equal(await refusalOf(eager.commit()), "write-conflict");
-        const patient = await other.begin();
-        await patient.put(key("m"), "third");
-        assert.equal(await refusalOf(patient.commit()), "write-conflict");
+      await whileCommitIsHeld(context, async () => {
+        const noWait = await other.begin({ failsOnLock: true });
+        await noWait.put(key("m"), "third");
+        assert.equal(await errorKindOf(noWait.commit()), "write-conflict");
+        const waiting = await other.begin();
+        await waiting.put(key("m"), "third");
+        assert.equal(await errorKindOf(waiting.commit()), "write-conflict");
       });
-      await assertContent(stage, { a: "new", m: "new" });
+      await assertContent(context, { a: "new", m: "new" });
     },
   },
   {
     name: "commit is undetermined if the store reports an undetermined result for the primary",
-    play: async (stage) => {
-      const { one, pair, key } = stage;
+    run: async (context) => {
+      const { one, pair, key } = context;
       for (const [commit, method] of [["2pc", "KvCommit"], ["1pc", "KvPrewrite"]] as const) {
         const txn = await one.begin({ commit });
         await txn.put(key("a"), "new");
         using _rule = pair.cluster.faults.add({ method, key: key("a") }, fault.undeterminedResult());
-        assert.equal(await refusalOf(txn.commit()), "undetermined");
+        assert.equal(await errorKindOf(txn.commit()), "undetermined");
       }
     },
   },
   {
     name: "async commit succeeds after splits and a leader transfer",
-    play: async (stage) => {
-      const { one, pair, key } = stage;
+    run: async (context) => {
+      const { one, pair, key } = context;
       const names = Array.from({ length: 20 }, (_, i) => `a${String(i).padStart(2, "0")}`);
       const txn = await one.begin({ commit: "async" });
       for (const name of names) await txn.put(key(name), name);
@@ -247,41 +247,41 @@ export const COMMIT_SCENARIOS: readonly Scenario[] = [
       await pair.moveLeader(key("a08"));
       await pair.split(key("a13"));
       await txn.commit();
-      await assertContent(stage, Object.fromEntries(names.map((name) => [name, name])));
+      await assertContent(context, Object.fromEntries(names.map((name) => [name, name])));
     },
   },
   {
     name: "writes 300 values of 300 bytes over three regions, then deletes most of them",
-    play: async (stage) => {
-      const { one, key } = stage;
+    run: async (context) => {
+      const { one, key } = context;
       const names = Array.from({ length: 300 }, (_, i) => `${"amt"[i % 3]}${String(i).padStart(3, "0")}`);
       const values = Object.fromEntries(names.map((name) => [name, `${name} `.repeat(60)]));
       const txn = await one.begin();
       for (const [name, value] of Object.entries(values)) await txn.put(key(name), value);
       await txn.commit();
-      await assertContent(stage, values);
+      await assertContent(context, values);
       const removal = await one.begin();
       for (const name of names.filter((_, i) => i % 4 !== 0)) await removal.delete(key(name));
       await removal.commit();
       const rest = names.filter((_, i) => i % 4 === 0).map((name) => [name, values[name] ?? ""] as const);
-      await assertContent(stage, Object.fromEntries(rest));
+      await assertContent(context, Object.fromEntries(rest));
     },
   },
   {
     name: "concurrent optimistic increments with retries lose no update",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       await write(one, { [key("a")]: "0" });
       await Promise.all([one, other].map(async (client) => {
         for (let done = 0; done < 10;) {
           const txn = await client.begin({ commit: "auto" });
           await txn.put(key("a"), String(Number(await txn.get(key("a"))) + 1));
-          const kind = await refusalOf(txn.commit());
+          const kind = await errorKindOf(txn.commit());
           assert.equal(["none", "write-conflict"].includes(kind), true, kind);
           if (kind === "none") done++;
         }
       }));
-      await assertContent(stage, { a: "20" });
+      await assertContent(context, { a: "20" });
     },
   },
 ];

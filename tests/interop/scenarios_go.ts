@@ -3,13 +3,13 @@
 
 import assert from "node:assert/strict";
 import { until } from "../helpers/until.ts";
-import { assertContent, type Scenario, type Stage, whenCalled, write } from "./scenario.ts";
-import { contentOf, refusalOf } from "./txn_client.ts";
+import { assertContent, type Scenario, type ScenarioContext, whenCalled, write } from "./scenario.ts";
+import { contentOf, errorKindOf } from "./txn_client.ts";
 import type { GoTxn } from "./go_client.ts";
 
 /** client-go waits with fair locking for this client's lock, and acquires it despite the newer version. */
-async function lockOverNewer(stage: Stage): Promise<GoTxn> {
-  const { pair: { go, ours }, key } = stage;
+async function lockOverNewer(context: ScenarioContext): Promise<GoTxn> {
+  const { pair: { go, ours }, key } = context;
   await write(ours, { [key("a")]: "old" });
   const holder = await ours.begin({ mode: "pessimistic" });
   await holder.lock([key("a")]);
@@ -17,7 +17,7 @@ async function lockOverNewer(stage: Stage): Promise<GoTxn> {
   const txn = await go.begin({ mode: "pessimistic" });
   await txn.fair("start");
   let locking: ReturnType<GoTxn["lockFairly"]> | undefined;
-  await whenCalled(stage, "KvPessimisticLock", () => locking = txn.lockFairly([key("a")]));
+  await whenCalled(context, "KvPessimisticLock", () => locking = txn.lockFairly([key("a")]));
   const { commitTs } = await holder.commit();
   // The waiter wakes up holding the lock, with the conflicting commit timestamp.
   assert.deepEqual(await locking, { found: { [key("a")]: "holder" }, conflicts: { [key("a")]: commitTs } });
@@ -27,9 +27,9 @@ async function lockOverNewer(stage: Stage): Promise<GoTxn> {
 export const FAIR_SCENARIOS: readonly Scenario[] = [
   {
     name: "fair locking: a lock acquired with a conflict is kept when the statement is retried",
-    play: async (stage) => {
-      const { pair, key } = stage;
-      const txn = await lockOverNewer(stage);
+    run: async (context) => {
+      const { pair, key } = context;
+      const txn = await lockOverNewer(context);
       await txn.fair("retry");
       const before = pair.cluster.calls.get("KvPessimisticLock");
       const again = await txn.lockFairly([key("a")]);
@@ -38,20 +38,20 @@ export const FAIR_SCENARIOS: readonly Scenario[] = [
       await txn.fair("done");
       await txn.put(key("a"), "fair");
       await txn.commit();
-      await assertContent(stage, { a: "fair" });
+      await assertContent(context, { a: "fair" });
     },
   },
   {
     name: "fair locking: locks are released if the retry does not need them or the statement is canceled",
-    play: async (stage) => {
-      const { pair: { ours }, key } = stage;
-      const txn = await lockOverNewer(stage);
+    run: async (context) => {
+      const { pair: { ours }, key } = context;
+      const txn = await lockOverNewer(context);
       await txn.fair("retry");
       await txn.lockFairly([key("m")]);
       await txn.fair("done");
       const isFree = async (name: string): Promise<boolean> => {
         const probe = await ours.begin({ mode: "pessimistic" });
-        const kind = await refusalOf(probe.lock([key(name)], { waitMs: 0 }));
+        const kind = await errorKindOf(probe.lock([key(name)], { waitMs: 0 }));
         await probe.rollback();
         return kind === "none";
       };
@@ -64,22 +64,22 @@ export const FAIR_SCENARIOS: readonly Scenario[] = [
       await until(() => isFree("a"), "the cancelled lock is released");
       await txn.put(key("m"), "fair");
       await txn.commit();
-      await assertContent(stage, { a: "holder", m: "fair" });
+      await assertContent(context, { a: "holder", m: "fair" });
     },
   },
   {
     name: "fair locking: commit fails if the lock was lost and another transaction wrote the key",
-    play: async (stage) => {
-      const { pair, key } = stage;
-      const txn = await lockOverNewer(stage);
+    run: async (context) => {
+      const { pair, key } = context;
+      const txn = await lockOverNewer(context);
       await txn.fair("retry");
       await txn.lockFairly([key("a")]);
       await txn.fair("done");
       await txn.put(key("a"), "fair");
       pair.losePessimisticLocks(key("a"));
       await write(pair.ours, { [key("a")]: "between" });
-      assert.equal(await refusalOf(txn.commit()), "txn-aborted");
-      await assertContent(stage, { a: "between" });
+      assert.equal(await errorKindOf(txn.commit()), "txn-aborted");
+      await assertContent(context, { a: "between" });
     },
   },
 ];
@@ -88,8 +88,8 @@ export const FAIR_SCENARIOS: readonly Scenario[] = [
 export const PIPELINED_SCENARIOS: readonly Scenario[] = [
   {
     name: "flushed writes are visible only to their pipelined transaction until it commits",
-    play: async (stage) => {
-      const { pair: { go, ours, cluster }, key, range } = stage;
+    run: async (context) => {
+      const { pair: { go, ours, cluster }, key, range } = context;
       await write(ours, { [key("a")]: "old", [key("m")]: "old", [key("t")]: "old" });
       const txn = await go.begin({ pipelined: true });
       for (const name of ["a", "m"]) await txn.put(key(name), "first");
@@ -106,38 +106,38 @@ export const PIPELINED_SCENARIOS: readonly Scenario[] = [
       assert.deepEqual(await contentOf(ours, range), old, "before the commit");
       await txn.put(key("u"), "third");
       assert.equal((await txn.commit()).path, "2pc");
-      await assertContent(stage, { a: "second", b: "second", t: "old", u: "third" });
+      await assertContent(context, { a: "second", b: "second", t: "old", u: "third" });
     },
   },
   {
     name: "rolling back a pipelined transaction discards its flushed writes",
-    play: async (stage) => {
-      const { pair: { go, ours }, key } = stage;
+    run: async (context) => {
+      const { pair: { go, ours }, key } = context;
       await write(ours, { [key("a")]: "old" });
       const txn = await go.begin({ pipelined: true });
       for (const name of ["a", "m", "t"]) await txn.put(key(name), "flushed");
       await txn.flush();
       await txn.rollback();
-      await assertContent(stage, { a: "old" });
+      await assertContent(context, { a: "old" });
       await write(ours, { [key("t")]: "new" });
-      await assertContent(stage, { a: "old", t: "new" });
+      await assertContent(context, { a: "old", t: "new" });
     },
   },
   {
     name: "a flush fails on a duplicate insert and on a write conflict",
-    play: async (stage) => {
-      const { pair: { go, ours }, key } = stage;
+    run: async (context) => {
+      const { pair: { go, ours }, key } = context;
       await write(ours, { [key("a")]: "old" });
       const inserting = await go.begin({ pipelined: true });
       await inserting.insert(key("a"), "new");
-      assert.equal(await refusalOf(inserting.flush()), "key-exists");
+      assert.equal(await errorKindOf(inserting.flush()), "key-exists");
       await inserting.rollback();
       const late = await go.begin({ pipelined: true });
       await write(ours, { [key("a")]: "newer" });
       await late.put(key("a"), "late");
-      assert.equal(await refusalOf(late.flush()), "write-conflict");
+      assert.equal(await errorKindOf(late.flush()), "write-conflict");
       await late.rollback();
-      await assertContent(stage, { a: "newer" });
+      await assertContent(context, { a: "newer" });
     },
   },
 ];
@@ -145,8 +145,8 @@ export const PIPELINED_SCENARIOS: readonly Scenario[] = [
 /** Must run last, because it advances the cluster's GC safe point. */
 export const LAST_SCENARIO: Scenario = {
   name: "both clients reject reads below the GC safe point",
-  play: async (stage) => {
-    const { pair, key } = stage;
+  run: async (context) => {
+    const { pair, key } = context;
     const old = await write(pair.ours, { [key("a")]: "old" });
     const ts = await write(pair.go, { [key("a")]: "new" });
     assert.equal(await pair.go.snapshot(old).get(key("a")), "old");
@@ -155,8 +155,12 @@ export const LAST_SCENARIO: Scenario = {
     await pair.go.call("safePoint");
     const fresh = await pair.connectOurs();
     for (const client of [pair.go, fresh]) {
-      assert.equal(await refusalOf(client.snapshot(old).get(key("a"))), "snapshot-too-old", client.name);
-      assert.equal(await refusalOf(client.snapshot(old).scan(stage.range)), "snapshot-too-old", client.name);
+      assert.equal(await errorKindOf(client.snapshot(old).get(key("a"))), "snapshot-too-old", client.name);
+      assert.equal(
+        await errorKindOf(client.snapshot(old).scan(context.range)),
+        "snapshot-too-old",
+        client.name,
+      );
       assert.equal(await client.snapshot(ts).get(key("a")), "new", client.name);
     }
   },

@@ -3,16 +3,16 @@
 
 import assert from "node:assert/strict";
 import type { DeadlockWait } from "../../mod.ts";
-import { assertContent, type Scenario, type Stage, whenCalled, write } from "./scenario.ts";
-import { refusalOf, type Refused, refused } from "./txn_client.ts";
+import { assertContent, type Scenario, type ScenarioContext, whenCalled, write } from "./scenario.ts";
+import { type DriverError, errorKindOf, errorOf } from "./txn_client.ts";
 
 /** Starts a blocking lock call and resolves once a store has received it. */
 async function startWaiting<T>(
-  stage: Stage,
+  context: ScenarioContext,
   lock: () => Promise<T>,
 ): Promise<{ readonly locked: Promise<T> }> {
   let locked: Promise<T> | undefined;
-  await whenCalled(stage, "KvPessimisticLock", () => {
+  await whenCalled(context, "KvPessimisticLock", () => {
     locked = lock();
     locked.catch(() => {});
   });
@@ -20,7 +20,7 @@ async function startWaiting<T>(
 }
 
 /** Returns the wait-for edges of a deadlock error. */
-function waitChainOf({ details }: Refused): readonly (readonly bigint[])[] {
+function waitChainOf({ details }: DriverError): readonly (readonly bigint[])[] {
   const chain = details["waitChain"] as readonly (readonly string[] | DeadlockWait)[];
   return chain.map((wait) => "startTs" in wait ? [wait.startTs, wait.waitsForTs] : wait.map(BigInt));
 }
@@ -28,8 +28,8 @@ function waitChainOf({ details }: Refused): readonly (readonly bigint[])[] {
 export const LOCK_SCENARIOS: readonly Scenario[] = [
   ...(["2pc", "async", "1pc"] as const).map((commit): Scenario => ({
     name: `the other client reads a pessimistic transaction committed with "${commit}"`,
-    play: async (stage) => {
-      const { one, other, key, range } = stage;
+    run: async (context) => {
+      const { one, other, key, range } = context;
       await write(other, { [key("a")]: "old" });
       const txn = await one.begin({ mode: "pessimistic", commit });
       const names = commit === "1pc" ? ["a", "b"] : ["a", "m", "t"];
@@ -38,91 +38,91 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
       // Pessimistic locks do not block readers.
       assert.deepEqual(await other.snapshot(await other.timestamp()).scan(range), [[key("a"), "old"]]);
       assert.equal((await txn.commit()).path, commit);
-      await assertContent(stage, Object.fromEntries(names.map((name) => [name, "new"])));
+      await assertContent(context, Object.fromEntries(names.map((name) => [name, "new"])));
     },
   })),
   {
     name: "locking a held key without waiting or with a short wait fails with lock-wait-timeout",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       const holder = await one.begin({ mode: "pessimistic" });
       await holder.lock([key("a"), key("m")]);
       const late = await other.begin({ mode: "pessimistic" });
-      assert.equal(await refusalOf(late.lock([key("a")], { waitMs: 0 })), "lock-wait-timeout");
-      assert.equal(await refusalOf(late.lock([key("m")], { waitMs: 100 })), "lock-wait-timeout");
+      assert.equal(await errorKindOf(late.lock([key("a")], { waitMs: 0 })), "lock-wait-timeout");
+      assert.equal(await errorKindOf(late.lock([key("m")], { waitMs: 100 })), "lock-wait-timeout");
       // The transaction remains usable.
       await late.lock([key("t")], { waitMs: 0 });
       await late.put(key("t"), "other");
       await late.commit();
       await holder.put(key("a"), "holder");
       await holder.commit();
-      await assertContent(stage, { a: "holder", t: "other" });
+      await assertContent(context, { a: "holder", t: "other" });
     },
   },
   {
     name: "a waiter gets the lock and the new value when the holder commits",
-    play: async (stage) => {
-      const { one, other, pair, key } = stage;
+    run: async (context) => {
+      const { one, other, pair, key } = context;
       await write(one, { [key("a")]: "old" });
       const holder = await one.begin({ mode: "pessimistic" });
       await holder.lock([key("a")]);
       await holder.put(key("a"), "holder");
       const late = await other.begin({ mode: "pessimistic" });
-      const { locked } = await startWaiting(stage, () => late.lock([key("a")]));
+      const { locked } = await startWaiting(context, () => late.lock([key("a")]));
       await holder.commit();
       assert.deepEqual(await locked, { [key("a")]: "holder" });
       // This client reads a locked key at forUpdateTs, and client-go at startTs.
       assert.equal(await late.get(key("a")), other === pair.ours ? "holder" : "old");
       await late.put(key("a"), "late");
       await late.commit();
-      await assertContent(stage, { a: "late" });
+      await assertContent(context, { a: "late" });
     },
   },
   {
     name: "a waiter gets the lock when the holder rolls back",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       await write(one, { [key("a")]: "old" });
       const holder = await one.begin({ mode: "pessimistic" });
       await holder.lock([key("a"), key("m")]);
       await holder.put(key("a"), "holder");
       const late = await other.begin({ mode: "pessimistic" });
-      const { locked } = await startWaiting(stage, () => late.lock([key("a")]));
+      const { locked } = await startWaiting(context, () => late.lock([key("a")]));
       await holder.rollback();
       assert.deepEqual(await locked, { [key("a")]: "old" });
       await late.put(key("a"), "late");
       await late.commit();
-      await assertContent(stage, { a: "late" });
+      await assertContent(context, { a: "late" });
     },
   },
   {
     name: "a deadlock fails one of the two transactions and reports the wait chain",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       const [first, second] = [
         await one.begin({ mode: "pessimistic" }),
         await other.begin({ mode: "pessimistic" }),
       ];
       await first.lock([key("a")]);
       await second.lock([key("m")]);
-      const { locked } = await startWaiting(stage, () => first.lock([key("m")]));
-      const error = await refused(second.lock([key("a")]));
+      const { locked } = await startWaiting(context, () => first.lock([key("m")]));
+      const error = await errorOf(second.lock([key("a")]));
       assert.equal(error.kind, "deadlock");
       assert.equal(String(error.details["lockTs"]), String(first.startTs));
       // The last edge of the cycle is the rejected wait.
-      const circle = [[first.startTs, second.startTs], [second.startTs, first.startTs]];
-      assert.deepEqual(waitChainOf(error), circle);
+      const cycle = [[first.startTs, second.startTs], [second.startTs, first.startTs]];
+      assert.deepEqual(waitChainOf(error), cycle);
       await second.rollback();
       assert.deepEqual(await locked, {});
       await first.put(key("m"), "first");
       await first.commit();
-      await assertContent(stage, { m: "first" });
+      await assertContent(context, { m: "first" });
     },
   },
   {
     name: "locking returns the latest or buffered values, and onlyIfExists skips missing keys",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       await write(other, { [key("a")]: "1", [key("m")]: "2" });
       const txn = await one.begin({ mode: "pessimistic" });
       await write(other, { [key("m")]: "3" });
@@ -137,69 +137,69 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
       // `onlyIfExists` did not lock the missing key.
       const free = await other.begin({ mode: "pessimistic" });
       await free.lock([key("s")], { waitMs: 0 });
-      assert.equal(await refusalOf(free.lock([key("a")], { waitMs: 0 })), "lock-wait-timeout");
+      assert.equal(await errorKindOf(free.lock([key("a")], { waitMs: 0 })), "lock-wait-timeout");
       await free.rollback();
       await txn.commit();
-      await assertContent(stage, { b: "own", m: "3" });
+      await assertContent(context, { b: "own", m: "3" });
     },
   },
   {
     name: "a locking insert of an existing key fails without aborting the transaction",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       await write(other, { [key("a")]: "old", [key("m")]: "old" });
       const txn = await one.begin({ mode: "pessimistic" });
-      assert.equal(await refusalOf(txn.insertLocked(key("a"), "new")), "key-exists");
+      assert.equal(await errorKindOf(txn.insertLocked(key("a"), "new")), "key-exists");
       assert.equal(await txn.get(key("a")), "old", "the insert is undone");
       await txn.insertLocked(key("b"), "new");
       await txn.lock([key("m")]);
-      assert.equal(await refusalOf(txn.insertLocked(key("m"), "new")), "key-exists");
+      assert.equal(await errorKindOf(txn.insertLocked(key("m"), "new")), "key-exists");
       await txn.delete(key("m"));
       await txn.insertLocked(key("m"), "over a delete");
       await txn.commit();
-      await assertContent(stage, { a: "old", b: "new", m: "over a delete" });
+      await assertContent(context, { a: "old", b: "new", m: "over a delete" });
     },
   },
   {
     name: "an optimistic commit waits for a pessimistic lock, and fails only if the holder commits",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       for (const end of ["commit", "rollback"] as const) {
         const holder = await one.begin({ mode: "pessimistic" });
         await holder.lock([key("a")]);
         await holder.put(key("a"), "holder");
-        const eager = await other.begin({ failsOnLock: true });
-        await eager.put(key("a"), "eager");
-        assert.equal(await refusalOf(eager.commit()), "write-conflict");
+        const noWait = await other.begin({ failsOnLock: true });
+        await noWait.put(key("a"), "eager");
+        assert.equal(await errorKindOf(noWait.commit()), "write-conflict");
         const late = await other.begin();
         await late.put(key("a"), "late");
         let committing: Promise<string> | undefined;
-        await whenCalled(stage, "KvPrewrite", () => committing = refusalOf(late.commit()));
+        await whenCalled(context, "KvPrewrite", () => committing = errorKindOf(late.commit()));
         await holder[end]();
         assert.equal(await committing, end === "commit" ? "write-conflict" : "none");
-        await assertContent(stage, { a: end === "commit" ? "holder" : "late" });
+        await assertContent(context, { a: end === "commit" ? "holder" : "late" });
       }
     },
   },
   {
     name: "lost pessimistic locks abort the commit only if another transaction wrote a key",
-    play: async (stage) => {
-      const { one, other, pair, key } = stage;
+    run: async (context) => {
+      const { one, other, pair, key } = context;
       for (const isWritten of [false, true]) {
         const txn = await one.begin({ mode: "pessimistic" });
         await txn.lock([key("a"), key("m")]);
         for (const name of ["a", "m"]) await txn.put(key(name), `locked ${isWritten}`);
         for (const name of ["a", "m"]) pair.losePessimisticLocks(key(name));
         if (isWritten) await write(other, { [key("m")]: "between" });
-        assert.equal(await refusalOf(txn.commit()), isWritten ? "txn-aborted" : "none");
+        assert.equal(await errorKindOf(txn.commit()), isWritten ? "txn-aborted" : "none");
       }
-      await assertContent(stage, { a: "locked false", m: "between" });
+      await assertContent(context, { a: "locked false", m: "between" });
     },
   },
   {
     name: "concurrent increments under locks lose no update",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       await write(one, { [key("a")]: "0" });
       await Promise.all([one, other].map(async (client) => {
         for (let done = 0; done < 10;) {
@@ -210,7 +210,7 @@ export const LOCK_SCENARIOS: readonly Scenario[] = [
           done++;
         }
       }));
-      await assertContent(stage, { a: "20" });
+      await assertContent(context, { a: "20" });
     },
   },
 ];

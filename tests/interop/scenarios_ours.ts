@@ -13,8 +13,8 @@ const TEXT = new TextDecoder();
 export const OUR_SCENARIOS: readonly Scenario[] = [
   {
     name: "a current-read statement is retried within its transaction after a write conflict",
-    play: async (stage) => {
-      const { pair: { ours, go }, key } = stage;
+    run: async (context) => {
+      const { pair: { ours, go }, key } = context;
       await write(go, { [key("a")]: "1", [key("m")]: "1" });
       const txn = (await ours.begin({ mode: "pessimistic" })).inner;
       await txn.lock([key("t")]);
@@ -28,41 +28,41 @@ export const OUR_SCENARIOS: readonly Scenario[] = [
       assert.equal(runs, 2);
       txn.put(key("t"), "beside");
       await txn.commit();
-      await assertContent(stage, { a: "11", m: "1", t: "beside" });
+      await assertContent(context, { a: "11", m: "1", t: "beside" });
     },
   },
   ...([true, false] as const).map((isExecuted): Scenario => ({
     name: `both clients agree on an undetermined commit that ${isExecuted ? "was" : "was not"} executed`,
-    play: async (stage) => {
-      const { pair: { ours, go, cluster }, key } = stage;
+    run: async (context) => {
+      const { pair: { ours, go, cluster }, key } = context;
       await write(go, { [key("a")]: "old", [key("m")]: "old" });
       const txn = (await ours.begin()).inner;
       for (const name of ["a", "m"]) txn.put(key(name), "new");
       const commit = { method: "KvCommit", key: key("a") };
       if (isExecuted) cluster.faults.add({ ...commit, times: 1 }, fault.cutStream({ isExecuted }));
-      using _lost = cluster.faults.add(commit, fault.undeterminedResult());
+      using _undetermined = cluster.faults.add(commit, fault.undeterminedResult());
       const error: unknown = await txn.commit().catch((thrown) => thrown);
       assert.ok(error instanceof UndeterminedError, String(error));
       cluster.jumpTso(30_000);
       const seen = await go.snapshot(await go.timestamp()).get(key("m"));
       assert.equal(seen, isExecuted ? "new" : "old");
-      const fate = await error.resolve();
-      assert.equal(fate.state, isExecuted ? "committed" : "rolled-back");
-      if (fate.state === "committed") {
-        assert.equal(await go.snapshot(fate.commitTs).get(key("a")), "new");
-        assert.equal(await go.snapshot(fate.commitTs - 1n).get(key("a")), "old");
+      const status = await error.resolve();
+      assert.equal(status.state, isExecuted ? "committed" : "rolled-back");
+      if (status.state === "committed") {
+        assert.equal(await go.snapshot(status.commitTs).get(key("a")), "new");
+        assert.equal(await go.snapshot(status.commitTs - 1n).get(key("a")), "old");
       }
-      await assertContent(stage, { a: seen, m: seen });
+      await assertContent(context, { a: seen, m: seen });
     },
   })),
   {
     name: "client-go sees a pipelined transaction only after its commit, by resolving its locks",
-    play: async (stage) => {
-      const { pair: { go, cluster, connectOurs }, key, range } = stage;
+    run: async (context) => {
+      const { pair: { go, cluster, connectOurs }, key, range } = context;
       // Hold back this client's ResolveLock, so that client-go must check the primary's status.
-      const { promise: told, resolve: tell } = Promise.withResolvers<void>();
+      const { promise: released, resolve: release } = Promise.withResolvers<void>();
       const ours = await connectOurs([async (request, next) => {
-        if (request.method === "KvResolveLock") await told;
+        if (request.method === "KvResolveLock") await released;
         return await next(request);
       }]);
       await write(go, { [key("a")]: "old", [key("m")]: "old", [key("t")]: "old" });
@@ -78,24 +78,24 @@ export const OUR_SCENARIOS: readonly Scenario[] = [
       assert.deepEqual(await contentOf(go, range), old, "before the commit");
       await txn.commit();
       const resolved = cluster.calls.get("KvResolveLock");
-      const seen = await contentOf(go, range).finally(tell);
+      const seen = await contentOf(go, range).finally(release);
       assert.deepEqual(seen, [[key("a"), "second"], [key("b"), "second"], [key("m"), "first"]]);
       assert.ok(cluster.calls.get("KvResolveLock") > resolved, "client-go resolved the locks");
-      await assertContent(stage, { a: "second", b: "second", m: "first" });
+      await assertContent(context, { a: "second", b: "second", m: "first" });
     },
   },
   {
     name: "a rolled-back pipelined transaction is invisible to client-go and does not block it",
-    play: async (stage) => {
-      const { pair: { ours, go }, key } = stage;
+    run: async (context) => {
+      const { pair: { ours, go }, key } = context;
       await write(go, { [key("a")]: "old" });
       const txn = await ours.client.begin({ pipelined: { flushBytes: 1 } });
       for (const name of ["a", "m", "t"]) txn.put(key(name), "flushed");
       await txn.ready();
       await txn.rollback();
-      await assertContent(stage, { a: "old" });
+      await assertContent(context, { a: "old" });
       await write(go, { [key("t")]: "new" });
-      await assertContent(stage, { a: "old", t: "new" });
+      await assertContent(context, { a: "old", t: "new" });
     },
   },
 ];

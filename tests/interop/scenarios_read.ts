@@ -3,12 +3,12 @@
 
 import assert from "node:assert/strict";
 import { type Scenario, write } from "./scenario.ts";
-import { type Entries, type ScanWith, type SnapshotDriver } from "./txn_client.ts";
+import { type DriverScanOptions, type Entries, type SnapshotDriver } from "./txn_client.ts";
 
 /** Lengths around the 8-byte groups of the memcomparable encoding, and bytes that resemble its padding. */
 const ODD_NAMES = ["a", "a\0", "a\0\0", "aaaaaaa", "aaaaaaaa", "aaaaaaaa\0", "aaaaaaaaa", "m", "m\x7f", "t"];
 
-const RANGES: readonly ScanWith[] = [
+const RANGES: readonly DriverScanOptions[] = [
   {},
   { limit: 1 },
   { limit: 4 },
@@ -19,7 +19,10 @@ const RANGES: readonly ScanWith[] = [
   { start: "m", end: "m\0" },
 ];
 
-function expectedOf(entries: Entries, { start, end, limit = Infinity, reverse = false }: ScanWith): Entries {
+function expectedOf(
+  entries: Entries,
+  { start, end, limit = Infinity, reverse = false }: DriverScanOptions,
+): Entries {
   const found = entries.filter(([key]) => {
     return (start === undefined || key >= start) && (end === undefined || key < end);
   });
@@ -29,12 +32,12 @@ function expectedOf(entries: Entries, { start, end, limit = Infinity, reverse = 
 async function assertScans(
   reader: SnapshotDriver,
   entries: Entries,
-  { key, range }: { key(name: string): string; range: Required<Pick<ScanWith, "start" | "end">> },
+  { key, range }: { key(name: string): string; range: Required<Pick<DriverScanOptions, "start" | "end">> },
 ): Promise<void> {
   for (const wanted of RANGES) {
     for (const reverse of [false, true]) {
       const { start, end } = wanted;
-      const own: ScanWith = {
+      const own: DriverScanOptions = {
         ...wanted,
         reverse,
         start: start === undefined ? range.start : key(start),
@@ -48,8 +51,8 @@ async function assertScans(
 export const READ_SCENARIOS: readonly Scenario[] = [
   {
     name: "get, batchGet and scans in both directions find keys of any length, in old and new snapshots",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       const old = await write(one, Object.fromEntries(ODD_NAMES.map((name) => [key(name), `old ${name}`])));
       const fresh = ODD_NAMES.filter((_, i) => i % 2 === 0);
       const removal = await other.begin();
@@ -62,7 +65,7 @@ export const READ_SCENARIOS: readonly Scenario[] = [
         for (const [ts, names, word] of [[old, ODD_NAMES, "old"], [commitTs, fresh, "new"]] as const) {
           const reader = client.snapshot(ts);
           const entries = names.map((name) => [key(name), `${word} ${name}`] as const);
-          await assertScans(reader, entries, stage);
+          await assertScans(reader, entries, context);
           const all = [...ODD_NAMES, "none"].map(key);
           const sorted = [...entries].sort(([a], [b]) => a < b ? -1 : 1);
           assert.deepEqual(await reader.batchGet(all), Object.fromEntries(sorted));
@@ -75,8 +78,8 @@ export const READ_SCENARIOS: readonly Scenario[] = [
   },
   {
     name: "a transaction reads its own writes merged with its snapshot, in both directions",
-    play: async (stage) => {
-      const { one, other, key } = stage;
+    run: async (context) => {
+      const { one, other, key } = context;
       await write(other, Object.fromEntries(ODD_NAMES.map((name) => [key(name), "old"])));
       const txn = await one.begin();
       await write(other, { [key("a")]: "too late", [key("n")]: "too late" });
@@ -91,7 +94,7 @@ export const READ_SCENARIOS: readonly Scenario[] = [
       }
       const entries = [...expected].map(([name, value]) => [key(name), value] as const)
         .sort(([a], [b]) => a < b ? -1 : 1);
-      await assertScans(txn, entries, stage);
+      await assertScans(txn, entries, context);
       assert.deepEqual(
         await txn.batchGet([...ODD_NAMES, "q", "n"].map(key)),
         Object.fromEntries(
@@ -103,8 +106,8 @@ export const READ_SCENARIOS: readonly Scenario[] = [
   },
   {
     name: "multi-page scans in both directions return deleted keys in an earlier snapshot",
-    play: async (stage) => {
-      const { one, other, key, range } = stage;
+    run: async (context) => {
+      const { one, other, key, range } = context;
       const names = Array.from({ length: 700 }, (_, i) => `${"amt"[i % 3]}${String(i).padStart(3, "0")}`)
         .sort();
       const ts = await write(one, Object.fromEntries(names.map((name) => [key(name), name])));

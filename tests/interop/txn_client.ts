@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The transaction API common to both clients. Keys and values are strings.
 
-export interface BeginWith {
+export interface DriverBeginOptions {
   readonly mode?: "optimistic" | "pessimistic";
   /** @default {"2pc"} */
   readonly commit?: "auto" | "1pc" | "async" | "2pc";
@@ -14,14 +14,14 @@ export interface BeginWith {
 }
 
 /** An undefined bound is unbounded. */
-export interface ScanWith {
+export interface DriverScanOptions {
   readonly start?: string;
   readonly end?: string;
   readonly limit?: number;
   readonly reverse?: boolean;
 }
 
-export interface LockWith {
+export interface DriverLockOptions {
   /** @default {Infinity} */
   readonly waitMs?: number;
   readonly onlyIfExists?: boolean;
@@ -39,7 +39,7 @@ export interface Committed {
 export interface SnapshotDriver {
   get(key: string): Promise<string | undefined>;
   batchGet(keys: readonly string[]): Promise<Found>;
-  scan(range?: ScanWith): Promise<Entries>;
+  scan(range?: DriverScanOptions): Promise<Entries>;
 }
 
 /** Every method is asynchronous, because client-go runs in another process. */
@@ -48,11 +48,11 @@ export interface TxnDriver extends SnapshotDriver {
   put(key: string, value: string): Promise<void>;
   insert(key: string, value: string): Promise<void>;
   /** Inserts and locks the key. Writes nothing if either step fails. */
-  insertLocked(key: string, value: string, options?: LockWith): Promise<void>;
+  insertLocked(key: string, value: string, options?: DriverLockOptions): Promise<void>;
   delete(key: string): Promise<void>;
   assert(key: string, exists: boolean): Promise<void>;
   /** Locks the keys and returns their values. */
-  lock(keys: readonly string[], options?: LockWith): Promise<Found>;
+  lock(keys: readonly string[], options?: DriverLockOptions): Promise<Found>;
   commit(): Promise<Committed>;
   rollback(): Promise<void>;
 }
@@ -61,12 +61,12 @@ export interface TxnDriver extends SnapshotDriver {
 export interface TxnClientDriver extends AsyncDisposable {
   readonly name: string;
   timestamp(): Promise<bigint>;
-  begin(options?: BeginWith): Promise<TxnDriver>;
+  begin(options?: DriverBeginOptions): Promise<TxnDriver>;
   snapshot(ts: bigint): SnapshotDriver;
 }
 
 /** An error of either client. `kind` uses this client's error kinds. */
-export class Refused extends Error {
+export class DriverError extends Error {
   readonly kind: string;
   readonly details: Readonly<Record<string, unknown>>;
 
@@ -78,27 +78,27 @@ export class Refused extends Error {
 }
 
 /** Returns the error kind of a call, or `"none"` if it succeeds. */
-export async function refusalOf(work: Promise<unknown>): Promise<string> {
+export async function errorKindOf(work: Promise<unknown>): Promise<string> {
   try {
     await work;
     return "none";
   } catch (error) {
-    if (error instanceof Refused) return error.kind;
+    if (error instanceof DriverError) return error.kind;
     throw error;
   }
 }
 
-export async function refused(work: Promise<unknown>): Promise<Refused> {
+export async function errorOf(work: Promise<unknown>): Promise<DriverError> {
   try {
     await work;
   } catch (error) {
-    if (error instanceof Refused) return error;
+    if (error instanceof DriverError) return error;
     throw error;
   }
   throw new Error("Expected an error, but the call succeeded");
 }
 
 /** Scans the range at a new timestamp. */
-export async function contentOf(client: TxnClientDriver, range: ScanWith = {}): Promise<Entries> {
+export async function contentOf(client: TxnClientDriver, range: DriverScanOptions = {}): Promise<Entries> {
   return await client.snapshot(await client.timestamp()).scan(range);
 }

@@ -7,11 +7,11 @@ import { test } from "node:test";
 import type { Interceptor } from "../../mod.ts";
 import { goProgram } from "../../tools/native_programs.ts";
 import { until } from "../helpers/until.ts";
-import { abandon, ABANDONED, type Abandoned } from "./crash_points.ts";
-import { locksOf } from "./locks.ts";
+import { abandon, CRASH_POINTS, type CrashPoint } from "./crash_points.ts";
+import { locksOf } from "./our_client.ts";
 import { type Pair, startPair } from "./pair.ts";
 import { write } from "./scenario.ts";
-import { contentOf, type Found, refusalOf, type TxnClientDriver } from "./txn_client.ts";
+import { contentOf, errorKindOf, type Found, type TxnClientDriver } from "./txn_client.ts";
 
 /** Far shorter than a wait for a live transaction's lock. */
 const ACTION_LIMIT_MS = 10_000;
@@ -20,14 +20,14 @@ const LIMIT_MS = 120_000;
 const EXPIRY_MS = 30_000;
 
 /** An abandoned transaction and the action that will encounter its locks. */
-interface Left {
-  readonly step: Abandoned;
+interface AbandonedTxn {
+  readonly step: CrashPoint;
   readonly action: ActionName;
   /** Makes its keys unique. */
   readonly suffix: string;
 }
 
-interface Met extends Left {
+interface Encounter extends AbandonedTxn {
   readonly survivor: TxnClientDriver;
 }
 
@@ -49,8 +49,8 @@ const ACTIONS = {
     const snapshot = survivor.snapshot(await survivor.timestamp());
     return named(await snapshot.batchGet(step.names.map((name) => name + suffix)), suffix);
   },
-  "scan": async (met) => await scanEach(met, false),
-  "reverse scan": async (met) => await scanEach(met, true),
+  "scan": async (encounter) => await scanEach(encounter, false),
+  "reverse scan": async (encounter) => await scanEach(encounter, true),
   "lock": async ({ survivor, step, suffix }) => {
     const txn = await survivor.begin({ mode: "pessimistic" });
     const found = await txn.lock(step.names.map((name) => name + suffix));
@@ -61,7 +61,7 @@ const ACTIONS = {
     // All keys exist, whether or not the transaction committed.
     const txn = await survivor.begin();
     for (const name of step.names) await txn.insert(name + suffix, "third");
-    assert.equal(await refusalOf(txn.commit()), "key-exists");
+    assert.equal(await errorKindOf(txn.commit()), "key-exists");
     return undefined;
   },
   "write": async ({ survivor, step, suffix }) => {
@@ -71,7 +71,7 @@ const ACTIONS = {
     assert.deepEqual(await now.batchGet(Object.keys(values)), values);
     return undefined;
   },
-} as const satisfies Record<string, (met: Met) => Promise<Found | undefined>>;
+} as const satisfies Record<string, (encounter: Encounter) => Promise<Found | undefined>>;
 
 type ActionName = keyof typeof ACTIONS | "wait";
 
@@ -93,11 +93,11 @@ if (program.state === "absent") {
   const { path } = program;
   for (const [kind, how] of Object.entries(KINDS)) {
     // Configurations run sequentially, because each is already highly concurrent.
-    let playing: Promise<ReadonlyMap<string, unknown>> | undefined;
-    for (const name of [...ABANDONED.map((step) => step.name), LAST]) {
+    let running: Promise<ReadonlyMap<string, unknown>> | undefined;
+    for (const name of [...CRASH_POINTS.map((step) => step.name), LAST]) {
       test(`${kind}: ${name}`, { timeout: LIMIT_MS }, async () => {
-        playing ??= playAll(path, how);
-        const failures = await playing;
+        running ??= runAll(path, how);
+        const failures = await running;
         assert.equal(failures.has(name), true, "the crash point was not run");
         const failure = failures.get(name);
         if (failure !== undefined) throw failure;
@@ -110,45 +110,50 @@ if (program.state === "absent") {
  * Abandons one transaction per crash point and action, then runs the actions. Returns failures by crash
  * point.
  */
-async function playAll(
+async function runAll(
   path: string,
   { api, isOurs }: { readonly api: "v1" | "v2"; readonly isOurs: boolean },
 ): Promise<ReadonlyMap<string, unknown>> {
   await using pair = await startPair(path, { api, splitKeys: ["m", "t"] });
   const actions = [...Object.keys(ACTIONS), "wait"] as ActionName[];
-  const left = ABANDONED.flatMap((step) => actions.map((action) => ({ step, action }))).map((one, i) => ({
+  const left = CRASH_POINTS.flatMap((step) => actions.map((action) => ({ step, action }))).map((one, i) => ({
     ...one,
     suffix: `/${String(i).padStart(4, "0")}`,
   }));
   const keys = left.flatMap(({ step, suffix }) => step.names.map((name) => name + suffix));
   await write(pair.ours, Object.fromEntries(keys.map((key) => [key, "old"])));
 
-  await leaveAll(pair, left, isOurs);
+  await abandonAll(pair, left, isOurs);
   const survivor = isOurs ? pair.go : pair.ours;
-  const failures = new Map<string, unknown>(ABANDONED.map(({ name }) => [name, undefined]));
-  const meet = async (met: Met): Promise<void> => {
-    const failure = await act(pair, met).then(() => undefined, (error: unknown) => error);
+  const failures = new Map<string, unknown>(CRASH_POINTS.map(({ name }) => [name, undefined]));
+  const recover = async (encounter: Encounter): Promise<void> => {
+    const failure = await act(pair, encounter).then(() => undefined, (error: unknown) => error);
     if (failure === undefined) return;
-    failures.set(met.step.name, new Error(`${met.action} by ${survivor.name}`, { cause: failure }));
+    failures.set(
+      encounter.step.name,
+      new Error(`${encounter.action} by ${survivor.name}`, { cause: failure }),
+    );
   };
   // These readers wait concurrently for the TTLs to expire. The TSO jump then expires all other locks.
-  const patient = left.filter(({ step, action }) => action === "wait" && step.begin.mode === "optimistic");
-  await Promise.all(patient.map((one) => meet({ ...one, action: "get", survivor })));
+  const waiting = left.filter(({ step, action }) => action === "wait" && step.begin.mode === "optimistic");
+  await Promise.all(waiting.map((one) => recover({ ...one, action: "get", survivor })));
   pair.cluster.jumpTso(EXPIRY_MS);
   for (const action of Object.keys(ACTIONS)) {
     // Concurrent, because each lock request waits a second in the store.
-    await Promise.all(left.filter((one) => one.action === action).map((one) => meet({ ...one, survivor })));
+    await Promise.all(
+      left.filter((one) => one.action === action).map((one) => recover({ ...one, survivor })),
+    );
   }
   failures.set(LAST, await cleanUp(pair, left).then(() => undefined, (error: unknown) => error));
   return failures;
 }
 
 /** Runs all transactions up to their crash points, then crashes the client. */
-async function leaveAll(pair: Pair, left: readonly Left[], isOurs: boolean): Promise<void> {
-  let isDead = false;
+async function abandonAll(pair: Pair, left: readonly AbandonedTxn[], isOurs: boolean): Promise<void> {
+  let isCrashed = false;
   // A crashed client sends no cleanup, heartbeat or retry.
-  const vanish: Interceptor = (call, next) => isDead ? goneWith(call.signal) : next(call);
-  const victim = isOurs ? await pair.connectOurs([vanish]) : await pair.startGo();
+  const dropAfterCrash: Interceptor = (call, next) => isCrashed ? pendingUntilAbort(call.signal) : next(call);
+  const victim = isOurs ? await pair.connectOurs([dropAfterCrash]) : await pair.startGo();
   const rules = left.map(({ step, suffix }) => {
     return abandon(victim, step, { key: (name) => name + suffix, pair }).rules;
   });
@@ -168,7 +173,7 @@ async function leaveAll(pair: Pair, left: readonly Left[], isOurs: boolean): Pro
   for (const [i, own] of rules.entries()) {
     assert.equal(own.every(({ hits }) => hits > 0), true, `a request was never sent: ${left[i]?.step.name}`);
   }
-  isDead = true;
+  isCrashed = true;
   // Await only the subprocess. This client closes slowly, but can no longer send anything.
   const ending = victim[Symbol.asyncDispose]();
   if (!isOurs) await ending;
@@ -176,11 +181,11 @@ async function leaveAll(pair: Pair, left: readonly Left[], isOurs: boolean): Pro
 }
 
 /** Runs one action, then asserts that both clients see the expected outcome. */
-async function act(pair: Pair, met: Met): Promise<void> {
-  const { step: { names, outcome }, action, suffix } = met;
-  const play = ACTIONS[action as keyof typeof ACTIONS];
+async function act(pair: Pair, encounter: Encounter): Promise<void> {
+  const { step: { names, outcome }, action, suffix } = encounter;
+  const run = ACTIONS[action as keyof typeof ACTIONS];
   const expected = Object.fromEntries(names.map((name) => [name, outcome]));
-  const seen = await within(play(met), ACTION_LIMIT_MS);
+  const seen = await within(run(encounter), ACTION_LIMIT_MS);
   if (seen !== undefined) assert.deepEqual(seen, expected);
   if (action === "write") return;
   for (const client of [pair.ours, pair.go]) {
@@ -191,7 +196,7 @@ async function act(pair: Pair, met: Met): Promise<void> {
 }
 
 /** Runs client-go's GC, which must resolve every remaining lock to the expected outcome. */
-async function cleanUp({ go, ours }: Pair, left: readonly Left[]): Promise<void> {
+async function cleanUp({ go, ours }: Pair, left: readonly AbandonedTxn[]): Promise<void> {
   await go.collectGarbage(await go.timestamp());
   assert.deepEqual(await locksOf(ours), []);
   const expected = left.flatMap(({ step: { names, outcome }, action, suffix }) => {
@@ -200,7 +205,7 @@ async function cleanUp({ go, ours }: Pair, left: readonly Left[]): Promise<void>
   for (const client of [ours, go]) assert.deepEqual(await contentOf(client), expected, client.name);
 }
 
-async function scanEach({ survivor, step, suffix }: Met, reverse: boolean): Promise<Found> {
+async function scanEach({ survivor, step, suffix }: Encounter, reverse: boolean): Promise<Found> {
   const snapshot = survivor.snapshot(await survivor.timestamp());
   const found: Record<string, string> = {};
   for (const name of step.names) {
@@ -227,7 +232,7 @@ async function within<T>(work: Promise<T>, limitMs: number): Promise<T> {
 }
 
 /** Stays pending until the signal aborts. */
-function goneWith(signal: AbortSignal | undefined): Promise<never> {
+function pendingUntilAbort(signal: AbortSignal | undefined): Promise<never> {
   return new Promise((_, reject) => {
     if (signal?.aborted === true) reject(signal.reason);
     signal?.addEventListener("abort", () => reject(signal.reason), { once: true });

@@ -2,13 +2,12 @@
 // Runs the same seeded transactions through client-go and this client, on separate clusters, and compares
 // every result, error kind and snapshot.
 
-import assert from "node:assert/strict";
 import process from "node:process";
 import { test } from "node:test";
 import { goProgram } from "../../tools/native_programs.ts";
 import { type PairOptions, startPair } from "./pair.ts";
 import { runTxnHistory } from "./txn_history.ts";
-import type { Answered } from "./workload.ts";
+import { assertSameResults, type CallResult } from "./workload.ts";
 
 const CALLS = 500;
 const LIMIT_MS = 120_000;
@@ -37,7 +36,7 @@ if (program.state === "absent") {
             historyOf(path, { ...options, seed, isOurs: false }),
             historyOf(path, { ...options, seed, isOurs: true }),
           ]);
-          assertAlike(theirs, ours, seed);
+          assertSameResults(theirs, ours, { seed, calls: CALLS, file: "txn_differential_test.ts" });
         },
       );
     }
@@ -47,7 +46,7 @@ if (program.state === "absent") {
 async function historyOf(
   path: string,
   { seed, isOurs, ...options }: PairOptions & { readonly seed: number; readonly isOurs: boolean },
-): Promise<Answered[]> {
+): Promise<CallResult[]> {
   await using pair = await startPair(path, options);
   return await runTxnHistory(isOurs ? pair.ours : pair.go, {
     seed,
@@ -56,20 +55,4 @@ async function historyOf(
     split: (key) => pair.split(key),
     moveLeader: (key) => pair.moveLeader(key),
   });
-}
-
-/** Compares call by call, so that a failure shows the first difference. */
-function assertAlike(theirs: readonly Answered[], ours: readonly Answered[], seed: number): void {
-  const replay = `replay with: TIKV_SEED=${seed} deno test -A tests/interop/txn_differential_test.ts`;
-  for (const [i, line] of ours.entries()) {
-    const other = theirs[i];
-    if (line.call === other?.call && line.answer === other.answer) continue;
-    const before = ours.slice(Math.max(0, i - 12), i).map(({ call, answer }) => `  ${call} → ${answer}`);
-    assert.fail(
-      `call ${i} differs\n${before.join("\n")}\n` +
-        `  this client: ${line.call} → ${line.answer}\n  client-go:   ${other?.call} → ${other?.answer}\n  ${replay}`,
-    );
-  }
-  assert.equal(theirs.length, ours.length, replay);
-  assert.equal(ours.length > CALLS / 2, true, "the history has fewer calls than it should");
 }

@@ -4,19 +4,18 @@
 
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 import { until } from "../helpers/until.ts";
-import { locksOf } from "./locks.ts";
-import type { OurClient } from "./our_client.ts";
+import { locksOf, type OurClient } from "./our_client.ts";
 import {
-  type BeginWith,
+  type DriverBeginOptions,
+  DriverError,
+  type DriverScanOptions,
   type Entries,
   type Found,
-  Refused,
-  type ScanWith,
   type SnapshotDriver,
   type TxnClientDriver,
   type TxnDriver,
 } from "./txn_client.ts";
-import type { Answered } from "./workload.ts";
+import type { CallResult } from "./workload.ts";
 
 export interface HistoryOptions {
   readonly seed: number;
@@ -29,17 +28,17 @@ export interface HistoryOptions {
 
 const KEYS = 18;
 const SLOTS = 3;
-const EVERYTHING: ScanWith = { start: "k", end: "l" };
+const EVERYTHING: DriverScanOptions = { start: "k", end: "l" };
 
 /** The last results are the final contents of each recorded snapshot. */
-export async function runTxnHistory(client: TxnClientDriver, options: HistoryOptions): Promise<Answered[]> {
+export async function runTxnHistory(client: TxnClientDriver, options: HistoryOptions): Promise<CallResult[]> {
   const history = new TxnHistory(client, options);
   for (let i = 0; i < options.calls; i++) await history.step();
   await history.finish();
-  return history.answers;
+  return history.results;
 }
 
-interface Open {
+interface OpenTxn {
   readonly txn: TxnDriver;
   readonly isPessimistic: boolean;
   /** The keys that a pessimistic transaction may write. */
@@ -54,23 +53,23 @@ interface Open {
  * Returns the keys that are locked but not written. This client reads them at forUpdateTs, and client-go at
  * startTs.
  */
-function onlyLocked({ isPessimistic, locked, written }: Open): ReadonlySet<string> {
+function onlyLocked({ isPessimistic, locked, written }: OpenTxn): ReadonlySet<string> {
   return new Set(isPessimistic ? [...locked].filter((key) => !written.has(key)) : []);
 }
 
-function noteInsert(open: Open, key: string): void {
+function recordInsert(open: OpenTxn, key: string): void {
   open.written.add(key);
   open.asserted.add(key);
   open.hasInsert = true;
 }
 
 class TxnHistory {
-  readonly answers: Answered[] = [];
+  readonly results: CallResult[] = [];
   readonly #client: TxnClientDriver;
   readonly #options: HistoryOptions;
   readonly #random: SeededRandom;
-  readonly #slots: (Open | undefined)[] = Array.from({ length: SLOTS }, () => undefined);
-  readonly #moments: bigint[] = [];
+  readonly #slots: (OpenTxn | undefined)[] = Array.from({ length: SLOTS }, () => undefined);
+  readonly #snapshots: bigint[] = [];
 
   constructor(client: TxnClientDriver, options: HistoryOptions) {
     this.#client = client;
@@ -82,7 +81,7 @@ class TxnHistory {
     const draw = this.#random.int(100);
     if (draw < 4) return await this.#options.split(this.#key());
     if (draw < 6) return await this.#options.moveLeader(this.#key());
-    if (draw < 16) return await this.#look();
+    if (draw < 16) return await this.#readSnapshot();
     const slot = this.#random.int(SLOTS);
     const open = this.#slots[slot];
     if (open === undefined) return await this.#begin(slot);
@@ -97,24 +96,24 @@ class TxnHistory {
     for (const [slot, open] of this.#slots.entries()) {
       if (open !== undefined) await this.#end(slot, open);
     }
-    this.#moments.push(await this.#client.timestamp());
-    for (const [i, ts] of this.#moments.entries()) {
-      await this.#tell(`content of snapshot ${i}`, async () => {
+    this.#snapshots.push(await this.#client.timestamp());
+    for (const [i, ts] of this.#snapshots.entries()) {
+      await this.#record(`content of snapshot ${i}`, async () => {
         return pairs(await this.#client.snapshot(ts).scan(EVERYTHING));
       });
     }
   }
 
-  async #tell(call: string, work: () => Promise<string>): Promise<boolean> {
+  async #record(call: string, work: () => Promise<string>): Promise<boolean> {
     try {
-      this.answers.push({ call, answer: await work() });
+      this.results.push({ call, result: await work() });
       return true;
     } catch (error) {
-      if (!(error instanceof Refused) || UNEXPECTED.has(error.kind)) {
-        throw new Error(`Cannot do ${call} (call ${this.answers.length})`, { cause: error });
+      if (!(error instanceof DriverError) || UNEXPECTED.has(error.kind)) {
+        throw new Error(`Cannot do ${call} (call ${this.results.length})`, { cause: error });
       }
       const reason = error.kind === "write-conflict" ? ` ${reasonOf(error)}` : "";
-      this.answers.push({ call, answer: `${error.kind}${reason}` });
+      this.results.push({ call, result: `${error.kind}${reason}` });
       return false;
     }
   }
@@ -122,14 +121,14 @@ class TxnHistory {
   async #begin(slot: number): Promise<void> {
     const isPessimistic = this.#random.int(2) === 0;
     const commit = COMMITS[this.#random.int(COMMITS.length)] ?? "auto";
-    const options: BeginWith = {
+    const options: DriverBeginOptions = {
       mode: isPessimistic ? "pessimistic" : "optimistic",
       commit,
       causal: this.#random.int(4) === 0,
       strict: true,
       failsOnLock: true,
     };
-    await this.#tell(`t${slot}: begin ${options.mode} ${commit}`, async () => {
+    await this.#record(`t${slot}: begin ${options.mode} ${commit}`, async () => {
       const txn = await this.#client.begin(options);
       this.#slots[slot] = {
         txn,
@@ -144,14 +143,14 @@ class TxnHistory {
   }
 
   /** Reads an earlier snapshot, or records a new one. */
-  async #look(): Promise<void> {
-    const draw = this.#random.int(this.#moments.length + 1);
-    const ts = this.#moments[draw];
+  async #readSnapshot(): Promise<void> {
+    const draw = this.#random.int(this.#snapshots.length + 1);
+    const ts = this.#snapshots[draw];
     if (ts === undefined) {
       const now = await this.#client.timestamp();
-      this.#moments.push(now);
+      this.#snapshots.push(now);
       // The read advances max_ts, so a causally consistent commit cannot be ordered before the snapshot.
-      await this.#tell(
+      await this.#record(
         `snapshot ${draw}: taken`,
         async () => pairs(await this.#client.snapshot(now).scan(EVERYTHING)),
       );
@@ -159,18 +158,18 @@ class TxnHistory {
   }
 
   /** Omits the values of `locked` keys; see {@linkcode onlyLocked}. */
-  async #read(who: string, reader: SnapshotDriver, locked: ReadonlySet<string> = new Set()): Promise<void> {
+  async #read(label: string, reader: SnapshotDriver, locked: ReadonlySet<string> = new Set()): Promise<void> {
     const draw = this.#random.int(3);
     const rest = (entries: Entries): string => pairs(entries.filter(([key]) => !locked.has(key)));
     if (draw === 0) {
       const key = this.#key();
-      await this.#tell(`${who}: get ${key}`, async () => {
+      await this.#record(`${label}: get ${key}`, async () => {
         const value = await reader.get(key) ?? "none";
         return locked.has(key) ? "locked" : value;
       });
     } else if (draw === 1) {
       const keys = this.#keys();
-      await this.#tell(`${who}: batchGet ${keys.join(" ")}`, async () => {
+      await this.#record(`${label}: batchGet ${keys.join(" ")}`, async () => {
         return rest(Object.entries(await reader.batchGet(keys)));
       });
     } else {
@@ -178,95 +177,98 @@ class TxnHistory {
       const limit = 1 + this.#random.int(8);
       // The clients may disagree on whether a locked key exists, which would shift the end of a limited scan.
       const range = { start, end, limit: locked.size > 0 ? KEYS : limit, reverse: this.#random.int(2) === 0 };
-      await this.#tell(`${who}: scan ${JSON.stringify(range)}`, async () => rest(await reader.scan(range)));
+      await this.#record(
+        `${label}: scan ${JSON.stringify(range)}`,
+        async () => rest(await reader.scan(range)),
+      );
     }
   }
 
-  async #write(slot: number, open: Open): Promise<void> {
+  async #write(slot: number, open: OpenTxn): Promise<void> {
     const { txn, written } = open;
     const key = this.#ownKey(open), value = this.#value();
     const draw = this.#random.int(20);
     if (draw < 9) {
       written.add(key);
-      await this.#tell(`t${slot}: put ${key} ${value}`, () => done(txn.put(key, value)));
+      await this.#record(`t${slot}: put ${key} ${value}`, () => done(txn.put(key, value)));
     } else if (draw < 13) {
       written.add(key);
-      await this.#tell(`t${slot}: delete ${key}`, () => done(txn.delete(key)));
+      await this.#record(`t${slot}: delete ${key}`, () => done(txn.delete(key)));
     } else if (draw < 16) {
-      const isInserted = await this.#tell(
+      const isInserted = await this.#record(
         `t${slot}: insert ${key} ${value}`,
         () => done(txn.insert(key, value)),
       );
-      if (isInserted) noteInsert(open, key);
+      if (isInserted) recordInsert(open, key);
     } else if (draw < 18) {
-      await this.#tell(`t${slot}: lock ${key}`, async () => found(await txn.lock([key])));
+      await this.#record(`t${slot}: lock ${key}`, async () => found(await txn.lock([key])));
     } else await this.#assert(slot, open);
   }
 
-  async #writeLocked(slot: number, open: Open): Promise<void> {
+  async #writeLocked(slot: number, open: OpenTxn): Promise<void> {
     const { txn, locked, written } = open;
     const key = this.#ownKey(open), value = this.#value();
     const draw = this.#random.int(20);
     if (draw < 6) {
       const keys = this.#keys();
-      const isLocked = await this.#tell(`t${slot}: lock ${keys.join(" ")}`, async () => {
+      const isLocked = await this.#record(`t${slot}: lock ${keys.join(" ")}`, async () => {
         return found(await txn.lock(keys, { waitMs: 0 }));
       });
       if (isLocked) { for (const each of keys) locked.add(each); }
     } else if (draw < 9) {
-      const isInserted = await this.#tell(`t${slot}: insert and lock ${key} ${value}`, () => {
+      const isInserted = await this.#record(`t${slot}: insert and lock ${key} ${value}`, () => {
         return done(txn.insertLocked(key, value, { waitMs: 0 }));
       });
       if (!isInserted) return;
       locked.add(key);
-      noteInsert(open, key);
+      recordInsert(open, key);
     } else if (draw < 11) await this.#assert(slot, open);
     else {
       if (!locked.has(key)) {
-        const isLocked = await this.#tell(`t${slot}: lock ${key}`, async () => {
+        const isLocked = await this.#record(`t${slot}: lock ${key}`, async () => {
           return found(await txn.lock([key], { waitMs: 0 }));
         });
         if (!isLocked) return;
         locked.add(key);
       }
       written.add(key);
-      if (draw < 17) await this.#tell(`t${slot}: put ${key} ${value}`, () => done(txn.put(key, value)));
-      else await this.#tell(`t${slot}: delete ${key}`, () => done(txn.delete(key)));
+      if (draw < 17) await this.#record(`t${slot}: put ${key} ${value}`, () => done(txn.put(key, value)));
+      else await this.#record(`t${slot}: delete ${key}`, () => done(txn.delete(key)));
     }
   }
 
   /** Asserts at random that a written key exists or not, so half of the assertions are false. */
-  async #assert(slot: number, { txn, written, asserted }: Open): Promise<void> {
+  async #assert(slot: number, { txn, written, asserted }: OpenTxn): Promise<void> {
     const all = [...written];
     const key = all[this.#random.int(all.length + 1)];
     const exists = this.#random.int(2) === 0;
     // Contradictory assertions cancel out in client-go, but this client rejects them.
     if (key === undefined || asserted.has(key)) return;
     asserted.add(key);
-    await this.#tell(`t${slot}: assert ${key} ${exists}`, () => done(txn.assert(key, exists)));
+    await this.#record(`t${slot}: assert ${key} ${exists}`, () => done(txn.assert(key, exists)));
   }
 
-  async #end(slot: number, { txn, isPessimistic, written, hasInsert }: Open): Promise<void> {
+  async #end(slot: number, { txn, isPessimistic, written, hasInsert }: OpenTxn): Promise<void> {
     this.#slots[slot] = undefined;
     // Roll back lock-only transactions: client-go would commit Lock records, while this client releases the
     // locks.
     const isCommitted = this.#random.int(5) > 0 && (!isPessimistic || written.size > 0);
-    await this.#tell(`t${slot}: ${isCommitted ? "commit" : "rollback"}`, async () => {
+    await this.#record(`t${slot}: ${isCommitted ? "commit" : "rollback"}`, async () => {
       if (!isCommitted) return await done(txn.rollback());
       const { path, commitTs } = await txn.commit();
       return `${path}${commitTs === 0n ? "" : commitTs > txn.startTs ? " later" : " EARLIER"}`;
     });
-    const last = this.answers.at(-1);
+    const last = this.results.at(-1);
     if (
-      last !== undefined && hasInsert && !isPessimistic && /^(key-exists|write-conflict)/.test(last.answer)
+      last !== undefined && hasInsert && !isPessimistic && /^(key-exists|write-conflict)/.test(last.result)
     ) {
       // Regions are prewritten concurrently, so either error may arrive first.
-      this.answers[this.answers.length - 1] = { ...last, answer: "key-exists or write-conflict" };
+      this.results[this.results.length - 1] = { ...last, result: "key-exists or write-conflict" };
     }
     // Secondary commits and rollbacks run in the background; the next call must not race with them.
     await until(async () => {
       return (await locksOf(this.#options.observer)).every(({ startTs }) => startTs !== txn.startTs);
-    }, `the locks of ${this.answers.at(-1)?.call} are gone`);
+    }, `the locks of ${this.results.at(-1)?.call} are gone`);
   }
 
   #key(): string {
@@ -274,7 +276,7 @@ class TxnHistory {
   }
 
   /** Biased toward keys that the transaction has written. */
-  #ownKey({ written }: Open): string {
+  #ownKey({ written }: OpenTxn): string {
     const own = [...written];
     const draw = this.#random.int(3);
     return draw === 0 && own.length > 0 ? own[this.#random.int(own.length)] as string : this.#key();
@@ -296,7 +298,7 @@ const COMMITS = ["auto", "2pc", "async", "1pc"] as const;
 const UNEXPECTED: ReadonlySet<string> = new Set(["other", "server", "protocol", "timeout", "undetermined"]);
 
 /** Normalizes the spelling, which differs between the clients. */
-function reasonOf({ details }: Refused): string {
+function reasonOf({ details }: DriverError): string {
   return String(details["reason"]).replaceAll("-", "").toLowerCase();
 }
 

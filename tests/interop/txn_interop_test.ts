@@ -6,32 +6,32 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { goProgram } from "../../tools/native_programs.ts";
 import { type PairOptions, startPair } from "./pair.ts";
-import { REGION_STARTS, type Scenario, type Stage } from "./scenario.ts";
+import { REGION_STARTS, type Scenario, type ScenarioContext } from "./scenario.ts";
 import { COMMIT_SCENARIOS } from "./scenarios_commit.ts";
 import { FAIR_SCENARIOS, LAST_SCENARIO, PIPELINED_SCENARIOS } from "./scenarios_go.ts";
 import { LOCK_SCENARIOS } from "./scenarios_lock.ts";
 import { OUR_SCENARIOS } from "./scenarios_ours.ts";
 import { READ_SCENARIOS } from "./scenarios_read.ts";
 
-interface Played {
+interface ScenarioRun {
   readonly name: string;
   readonly scenario: Scenario;
   /** Whether client-go is `one`. */
   readonly isGoFirst: boolean;
 }
 
-const BOTH: readonly Played[] = [...COMMIT_SCENARIOS, ...LOCK_SCENARIOS, ...READ_SCENARIOS].flatMap((
+const BOTH: readonly ScenarioRun[] = [...COMMIT_SCENARIOS, ...LOCK_SCENARIOS, ...READ_SCENARIOS].flatMap((
   scenario,
 ) => [
   { name: `client-go, then this client: ${scenario.name}`, scenario, isGoFirst: true },
   { name: `this client, then client-go: ${scenario.name}`, scenario, isGoFirst: false },
 ]);
-const OURS_ALONE: readonly Played[] = OUR_SCENARIOS.map((scenario) => ({
+const OURS_ALONE: readonly ScenarioRun[] = OUR_SCENARIOS.map((scenario) => ({
   name: `this client: ${scenario.name}`,
   scenario,
   isGoFirst: false,
 }));
-const GO_ALONE: readonly Played[] = [...FAIR_SCENARIOS, ...PIPELINED_SCENARIOS, LAST_SCENARIO].map((
+const GO_ALONE: readonly ScenarioRun[] = [...FAIR_SCENARIOS, ...PIPELINED_SCENARIOS, LAST_SCENARIO].map((
   scenario,
 ) => ({
   name: `client-go: ${scenario.name}`,
@@ -39,18 +39,18 @@ const GO_ALONE: readonly Played[] = [...FAIR_SCENARIOS, ...PIPELINED_SCENARIOS, 
   isGoFirst: true,
 }));
 
-const KINDS: Readonly<Record<string, PairOptions & { readonly played: readonly Played[] }>> = {
-  "v1": { api: "v1", played: [...BOTH, ...OURS_ALONE, ...GO_ALONE] },
+const KINDS: Readonly<Record<string, PairOptions & { readonly runs: readonly ScenarioRun[] }>> = {
+  "v1": { api: "v1", runs: [...BOTH, ...OURS_ALONE, ...GO_ALONE] },
   "v2": {
     api: "v2",
-    played: [...BOTH, ...OURS_ALONE, ...GO_ALONE].filter(({ scenario }) =>
+    runs: [...BOTH, ...OURS_ALONE, ...GO_ALONE].filter(({ scenario }) =>
       !PIPELINED_SCENARIOS.includes(scenario)
     ),
   },
   "v1 over mutual TLS": {
     api: "v1",
     withTls: true,
-    played: BOTH.filter(({ name }) => /a commit|under locks|reads its/.test(name)),
+    runs: BOTH.filter(({ name }) => /a commit|under locks|reads its/.test(name)),
   },
 };
 
@@ -63,12 +63,12 @@ if (program.state === "absent") {
 } else {
   const { path } = program;
   // The first test runs all scenarios on all clusters concurrently; each test then checks its result.
-  let playing: Map<string, Promise<ReadonlyMap<string, unknown>>> | undefined;
-  for (const [kind, { played }] of Object.entries(KINDS)) {
-    for (const { name } of played) {
+  let running: Map<string, Promise<ReadonlyMap<string, unknown>>> | undefined;
+  for (const [kind, { runs }] of Object.entries(KINDS)) {
+    for (const { name } of runs) {
       test(`${name} (${kind})`, { timeout: LIMIT_MS }, async () => {
-        playing ??= new Map(Object.entries(KINDS).map(([each, options]) => [each, playAll(path, options)]));
-        const failures = await playing.get(kind);
+        running ??= new Map(Object.entries(KINDS).map(([each, options]) => [each, runAll(path, options)]));
+        const failures = await running.get(kind);
         assert.equal(failures?.has(name), true, "the scenario was not run");
         const failure = failures?.get(name);
         if (failure !== undefined) throw failure;
@@ -78,27 +78,27 @@ if (program.state === "absent") {
 }
 
 /** Returns each scenario's error, or undefined if it passed. */
-async function playAll(
+async function runAll(
   path: string,
-  options: PairOptions & { readonly played: readonly Played[] },
+  options: PairOptions & { readonly runs: readonly ScenarioRun[] },
 ): Promise<ReadonlyMap<string, unknown>> {
   const prefixOf = (index: number): string => `${String(index).padStart(3, "0")}/`;
-  const splitKeys = options.played.flatMap((_, i) =>
+  const splitKeys = options.runs.flatMap((_, i) =>
     ["", ...REGION_STARTS].map((name) => `${prefixOf(i)}${name}`)
   );
   await using pair = await startPair(path, { ...options, splitKeys });
   const failures = new Map<string, unknown>();
-  for (const [i, { name, scenario, isGoFirst }] of options.played.entries()) {
+  for (const [i, { name, scenario, isGoFirst }] of options.runs.entries()) {
     const prefix = prefixOf(i);
     const [one, other] = isGoFirst ? [pair.go, pair.ours] : [pair.ours, pair.go];
-    const stage: Stage = {
+    const context: ScenarioContext = {
       one,
       other,
       pair,
       key: (own) => prefix + own,
       range: { start: prefix, end: prefixOf(i).replace("/", "0") },
     };
-    failures.set(name, await scenario.play(stage).then(() => undefined, (error: unknown) => error));
+    failures.set(name, await scenario.run(context).then(() => undefined, (error: unknown) => error));
     pair.cluster.faults.clear();
   }
   return failures;

@@ -2,14 +2,15 @@
 // Runs a seeded raw workload through this client. `go/workload.go` makes the same random draws and calls
 // through client-go, and the results must be equal.
 
+import assert from "node:assert/strict";
 import { hex } from "../../src/bytes/hex.ts";
 import { SeededRandom } from "../../src/testing/seeded_random.ts";
 import { TikvError } from "../../mod.ts";
 import type { Client } from "../../mod.ts";
 
-export interface Answered {
+export interface CallResult {
   readonly call: string;
-  readonly answer: string;
+  readonly result: string;
 }
 
 export interface ClusterChanges {
@@ -26,17 +27,17 @@ export interface WorkloadOptions {
 const KEYS = 40;
 
 /** The last result is the final content of the key range. */
-export async function runWorkload(client: Client, options: WorkloadOptions): Promise<Answered[]> {
+export async function runWorkload(client: Client, options: WorkloadOptions): Promise<CallResult[]> {
   const history = new History(client, options);
   for (let i = 0; i < options.calls; i++) await history.step();
-  await history.tell("content", async () => {
+  await history.record("content", async () => {
     return pairs(await client.raw.scan({ start: "k", end: "l" }).toArray());
   });
-  return history.answers;
+  return history.results;
 }
 
 class History {
-  readonly answers: Answered[] = [];
+  readonly results: CallResult[] = [];
   readonly #client: Client;
   readonly #random: SeededRandom;
   readonly #changes: ClusterChanges;
@@ -51,12 +52,12 @@ class History {
    * Records a call's result. Store errors are recorded as "rejected", because messages differ between the
    * clients.
    */
-  async tell(call: string, work: () => Promise<string>): Promise<void> {
-    const answer = await work().catch((error: unknown) => {
-      if (TikvError.is(error) && REFUSALS.has(error.kind)) return "refused";
+  async record(call: string, work: () => Promise<string>): Promise<void> {
+    const result = await work().catch((error: unknown) => {
+      if (TikvError.is(error) && STORE_ERRORS.has(error.kind)) return "rejected";
       throw new Error(`Cannot do ${call}`, { cause: error });
     });
-    this.answers.push({ call, answer });
+    this.results.push({ call, result });
   }
 
   async step(): Promise<void> {
@@ -64,35 +65,35 @@ class History {
     const draw = this.#random.int(100);
     if (draw < 20) {
       const key = this.#key();
-      await this.tell(`get ${text(key)}`, async () => text(await raw.get(key)));
+      await this.record(`get ${text(key)}`, async () => text(await raw.get(key)));
     } else if (draw < 40) {
       const key = this.#key(), value = this.#value();
-      await this.tell(`put ${text(key)} ${text(value)}`, () => done(raw.put(key, value)));
+      await this.record(`put ${text(key)} ${text(value)}`, () => done(raw.put(key, value)));
     } else if (draw < 45) {
       const key = this.#key(), value = this.#value(), ttlSeconds = 1000 + this.#random.int(1000);
       const call = `put ${text(key)} ${text(value)} ttl ${ttlSeconds}`;
-      await this.tell(call, () => done(raw.put(key, value, { ttlSeconds })));
+      await this.record(call, () => done(raw.put(key, value, { ttlSeconds })));
     } else if (draw < 55) {
       const keys = this.#keys();
-      await this.tell(`batchGet ${texts(keys)}`, async () => {
+      await this.record(`batchGet ${texts(keys)}`, async () => {
         const found = await raw.batchGet(keys);
         return texts(keys.map((key) => found.get(key)));
       });
     } else if (draw < 65) {
       // Draws all keys before the first value, as the Go workload does.
       const entries = this.#keys().map((key) => ({ key, value: this.#value() }));
-      await this.tell(`batchPut ${pairs(entries)}`, () => done(raw.batchPut(entries)));
+      await this.record(`batchPut ${pairs(entries)}`, () => done(raw.batchPut(entries)));
     } else if (draw < 71) {
       const key = this.#key();
-      await this.tell(`delete ${text(key)}`, () => done(raw.delete(key)));
+      await this.record(`delete ${text(key)}`, () => done(raw.delete(key)));
     } else if (draw < 75) {
       const keys = this.#keys();
-      await this.tell(`batchDelete ${texts(keys)}`, () => done(raw.batchDelete(keys)));
+      await this.record(`batchDelete ${texts(keys)}`, () => done(raw.batchDelete(keys)));
     } else if (draw < 93) await this.#overRange(draw);
     else if (draw < 97) await this.#swap();
     else if (draw < 98) {
       const key = this.#key();
-      await this.tell(`ttl ${text(key)}`, async () => {
+      await this.record(`ttl ${text(key)}`, async () => {
         const left = await raw.ttl(key);
         return left === undefined ? "none" : left === Infinity ? "endless" : "limited";
       });
@@ -104,19 +105,19 @@ class History {
     const { raw } = this.#client;
     const range = this.#bounds();
     const bounds = `${text(range.start)} ${text(range.end)}`;
-    if (draw < 77) await this.tell(`deleteRange ${bounds}`, () => done(raw.deleteRange(range)));
+    if (draw < 77) await this.record(`deleteRange ${bounds}`, () => done(raw.deleteRange(range)));
     else if (draw < 89) {
       const reverse = draw >= 84;
       const limit = 1 + this.#random.int(10);
-      await this.tell(`scan ${reverse ? "down " : ""}${bounds} limit ${limit}`, async () => {
+      await this.record(`scan ${reverse ? "down " : ""}${bounds} limit ${limit}`, async () => {
         return pairs(await raw.scan(range, { limit, reverse }).toArray());
       });
     } else if (draw < 91) {
-      await this.tell(`scan keys ${bounds}`, async () => {
+      await this.record(`scan keys ${bounds}`, async () => {
         return texts(await raw.scanKeys(range, { limit: KEYS }).toArray());
       });
     } else {
-      await this.tell(`checksum ${bounds}`, async () => {
+      await this.record(`checksum ${bounds}`, async () => {
         const sum = await raw.checksum(range);
         return `${sum.checksum.toString(16).padStart(16, "0")} ${sum.totalKeys} ${sum.totalBytes}`;
       });
@@ -129,7 +130,7 @@ class History {
     const key = this.#key(), guess = this.#value(), value = this.#value();
     const kind = this.#random.int(3);
     const expect = kind === 0 ? undefined : kind === 1 ? guess : await raw.get(key);
-    await this.tell(`swap ${text(key)} ${text(expect)} ${text(value)}`, async () => {
+    await this.record(`swap ${text(key)} ${text(expect)} ${text(value)}`, async () => {
       const result = await raw.atomic().compareAndSwap(key, { expect: expect ?? null, value });
       return `${result.swapped} ${text(result.previous)}`;
     });
@@ -174,4 +175,24 @@ const encoder = new TextEncoder();
 const EMPTY = new Uint8Array(0);
 
 /** Kinds of store errors. Any other error fails the test. */
-const REFUSALS: ReadonlySet<string> = new Set(["unsupported", "server"]);
+const STORE_ERRORS: ReadonlySet<string> = new Set(["unsupported", "server"]);
+
+/** Compares call by call, so that a failure shows the first difference. */
+export function assertSameResults(
+  theirs: readonly CallResult[],
+  ours: readonly CallResult[],
+  { seed, calls, file }: { readonly seed: number; readonly calls: number; readonly file: string },
+): void {
+  const replay = `replay with: TIKV_SEED=${seed} deno test -A tests/interop/${file}`;
+  for (const [i, line] of ours.entries()) {
+    const other = theirs[i];
+    if (line.call === other?.call && line.result === other.result) continue;
+    const before = ours.slice(Math.max(0, i - 12), i).map(({ call, result }) => `  ${call} → ${result}`);
+    assert.fail(
+      `call ${i} differs\n${before.join("\n")}\n` +
+        `  this client: ${line.call} → ${line.result}\n  client-go:   ${other?.call} → ${other?.result}\n  ${replay}`,
+    );
+  }
+  assert.equal(theirs.length, ours.length, replay);
+  assert.equal(ours.length > calls / 2, true, "the history has fewer calls than it should");
+}

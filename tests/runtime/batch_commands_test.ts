@@ -131,8 +131,8 @@ test("an oversized response fails only its command and keeps the stream open", a
 });
 
 test("[RPC-014] a lost connection fails all its commands immediately, and the next call reconnects", async () => {
-  let isMute = true;
-  await withStore(gets((key) => isMute ? undefined : key), async ({ listener, get }) => {
+  let isSilent = true;
+  await withStore(gets((key) => isSilent ? undefined : key), async ({ listener, get }) => {
     const calls = Array.from({ length: 300 }, (_, index) => get(keyOf(index)).catch((error) => error));
     // The store does not respond. Once this call times out, the earlier ones have arrived.
     await assert.rejects(get(keyOf(1), 200), { kind: "timeout" });
@@ -142,7 +142,7 @@ test("[RPC-014] a lost connection fails all its commands immediately, and the ne
       assert.deepEqual([error.kind, error.isMaybeExecuted], ["connection", true]);
       assert.equal(error.connection?.address, listener.address);
     }
-    isMute = false;
+    isSilent = false;
     assert.deepEqual(await get(keyOf(7)), keyOf(7));
   });
 });

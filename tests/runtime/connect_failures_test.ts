@@ -42,7 +42,7 @@ function closed(server: Server): Promise<void> {
 }
 
 /** Longer than the test timeout, so a test fails if `connect()` waits. */
-const PATIENT = { connectTimeoutMs: 3_600_000 };
+const LONG_TIMEOUT = { connectTimeoutMs: 3_600_000 };
 
 async function failureOf(pd: string | string[], options: ConnectOptions): Promise<TikvError> {
   const error: unknown = await connect(pd, options).then((client) => client.close(), (error) => error);
@@ -52,7 +52,7 @@ async function failureOf(pd: string | string[], options: ConnectOptions): Promis
 
 test("connect() fails immediately if every address refuses the connection", async () => {
   const [first, second] = [await deadPort(), await deadPort()];
-  const error = await failureOf([`127.0.0.1:${first}`, `localhost:${second}`], PATIENT);
+  const error = await failureOf([`127.0.0.1:${first}`, `localhost:${second}`], LONG_TIMEOUT);
   assert.equal(error.kind, "connection");
   assert.equal(error.context.attempts, 1);
   assert.equal(
@@ -64,7 +64,7 @@ test("connect() fails immediately if every address refuses the connection", asyn
 });
 
 test("connect() fails immediately if the host name does not resolve", async () => {
-  const error = await failureOf("no-such-host.invalid:2379", PATIENT);
+  const error = await failureOf("no-such-host.invalid:2379", LONG_TIMEOUT);
   assert.equal(error.kind, "connection");
   assert.match(error.message, /no-such-host\.invalid:2379\): the host name does not resolve \(ENOTFOUND\)$/);
 });
@@ -74,7 +74,7 @@ if ("Deno" in globalThis) {
     "connect() fails immediately without Deno's network permission",
     async () => {
       const program = `import { connect } from "${import.meta.resolve("../../mod.ts")}";
-      const connecting = connect("127.0.0.1:${await deadPort()}", ${JSON.stringify(PATIENT)});
+      const connecting = connect("127.0.0.1:${await deadPort()}", ${JSON.stringify(LONG_TIMEOUT)});
       const error = await connecting.catch((error) => error);
       console.log(error.kind, error.context.attempts, error.message);`;
       // node:child_process would grant the child all permissions.
@@ -94,18 +94,18 @@ test("with waitForPd, connect() and Pd.connect() wait for a cluster that starts 
   const pdPort = await deadPort();
   const retries: string[] = [];
   const options: ConnectOptions = {
-    ...PATIENT,
+    ...LONG_TIMEOUT,
     waitForPd: true,
     observe: (event) => {
       if (event.type === "retry") retries.push(event.operation);
     },
   };
   const connecting = connect(`127.0.0.1:${pdPort}`, options);
-  const asking = Pd.connect(`127.0.0.1:${pdPort}`, { ...PATIENT, waitForPd: true });
+  const connectingPd = Pd.connect(`127.0.0.1:${pdPort}`, { ...LONG_TIMEOUT, waitForPd: true });
   await until(() => retries.length > 0, "nothing was there at first");
   await using cluster = await Playground.start({ ports: { pdPort } });
   await using client = await connecting;
-  await using pd = await asking;
+  await using pd = await connectingPd;
   assert.deepEqual([client.clusterId, pd.clusterId], [cluster.clusterId, cluster.clusterId]);
   assert.deepEqual([...new Set(retries)], ["connect"]);
 });
@@ -135,7 +135,7 @@ test("connect() succeeds if one address works while others are closed or unrespo
       `127.0.0.1:${await deadPort()}`,
       `127.0.0.1:${silent.port}`,
       live,
-    ], PATIENT);
+    ], LONG_TIMEOUT);
     await client.raw.put("k", "v");
     assert.deepEqual(await client.raw.get("k"), new TextEncoder().encode("v"));
   } finally {
@@ -152,7 +152,7 @@ test("connect() fails immediately if the runtime's HTTP/2 client is a stub", asy
     });
   };
   try {
-    const error = await failureOf([...cluster.pdAddresses], PATIENT);
+    const error = await failureOf([...cluster.pdAddresses], LONG_TIMEOUT);
     assert.equal(error.kind, "unsupported");
     assert.match(error.message, /this runtime has no HTTP\/2 client/);
   } finally {

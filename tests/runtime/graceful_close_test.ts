@@ -17,24 +17,24 @@ test("closing a client under load completes in-flight writes and rejects new one
   await using others = await connect(cluster);
   const client = await connect(cluster);
   cluster.faults.add({ method: ["KvPrewrite", "RawPut"] }, fault.delay(20));
-  const wrongs: unknown[] = [];
-  const answers = new Map<string, number>();
-  let underWay = 0;
-  let answeredWhileClosing = 0;
+  const unexpected: unknown[] = [];
+  const statuses = new Map<string, number>();
+  let inFlight = 0;
+  let completedWhileClosing = 0;
   const server = createServer((request, response) => {
     const key = (request.url ?? "").slice(1);
     const work = key.startsWith("raw")
       ? client.raw.put(key, "1")
       : client.transaction((txn) => txn.insert(key, "1"));
-    underWay++;
+    inFlight++;
     work.then(() => 200, (error) => {
-      const isRefused = TikvError.is(error) && error.kind === "closed";
-      if (!isRefused) wrongs.push(error);
-      return isRefused ? 503 : 500;
+      const isRejected = TikvError.is(error) && error.kind === "closed";
+      if (!isRejected) unexpected.push(error);
+      return isRejected ? 503 : 500;
     }).then((status) => {
-      underWay--;
-      if (client.isClosed && status === 200) answeredWhileClosing++;
-      answers.set(key, status);
+      inFlight--;
+      if (client.isClosed && status === 200) completedWhileClosing++;
+      statuses.set(key, status);
       response.writeHead(status).end();
     });
   });
@@ -49,25 +49,25 @@ test("closing a client under load completes in-flight writes and rejects new one
       await fetch(`http://127.0.0.1:${address.port}/${key}`).then((response) => response.text());
     }
   });
-  await until(() => answers.size > 5 * WORKERS && underWay > 0, "the service is under load");
+  await until(() => statuses.size > 5 * WORKERS && inFlight > 0, "the service is under load");
   // The worst order for a SIGTERM handler: close the client while requests still arrive.
   await client.close();
-  await until(() => [...answers.values()].includes(503), "a request is rejected");
+  await until(() => [...statuses.values()].includes(503), "a request is rejected");
   isStopped = true;
   await Promise.all(workers);
   server.closeAllConnections();
   await new Promise((resolve) => server.close(resolve));
 
-  assert.deepEqual(wrongs, []);
-  assert.ok(answeredWhileClosing > 0, "calls were in flight");
+  assert.deepEqual(unexpected, []);
+  assert.ok(completedWhileClosing > 0, "calls were in flight");
   const snapshot = await others.snapshot();
   const [raw, txn] = [
     await others.raw.scanKeys({ prefix: "raw" }).toArray(),
     await snapshot.scanKeys({ prefix: "txn" }).toArray(),
   ];
   const stored = [...raw, ...txn].map((key) => new TextDecoder().decode(key)).sort();
-  const promised = [...answers].filter(([, status]) => status === 200).map(([key]) => key).sort();
-  assert.deepEqual(stored, promised);
+  const acknowledged = [...statuses].filter(([, status]) => status === 200).map(([key]) => key).sort();
+  assert.deepEqual(stored, acknowledged);
 });
 
 /** Returns the HTTP/2 frame types that a client sent on one connection. */

@@ -18,7 +18,7 @@ const GET = { method: "GET", target: "/pd/api/v1/members?key=secret" };
 
 /** Runs a server that writes `response` to each connection, or nothing if it is undefined. */
 async function withPeer(
-  answer: string | undefined,
+  response: string | undefined,
   work: (address: string) => Promise<void>,
   seen: (request: string) => void = () => {},
 ): Promise<void> {
@@ -28,7 +28,7 @@ async function withPeer(
     socket.on("error", () => {});
     socket.once("data", (request) => {
       seen(String(request));
-      if (answer !== undefined) socket.end(answer);
+      if (response !== undefined) socket.end(response);
     });
   });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
@@ -89,10 +89,10 @@ test("[PD-080] a request without a complete response reports whether it may have
   });
   const absent = await failureAt(free);
   assert.deepEqual([absent.kind, absent.isMaybeExecuted], ["connection", false]);
-  for (const answer of ["", "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n{}", "\0\0\0\0"]) {
-    await withPeer(answer, async (address) => {
+  for (const response of ["", "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n{}", "\0\0\0\0"]) {
+    await withPeer(response, async (address) => {
       const cut = await failureAt(address);
-      assert.deepEqual([cut.kind, cut.isMaybeExecuted], ["connection", true], answer);
+      assert.deepEqual([cut.kind, cut.isMaybeExecuted], ["connection", true], response);
     });
   }
 });

@@ -205,14 +205,14 @@ for (const denial of ["REFUSED_STREAM", "GOAWAY"] as const) {
     try {
       await withTransport({}, async (transport) => {
         const closed = Promise.withResolvers<WireStatus>();
-        const answered = Promise.withResolvers<unknown>();
-        const handlers = { onHeaders: answered.resolve, onMessage: () => {}, onClose: closed.resolve };
+        const responded = Promise.withResolvers<unknown>();
+        const handlers = { onHeaders: responded.resolve, onMessage: () => {}, onClose: closed.resolve };
         transport.stream(store(peer.address), "/test/A", handlers, within()).send(ONE);
         await until(() => peer.connections.length === 1, "the connection");
         const connection = peer.connections[0] ?? assert.fail();
         const { streamId } = await connection.next(FRAME.HEADERS);
         connection.headers(streamId, { ":status": "200", "content-type": "application/grpc" });
-        await answered.promise;
+        await responded.promise;
         if (denial === "GOAWAY") connection.goaway(0);
         else connection.reset(streamId, 7);
         connection.socket.end();
@@ -524,11 +524,11 @@ test("connect() resolves once the connection is ready, and rejects if the dial f
 test("resolve() runs for each dial, and its error fails the call", async () => {
   await withListener(echoService(), {}, (listener) => {
     const port = Number(listener.address.split(":")[1]);
-    const asked: string[] = [];
+    const resolved: string[] = [];
     const calls: ServerCall[] = [];
     return withTransport({
       resolve: async (address, { kind }) => {
-        asked.push(`${kind} ${address}`);
+        resolved.push(`${kind} ${address}`);
         if (address === "gone:1") throw new Error("no such store");
         return await Promise.resolve({ host: "127.0.0.1", port });
       },
@@ -536,7 +536,7 @@ test("resolve() runs for each dial, and its error fails the call", async () => {
       await transport.unary(store("tikv-0:20160"), "/test/Echo", ONE, within());
       transport.closeAddress("tikv-0:20160");
       await transport.unary({ address: "tikv-0:20160", kind: "pd" }, "/test/Echo", ONE, within());
-      assert.deepEqual(asked, ["store tikv-0:20160", "pd tikv-0:20160"]);
+      assert.deepEqual(resolved, ["store tikv-0:20160", "pd tikv-0:20160"]);
       assertLost(await failureOf(transport.unary(store("gone:1"), "/test/Echo", ONE, within())), false);
       assert.equal(calls.length, 0);
     });

@@ -13,13 +13,13 @@ import { mutated } from "../helpers/mutations.ts";
 import { store, within, withTransport } from "../helpers/wire.ts";
 import { forEachSeed } from "../simulation/seeds.ts";
 
-const ANSWERS = 60;
+const RESPONSES = 60;
 
 /** Captures the bytes that `respond` writes. */
-function bytesOf(answer: (peer: PeerConnection) => void): Uint8Array {
+function bytesOf(respond: (peer: PeerConnection) => void): Uint8Array {
   const chunks: Uint8Array[] = [];
   const socket = { on: () => socket, write: (chunk: Uint8Array) => chunks.push(chunk) };
-  answer(new PeerConnection(socket as never));
+  respond(new PeerConnection(socket as never));
   return concatBytes(...chunks);
 }
 
@@ -45,18 +45,18 @@ test("mutated HTTP/2 responses never hang or crash a call", { timeout: 120_000, 
   const seen = { replies: 0, errors: 0 };
   const isGate = await forEachSeed(1, async (seed) => {
     const random = new SeededRandom(seed);
-    const answered = new Set<PeerConnection>();
+    const responded = new Set<PeerConnection>();
     const peer = await startPeer((connection) => {
       connection.settings();
       void (async () => {
         const { streamId } = await connection.next(FRAME.HEADERS);
-        answered.add(connection);
+        responded.add(connection);
         // Closing the connection ends any call that the mutated response leaves open.
         connection.socket.end(mutated(random, samplesOf(streamId)));
       })().catch(() => {});
     });
     try {
-      for (let i = 0; i < ANSWERS; i++) {
+      for (let i = 0; i < RESPONSES; i++) {
         await withTransport({}, async (transport) => {
           try {
             await transport.unary(store(peer.address), "/test/A", Uint8Array.of(1), within());
@@ -68,7 +68,7 @@ test("mutated HTTP/2 responses never hang or crash a call", { timeout: 120_000, 
           }
         });
       }
-      assert.ok(answered.size >= ANSWERS);
+      assert.ok(responded.size >= RESPONSES);
     } finally {
       await peer.close();
     }

@@ -38,7 +38,7 @@ async function withServer(server: net.Server, body: (address: string) => Promise
 }
 
 /** Returns the error of a call whose response is written by `respond`. */
-async function errorOfAnswer(answer: (peer: PeerConnection, streamId: number) => void): Promise<RpcError> {
+async function errorOfResponse(respond: (peer: PeerConnection, streamId: number) => void): Promise<RpcError> {
   const peer = await startPeer();
   let error: RpcError | undefined;
   try {
@@ -46,7 +46,7 @@ async function errorOfAnswer(answer: (peer: PeerConnection, streamId: number) =>
       const call = failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()));
       await until(() => peer.connections.length === 1, "the connection");
       const connection = peer.connections[0] ?? assert.fail();
-      answer(connection, (await connection.next(FRAME.HEADERS)).streamId);
+      respond(connection, (await connection.next(FRAME.HEADERS)).streamId);
       error = await call;
       await until(() => transport.stats().streams === 0, "the stream closed");
     });
@@ -94,7 +94,7 @@ test("the error shows binary garbage in hex", async () => {
 });
 
 test("a response without grpc-status is a protocol error", async () => {
-  const error = await errorOfAnswer((peer, streamId) => {
+  const error = await errorOfResponse((peer, streamId) => {
     peer.headers(streamId, GRPC_HEADERS);
     peer.send(FRAME.DATA, 1, streamId, Uint8Array.of(0, 0, 0, 0, 1, 7));
   });
@@ -103,7 +103,7 @@ test("a response without grpc-status is a protocol error", async () => {
 });
 
 test("trailers without a gRPC status are a protocol error", async () => {
-  const error = await errorOfAnswer((peer, streamId) => {
+  const error = await errorOfResponse((peer, streamId) => {
     peer.headers(streamId, GRPC_HEADERS);
     peer.headers(streamId, { "x-other": "1" }, true);
   });
@@ -111,12 +111,12 @@ test("trailers without a gRPC status are a protocol error", async () => {
 });
 
 test("headers alone without a gRPC status are a protocol error", async () => {
-  const error = await errorOfAnswer((peer, streamId) => peer.headers(streamId, GRPC_HEADERS, true));
+  const error = await errorOfResponse((peer, streamId) => peer.headers(streamId, GRPC_HEADERS, true));
   assert.equal(error.kind, "protocol");
 });
 
 test("a trailers-only response fails the call with its status", async () => {
-  const error = await errorOfAnswer((peer, streamId) =>
+  const error = await errorOfResponse((peer, streamId) =>
     peer.headers(streamId, { ...GRPC_HEADERS, "grpc-status": "8", "grpc-message": "too%20much" }, true)
   );
   const { kind, code, origin } = error;
@@ -130,17 +130,17 @@ test("a trailers-only response fails the call with its status", async () => {
 
 test("grpc-message keeps its leading and trailing spaces", async () => {
   // Go produces this for an error whose last argument is empty. Spaces are not percent-encoded.
-  const words = " invalid argument for barrierID: ";
-  const trailers = { "grpc-status": "2", "grpc-message": words };
-  const only = await errorOfAnswer((peer, streamId) =>
+  const statusText = " invalid argument for barrierID: ";
+  const trailers = { "grpc-status": "2", "grpc-message": statusText };
+  const only = await errorOfResponse((peer, streamId) =>
     peer.headers(streamId, { ...GRPC_HEADERS, ...trailers }, true)
   );
-  const last = await errorOfAnswer((peer, streamId) => {
+  const last = await errorOfResponse((peer, streamId) => {
     peer.headers(streamId, GRPC_HEADERS);
     peer.headers(streamId, trailers, true);
   });
   for (const { message, code } of [only, last]) {
-    assert.deepEqual([message.endsWith(`: ${words}`), code], [true, GRPC.UNKNOWN], message);
+    assert.deepEqual([message.endsWith(`: ${statusText}`), code], [true, GRPC.UNKNOWN], message);
   }
 });
 
@@ -151,7 +151,7 @@ for (
   ]] as const
 ) {
   test(`an HTML response with HTTP status ${status} is a protocol error with code ${code}`, async () => {
-    const error = await errorOfAnswer((peer, streamId) => {
+    const error = await errorOfResponse((peer, streamId) => {
       peer.headers(streamId, { ":status": status, "content-type": "text/html" });
       peer.send(FRAME.DATA, 1, streamId, new TextEncoder().encode("<html>"));
     });
@@ -162,7 +162,7 @@ for (
 }
 
 test("an unexpected compressed message is a protocol error", async () => {
-  const error = await errorOfAnswer((peer, streamId) => {
+  const error = await errorOfResponse((peer, streamId) => {
     peer.headers(streamId, GRPC_HEADERS);
     peer.send(FRAME.DATA, 0, streamId, Uint8Array.of(1, 0, 0, 0, 1, 7));
   });
@@ -171,7 +171,7 @@ test("an unexpected compressed message is a protocol error", async () => {
 });
 
 test("a truncated message is a protocol error, even with status OK", async () => {
-  const error = await errorOfAnswer((peer, streamId) => {
+  const error = await errorOfResponse((peer, streamId) => {
     peer.headers(streamId, GRPC_HEADERS);
     peer.send(FRAME.DATA, 0, streamId, Uint8Array.of(0, 0, 0, 0, 9, 7));
     peer.headers(streamId, { "grpc-status": "0" }, true);
@@ -181,7 +181,7 @@ test("a truncated message is a protocol error, even with status OK", async () =>
 
 for (const [count, frames] of [[0, []], [2, [0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 5]]] as const) {
   test(`a unary response with ${count} messages is a protocol error`, async () => {
-    const error = await errorOfAnswer((peer, streamId) => {
+    const error = await errorOfResponse((peer, streamId) => {
       peer.headers(streamId, GRPC_HEADERS);
       peer.send(FRAME.DATA, 0, streamId, Uint8Array.from(frames));
       peer.headers(streamId, { "grpc-status": "0" }, true);
@@ -192,7 +192,7 @@ for (const [count, frames] of [[0, []], [2, [0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 5]]] 
 }
 
 test("an error status takes precedence over an earlier message", async () => {
-  const error = await errorOfAnswer((peer, streamId) => {
+  const error = await errorOfResponse((peer, streamId) => {
     peer.headers(streamId, GRPC_HEADERS);
     peer.send(FRAME.DATA, 0, streamId, Uint8Array.of(0, 0, 0, 0, 1, 5));
     peer.headers(streamId, { "grpc-status": "14", "grpc-message": "shutting down" }, true);
@@ -225,7 +225,7 @@ test("a status that arrives before the client half-closes closes the stream", as
 });
 
 test("an HTTP/2 violation during a call is reported as a lost connection", async () => {
-  const error = await errorOfAnswer((peer, streamId) => {
+  const error = await errorOfResponse((peer, streamId) => {
     // A zero WINDOW_UPDATE on the connection (RFC 9113 6.9), then DATA on an idle stream.
     peer.send(FRAME.WINDOW_UPDATE, 0, 0, Uint8Array.from(uint32(0)));
     peer.send(FRAME.DATA, 0, streamId + 100, ONE);

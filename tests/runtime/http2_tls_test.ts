@@ -11,7 +11,7 @@ import { until } from "../helpers/until.ts";
 import { echoService, failureOf, store, within, withListener, withTransport } from "../helpers/wire.ts";
 
 const authority = createAuthority("Cluster CA");
-const stranger = createAuthority("Another CA");
+const otherAuthority = createAuthority("Another CA");
 const server = authority.issue({ dnsNames: ["localhost", "tikv-0"], ips: ["127.0.0.1"] });
 const client = authority.issue({ commonName: "client" });
 const ca = authority.cert;
@@ -50,7 +50,7 @@ test("[RPC-005] a server is verified by IP address or name, with the CA as a str
 test("[RPC-005] a missing or wrong CA fails with a non-retryable TLS error", async () => {
   await withListener(echoService(), { tls: server }, async (listener) => {
     assertTls(await failureOver(listener.address, {}), /give its CA as "ca"/);
-    assertTls(await failureOver(listener.address, { ca: stranger.cert }), /not issued by the given CA/);
+    assertTls(await failureOver(listener.address, { ca: otherAuthority.cert }), /not issued by the given CA/);
   });
 });
 
@@ -69,7 +69,7 @@ test("[CFG-020] mutual TLS without a certificate fails after the handshake and n
 test("[CFG-020] mutual TLS with a certificate of another CA fails", async () => {
   const tls = { ...server, ca, requireClientCertificate: true };
   await withListener(echoService(), { tls }, async (listener) => {
-    const error = await failureOver(listener.address, { ca, ...stranger.issue() });
+    const error = await failureOver(listener.address, { ca, ...otherAuthority.issue() });
     // This listener closes without a TLS alert. With an alert, the kind is "tls".
     assert.ok(error.kind === "connection" || error.kind === "tls", error.kind);
     assert.equal(error.isMaybeExecuted, false);
@@ -107,7 +107,7 @@ test("an expired server certificate is rejected", async () => {
 });
 
 test("dangerouslyDisableVerification accepts any certificate", async () => {
-  const unknown = stranger.issue({ dnsNames: ["elsewhere"] });
+  const unknown = otherAuthority.issue({ dnsNames: ["elsewhere"] });
   await withListener(
     echoService(),
     { tls: unknown },
@@ -139,7 +139,7 @@ test("a peer that closes during the handshake is a lost connection, not a TLS fa
 
 test("[CFG-020] reload() is called for each connection, and a new CA takes effect", async () => {
   const calls: string[] = [];
-  let material: TlsMaterial = { ca: stranger.cert };
+  let material: TlsMaterial = { ca: otherAuthority.cert };
   const reload = async (): Promise<TlsMaterial> => {
     calls.push("reload");
     return await Promise.resolve(material);

@@ -51,7 +51,7 @@ function rawKeys(dataDir: string): Promise<string[]> {
 }
 
 /** Asserts that startup fails and leaves the directory unchanged. */
-async function assertRefused(
+async function assertStartFails(
   options: PlaygroundOptions & { dataDir: string },
   message: RegExp,
 ): Promise<void> {
@@ -173,10 +173,10 @@ test("each directory has a distinct cluster ID and rejects changes to immutable 
   const id = await session({ ...options, dataDir }, (_, cluster) => cluster.clusterId);
   assert.notEqual(await session({ ...options, dataDir: file("other") }, (_, one) => one.clusterId), id);
   assert.equal(await session({ ...options, dataDir }, (_, cluster) => cluster.clusterId), id);
-  await assertRefused({ dataDir, apiVersion: 1 }, /^RangeError: .*created with API version v2, not v1/);
-  await assertRefused({ dataDir, stores: 1 }, /store count 3, not 1/);
-  await assertRefused({ dataDir, stores: 3, replicas: 1 }, /replica count 3, not 1/);
-  await assertRefused({ dataDir, clusterId: 5n }, new RegExp(`cluster ID ${id}, not 5`));
+  await assertStartFails({ dataDir, apiVersion: 1 }, /^RangeError: .*created with API version v2, not v1/);
+  await assertStartFails({ dataDir, stores: 1 }, /store count 3, not 1/);
+  await assertStartFails({ dataDir, stores: 3, replicas: 1 }, /replica count 3, not 1/);
+  await assertStartFails({ dataDir, clusterId: 5n }, new RegExp(`cluster ID ${id}, not 5`));
   const { code, err } = await tikv("playground", "--data-dir", dataDir, "--api-version", "v1");
   assert.deepEqual([code, err.includes("created with API version v2, not v1")], [2, true]);
   await session({ dataDir, replicas: 3, keyspaces: ["two", "one"] }, async ({ pd }) => {
@@ -195,14 +195,14 @@ test("a directory with unrelated files is rejected, but placeholder files are al
   for (const name of [".gitkeep", "playground.wal.tmp", "notes.txt"]) {
     writeFileSync(join(dataDir, name), "mine");
   }
-  await assertRefused({ dataDir }, /contains "notes.txt" but no playground data/);
+  await assertStartFails({ dataDir }, /contains "notes.txt" but no playground data/);
   await assert.rejects(Playground.start({ dataDir: join(dataDir, "notes.txt") }), /is not a directory/);
   await assert.rejects(Playground.start({ dataDir: "" }), RangeError);
   rmSync(join(dataDir, "notes.txt"));
   assert.deepEqual(await rawKeys(dataDir), []);
   assert.deepEqual(readdirSync(dataDir).sort(), [".gitkeep", "playground.wal"]);
   writeFileSync(walOf(dataDir), "a file of another program, with the same name");
-  await assertRefused({ dataDir }, /not a playground log/);
+  await assertStartFails({ dataDir }, /not a playground log/);
 });
 
 test("a second playground cannot open the directory by any path until the first closes", SLOW, async () => {
@@ -213,7 +213,7 @@ test("a second playground cannot open the directory by any path until the first 
   try {
     assert.equal(started.length, 1);
     symlinkSync(dataDir, file("link"), "junction");
-    await assertRefused({ dataDir: file("link") }, /in use by another playground in this process/);
+    await assertStartFails({ dataDir: file("link") }, /in use by another playground in this process/);
   } finally {
     for (const cluster of started) await cluster.close();
   }
@@ -261,7 +261,10 @@ test("a torn tail is dropped, and later writes follow the last complete record",
   const damaged = readFileSync(walOf(dataDir));
   const at = snapshotEndOf(dataDir);
   writeFileSync(walOf(dataDir), damaged.fill(0x7f, at, at + 4));
-  await assertRefused({ dataDir }, new RegExp(`corrupt at byte ${at}: .* truncate the file to ${at} bytes`));
+  await assertStartFails(
+    { dataDir },
+    new RegExp(`corrupt at byte ${at}: .* truncate the file to ${at} bytes`),
+  );
 });
 
 test(

@@ -34,21 +34,21 @@ test("a store restarts on another status port when its old one was taken", async
   await using cluster = await Playground.start({ ports: {} });
   const old = portOf(cluster.stores()[0]?.statusAddress);
   await cluster.stopStore(1n);
-  const stranger = createServer();
-  await bind(stranger, "127.0.0.1", old);
+  const otherServer = createServer();
+  await bind(otherServer, "127.0.0.1", old);
   try {
     await cluster.startStore(1n);
     const response = await fetch(`http://${cluster.stores()[0]?.statusAddress}/status`);
     assert.deepEqual(await response.json(), {});
   } finally {
-    stranger.close();
+    otherServer.close();
   }
 });
 
 test("listenAndHold() skips a port in use and propagates other errors", async () => {
   const { listener: first, release } = await hold();
-  const stranger = createServer();
-  await bind(stranger, "127.0.0.1", first + 1);
+  const otherServer = createServer();
+  await bind(otherServer, "127.0.0.1", first + 1);
   try {
     const tried: number[] = [];
     const held = await listenAndHold(async (port) => {
@@ -63,7 +63,7 @@ test("listenAndHold() skips a port in use and propagates other errors", async ()
     await assert.rejects(listenAndHold(() => Promise.reject(new Error("no such host"))), /no such host/);
   } finally {
     release();
-    stranger.close();
+    otherServer.close();
   }
 });
 

@@ -66,17 +66,17 @@ test("[TST-006] a store stops, restarts on the same port, and moves to a new por
   await using cluster = await Playground.start({ ports: {} });
   const transport = createHttp2Transport({});
   try {
-    const ask = (address: string) => unary(transport, address, Tikv.method.rawGet, {});
+    const get = (address: string) => unary(transport, address, Tikv.method.rawGet, {});
     const address = cluster.stores()[0]?.address ?? "";
-    await ask(address);
+    await get(address);
     await cluster.stopStore(1n);
-    await assert.rejects(ask(address), { origin: "transport" });
+    await assert.rejects(get(address), { origin: "transport" });
     await cluster.startStore(1n);
     assert.equal(cluster.stores()[0]?.address, address);
-    await ask(address);
+    await get(address);
     await cluster.readdressStore(1n);
-    await assert.rejects(ask(address), { origin: "transport" });
-    await ask(cluster.stores()[0]?.address ?? "");
+    await assert.rejects(get(address), { origin: "transport" });
+    await get(cluster.stores()[0]?.address ?? "");
   } finally {
     await transport.close();
   }
@@ -121,11 +121,11 @@ test("the command prints its addresses, and stops cleanly on SIGTERM and SIGINT"
   skip: process.platform === "win32" && "Windows cannot send a signal to a process",
 }, async () => {
   for (const signal of ["SIGTERM", "SIGINT"] as const) {
-    let hasAsked = false;
+    let isSignaled = false;
     const args = ["--stores", "2", "--services", "--pd-port", "0"];
     const { code, stdout, stderr } = await command(args, (seen, kill) => {
-      if (hasAsked || !seen.includes("Ctrl-C")) return;
-      hasAsked = true;
+      if (isSignaled || !seen.includes("Ctrl-C")) return;
+      isSignaled = true;
       kill(signal);
     });
     assert.equal(code, 0, stderr);
@@ -146,16 +146,16 @@ test("the command prints its addresses, and stops cleanly on SIGTERM and SIGINT"
 });
 
 test("the command applies --cluster-id and rejects invalid IDs", async () => {
-  let asked: Promise<bigint> | undefined;
+  let pending: Promise<bigint> | undefined;
   await command(["--pd-port", "0", "--cluster-id", "18446744073709551615"], (seen, kill) => {
     const address = /pd-1 +(\S+)/.exec(seen)?.[1];
-    if (asked !== undefined || address === undefined || !seen.includes("Ctrl-C")) return;
-    asked = (async () => {
+    if (pending !== undefined || address === undefined || !seen.includes("Ctrl-C")) return;
+    pending = (async () => {
       await using client = await connect(address);
       return client.clusterId;
     })().finally(() => kill("SIGTERM"));
   });
-  assert.equal(await asked, 2n ** 64n - 1n);
+  assert.equal(await pending, 2n ** 64n - 1n);
   for (const id of ["0", "two", "18446744073709551616"]) {
     const { code, stderr } = await command(["--pd-port", "0", "--cluster-id", id]);
     assert.deepEqual([code, stderr.includes(`--cluster-id is "${id}"`)], [2, true]);
@@ -164,20 +164,20 @@ test("the command applies --cluster-id and rejects invalid IDs", async () => {
 
 test("the command logs the request that crashed a store, and restarts the store", async () => {
   const transport = createHttp2Transport();
-  let asked: Promise<string[]> | undefined;
+  let pending: Promise<string[]> | undefined;
   const { stderr } = await command(["--pd-port", "0"], (seen, kill) => {
     const address = /store-1 +(\S+)/.exec(seen)?.[1];
-    if (asked !== undefined || address === undefined || !seen.includes("Ctrl-C")) return;
+    if (pending !== undefined || address === undefined || !seen.includes("Ctrl-C")) return;
     const destroy = (endKey: string): Promise<string> =>
       unary(transport, address, Tikv.method.unsafeDestroyRange, {
         startKey: bytes("a"),
         endKey: bytes(endKey),
       })
         .then(({ error }) => `returned "${error}"`, () => "failed");
-    asked = destroy("").then(async (first) => [first, await destroy("b")]).finally(() => kill("SIGTERM"));
+    pending = destroy("").then(async (first) => [first, await destroy("b")]).finally(() => kill("SIGTERM"));
   });
   await transport.close();
-  assert.deepEqual(await asked, ["failed", 'returned ""']);
+  assert.deepEqual(await pending, ["failed", 'returned ""']);
   assert.match(stderr, /^store-1 crashed as TiKV would, and restarted: UnsafeDestroyRange: .*get_end_key/);
 });
 

@@ -54,8 +54,8 @@ async function relayTo(
   address: string,
   options: Partial<RelayOptions> = {},
 ): Promise<Relay & AsyncDisposable> {
-  const route: RelayOptions["route"] = (asked) =>
-    Promise.resolve(asked === address ? parseAddress(asked) : undefined);
+  const route: RelayOptions["route"] = (target) =>
+    Promise.resolve(target === address ? parseAddress(target) : undefined);
   const relay = await listenRelay({ token: RELAY_TOKEN, route, ...options });
   return Object.assign(relay, { [Symbol.asyncDispose]: () => relay.close(0) });
 }
@@ -259,17 +259,17 @@ test("a transaction that needs a new connection during the drain commits through
   await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   const route: RelayOptions["route"] = (address) => Promise.resolve(parseAddress(address));
   await using old = await relayTo("", { route });
-  let isRefused = false;
+  let isRejected = false;
   await using client = await connect(cluster.pdAddresses, {
     ...through(`ws://${old.address}`),
-    observe: ({ type }) => void (isRefused ||= type === "retry"),
+    observe: ({ type }) => void (isRejected ||= type === "retry"),
   });
   // The client is not connected to a store yet.
   const txn = await client.begin();
   await txn.put("k", "v");
   void old.close(600_000);
   const committed = txn.commit();
-  await until(() => isRefused, "the commit retries");
+  await until(() => isRejected, "the commit retries");
   await using next = await relayTo("", { route, port: parseAddress(old.address).port });
   await committed;
   assert.ok(old.connections > 0 && next.connections > 0);

@@ -157,7 +157,7 @@ for (const [what, tls] of FINE) {
   });
 }
 
-async function refusalOf(listening: Identity, tls: TlsOptions): Promise<string> {
+async function handshakeErrorOf(listening: Identity, tls: TlsOptions): Promise<string> {
   let message = "";
   const options = { tls: { ...listening, ca, requireClientCertificate: true } };
   await withListener(echoService(), options, ({ address }) =>
@@ -174,12 +174,12 @@ test("[CFG-020] a failed handshake reports which certificate has expired", async
   const expired = authority.issue({ commonName: "client", isExpired: true });
   const year = new Date().getUTCFullYear() - 1;
   assert.match(
-    await refusalOf(server, { ca, ...expired }),
+    await handshakeErrorOf(server, { ca, ...expired }),
     new RegExp(`"tls.cert" has expired on ${year}-01-01`),
   );
   const old = authority.issue({ ips: ["127.0.0.1"], isExpired: true });
   assert.match(
-    await refusalOf(old, { ca, ...own }),
+    await handshakeErrorOf(old, { ca, ...own }),
     /server's certificate.* (not valid at this time|or has expired)/,
   );
 });

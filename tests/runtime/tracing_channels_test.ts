@@ -20,12 +20,12 @@ interface Message {
 function listen(
   name: string,
   step: "start" | "asyncEnd" | "error",
-): Disposable & { readonly heard: Message[] } {
-  const heard: Message[] = [];
+): Disposable & { readonly messages: Message[] } {
+  const messages: Message[] = [];
   const subject = channel(`tracing:${name}:${step}`);
-  const hear = (message: unknown): void => void heard.push(message as Message);
-  subject.subscribe(hear);
-  return { heard, [Symbol.dispose]: () => void subject.unsubscribe(hear) };
+  const onMessage = (message: unknown): void => void messages.push(message as Message);
+  subject.subscribe(onMessage);
+  return { messages, [Symbol.dispose]: () => void subject.unsubscribe(onMessage) };
 }
 
 test("[OBS-052] calls, transactions and connections are published on tracing channels, without keys or values", async () => {
@@ -45,16 +45,20 @@ test("[OBS-052] calls, transactions and connections are published on tracing cha
   await client.transaction((txn) => txn.put("secret", "hidden"));
   await assert.rejects(client.transaction((txn) => txn.insert("secret", "hidden")), { kind: "key-exists" });
   const operations = ["txn.get", "txn.commit", "txn.commit", "txn.commit"];
-  assert.deepEqual(commands.heard.map(({ operation }) => operation), operations);
-  assert.deepEqual(ends.heard.map(({ operation }) => operation), operations);
-  assert.deepEqual(errors.heard.map(({ operation, error }) => [operation, error?.kind]), [
+  assert.deepEqual(commands.messages.map(({ operation }) => operation), operations);
+  assert.deepEqual(ends.messages.map(({ operation }) => operation), operations);
+  assert.deepEqual(errors.messages.map(({ operation, error }) => [operation, error?.kind]), [
     ["txn.commit", "key-exists"],
   ]);
-  assert.deepEqual(transactions.heard.map(({ error }) => error?.kind), [undefined, undefined, "key-exists"]);
-  const ports = new Set(dials.heard.map(({ serverPort }) => serverPort));
+  assert.deepEqual(transactions.messages.map(({ error }) => error?.kind), [
+    undefined,
+    undefined,
+    "key-exists",
+  ]);
+  const ports = new Set(dials.messages.map(({ serverPort }) => serverPort));
   assert.ok(ports.has(Number(pd.split(":").at(-1))), [...ports].join());
   assert.equal(ports.size, 2);
-  const all = [commands, ends, transactions, dials].map(({ heard }) => heard);
+  const all = [commands, ends, transactions, dials].map(({ messages }) => messages);
   assert.doesNotMatch(JSON.stringify(all), /secret|hidden/);
 });
 

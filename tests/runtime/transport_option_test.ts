@@ -11,7 +11,7 @@ import { createHttp2Transport, type Http2TransportOptions } from "../../src/rpc/
 import type { Transport } from "../../src/rpc/transport.ts";
 
 /** Creates transports and counts the open ones. */
-class Maker {
+class TransportFactory {
   readonly given: Http2TransportOptions[] = [];
   open = 0;
 
@@ -31,16 +31,16 @@ class Maker {
 
 test("[RPC-001] [RPC-004] [PD-005] [CFG-002] a transport factory receives the client's options, and its transport closes with the client", async () => {
   await using cluster = await Playground.start({ ports: {} });
-  const maker = new Maker();
-  const options = { transport: maker.make, keepAliveMs: 7_000, keepAliveTimeoutMs: 900 };
+  const factory = new TransportFactory();
+  const options = { transport: factory.make, keepAliveMs: 7_000, keepAliveTimeoutMs: 900 };
   const client = await connect(cluster.pdAddresses, options);
   await client.raw.put("k", "v");
   const pd = await Pd.connect(cluster.pdAddresses, options);
-  assert.equal(maker.open, 2);
+  assert.equal(factory.open, 2);
   await pd.close();
   await client.close();
-  assert.equal(maker.open, 0);
-  assert.deepEqual(maker.given.map((given) => [given.pingIntervalMs, given.pingTimeoutMs]), [[7_000, 900], [
+  assert.equal(factory.open, 0);
+  assert.deepEqual(factory.given.map((given) => [given.pingIntervalMs, given.pingTimeoutMs]), [[7_000, 900], [
     7_000,
     900,
   ]]);
@@ -49,22 +49,22 @@ test("[RPC-001] [RPC-004] [PD-005] [CFG-002] a transport factory receives the cl
 test("[KV-001] a factory's transport is closed if connect() fails", async () => {
   const cluster = await Playground.start({ ports: {} });
   await cluster.close();
-  const maker = new Maker();
-  const options = { transport: maker.make, connectTimeoutMs: 300 };
+  const factory = new TransportFactory();
+  const options = { transport: factory.make, connectTimeoutMs: 300 };
   await assert.rejects(connect(cluster.pdAddresses, options), /./);
-  assert.deepEqual([maker.given.length, maker.open], [1, 0]);
+  assert.deepEqual([factory.given.length, factory.open], [1, 0]);
 });
 
 test("a transport instance stays open after its clients close", async () => {
   await using cluster = await Playground.start({ ports: {} });
-  const maker = new Maker();
-  const transport = await maker.make({});
+  const factory = new TransportFactory();
+  const transport = await factory.make({});
   for (const value of ["1", "2"]) {
     const client = await connect(cluster.pdAddresses, { transport });
     await client.raw.put("k", value);
     await client.close();
   }
-  assert.equal(maker.open, 1);
+  assert.equal(factory.open, 1);
   await transport.close();
 });
 

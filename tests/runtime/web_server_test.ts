@@ -119,8 +119,8 @@ test("the reject hook responds before the body is buffered", async () => {
   });
   const url = `http://${server.address}//a/b`;
   const body = "x".repeat(100_000);
-  const refused = await fetch(url, { method: "POST", body });
-  assert.deepEqual([refused.status, await refused.text()], [401, "POST"]);
+  const rejected = await fetch(url, { method: "POST", body });
+  assert.deepEqual([rejected.status, await rejected.text()], [401, "POST"]);
   const headers = { authorization: "yes" };
   const taken = await fetch(url, { method: "POST", body: "x", headers });
   assert.match(await taken.text(), /^http:\/\/localhost\/+a\/b x$/);

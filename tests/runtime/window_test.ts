@@ -17,10 +17,10 @@ const TRANSPORTS: Readonly<Record<string, ConnectOptions["transport"]>> = {
 for (const [name, transport] of Object.entries(TRANSPORTS)) {
   test(`[CFG-005] windowBytes is announced for streams and for the connection (${name})`, async () => {
     const peer = await startPeer();
-    const leaving = new AbortController();
+    const controller = new AbortController();
     const windowBytes = 128 * 1024 * 1024;
     const connecting = assert.rejects(
-      connect(peer.address, { transport, windowBytes, signal: leaving.signal }),
+      connect(peer.address, { transport, windowBytes, signal: controller.signal }),
     );
     try {
       await until(() => peer.connections.length > 0, "the connection");
@@ -31,7 +31,7 @@ for (const [name, transport] of Object.entries(TRANSPORTS)) {
       const { streamId, payload } = await connection.next(FRAME.WINDOW_UPDATE);
       assert.deepEqual([streamId, ...payload], [0, ...uint32(windowBytes - 65_535)]);
     } finally {
-      leaving.abort();
+      controller.abort();
       await connecting;
       await peer.close();
     }

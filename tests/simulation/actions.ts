@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
-// Random operations within a transaction.
+// Transaction bodies that several models share: random operations, and the bank's setup and audit.
 
-import type { RecordedTxn } from "./recorded.ts";
+import assert from "node:assert/strict";
+import type { History } from "./history.ts";
+import { type RecordedTxn, runCall, valueOf } from "./recorded.ts";
 import type { Simulation } from "./simulation.ts";
-import { someOf } from "./workers.ts";
+import { sample } from "./workers.ts";
 
 export interface Scope {
   readonly keys: readonly string[];
@@ -12,9 +14,13 @@ export interface Scope {
 }
 
 /** Runs one random operation. */
-export async function actOnce(sim: Simulation, txn: RecordedTxn, { keys, next }: Scope): Promise<void> {
+export async function randomOperation(
+  sim: Simulation,
+  txn: RecordedTxn,
+  { keys, next }: Scope,
+): Promise<void> {
   const { random } = sim;
-  const some = someOf(sim, keys, 1 + random.int(3));
+  const some = sample(sim, keys, 1 + random.int(3));
   const [key = ""] = some;
   switch (random.int(10)) {
     case 0:
@@ -42,9 +48,13 @@ export async function actOnce(sim: Simulation, txn: RecordedTxn, { keys, next }:
 }
 
 /** Runs one random operation that pipelined transactions support. */
-export async function actPipelined(sim: Simulation, txn: RecordedTxn, { keys, next }: Scope): Promise<void> {
+export async function randomPipelinedOperation(
+  sim: Simulation,
+  txn: RecordedTxn,
+  { keys, next }: Scope,
+): Promise<void> {
   const { random } = sim;
-  const some = someOf(sim, keys, 1 + random.int(3));
+  const some = sample(sim, keys, 1 + random.int(3));
   const [key = ""] = some;
   switch (random.int(8)) {
     case 0:
@@ -61,4 +71,33 @@ export async function actPipelined(sim: Simulation, txn: RecordedTxn, { keys, ne
     default:
       for (const one of some) txn.put(one, next());
   }
+}
+
+export const ACCOUNTS = ["a", "c", "e", "g", "i", "k", "n", "p"];
+const INITIAL_BALANCE = 100;
+
+/** Retrying an undetermined commit is safe here, because no transfer has run yet. */
+export async function openAccounts(sim: Simulation, history: History): Promise<void> {
+  const body = (txn: RecordedTxn): Promise<void> => {
+    for (const key of ACCOUNTS) txn.put(key, String(INITIAL_BALANCE));
+    return Promise.resolve();
+  };
+  while (await runCall(sim, history, { client: sim.clientOf(0), body }) !== "committed") {
+    await sim.sleep(1_000);
+  }
+}
+
+/** Asserts that the total balance is unchanged. */
+export async function audit(
+  sim: Simulation,
+  reads: Pick<RecordedTxn, "read">,
+  readMethod = sim.random.int(4),
+): Promise<void> {
+  const values = await reads.read(ACCOUNTS, readMethod);
+  const total = [...values.values()].reduce((sum, value) => sum + Number(valueOf(value)), 0);
+  assert.equal(
+    total,
+    INITIAL_BALANCE * ACCOUNTS.length,
+    `the total is wrong: ${JSON.stringify([...values])}`,
+  );
 }

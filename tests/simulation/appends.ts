@@ -5,12 +5,12 @@ import { SeededRandom } from "../../src/testing/mod.ts";
 import type { History, TxnRecord } from "./history.ts";
 import { runCall, runSnapshot, runTxn } from "./recorded.ts";
 import type { Simulation } from "./simulation.ts";
-import { anyOptions, anyReplica, runWorkers, someOf, type Tally } from "./workers.ts";
+import { type OutcomeStats, randomOptions, randomReplicaRead, runWorkers, sample } from "./workers.ts";
 
 const LISTS = ["b", "g", "j", "q"];
 
 /** A transaction's read of a list, and whether it then appended its ID. */
-export interface Look {
+export interface ListAccess {
   readonly txn: TxnRecord;
   readonly list: string;
   readonly seen: readonly number[];
@@ -24,39 +24,39 @@ export interface Look {
  */
 export async function runAppends(
   sim: Simulation,
-  { history, tally, isHot = false }: {
+  { history, stats, isHot = false }: {
     readonly history: History;
-    readonly tally: Tally;
+    readonly stats: OutcomeStats;
     readonly isHot?: boolean;
   },
-): Promise<Look[]> {
-  const looks: Look[] = [];
+): Promise<ListAccess[]> {
+  const accesses: ListAccess[] = [];
   await runWorkers(sim, {
     workers: isHot ? 15 : 6,
     steps: isHot ? 5 : 10,
-    tally,
+    stats,
     step: (client) => {
       const { random } = sim;
-      const lists = someOf(sim, LISTS, 1 + random.int(3));
+      const lists = sample(sim, LISTS, 1 + random.int(3));
       if (random.int(4) === 0) {
         return runSnapshot(sim, history, {
           client,
-          options: anyReplica(sim),
+          options: randomReplicaRead(sim),
           body: async (reads) => {
             const values = await reads.read(lists, random.int(4));
             for (const [list, value] of values) {
-              looks.push({ txn: reads.record, list, seen: itemsOf(value), appends: false });
+              accesses.push({ txn: reads.record, list, seen: itemsOf(value), appends: false });
             }
           },
         });
       }
-      const options = anyOptions(sim, tally);
+      const options = randomOptions(sim, stats);
       const run = isHot || random.int(3) === 0 ? runCall : runTxn;
       const seed = isHot ? random.int(2 ** 32) : undefined;
       return run(sim, history, {
         client,
         options: isHot ? { ...options, mode: undefined } : options,
-        givesUpOneIn: isHot ? 20 : 6,
+        cancelsOneIn: isHot ? 20 : 6,
         body: async (txn) => {
           const random = seed === undefined ? sim.random : new SeededRandom(seed);
           const values = random.int(3) === 0
@@ -65,14 +65,14 @@ export async function runAppends(
           for (const [list, value] of values) {
             const appends = random.int(3) > 0;
             const seen = itemsOf(value);
-            looks.push({ txn: txn.record, list, seen, appends });
+            accesses.push({ txn: txn.record, list, seen, appends });
             if (appends) txn.put(list, [...seen, txn.record.id].join());
           }
         },
       });
     },
   });
-  return looks;
+  return accesses;
 }
 
 /** Parses a list, ignoring the suffix that makes the value unique. */

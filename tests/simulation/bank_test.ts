@@ -3,85 +3,58 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ACCOUNTS, audit, openAccounts } from "./actions.ts";
 import { History } from "./history.ts";
-import { type RecordedTxn, runCall, runSnapshot, runTxn, settleFates, valueOf } from "./recorded.ts";
+import { type RecordedTxn, resolveOutcomes, runCall, runSnapshot, runTxn, valueOf } from "./recorded.ts";
 import { forEachSeed } from "./seeds.ts";
 import { simulate, type Simulation } from "./simulation.ts";
-import { anyOptions, anyReplica, runWorkers, someOf, Tally } from "./workers.ts";
-
-const ACCOUNTS = ["a", "c", "e", "g", "i", "k", "n", "p"];
-const EACH = 100;
+import { OutcomeStats, randomOptions, randomReplicaRead, runWorkers, sample } from "./workers.ts";
 
 for (const mode of ["optimistic", "pessimistic", "mixed"] as const) {
   test(`[T-01] [T-03] bank: transfers preserve the total balance (${mode})`, async () => {
-    const tally = new Tally();
-    const isGate = await forEachSeed(3, (seed) =>
+    const stats = new OutcomeStats();
+    const isDefaultSeeds = await forEachSeed(3, (seed) =>
       simulate(seed, {}, async (sim) => {
         const history = new History();
-        await open(sim, history);
+        await openAccounts(sim, history);
         await runWorkers(sim, {
           workers: 6,
           steps: 10,
-          tally,
+          stats,
           step: (client) => {
             if (sim.random.int(4) === 0) {
               const body = (reads: Pick<RecordedTxn, "read">): Promise<void> => audit(sim, reads);
-              return runSnapshot(sim, history, { client, options: anyReplica(sim), body });
+              return runSnapshot(sim, history, { client, options: randomReplicaRead(sim), body });
             }
-            const options = anyOptions(sim, tally, mode);
+            const options = randomOptions(sim, stats, mode);
             const run = sim.random.int(3) === 0 ? runCall : runTxn;
-            return run(sim, history, { client, options, givesUpOneIn: 6, body: (txn) => transfer(sim, txn) });
+            return run(sim, history, { client, options, cancelsOneIn: 6, body: (txn) => transfer(sim, txn) });
           },
         });
         return async () => {
-          await settleFates(sim, history);
+          await resolveOutcomes(sim, history);
           const client = await sim.addClient();
-          for (let way = 0; way < 4; way++) {
-            await runSnapshot(sim, history, { client, body: (reads) => audit(sim, reads, way) });
+          for (let readMethod = 0; readMethod < 4; readMethod++) {
+            await runSnapshot(sim, history, { client, body: (reads) => audit(sim, reads, readMethod) });
           }
           history.check();
         };
       }));
-    console.log(`bank, ${mode}: ${tally}`);
-    if (isGate) assert.ok(tally.share > 0.15);
+    console.log(`bank, ${mode}: ${stats}`);
+    if (isDefaultSeeds) assert.ok(stats.commitRatio > 0.15);
   });
-}
-
-async function open(sim: Simulation, history: History): Promise<void> {
-  for (;;) {
-    const outcome = await runCall(sim, history, {
-      client: sim.clientOf(0),
-      body: (txn) => {
-        for (const key of ACCOUNTS) txn.put(key, String(EACH));
-        return Promise.resolve();
-      },
-    });
-    if (outcome === "committed") return;
-    // It may have committed anyway. A retry is safe, because no transfer has run yet.
-    await sim.sleep(1_000);
-  }
-}
-
-async function audit(
-  sim: Simulation,
-  reads: Pick<RecordedTxn, "read">,
-  way = sim.random.int(4),
-): Promise<void> {
-  const values = await reads.read(ACCOUNTS, way);
-  const total = [...values.values()].reduce((sum, value) => sum + Number(valueOf(value)), 0);
-  assert.equal(total, EACH * ACCOUNTS.length, `the total is wrong: ${JSON.stringify([...values])}`);
 }
 
 async function transfer(sim: Simulation, txn: RecordedTxn): Promise<void> {
   const { random } = sim;
-  const [from = "", to = ""] = someOf(sim, ACCOUNTS, 2);
+  const [from = "", to = ""] = sample(sim, ACCOUNTS, 2);
   if (random.int(3) === 0) await audit(sim, txn);
-  const way = random.int(4);
+  const readMethod = random.int(4);
   let both: ReadonlyMap<string, string | undefined>;
-  if (way === 0) both = await txn.batchGetForUpdate([from, to]);
-  else if (way === 1) {
+  if (readMethod === 0) both = await txn.batchGetForUpdate([from, to]);
+  else if (readMethod === 1) {
     both = new Map([[from, await txn.getForUpdate(from)], [to, await txn.getForUpdate(to)]]);
-  } else both = await txn.read([from, to], way === 2 ? 0 : 3);
+  } else both = await txn.read([from, to], readMethod === 2 ? 0 : 3);
   const amount = 1 + random.int(20);
   const left = Number(valueOf(both.get(from)));
   if (left < amount) return;

@@ -16,7 +16,7 @@ const WORKERS = 5;
 const STEPS = 8;
 
 /** Returns a timeout or abort signal that may fire before the lock is acquired. */
-function impatient({ random, clock }: Simulation): CallOptions {
+function shortLimit({ random, clock }: Simulation): CallOptions {
   const ms = random.pick([1, 4, 10, 60, 250]);
   if (random.int(2) === 0) return { timeoutMs: ms };
   const controller = new AbortController();
@@ -29,9 +29,9 @@ async function act(sim: Simulation, txn: Transaction, counter: string): Promise<
   const { random } = sim;
   let before = await txn.get(counter);
   try {
-    if (random.int(2) === 0) before = await txn.getForUpdate(counter, impatient(sim));
+    if (random.int(2) === 0) before = await txn.getForUpdate(counter, shortLimit(sim));
     else {
-      await txn.lock(random.int(2) === 0 ? [counter] : COUNTERS, impatient(sim));
+      await txn.lock(random.int(2) === 0 ? [counter] : COUNTERS, shortLimit(sim));
       before = await txn.get(counter);
     }
   } catch {
@@ -42,51 +42,51 @@ async function act(sim: Simulation, txn: Transaction, counter: string): Promise<
 }
 
 async function run(sim: Simulation): Promise<Map<string, { committed: number; unknown: number }>> {
-  const tallies = new Map(COUNTERS.map((counter) => [counter, { committed: 0, unknown: 0 }]));
+  const counts = new Map(COUNTERS.map((counter) => [counter, { committed: 0, unknown: 0 }]));
   await Promise.all(Array.from({ length: WORKERS }, async (_, worker) => {
     for (let step = 0; step < STEPS; step++) {
       const { client } = sim.clientOf(worker);
       const counter = sim.random.pick(COUNTERS);
-      const tally = tallies.get(counter);
-      assert.ok(tally !== undefined);
+      const stats = counts.get(counter);
+      assert.ok(stats !== undefined);
       const options = {
         mode: "pessimistic",
         fairLocking: sim.random.int(2) === 0,
         commit: sim.random.pick(["auto", "2pc"] as const),
       } as const;
-      const ofCall = sim.random.int(3) === 0 ? impatient(sim) : { timeoutMs: 10_000 };
+      const callLimit = sim.random.int(3) === 0 ? shortLimit(sim) : { timeoutMs: 10_000 };
       try {
-        await client.transaction((txn) => act(sim, txn, counter), { ...options, ...ofCall });
-        tally.committed++;
+        await client.transaction((txn) => act(sim, txn, counter), { ...options, ...callLimit });
+        stats.committed++;
       } catch (error) {
-        if (TikvError.is(error) && error.kind === "undetermined") tally.unknown++;
+        if (TikvError.is(error) && error.kind === "undetermined") stats.unknown++;
       }
       await sim.sleep(30 * sim.random.next());
     }
   }));
-  return tallies;
+  return counts;
 }
 
-for (const hasTrouble of [true, false]) {
-  test(`canceled lock requests lose no update and leave no lock${hasTrouble ? ", under faults" : ""}`, async () => {
+for (const hasFaults of [true, false]) {
+  test(`canceled lock requests lose no update and leave no lock${hasFaults ? ", under faults" : ""}`, async () => {
     let committed = 0;
-    const isGate = await forEachSeed(
+    const isDefaultSeeds = await forEachSeed(
       6,
       (seed) =>
-        simulate(seed, { hasTrouble, clientsVanish: false }, async (sim) => {
+        simulate(seed, { hasFaults, clientsCrash: false }, async (sim) => {
           // Delay lock requests beyond their callers' timeouts.
           const { random } = sim;
-          const late = hasTrouble ? [] : [5, 80, 400, 12_000].map((ms) =>
+          const late = hasFaults ? [] : [5, 80, 400, 12_000].map((ms) =>
             sim.cluster.faults.add({
               method: "KvPessimisticLock",
               probability: ms > 1_000 ? 0.03 : 0.15,
             }, fault.delay(ms * random.next()))
           );
-          const tallies = await run(sim);
+          const counts = await run(sim);
           for (const rule of late) rule.remove();
           return async () => {
             const { client } = await sim.addClient();
-            if (hasTrouble) await sim.sleep(40_000);
+            if (hasFaults) await sim.sleep(40_000);
             const beganAt = sim.clock.now();
             const seen = await client.transaction(async (txn) => {
               const found = await txn.batchGetForUpdate(COUNTERS);
@@ -98,7 +98,7 @@ for (const hasTrouble of [true, false]) {
             const tookMs = sim.clock.now() - beganAt;
             assert.ok(tookMs < 8_000, `the keys are not free for ${tookMs} ms`);
             COUNTERS.forEach((counter, index) => {
-              const { committed: least = 0, unknown = 0 } = tallies.get(counter) ?? {};
+              const { committed: least = 0, unknown = 0 } = counts.get(counter) ?? {};
               const value = seen[index] ?? 0;
               committed += least;
               const what = `${counter} is ${value} after ${least} increments and ${unknown} of unknown fate`;
@@ -107,7 +107,7 @@ for (const hasTrouble of [true, false]) {
           };
         }),
     );
-    console.log(`given up locks: ${committed} increments were committed`);
-    if (isGate) assert.ok(committed > 60);
+    console.log(`canceled locks: ${committed} increments were committed`);
+    if (isDefaultSeeds) assert.ok(committed > 60);
   });
 }

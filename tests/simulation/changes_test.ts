@@ -5,18 +5,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TikvError } from "../../src/errors.ts";
-import { Follower, troubleFeeds } from "./follower.ts";
-import type { Outcome } from "./recorded.ts";
+import { Follower, injectFeedFaults } from "./follower.ts";
 import { forEachSeed } from "./seeds.ts";
 import { SimClient, simulate, type Simulation } from "./simulation.ts";
-import { anyOptions, runWorkers, someOf, Tally } from "./workers.ts";
+import { outcomeOf, OutcomeStats, randomOptions, runWorkers, sample } from "./workers.ts";
 
 const KEYS = ["a", "b", "e", "f", "h", "j", "m", "n", "o", "q"];
 
 test("changes: the feed matches the snapshot at each resolved timestamp, with no duplicate or late event", async () => {
-  const tally = new Tally();
-  const seen = { transactions: 0, moments: 0, readers: 0 };
-  const isGate = await forEachSeed(8, (seed) =>
+  const stats = new OutcomeStats();
+  const seen = { transactions: 0, resolvedEvents: 0, readers: 0 };
+  const isDefaultSeeds = await forEachSeed(8, (seed) =>
     simulate(seed, {}, async (sim) => {
       // This client never crashes, because no other would resume its feed.
       const reader = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
@@ -24,20 +23,20 @@ test("changes: the feed matches the snapshot at each resolved timestamp, with no
       // Shares the first follower's subscriptions, but joins and leaves at different times.
       const partial = new Follower(sim, reader, KEYS, { start: "f", end: "n" });
       const following = Promise.all([follower.run(), partial.run()]);
-      const state = { isOver: false };
-      const troubling = troubleFeeds(sim, state);
+      const state = { isStopped: false };
+      const injecting = injectFeedFaults(sim, state);
       const collecting = sim.random.int(2) === 0 ? collect(sim, reader, state) : undefined;
       let value = 0;
       await runWorkers(sim, {
         workers: 5,
         steps: 12,
         pauseMs: sim.random.pick([10, 500, 5_000]),
-        tally,
+        stats,
         step: async (client) => {
-          const options = anyOptions(sim, tally);
-          return await settled(client, async () => {
+          const options = randomOptions(sim, stats);
+          return await outcomeOf(client, async () => {
             await client.client.transaction((txn) => {
-              for (const key of someOf(sim, KEYS, 1 + sim.random.int(4))) {
+              for (const key of sample(sim, KEYS, 1 + sim.random.int(4))) {
                 // Long values do not fit into the lock, and arrive as separate events.
                 const isLong = sim.random.int(4) === 0;
                 if (sim.random.int(5) === 0) txn.delete(key);
@@ -47,8 +46,8 @@ test("changes: the feed matches the snapshot at each resolved timestamp, with no
           });
         },
       });
-      state.isOver = true;
-      await troubling;
+      state.isStopped = true;
+      await injecting;
       await collecting;
       return async () => {
         sim.cluster.setFeedFaults({});
@@ -56,33 +55,22 @@ test("changes: the feed matches the snapshot at each resolved timestamp, with no
         await Promise.all([follower.reach(ts), partial.reach(ts)]);
         await following;
         seen.transactions += follower.transactions;
-        seen.moments += follower.moments;
+        seen.resolvedEvents += follower.resolvedEvents;
         seen.readers += follower.readers;
         await reader.client.close();
       };
     }));
-  console.log(`changes: ${JSON.stringify(seen)}, ${tally}`);
-  if (isGate) assert.ok(seen.transactions > 100 && seen.moments > 50 && seen.readers > 10);
+  console.log(`changes: ${JSON.stringify(seen)}, ${stats}`);
+  if (isDefaultSeeds) assert.ok(seen.transactions > 100 && seen.resolvedEvents > 50 && seen.readers > 10);
 });
-
-async function settled(client: SimClient, work: () => Promise<void>): Promise<Outcome> {
-  try {
-    await client.race(work());
-    return "committed";
-  } catch (error) {
-    if (client.isGone) return "vanished";
-    if (!TikvError.is(error)) throw error;
-    return error.kind as Outcome;
-  }
-}
 
 /** Runs GC at random intervals, up to the newest safe point that readers allow. */
 async function collect(
   sim: Simulation,
   { client }: SimClient,
-  state: { readonly isOver: boolean },
+  state: { readonly isStopped: boolean },
 ): Promise<void> {
-  while (!state.isOver) {
+  while (!state.isStopped) {
     await sim.sleep(20_000 * sim.random.next());
     try {
       await client.gc({ keepMs: sim.random.pick([0, 5_000]) }, { waitMs: sim.random.pick([0, 5_000]) });

@@ -118,9 +118,9 @@ async function transfer(
   } catch (error) {
     if (error instanceof UndeterminedError) {
       // Either outcome is valid, but it must be resolvable.
-      const fate = await error.resolve();
-      assert.notEqual(fate.state, "unknown");
-      return fate.state;
+      const status = await error.resolve();
+      assert.notEqual(status.state, "unknown");
+      return status.state;
     }
     if (!TikvError.is(error)) throw error;
     return error.kind;

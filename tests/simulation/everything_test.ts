@@ -4,44 +4,44 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { actOnce } from "./actions.ts";
+import { randomOperation } from "./actions.ts";
 import { History } from "./history.ts";
-import { type RecordedTxn, runCall, runSnapshot, runTxn, settleFates } from "./recorded.ts";
+import { type RecordedTxn, resolveOutcomes, runCall, runSnapshot, runTxn } from "./recorded.ts";
 import { forEachSeed } from "./seeds.ts";
 import { simulate } from "./simulation.ts";
-import { anyOptions, anyReplica, runWorkers, someOf, Tally } from "./workers.ts";
+import { OutcomeStats, randomOptions, randomReplicaRead, runWorkers, sample } from "./workers.ts";
 
 const KEYS = ["a", "b", "e", "f", "h", "j", "m", "n", "s", "z"];
 
 test("[T-01] [T-03] [T-21] random transactions read consistent snapshots, commit in order and report correct outcomes", async () => {
-  const tally = new Tally();
-  const isGate = await forEachSeed(6, (seed) =>
+  const stats = new OutcomeStats();
+  const isDefaultSeeds = await forEachSeed(6, (seed) =>
     simulate(seed, {}, async (sim) => {
       const history = new History();
       const { random } = sim;
       let value = 0;
       const scope = { keys: KEYS, next: () => String(value++) };
       const act = async (txn: RecordedTxn): Promise<void> => {
-        for (let i = random.int(5); i >= 0; i--) await actOnce(sim, txn, scope);
+        for (let i = random.int(5); i >= 0; i--) await randomOperation(sim, txn, scope);
       };
       await runWorkers(sim, {
         workers: 6,
         steps: 10,
-        tally,
+        stats,
         step: async (client) => {
           if (random.int(4) === 0) {
-            const options = anyReplica(sim);
+            const options = randomReplicaRead(sim);
             return await runSnapshot(sim, history, {
               client,
               options: random.int(4) === 0 ? { ...options, staleMs: random.int(3_000) } : options,
               body: async (reads) => {
                 for (let i = random.int(3); i >= 0; i--) {
-                  await reads.read(someOf(sim, KEYS, 1 + random.int(5)), random.int(4));
+                  await reads.read(sample(sim, KEYS, 1 + random.int(5)), random.int(4));
                 }
               },
             });
           }
-          const options = anyOptions(sim, tally);
+          const options = randomOptions(sim, stats);
           const run = random.int(3) === 0 ? runCall : runTxn;
           const pessimisticAfter = random.pick([1, 2, 10]);
           return await run(sim, history, {
@@ -52,20 +52,20 @@ test("[T-01] [T-03] [T-21] random transactions read consistent snapshots, commit
         },
       });
       return async () => {
-        await settleFates(sim, history);
+        await resolveOutcomes(sim, history);
         const client = await sim.addClient();
-        for (let way = 0; way < 4; way++) {
+        for (let readMethod = 0; readMethod < 4; readMethod++) {
           await runSnapshot(sim, history, {
             client,
-            body: async (reads) => void await reads.read(KEYS, way),
+            body: async (reads) => void await reads.read(KEYS, readMethod),
           });
         }
         history.check();
       };
     }));
-  console.log(`everything: ${tally}`);
-  if (isGate) assert.ok(tally.share > 0.15);
+  console.log(`everything: ${stats}`);
+  if (isDefaultSeeds) assert.ok(stats.commitRatio > 0.15);
   for (const path of ["1pc", "async", "2pc"]) {
-    if (isGate) assert.ok((tally.paths[path] ?? 0) > 5, `${path} is rare`);
+    if (isDefaultSeeds) assert.ok((stats.paths[path] ?? 0) > 5, `${path} is rare`);
   }
 });

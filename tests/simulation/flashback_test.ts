@@ -9,8 +9,8 @@ import { TikvError, UnfinishedFlashbackError } from "../../src/errors.ts";
 import { fault } from "../../src/playground/mod.ts";
 import type { Timestamp } from "../../src/types.ts";
 import { forEachSeed } from "./seeds.ts";
-import { SimClient, simulate, type Simulation, Vanished } from "./simulation.ts";
-import { someOf } from "./workers.ts";
+import { ClientCrashed, SimClient, simulate, type Simulation } from "./simulation.ts";
+import { sample } from "./workers.ts";
 
 const ACCOUNTS = ["b", "c", "e", "g", "i", "k", "n", "p"];
 const EACH = 100;
@@ -18,7 +18,7 @@ const TOTAL = EACH * ACCOUNTS.length;
 const RANGE = { start: "b", end: "q" };
 
 interface State {
-  isOver: boolean;
+  isStopped: boolean;
   /** A flashback was abandoned midway, and none has completed since. */
   isMixed: boolean;
   mixes: number;
@@ -28,23 +28,23 @@ test("[TXN-187] flashback restores a range atomically under faults", async () =>
   const seen = {
     transfers: 0,
     audits: 0,
-    refused: 0,
+    failed: 0,
     flashbacks: 0,
     unfinished: 0,
     unchanged: 0,
     reopened: 0,
   };
-  const isGate = await forEachSeed(4, (seed) =>
+  const isDefaultSeeds = await forEachSeed(4, (seed) =>
     simulate(seed, {}, async (sim) => {
-      const keeper = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
-      const { client } = keeper;
+      const stableClient = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
+      const { client } = stableClient;
       await untilDone(sim, () =>
         client.transaction((txn) => {
           for (const key of ACCOUNTS) txn.put(key, String(EACH));
         }));
-      const state: State = { isOver: false, mixes: 0, isMixed: false };
+      const state: State = { isStopped: false, mixes: 0, isMixed: false };
       const workers = Array.from({ length: 4 }, async (_, worker) => {
-        while (!state.isOver) {
+        while (!state.isStopped) {
           const own = sim.clientOf(worker);
           try {
             if (sim.random.int(2) === 0) {
@@ -58,18 +58,18 @@ test("[TXN-187] flashback restores a range atomically under faults", async () =>
               seen.audits++;
             }
           } catch (error) {
-            if (!TikvError.is(error) && !(error instanceof Vanished)) throw error;
-            seen.refused++;
+            if (!TikvError.is(error) && !(error instanceof ClientCrashed)) throw error;
+            seen.failed++;
           }
           await sim.sleep(100 * sim.random.next());
         }
       });
-      const moments: Timestamp[] = [await untilDone(sim, () => client.pd.timestamp())];
+      const snapshots: Timestamp[] = [await untilDone(sim, () => client.pd.timestamp())];
       for (let round = 0; round < 6; round++) {
         await sim.sleep(2_000 * sim.random.next());
         disturb(sim);
-        const to = sim.random.pick(moments);
-        const { beforeTs } = await flashback(sim, keeper, { to, state, seen });
+        const to = sim.random.pick(snapshots);
+        const { beforeTs } = await flashback(sim, stableClient, { to, state, seen });
         const [restored, then] = await untilDone(sim, async () => {
           // A delayed prepare request may have blocked a region after the flashback finished.
           await client.ranges.reopen(RANGE);
@@ -80,22 +80,22 @@ test("[TXN-187] flashback restores a range atomically under faults", async () =>
           ];
         });
         assert.equal(restored?.checksum, then?.checksum, `round ${round} has other data than at ${to}`);
-        if (!state.isMixed) moments.push(beforeTs);
+        if (!state.isMixed) snapshots.push(beforeTs);
         state.isMixed = false;
-        moments.push(await untilDone(sim, () => client.pd.timestamp()));
+        snapshots.push(await untilDone(sim, () => client.pd.timestamp()));
       }
-      state.isOver = true;
+      state.isStopped = true;
       await Promise.all(workers);
       return async () => {
         await client.ranges.reopen({});
-        for (const ts of [undefined, ...moments]) {
-          assert.equal(await sumOf(await client.snapshot({ ts }), keeper), TOTAL, `at ${ts}`);
+        for (const ts of [undefined, ...snapshots]) {
+          assert.equal(await sumOf(await client.snapshot({ ts }), stableClient), TOTAL, `at ${ts}`);
         }
         await client.close();
       };
     }));
   console.log(`flashback: ${JSON.stringify(seen)}`);
-  if (isGate) {
+  if (isDefaultSeeds) {
     assert.ok(seen.flashbacks === 24 && seen.unfinished > 0 && seen.transfers > 50 && seen.audits > 50);
   }
 });
@@ -174,7 +174,7 @@ async function sumOf(snapshot: Snapshot, client: SimClient): Promise<number> {
 }
 
 async function transfer(sim: Simulation, txn: Transaction): Promise<void> {
-  const [from = "", to = ""] = someOf(sim, ACCOUNTS, 2);
+  const [from = "", to = ""] = sample(sim, ACCOUNTS, 2);
   const amount = 1 + sim.random.int(20);
   const left = Number(utf8Decode(await txn.getForUpdate(from) ?? new Uint8Array(0)));
   if (left < amount) return;

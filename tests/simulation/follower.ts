@@ -27,7 +27,7 @@ export class Follower {
   #target: bigint | undefined;
   #failure: unknown;
   transactions = 0;
-  moments = 0;
+  resolvedEvents = 0;
   readers = 0;
 
   /** @param keys the workload's keys, excluding receipts */
@@ -60,7 +60,7 @@ export class Follower {
             continue;
           }
           // An outage may outlast the timeout, and responses may be corrupt.
-          const isBroken = this.#sim.hasBrokenAnswers && TikvError.is(error) && error.kind === "protocol";
+          const isBroken = this.#sim.hasCorruptResponses && TikvError.is(error) && error.kind === "protocol";
           if (!isBroken && (!TikvError.is(error) || error.retry !== "call")) throw error;
           await this.#sim.sleep(500);
         }
@@ -102,10 +102,10 @@ export class Follower {
   }
 
   #apply({ ts, startTs, changes, kind }: ChangeEvent): void {
-    const place = [ts, startTs ?? 2n ** 64n] as const;
-    const isLater = ts > this.#last[0] || (ts === this.#last[0] && place[1] > this.#last[1]);
-    assert.ok(isLater, `${kind} ${place} comes after ${this.#last}`);
-    this.#last = place;
+    const position = [ts, startTs ?? 2n ** 64n] as const;
+    const isLater = ts > this.#last[0] || (ts === this.#last[0] && position[1] > this.#last[1]);
+    assert.ok(isLater, `${kind} ${position} comes after ${this.#last}`);
+    this.#last = position;
     for (const { key, value, oldValue } of changes) {
       const name = utf8Decode(key);
       if (name.includes(RECEIPT)) continue;
@@ -120,18 +120,21 @@ export class Follower {
   async #compare(ts: Timestamp): Promise<void> {
     const snapshot = await this.#reader.client.snapshot({ ts });
     const found = await snapshot.batchGet(this.#keys);
-    const there = [...found].map(([key, value]) => [utf8Decode(key), utf8Decode(value)] as const);
-    const told = [...this.#data].sort(([a], [b]) => a < b ? -1 : 1);
-    assert.deepEqual(told, there.sort(([a], [b]) => a < b ? -1 : 1), `the data at ${ts} is wrong`);
-    this.moments++;
+    const stored = [...found].map(([key, value]) => [utf8Decode(key), utf8Decode(value)] as const);
+    const applied = [...this.#data].sort(([a], [b]) => a < b ? -1 : 1);
+    assert.deepEqual(applied, stored.sort(([a], [b]) => a < b ? -1 : 1), `the data at ${ts} is wrong`);
+    this.resolvedEvents++;
   }
 }
 
 /** Changes the feed faults at random intervals. */
-export async function troubleFeeds(sim: Simulation, state: { readonly isOver: boolean }): Promise<void> {
+export async function injectFeedFaults(
+  sim: Simulation,
+  state: { readonly isStopped: boolean },
+): Promise<void> {
   const { random } = sim;
   const share = (): number => random.pick([0, 0, 0.05, 0.3]);
-  while (!state.isOver) {
+  while (!state.isStopped) {
     const some: FeedFaults = {
       scanMs: random.pick([0, 0, 20, 2_000]),
       repeats: share(),

@@ -5,44 +5,48 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TikvError } from "../../src/errors.ts";
+import { ACCOUNTS, audit, openAccounts } from "./actions.ts";
 import { History } from "./history.ts";
 import {
   type RecordedReads,
   type RecordedTxn,
+  resolveOutcomes,
   runCall,
   runSnapshot,
   runTxn,
-  settleFates,
   valueOf,
 } from "./recorded.ts";
 import { forEachSeed } from "./seeds.ts";
 import { SimClient, simulate, type Simulation } from "./simulation.ts";
-import { anyOptions, anyReplica, runWorkers, someOf, Tally } from "./workers.ts";
-
-const ACCOUNTS = ["a", "c", "e", "g", "i", "k", "n", "p"];
-const EACH = 100;
+import { OutcomeStats, randomOptions, randomReplicaRead, runWorkers, sample } from "./workers.ts";
 
 test("[TXN-168] [TXN-183] [TXN-184] GC preserves transaction outcomes and held history", async () => {
-  const tally = new Tally();
+  const stats = new OutcomeStats();
   const seen = { collections: 0, locks: 0, held: 0 };
   // GC encounters a lock in at most one of four seeds.
-  const isGate = await forEachSeed(24, (seed) =>
+  const isDefaultSeeds = await forEachSeed(24, (seed) =>
     simulate(seed, {}, async (sim) => {
       const history = new History();
-      await open(sim, history);
+      await openAccounts(sim, history);
       // This client never crashes, because its history holds would expire.
-      const keeper = await SimClient.open(sim.cluster, {});
-      const state = { isOver: false };
+      const stableClient = await SimClient.open(sim.cluster, {});
+      const state = { isStopped: false };
       const collecting = repeat(sim, state, async () => {
-        const { locks, regions } = await keeper.client.gc({ keepMs: sim.random.pick([0, 2_000, 20_000]) });
+        const { locks, regions } = await stableClient.client.gc({
+          keepMs: sim.random.pick([0, 2_000, 20_000]),
+        });
         seen.locks += locks;
         if (regions > 0) seen.collections++;
       });
       const holding = repeat(sim, state, async () => {
-        const held = await keeper.client.holdHistory({ ttlMs: 60_000 });
+        const held = await stableClient.client.holdHistory({ ttlMs: 60_000 });
         await sim.sleep(100_000 * sim.random.next());
         const body = (reads: RecordedReads): Promise<void> => audit(sim, reads);
-        const outcome = await runSnapshot(sim, history, { client: keeper, options: { ts: held.ts }, body });
+        const outcome = await runSnapshot(sim, history, {
+          client: stableClient,
+          options: { ts: held.ts },
+          body,
+        });
         if (outcome === "committed") seen.held++;
         assert.ok(outcome !== "snapshot-too-old" || held.signal.aborted, "what was held is gone");
         await held.release();
@@ -51,58 +55,48 @@ test("[TXN-168] [TXN-183] [TXN-184] GC preserves transaction outcomes and held h
         workers: 6,
         steps: 10,
         pauseMs: 20_000,
-        tally,
+        stats,
         step: async (client) => {
           if (sim.random.int(3) === 0) {
             return await runSnapshot(sim, history, {
               client,
-              options: anyReplica(sim),
+              options: randomReplicaRead(sim),
               body: (of) => audit(sim, of),
             });
           }
-          const options = anyOptions(sim, tally);
+          const options = randomOptions(sim, stats);
           const run = sim.random.int(3) === 0 ? runCall : runTxn;
           return await run(sim, history, {
             client,
             options,
-            givesUpOneIn: 4,
+            cancelsOneIn: 4,
             body: (txn) => transfer(sim, txn),
           });
         },
       });
-      state.isOver = true;
+      state.isStopped = true;
       return async () => {
         await Promise.all([collecting, holding]);
-        await settleFates(sim, history);
+        await resolveOutcomes(sim, history);
         const client = await sim.addClient();
         await client.client.gc({ keepMs: 0 });
         for await (const lock of client.client.locks.scan({})) assert.fail(`${lock.lockVersion} has a lock`);
         await runSnapshot(sim, history, { client, body: (reads) => audit(sim, reads) });
         history.check();
-        await keeper.client.close();
+        await stableClient.client.close();
       };
     }));
-  console.log(`garbage: ${JSON.stringify(seen)}, ${tally}`);
-  if (isGate) assert.ok(seen.collections > 5 && seen.locks > 0 && seen.held > 5);
+  console.log(`garbage: ${JSON.stringify(seen)}, ${stats}`);
+  if (isDefaultSeeds) assert.ok(seen.collections > 5 && seen.locks > 0 && seen.held > 5);
 });
-
-async function open(sim: Simulation, history: History): Promise<void> {
-  const body = (txn: RecordedTxn): Promise<void> => {
-    for (const key of ACCOUNTS) txn.put(key, String(EACH));
-    return Promise.resolve();
-  };
-  while (await runCall(sim, history, { client: sim.clientOf(0), body }) !== "committed") {
-    await sim.sleep(1_000);
-  }
-}
 
 /** Repeats `work` until the run ends, ignoring client errors. */
 async function repeat(
   sim: Simulation,
-  state: { readonly isOver: boolean },
+  state: { readonly isStopped: boolean },
   work: () => Promise<void>,
 ): Promise<void> {
-  while (!state.isOver) {
+  while (!state.isStopped) {
     try {
       await work();
     } catch (error) {
@@ -112,14 +106,8 @@ async function repeat(
   }
 }
 
-async function audit(sim: Simulation, reads: RecordedReads): Promise<void> {
-  const values = await reads.read(ACCOUNTS, sim.random.int(4));
-  const total = [...values.values()].reduce((sum, value) => sum + Number(valueOf(value)), 0);
-  assert.equal(total, EACH * ACCOUNTS.length, `the total is wrong: ${JSON.stringify([...values])}`);
-}
-
 async function transfer(sim: Simulation, txn: RecordedTxn): Promise<void> {
-  const [from = "", to = ""] = someOf(sim, ACCOUNTS, 2);
+  const [from = "", to = ""] = sample(sim, ACCOUNTS, 2);
   const both = await txn.batchGetForUpdate([from, to]);
   const amount = 1 + sim.random.int(20);
   const left = Number(valueOf(both.get(from)));

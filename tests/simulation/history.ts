@@ -27,7 +27,7 @@ export interface TxnRecord {
   misread: string | undefined;
   /** A key that only this transaction writes; undefined while there is nothing to commit. */
   receipt: string | undefined;
-  fate: "failed" | "committed" | "unknown";
+  outcome: "failed" | "committed" | "unknown";
   commitTs: bigint | undefined;
   commitCalledAt: number | undefined;
   commitResolvedAt: number | undefined;
@@ -69,7 +69,7 @@ export class History {
       inserted: new Set(),
       locked: new Set(),
       receipt: undefined,
-      fate: "failed",
+      outcome: "failed",
       commitTs: undefined,
       commitCalledAt: undefined,
       commitResolvedAt: undefined,
@@ -79,7 +79,7 @@ export class History {
   }
 
   get committed(): TxnRecord[] {
-    return this.txns.filter(({ fate, commitTs }) => fate === "committed" && commitTs !== undefined);
+    return this.txns.filter(({ outcome, commitTs }) => outcome === "committed" && commitTs !== undefined);
   }
 
   /** Throws on the first anomaly. */
@@ -89,7 +89,7 @@ export class History {
       for (const read of txn.reads) {
         if (typeof read.at !== "number") this.#checkRead(txn, read.at, { read, versions });
       }
-      this.#checkMoments(txn, versions);
+      this.#checkUnknownSnapshots(txn, versions);
     }
     for (const txn of this.committed) {
       assert.equal(txn.misread, undefined, `${nameOf(txn)} has not read its own write of ${txn.misread}`);
@@ -102,7 +102,7 @@ export class History {
     const versions = new Map<string, Version[]>();
     for (const txn of this.committed) {
       for (const [key, value] of txn.writes) {
-        if (isGoneAgain(txn, key)) continue;
+        if (isInsertThenDelete(txn, key)) continue;
         const list = versions.get(key) ?? [];
         list.push({ commitTs: txn.commitTs ?? 0n, value, by: txn });
         versions.set(key, list);
@@ -151,17 +151,17 @@ export class History {
    * Reads at one unknown timestamp must fit one snapshot. Keys that were also written must be unchanged until
    * the commit.
    */
-  #checkMoments(txn: TxnRecord, versions: Map<string, Version[]>): void {
-    const moments = new Map<number, ReadRecord[]>();
+  #checkUnknownSnapshots(txn: TxnRecord, versions: Map<string, Version[]>): void {
+    const snapshots = new Map<number, ReadRecord[]>();
     for (const read of txn.reads) {
       if (typeof read.at !== "number") continue;
-      moments.set(read.at, [...moments.get(read.at) ?? [], read]);
+      snapshots.set(read.at, [...snapshots.get(read.at) ?? [], read]);
       // A key that was locked later may have a newer version.
       if (txn.writes.has(read.key) && !txn.locked.has(read.key)) {
         this.#checkRead(txn, "newest", { read, versions });
       }
     }
-    for (const reads of moments.values()) {
+    for (const reads of snapshots.values()) {
       const later = reads.flatMap(({ key }) => versions.get(key) ?? []).map(({ commitTs }) => commitTs);
       const candidates = [txn.startTs, ...later.filter((ts) => ts > txn.startTs)];
       const isTrueAt = (ts: bigint): boolean =>
@@ -183,7 +183,7 @@ export class History {
     const { commitTs = 0n } = txn;
     for (const key of txn.inserted) {
       const before = versions.get(key)?.findLast((version) => version.commitTs < commitTs);
-      if (!txn.writes.has(key) || isGoneAgain(txn, key)) continue;
+      if (!txn.writes.has(key) || isInsertThenDelete(txn, key)) continue;
       assert.equal(before?.value, undefined, `${nameOf(txn)} has inserted ${key}, which was there`);
     }
     for (const key of new Set([...txn.writes.keys(), ...txn.locked])) {
@@ -191,7 +191,7 @@ export class History {
       if (txn.reads.some((read) => read.key === key && read.at === "newest")) continue;
       if (txn.locked.has(key) && txn.what.startsWith("pessimistic")) continue;
       // It locked its keys at an unknown timestamp after its start.
-      if (txn.readsLater || isGoneAgain(txn, key)) continue;
+      if (txn.readsLater || isInsertThenDelete(txn, key)) continue;
       const between = versions.get(key)?.find((version) =>
         version.by !== txn && version.commitTs > txn.startTs && version.commitTs < commitTs
       );
@@ -230,10 +230,10 @@ export class History {
 }
 
 /** An insert followed by a delete only checks existence and writes nothing. */
-function isGoneAgain({ inserted, writes }: TxnRecord, key: string): boolean {
+function isInsertThenDelete({ inserted, writes }: TxnRecord, key: string): boolean {
   return inserted.has(key) && writes.has(key) && writes.get(key) === undefined;
 }
 
-function nameOf({ id, what, startTs, commitTs, fate }: TxnRecord): string {
-  return `#${id} (${what}, ${startTs} to ${commitTs ?? fate})`;
+function nameOf({ id, what, startTs, commitTs, outcome }: TxnRecord): string {
+  return `#${id} (${what}, ${startTs} to ${commitTs ?? outcome})`;
 }

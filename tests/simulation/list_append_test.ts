@@ -4,58 +4,61 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Look, runAppends } from "./appends.ts";
+import { type ListAccess, runAppends } from "./appends.ts";
 import { History, type TxnRecord } from "./history.ts";
-import { settleFates } from "./recorded.ts";
+import { resolveOutcomes } from "./recorded.ts";
 import { forEachSeed } from "./seeds.ts";
 import { simulate } from "./simulation.ts";
-import { Tally } from "./workers.ts";
+import { OutcomeStats } from "./workers.ts";
 
 test("list-append: the dependency graph has no cycle that snapshot isolation forbids", async () => {
-  const tally = new Tally();
+  const stats = new OutcomeStats();
   let edges = 0;
-  const isGate = await forEachSeed(4, (seed) =>
+  const isDefaultSeeds = await forEachSeed(4, (seed) =>
     simulate(seed, {}, async (sim) => {
       const history = new History();
-      const looks = await runAppends(sim, { history, tally });
+      const accesses = await runAppends(sim, { history, stats });
       return async () => {
-        await settleFates(sim, history);
+        await resolveOutcomes(sim, history);
         // Snapshots count too, although they never commit.
-        edges += assertNoCircle(looks, ({ fate, what }) => fate === "committed" || what === "snapshot");
+        edges += assertNoCycle(
+          accesses,
+          ({ outcome, what }) => outcome === "committed" || what === "snapshot",
+        );
         history.check();
       };
     }));
-  console.log(`list-append: ${tally}, ${edges} edges`);
-  if (isGate) assert.ok(tally.share > 0.15 && edges > 300);
+  console.log(`list-append: ${stats}, ${edges} edges`);
+  if (isDefaultSeeds) assert.ok(stats.commitRatio > 0.15 && edges > 300);
 });
 
 test("list-append: calls that queue and lock ahead have snapshot isolation", async () => {
-  const tally = new Tally();
+  const stats = new OutcomeStats();
   let lockedAhead = 0;
-  const isGate = await forEachSeed(2, (seed) =>
+  const isDefaultSeeds = await forEachSeed(2, (seed) =>
     simulate(seed, {}, async (sim) => {
       const history = new History();
-      const looks = await runAppends(sim, { history, tally, isHot: true });
+      const accesses = await runAppends(sim, { history, stats, isHot: true });
       return async () => {
-        await settleFates(sim, history);
-        assertNoCircle(looks, ({ fate, what }) => fate === "committed" || what === "snapshot");
+        await resolveOutcomes(sim, history);
+        assertNoCycle(accesses, ({ outcome, what }) => outcome === "committed" || what === "snapshot");
         history.check();
-        lockedAhead += history.txns.filter(({ fate, what }) =>
-          fate === "committed" && /^optimistic.*ahead/.test(what)
+        lockedAhead += history.txns.filter(({ outcome, what }) =>
+          outcome === "committed" && /^optimistic.*ahead/.test(what)
         ).length;
       };
     }));
-  console.log(`list-append on hot keys: ${tally}, ${lockedAhead} locked ahead`);
-  if (isGate) assert.ok(lockedAhead > 10);
+  console.log(`list-append on hot keys: ${stats}, ${lockedAhead} locked ahead`);
+  if (isDefaultSeeds) assert.ok(lockedAhead > 10);
 });
 
 /**
  * Asserts that no cycle exists in which every anti-dependency (rw) directly follows a ww or wr dependency
  * (Cerone and Gotsman, "Analysing Snapshot Isolation", 2016). Returns the number of edges.
  */
-function assertNoCircle(looks: readonly Look[], counts: (txn: TxnRecord) => boolean): number {
+function assertNoCycle(accesses: readonly ListAccess[], counts: (txn: TxnRecord) => boolean): number {
   const longest = new Map<string, readonly number[]>();
-  for (const { txn, list, seen, appends } of looks) {
+  for (const { txn, list, seen, appends } of accesses) {
     if (!counts(txn)) continue;
     const items = appends ? [...seen, txn.id] : seen;
     const known = longest.get(list) ?? [];
@@ -71,7 +74,7 @@ function assertNoCircle(looks: readonly Look[], counts: (txn: TxnRecord) => bool
       if (before !== undefined) add(depends, before, item);
     });
   }
-  for (const { txn, list, seen } of looks) {
+  for (const { txn, list, seen } of accesses) {
     if (!counts(txn)) continue;
     const last = seen.at(-1);
     if (last !== undefined) add(depends, last, txn.id);

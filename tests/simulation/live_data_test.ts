@@ -3,25 +3,24 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, TikvError } from "../../mod.ts";
-import { troubleFeeds } from "./follower.ts";
+import type { Client } from "../../mod.ts";
+import { injectFeedFaults } from "./follower.ts";
 import { LiveWorkload } from "./live_workload.ts";
 import { LogWorkload } from "./log_workload.ts";
-import type { Outcome } from "./recorded.ts";
 import { forEachSeed } from "./seeds.ts";
 import { SimClient, simulate, type Simulation } from "./simulation.ts";
-import { runWorkers, type Step, Tally } from "./workers.ts";
+import { outcomeOf, OutcomeStats, runWorkers, type Step } from "./workers.ts";
 
 test("log: a follower sees each committed entry once, in causal order, under faults and clock skew", async () => {
   const totals = { entries: 0, late: 0 };
-  const isGate = await forEachSeed(8, async (seed) => {
+  const isDefaultSeeds = await forEachSeed(8, async (seed) => {
     const { anomalies, workload } = await simulateLog(seed, { isNaive: false });
     assert.deepEqual(anomalies, []);
     totals.entries += workload.seen.length;
     totals.late += workload.late;
   });
   console.log(`log: ${JSON.stringify(totals)}`);
-  if (isGate) assert.ok(totals.entries > 400 && totals.late > 0);
+  if (isDefaultSeeds) assert.ok(totals.entries > 400 && totals.late > 0);
 });
 
 test("log: the checker finds lost and misordered entries in a log keyed by start timestamps", async () => {
@@ -36,13 +35,13 @@ test("log: the checker finds lost and misordered entries in a log keyed by start
 
 test("live queries and watch(): results equal snapshots and none stays stale, under faults", async () => {
   let results = 0;
-  const isGate = await forEachSeed(3, async (seed) => {
+  const isDefaultSeeds = await forEachSeed(3, async (seed) => {
     const { anomalies, workload } = await simulateLive(seed, { losesDeletes: false });
     assert.deepEqual(anomalies, []);
     results += workload.resultCount;
   });
   console.log(`live: ${results} results`);
-  if (isGate) assert.ok(results > 100);
+  if (isDefaultSeeds) assert.ok(results > 100);
 });
 
 test("live queries: the checker finds a stale result if the feed hides deletes", async () => {
@@ -70,7 +69,7 @@ async function simulateLog(seed: number, options: { isNaive: boolean }): Promise
       workers: 5,
       steps: 10,
       pauseMs: 300,
-      tally: new Tally(),
+      stats: new OutcomeStats(),
       step: stepOf(workload),
     });
     return async () => {
@@ -93,17 +92,17 @@ async function simulateLive(
     workload = new LiveWorkload(sim.random);
     const { client } = await SimClient.open(sim.cluster, {});
     const checker = client.with({ timeoutMs: 300_000 });
-    const [stop, state] = [new AbortController(), { isOver: false }];
+    const [stop, state] = [new AbortController(), { isStopped: false }];
     const subscribed = workload.subscribe(client, stop.signal, options);
-    const troubling = troubleFeeds(sim, state);
+    const injecting = injectFeedFaults(sim, state);
     for (let round = 0; round < 6 && anomalies.length === 0; round++) {
-      await runWorkers(sim, { workers: 3, steps: 2, tally: new Tally(), step: stepOf(workload) });
-      const patienceMs = options.losesDeletes ? 5_000 : 120_000;
-      const finding = workload.findStale(checker, (ms) => sim.sleep(ms), patienceMs);
+      await runWorkers(sim, { workers: 3, steps: 2, stats: new OutcomeStats(), step: stepOf(workload) });
+      const timeoutMs = options.losesDeletes ? 5_000 : 120_000;
+      const finding = workload.findStale(checker, (ms) => sim.sleep(ms), timeoutMs);
       anomalies.push(...await Promise.race([finding, subscribed as never]));
     }
-    state.isOver = true;
-    await troubling;
+    state.isStopped = true;
+    await injecting;
     return async () => {
       stop.abort();
       await subscribed;
@@ -115,14 +114,5 @@ async function simulateLive(
 }
 
 function stepOf(workload: { step(client: Client): Promise<void> }): Step {
-  return async (client) => {
-    try {
-      await client.race(workload.step(client.client));
-      return "committed";
-    } catch (error) {
-      if (client.isGone) return "vanished";
-      if (!TikvError.is(error)) throw error;
-      return error.kind as Outcome;
-    }
-  };
+  return (client) => outcomeOf(client, () => workload.step(client.client));
 }

@@ -104,10 +104,10 @@ export class LiveWorkload {
   async findStale(
     client: Client,
     sleep: (ms: number) => Promise<void>,
-    patienceMs: number,
+    timeoutMs: number,
   ): Promise<string[]> {
     let rest = this.#subscribers;
-    for (let waitMs = 50; rest.length > 0 && waitMs < patienceMs; waitMs *= 2) {
+    for (let waitMs = 50; rest.length > 0 && waitMs < timeoutMs; waitMs *= 2) {
       await sleep(waitMs);
       const snapshot = await client.snapshot();
       const current = await Promise.all(rest.map(({ callback }) => callback(snapshot)));

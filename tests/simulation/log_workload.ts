@@ -113,20 +113,20 @@ export class LogWorkload {
       }
     }
     const anomalies: string[] = [];
-    const met = new Set<string>();
+    const visited = new Set<string>();
     let last = { position: "", count: 0, id: "" };
     for (const { position, value: { id, follows, count } } of this.seen) {
       const [name, index = "0"] = id.split(".");
       if (!committed.has(id)) anomalies.push(`phantom ${id}`);
-      if (met.has(id)) anomalies.push(`duplicate ${id}`);
+      if (visited.has(id)) anomalies.push(`duplicate ${id}`);
       const isSplit = index !== "0" && last.id !== `${name}.${Number(index) - 1}`;
-      const isEarly = (follows !== undefined && !met.has(follows)) || (count ?? Infinity) < last.count;
+      const isEarly = (follows !== undefined && !visited.has(follows)) || (count ?? Infinity) < last.count;
       if (position <= last.position || isSplit || isEarly) anomalies.push(`misordered ${id}`);
-      met.add(id);
+      visited.add(id);
       last = { position, id, count: count ?? last.count };
     }
     for (const id of new Set([...committed, ...this.acknowledged])) {
-      if (!met.has(id)) anomalies.push(`lost ${id}`);
+      if (!visited.has(id)) anomalies.push(`lost ${id}`);
     }
     return anomalies;
   }

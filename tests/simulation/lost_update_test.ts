@@ -3,32 +3,32 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { History } from "./history.ts";
-import { runCall, runSnapshot, runTxn, settleFates, valueOf } from "./recorded.ts";
+import { resolveOutcomes, runCall, runSnapshot, runTxn, valueOf } from "./recorded.ts";
 import { forEachSeed } from "./seeds.ts";
 import { simulate } from "./simulation.ts";
-import { anyOptions, runWorkers, Tally } from "./workers.ts";
+import { OutcomeStats, randomOptions, runWorkers } from "./workers.ts";
 
 const COUNTERS = ["c", "k"];
 
 for (const how of ["get()", "getForUpdate()"] as const) {
   test(`[T-01] lost update: a counter equals the number of committed increments (${how})`, async () => {
-    const tally = new Tally();
-    const isGate = await forEachSeed(3, (seed) =>
+    const stats = new OutcomeStats();
+    const isDefaultSeeds = await forEachSeed(3, (seed) =>
       simulate(seed, {}, async (sim) => {
         const history = new History();
         await runWorkers(sim, {
           workers: 5,
           steps: 8,
-          tally,
+          stats,
           step: (client) => {
             const { random } = sim;
             const key = random.pick(COUNTERS);
-            const options = anyOptions(sim, tally);
+            const options = randomOptions(sim, stats);
             const run = random.int(2) === 0 ? runCall : runTxn;
             return run(sim, history, {
               client,
               readsPastOneIn: 3,
-              givesUpOneIn: 6,
+              cancelsOneIn: 6,
               options: run === runCall ? { ...options, pessimisticAfter: 3 } : options,
               body: async (txn) => {
                 const before = how === "get()" ? await txn.get(key) : await txn.getForUpdate(key);
@@ -38,7 +38,7 @@ for (const how of ["get()", "getForUpdate()"] as const) {
           },
         });
         return async () => {
-          await settleFates(sim, history);
+          await resolveOutcomes(sim, history);
           const client = await sim.addClient();
           await runSnapshot(sim, history, {
             client,
@@ -52,7 +52,7 @@ for (const how of ["get()", "getForUpdate()"] as const) {
           history.check();
         };
       }));
-    console.log(`lost update, ${how}: ${tally}`);
-    if (isGate) assert.ok(tally.share > 0.15);
+    console.log(`lost update, ${how}: ${stats}`);
+    if (isDefaultSeeds) assert.ok(stats.commitRatio > 0.15);
   });
 }

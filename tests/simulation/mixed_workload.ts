@@ -14,7 +14,7 @@ import {
 import { SeededRandom } from "../../src/testing/mod.ts";
 import type { ListStep, ListTransaction } from "../checkers/elle.ts";
 import { type Attempt, replay, type State } from "./replay.ts";
-import { simulate, Vanished } from "./simulation.ts";
+import { ClientCrashed, simulate } from "./simulation.ts";
 import assert from "node:assert/strict";
 
 const TEXT = { key: codec.utf8, value: codec.utf8 };
@@ -24,7 +24,7 @@ const LISTS = ["b", "e", "g", "k", "n", "t"];
 const ROWS = ["a", "c", "f", "i", "j", "l", "p", "q", "s", "w"];
 const KEYS = [...LISTS, ...ROWS].sort();
 
-export interface Findings {
+export interface CheckResult {
   /** The anomalies that the replay found. */
   readonly anomalies: readonly string[];
   /** The history of the lists, for Elle. */
@@ -86,14 +86,14 @@ export class MixedWorkload {
       }));
       if (last !== undefined) last.outcome = "committed";
     } catch (error) {
-      if (error instanceof Vanished || error instanceof UndeterminedError) return;
+      if (error instanceof ClientCrashed || error instanceof UndeterminedError) return;
       if (!TikvError.is(error) || (error.retry === "never" && error.kind !== "key-exists")) throw error;
       if (last !== undefined) last.outcome = "failed";
     }
   }
 
   /** Checks the run against the versions in the stores. No request may be in flight any more. */
-  async check(client: Client): Promise<Findings> {
+  async check(client: Client): Promise<CheckResult> {
     const commits = new Map<bigint, bigint>();
     // Locking resolves the remaining locks, which a read may bypass.
     const txn = await client.begin({ mode: "pessimistic" });
@@ -105,15 +105,15 @@ export class MixedWorkload {
     }
     await txn.rollback();
     const attempts = this.#attempts;
-    const lists = attempts.map(({ startTs, outcome, looks }): ListTransaction => {
-      return { fate: commits.has(startTs) || outcome === "committed" ? "ok" : "fail", looks };
+    const lists = attempts.map(({ startTs, outcome, ops }): ListTransaction => {
+      return { outcome: commits.has(startTs) || outcome === "committed" ? "ok" : "fail", ops };
     });
     return {
       anomalies: replay(attempts, { commits, final }),
-      lists: lists.filter(({ looks }) => looks.length > 0),
+      lists: lists.filter(({ ops }) => ops.length > 0),
       attempts: attempts.length,
       lockedAhead: this.#lockedAhead,
-      committed: lists.filter(({ fate }) => fate === "ok").length,
+      committed: lists.filter(({ outcome }) => outcome === "ok").length,
     };
   }
 }
@@ -121,7 +121,7 @@ export class MixedWorkload {
 class RecordedAttempt implements Attempt {
   readonly startTs: bigint;
   readonly steps: Attempt["steps"] = [];
-  readonly looks: ListStep[] = [];
+  readonly ops: ListStep[] = [];
   outcome: Attempt["outcome"] = "unknown";
   readonly #txn: View;
   readonly #random: SeededRandom;
@@ -145,7 +145,7 @@ class RecordedAttempt implements Attempt {
     // The classic write skew.
     if (shape >= 8) {
       const found = await this.#txn.batchGet(LISTS);
-      for (const list of LISTS) this.#saw(list, found.get(list));
+      for (const list of LISTS) this.#recordRead(list, found.get(list));
       return await this.#append();
     }
     for (let left = 1 + random.int(2); left > 0; left--) await this.#read();
@@ -170,13 +170,15 @@ class RecordedAttempt implements Attempt {
     const [txn, random] = [this.#txn, this.#random];
     const key = random.pick(KEYS);
     const kind = random.int(10);
-    if (kind < 2) return this.#saw(key, await txn.get(key));
+    if (kind < 2) return this.#recordRead(key, await txn.get(key));
     if (kind === 2) return this.#expect(`has ${key}`, await txn.has(key), (state) => state.has(key));
-    if (kind === 3) return this.#saw(key, await txn.getForUpdate(key, { onlyIfExists: random.int(2) === 0 }));
+    if (kind === 3) {
+      return this.#recordRead(key, await txn.getForUpdate(key, { onlyIfExists: random.int(2) === 0 }));
+    }
     if (kind > 4) return await this.#scan();
     const keys = [key, random.pick(KEYS), random.pick(KEYS)];
     const found = await txn.batchGet(keys);
-    for (const each of keys) this.#saw(each, found.get(each));
+    for (const each of keys) this.#recordRead(each, found.get(each));
   }
 
   async #scan(): Promise<void> {
@@ -210,7 +212,7 @@ class RecordedAttempt implements Attempt {
     // A scan observes each key up to its last entry, also the absent ones.
     let left = limit;
     for (const key of keys) {
-      this.#saw(key, found.get(key));
+      this.#recordRead(key, found.get(key));
       if (found.has(key) && --left === 0) break;
     }
   }
@@ -226,9 +228,9 @@ class RecordedAttempt implements Attempt {
     else before = kind === 1 ? await txn.getForUpdate(list) : await txn.get(list);
     // A read before the lock loses updates in a pessimistic transaction, unless it is validated.
     if (kind === 2) await txn.lock([list]);
-    this.#saw(list, before);
+    this.#recordRead(list, before);
     this.#write(list, longer(before));
-    this.looks.push({ list, append: id });
+    this.ops.push({ list, append: id });
   }
 
   async #insert(): Promise<void> {
@@ -252,16 +254,16 @@ class RecordedAttempt implements Attempt {
   async #undone(): Promise<void> {
     const savepoint = this.#txn.savepoint();
     const key = this.#random.pick(ROWS);
-    this.#saw(key, await this.#txn.get(key));
+    this.#recordRead(key, await this.#txn.get(key));
     this.#txn.put(key, "undone");
     this.#txn.rollbackTo(savepoint);
   }
 
   async #statement(): Promise<void> {
-    const [steps, looks] = [this.steps.length, this.looks.length];
+    const [steps, ops] = [this.steps.length, this.ops.length];
     await this.#txn.statement(async () => {
       this.steps.length = steps;
-      this.looks.length = looks;
+      this.ops.length = ops;
       await this.#read();
       await this.#append();
     }, { current: true });
@@ -273,9 +275,9 @@ class RecordedAttempt implements Attempt {
     this.steps.push((state) => void (value === undefined ? state.delete(key) : state.set(key, value)));
   }
 
-  #saw(key: string, value: string | undefined): void {
+  #recordRead(key: string, value: string | undefined): void {
     this.#expect(`read ${key}`, value, (state) => state.get(key));
-    if (LISTS.includes(key)) this.looks.push({ list: key, seen: value?.split(",").map(Number) ?? [] });
+    if (LISTS.includes(key)) this.ops.push({ list: key, seen: value?.split(",").map(Number) ?? [] });
   }
 
   #expect(label: string, seen: unknown, read: (state: State) => unknown): void {
@@ -289,8 +291,8 @@ class RecordedAttempt implements Attempt {
 export const TRANSACTIONS_PER_SEED = 100;
 
 /** Simulates the workload under faults and checks it by replay. Even seeds have many workers per client. */
-export async function simulateMixed(seed: number, isolation: TransactionIsolation): Promise<Findings> {
-  let findings: Findings | undefined;
+export async function simulateMixed(seed: number, isolation: TransactionIsolation): Promise<CheckResult> {
+  let result: CheckResult | undefined;
   const options = { cluster: { apiVersion: seed % 3 === 0 ? 2 : 1 }, limitMs: 3_600_000 } as const;
   await simulate(seed, options, async (sim) => {
     const isHot = seed % 2 === 0;
@@ -307,8 +309,8 @@ export async function simulateMixed(seed: number, isolation: TransactionIsolatio
     return async () => {
       // Delayed requests arrive within 15 s.
       await sim.sleep(16_000);
-      findings = await workload.check((await sim.addClient()).client);
+      result = await workload.check((await sim.addClient()).client);
     };
   });
-  return findings ?? assert.fail("The simulation was not checked");
+  return result ?? assert.fail("The simulation was not checked");
 }

@@ -5,20 +5,20 @@ import { fault, type FaultEffect, type FaultRule, type Region } from "../../src/
 import type { Simulation } from "./simulation.ts";
 
 /** A kind of fault. */
-export interface Trouble {
+export interface FaultKind {
   readonly name: string;
   /** Relative frequency. */
   readonly weight: number;
   /** Injects the fault, which may stay active until `heal()`. */
   readonly act: () => Promise<void>;
-  readonly mend?: (() => Promise<void>) | undefined;
+  readonly heal?: (() => Promise<void>) | undefined;
 }
 
 /** Omitted options are drawn from the seed. */
 export interface NemesisOptions {
-  readonly clientsVanish: boolean;
+  readonly clientsCrash: boolean;
   /** Kinds in addition to the built-in ones. */
-  readonly more?: readonly Trouble[] | undefined;
+  readonly more?: readonly FaultKind[] | undefined;
   /** The names of the enabled kinds. */
   readonly chosen?: ReadonlySet<string> | undefined;
   /** The mean interval between faults. */
@@ -31,27 +31,27 @@ export class Nemesis {
   readonly #meanMs: number;
   readonly #stopped = new Set<bigint>();
   readonly #rules: FaultRule[] = [];
-  readonly #more: readonly Trouble[];
-  #isOver = false;
+  readonly #more: readonly FaultKind[];
+  #isStopped = false;
 
-  constructor(sim: Simulation, { clientsVanish, more = [], chosen, meanMs }: NemesisOptions) {
+  constructor(sim: Simulation, { clientsCrash, more = [], chosen, meanMs }: NemesisOptions) {
     this.#sim = sim;
     this.#more = more;
     const { random } = sim;
-    const kinds: (readonly [name: TroubleName, weight: number, act: () => Promise<void>])[] = [
+    const kinds: (readonly [name: FaultName, weight: number, act: () => Promise<void>])[] = [
       ["split", 4, () => this.#split()],
       ["merge", 3, () => this.#merge()],
       ["move-leader", 4, () => this.#moveLeader()],
       ["bounce-store", 2, () => this.#bounceStore()],
-      ["cut-store", 2, () => this.#cut()],
+      ["cut-store", 2, () => this.#disconnectStore()],
       ["lose-locks", 1, () => this.#loseLocks()],
       ["stall-timestamps", 1, () => this.#stallTso()],
       ["freeze-pd", 1, () => this.#freezePd()],
       ["disturb-requests", 8, () => this.#disturbRequests()],
-      ["replace-client", clientsVanish ? 1 : 0, () => this.#replaceClient()],
+      ["replace-client", clientsCrash ? 1 : 0, () => this.#replaceClient()],
       ["disturb-services", sim.cluster.services.servers().length > 0 ? 3 : 0, () => this.#disturbServices()],
     ];
-    const all: Trouble[] = [...kinds.map(([name, weight, act]) => ({ name, weight, act })), ...more];
+    const all: FaultKind[] = [...kinds.map(([name, weight, act]) => ({ name, weight, act })), ...more];
     // Each seed enables a random subset, because one kind of fault can mask bugs that another exposes.
     const some = all.filter(({ name }) => chosen === undefined ? random.int(3) > 0 : chosen.has(name));
     this.#actions = some.flatMap(({ weight, act }) => Array.from({ length: weight }, () => act));
@@ -64,22 +64,22 @@ export class Nemesis {
     // Awaited by the returned function.
     running.catch(() => {});
     return async () => {
-      this.#isOver = true;
+      this.#isStopped = true;
       await running;
       const { cluster } = this.#sim;
       cluster.faults.clear();
       cluster.freezePdRegions(false);
       for (const id of [...this.#stopped]) await this.#startStore(id);
-      for (const { mend } of this.#more) await mend?.();
+      for (const { heal } of this.#more) await heal?.();
     };
   }
 
   async #run(): Promise<void> {
     const { random } = this.#sim;
-    const until = this.#sim.clock.now() + LONGEST_MS;
-    while (!this.#isOver && this.#sim.clock.now() < until) {
+    const until = this.#sim.clock.now() + MAX_DURATION_MS;
+    while (!this.#isStopped && this.#sim.clock.now() < until) {
       await this.#sim.sleep(this.#meanMs * 2 * random.next());
-      if (this.#isOver || this.#actions.length === 0) return;
+      if (this.#isStopped || this.#actions.length === 0) return;
       await random.pick(this.#actions)();
     }
   }
@@ -91,13 +91,13 @@ export class Nemesis {
   async #split(): Promise<void> {
     const letters = "abcdefghijklmnopqrstuvwxyz";
     const key = letters.charAt(this.#sim.random.int(letters.length));
-    await this.#sim.cluster.split(key).catch(ignoreRefusal);
+    await this.#sim.cluster.split(key).catch(ignoreRejection);
   }
 
   async #merge(): Promise<void> {
     const region = this.#region();
     if (region.start.length === 0) return;
-    await this.#sim.cluster.merge(region.start, { isEncoded: true }).catch(ignoreRefusal);
+    await this.#sim.cluster.merge(region.start, { isEncoded: true }).catch(ignoreRejection);
   }
 
   #moveLeader(): Promise<void> {
@@ -120,7 +120,7 @@ export class Nemesis {
     const { cluster: { services }, random } = this.#sim;
     const electionMs = random.int(500);
     if (random.int(2) === 0) {
-      return await services.movePrimary(0, undefined, { electionMs }).catch(ignoreRefusal);
+      return await services.movePrimary(0, undefined, { electionMs }).catch(ignoreRejection);
     }
     const all = services.servers().filter(({ kind }) => kind === "tso");
     const some = random.int(3) === 0 ? all : [random.pick(all)];
@@ -155,7 +155,7 @@ export class Nemesis {
     await this.#sim.cluster.startStore(id);
   }
 
-  #cut(): Promise<void> {
+  #disconnectStore(): Promise<void> {
     const { cluster, random } = this.#sim;
     cluster.disconnectStore(random.pick(cluster.stores()).id);
     return Promise.resolve();
@@ -188,7 +188,7 @@ export class Nemesis {
       () => fault.notLeader(),
     ])();
     // Rules that rarely match would otherwise accumulate until no request succeeds.
-    if (this.#rules.length >= RULES) this.#rules.shift()?.remove();
+    if (this.#rules.length >= MAX_RULES) this.#rules.shift()?.remove();
     this.#rules.push(cluster.faults.add({
       method: random.int(4) === 0 ? methods : random.pick(methods),
       times: random.int(8) === 0 ? 20 : 1 + random.int(3),
@@ -199,12 +199,12 @@ export class Nemesis {
 }
 
 /** Ignores a change that the playground rejects, such as a split during a flashback. */
-export function ignoreRefusal(error: unknown): void {
+export function ignoreRejection(error: unknown): void {
   if (!(error instanceof RangeError)) throw error;
 }
 
 /** The built-in kinds. */
-export const TROUBLES = [
+export const FAULTS = [
   "split",
   "merge",
   "move-leader",
@@ -218,11 +218,11 @@ export const TROUBLES = [
   "disturb-services",
 ] as const;
 
-type TroubleName = (typeof TROUBLES)[number];
+type FaultName = (typeof FAULTS)[number];
 
-const RULES = 4;
+const MAX_RULES = 4;
 /** No new fault starts after this time, but stopped stores and delayed requests may remain. */
-const LONGEST_MS = 120_000;
+const MAX_DURATION_MS = 120_000;
 
 const RAW_METHODS: readonly string[] = ["RawGet", "RawPut", "RawCompareAndSwap"];
 

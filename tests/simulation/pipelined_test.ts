@@ -4,34 +4,34 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TikvError } from "../../src/errors.ts";
-import { actPipelined } from "./actions.ts";
+import { randomPipelinedOperation } from "./actions.ts";
 import { History } from "./history.ts";
-import { type RecordedTxn, runCall, runSnapshot, runTxn, settleFates } from "./recorded.ts";
+import { type RecordedTxn, resolveOutcomes, runCall, runSnapshot, runTxn } from "./recorded.ts";
 import { forEachSeed } from "./seeds.ts";
 import { SimClient, simulate } from "./simulation.ts";
-import { anyOptions, anyReplica, runWorkers, someOf, Tally } from "./workers.ts";
+import { OutcomeStats, randomOptions, randomReplicaRead, runWorkers, sample } from "./workers.ts";
 
 const KEYS = ["a", "b", "e", "f", "h", "j", "m", "n", "s", "z"];
 const PIPELINED = { pipelined: { flushBytes: 1 } } as const;
 
 test("[TXN-132] [TXN-134] [TXN-135] pipelined transactions commit atomically under faults and GC", async () => {
-  const tally = new Tally();
-  const flushed = new Tally();
-  const isGate = await forEachSeed(6, (seed) =>
+  const stats = new OutcomeStats();
+  const flushed = new OutcomeStats();
+  const isDefaultSeeds = await forEachSeed(6, (seed) =>
     simulate(seed, {}, async (sim) => {
       const history = new History();
       const { random } = sim;
-      const keeper = await SimClient.open(sim.cluster, {});
+      const stableClient = await SimClient.open(sim.cluster, {});
       let value = 0;
       const scope = { keys: KEYS, next: () => String(value++) };
       const act = async (txn: RecordedTxn): Promise<void> => {
-        for (let i = random.int(8); i >= 0; i--) await actPipelined(sim, txn, scope);
+        for (let i = random.int(8); i >= 0; i--) await randomPipelinedOperation(sim, txn, scope);
       };
-      let isOver = false;
+      let isStopped = false;
       const collecting = (async () => {
-        while (!isOver) {
+        while (!isStopped) {
           await sim.sleep(3_000 * random.next());
-          await keeper.client.gc({ keepMs: random.pick([500, 20_000]) }).catch((error) => {
+          await stableClient.client.gc({ keepMs: random.pick([500, 20_000]) }).catch((error) => {
             if (!TikvError.is(error)) throw error;
           });
         }
@@ -39,41 +39,41 @@ test("[TXN-132] [TXN-134] [TXN-135] pipelined transactions commit atomically und
       await runWorkers(sim, {
         workers: 6,
         steps: 12,
-        tally,
+        stats,
         step: async (client) => {
           if (random.int(4) === 0) {
             return await runSnapshot(sim, history, {
               client,
-              options: anyReplica(sim),
-              body: async (reads) => void await reads.read(someOf(sim, KEYS, 5), random.int(4)),
+              options: randomReplicaRead(sim),
+              body: async (reads) => void await reads.read(sample(sim, KEYS, 5), random.int(4)),
             });
           }
           const run = random.int(3) === 0 ? runCall : runTxn;
           if (random.int(3) === 0) {
-            return await run(sim, history, { client, options: anyOptions(sim, tally), body: act });
+            return await run(sim, history, { client, options: randomOptions(sim, stats), body: act });
           }
-          const outcome = await run(sim, history, { client, options: PIPELINED, givesUpOneIn: 8, body: act });
+          const outcome = await run(sim, history, { client, options: PIPELINED, cancelsOneIn: 8, body: act });
           flushed.add(outcome);
           return outcome;
         },
       });
-      isOver = true;
+      isStopped = true;
       return async () => {
         await collecting;
-        await settleFates(sim, history);
+        await resolveOutcomes(sim, history);
         const client = await sim.addClient();
-        for (let way = 0; way < 4; way++) {
+        for (let readMethod = 0; readMethod < 4; readMethod++) {
           await runSnapshot(sim, history, {
             client,
-            body: async (reads) => void await reads.read(KEYS, way),
+            body: async (reads) => void await reads.read(KEYS, readMethod),
           });
         }
         history.check();
         await client.client.gc({ keepMs: 0 });
         for await (const lock of client.client.locks.scan({})) assert.fail(`${lock.lockVersion} has a lock`);
-        await keeper.client.close();
+        await stableClient.client.close();
       };
     }));
-  console.log(`pipelined: ${flushed}, with others ${tally}`);
-  if (isGate) assert.ok(flushed.share > 0.15);
+  console.log(`pipelined: ${flushed}, with others ${stats}`);
+  if (isDefaultSeeds) assert.ok(flushed.commitRatio > 0.15);
 });

@@ -11,7 +11,7 @@ import type { SnapshotOptions } from "../../src/txn/snapshot/snapshot_options.ts
 import type { Transaction } from "../../src/txn/transaction/api.ts";
 import type { CallOptions, Timestamp } from "../../src/types.ts";
 import type { History, TxnRecord } from "./history.ts";
-import { type SimClient, type Simulation, Vanished } from "./simulation.ts";
+import { ClientCrashed, type SimClient, type Simulation } from "./simulation.ts";
 
 /**
  * Marks receipt keys. Each transaction writes a unique receipt next to its first key, which later reveals
@@ -37,7 +37,7 @@ type FailureKind = (typeof FAILURE_KINDS)[number];
 
 const EXPECTED_KINDS: ReadonlySet<string> = new Set(FAILURE_KINDS);
 
-export type Outcome = "committed" | "undetermined" | "vanished" | "given-up" | "protocol" | FailureKind;
+export type Outcome = "committed" | "undetermined" | "crashed" | "canceled" | "protocol" | FailureKind;
 
 /** Records the reads of a snapshot or transaction. */
 export class RecordedReads {
@@ -50,12 +50,12 @@ export class RecordedReads {
   }
 
   async get(key: string): Promise<string | undefined> {
-    return this.#note(key, textOf(await this.reader.get(key)));
+    return this.#recordRead(key, textOf(await this.reader.get(key)));
   }
 
   async batchGet(keys: readonly string[]): Promise<Map<string, string | undefined>> {
     const found = await this.reader.batchGet(keys);
-    return new Map(keys.map((key) => [key, this.#note(key, textOf(found.get(key)))]));
+    return new Map(keys.map((key) => [key, this.#recordRead(key, textOf(found.get(key)))]));
   }
 
   /** Scans the range that covers the keys, and also records the missing ones. */
@@ -69,12 +69,12 @@ export class RecordedReads {
     }
     const order = [...found.keys()];
     assert.deepEqual(isReverse ? order.reverse() : order, [...order].sort(), "a scan is in order");
-    return new Map(sorted.map((key) => [key, this.#note(key, found.get(key))]));
+    return new Map(sorted.map((key) => [key, this.#recordRead(key, found.get(key))]));
   }
 
   /** Reads the keys by batchGet, scan, reverse scan or single gets, as selected by `way`. */
-  read(keys: readonly string[], way: number): Promise<Map<string, string | undefined>> {
-    switch (way % 4) {
+  read(keys: readonly string[], readMethod: number): Promise<Map<string, string | undefined>> {
+    switch (readMethod % 4) {
       case 0:
         return this.batchGet(keys);
       case 1:
@@ -92,16 +92,16 @@ export class RecordedReads {
     return found;
   }
 
-  #note(key: string, value: string | undefined): string | undefined {
+  #recordRead(key: string, value: string | undefined): string | undefined {
     const { writes, reads, locked, what, startTs, readsLater } = this.record;
-    if (writes.has(key)) this.#noteOwn(key, value);
+    if (writes.has(key)) this.#checkOwnWrite(key, value);
     // A pessimistic transaction reads the latest version of a key that it has locked.
     else if (locked.has(key) && what.startsWith("pessimistic")) reads.push({ key, value, at: "newest" });
     else reads.push({ key, value, at: readsLater ? 0 : startTs });
     return value;
   }
 
-  #noteOwn(key: string, value: string | undefined): void {
+  #checkOwnWrite(key: string, value: string | undefined): void {
     const written = this.record.writes.get(key);
     if (this.record.isPipelined && value !== written) this.record.misread = key;
     else assert.equal(value, written, `its own write of ${key} is not read`);
@@ -110,25 +110,25 @@ export class RecordedReads {
 
 export class RecordedTxn extends RecordedReads {
   readonly txn: Transaction;
-  readonly #patience: () => Patience;
+  readonly #nextLimit: () => CallLimit;
 
-  /** @param patience draws the timeout or abort signal of each locking read */
-  constructor(record: TxnRecord, txn: Transaction, patience: () => Patience) {
+  /** @param nextLimit draws the timeout or abort signal of each locking read */
+  constructor(record: TxnRecord, txn: Transaction, nextLimit: () => CallLimit) {
     super(record, txn);
     this.txn = txn;
-    this.#patience = patience;
+    this.#nextLimit = nextLimit;
   }
 
   /** Appends a suffix that identifies the writer; see {@linkcode valueOf}. */
   put(key: string, value: string): void {
-    this.#leaveReceipt(key);
+    this.#writeReceipt(key);
     const unique = `${value}/${this.record.id}.${this.record.writes.size}`;
     this.txn.put(key, unique);
     this.record.writes.set(key, unique);
   }
 
   insert(key: string, value: string): void {
-    this.#leaveReceipt(key);
+    this.#writeReceipt(key);
     const unique = `${value}/${this.record.id}.${this.record.writes.size}`;
     this.txn.insert(key, unique);
     // After the transaction's own delete, an insert is a plain put.
@@ -140,32 +140,32 @@ export class RecordedTxn extends RecordedReads {
   async undone(work: () => Promise<void>): Promise<void> {
     const before = new Map(this.record.writes);
     // Write the receipt before the savepoint, so that it survives the rollback.
-    this.#leaveReceipt("k");
-    const place = this.txn.savepoint();
+    this.#writeReceipt("k");
+    const savepoint = this.txn.savepoint();
     await work();
-    this.txn.rollbackTo(place);
+    this.txn.rollbackTo(savepoint);
     this.record.writes.clear();
     for (const [key, value] of before) this.record.writes.set(key, value);
   }
 
   delete(key: string): void {
-    this.#leaveReceipt(key);
+    this.#writeReceipt(key);
     this.txn.delete(key);
     this.record.writes.set(key, undefined);
   }
 
   async lock(keys: readonly string[], waitMs = Infinity): Promise<void> {
     await this.txn.lock(keys, { waitMs });
-    this.#leaveReceipt(keys[0] ?? "");
+    this.#writeReceipt(keys[0] ?? "");
     for (const key of keys) this.record.locked.add(key);
   }
 
   async getForUpdate(key: string, waitMs = Infinity): Promise<string | undefined> {
-    const found = await this.#unlessGivenUp((options) => this.txn.getForUpdate(key, { waitMs, ...options }));
+    const found = await this.#unlessCanceled((options) => this.txn.getForUpdate(key, { waitMs, ...options }));
     // The lock request was canceled, so fall back to a plain read.
     if (found === undefined) return await this.get(key);
     const value = textOf(found.value);
-    this.#noteLocked(key, value);
+    this.#recordLockedRead(key, value);
     return value;
   }
 
@@ -173,36 +173,36 @@ export class RecordedTxn extends RecordedReads {
     keys: readonly string[],
     waitMs = Infinity,
   ): Promise<Map<string, string | undefined>> {
-    const found = await this.#unlessGivenUp((options) =>
+    const found = await this.#unlessCanceled((options) =>
       this.txn.batchGetForUpdate(keys, { waitMs, ...options })
     );
     if (found === undefined) return await this.batchGet(keys);
     const values = new Map(keys.map((key) => [key, textOf(found.value.get(key))]));
-    for (const [key, value] of values) this.#noteLocked(key, value);
+    for (const [key, value] of values) this.#recordLockedRead(key, value);
     return values;
   }
 
-  async #unlessGivenUp<T>(
+  async #unlessCanceled<T>(
     call: (options: CallOptions) => Promise<T>,
   ): Promise<{ readonly value: T } | undefined> {
-    const patience = this.#patience();
+    const nextLimit = this.#nextLimit();
     try {
-      return { value: await call(patience.options) };
+      return { value: await call(nextLimit.options) };
     } catch (error) {
-      if (patience.hasEnded(error)) return undefined;
+      if (nextLimit.isCauseOf(error)) return undefined;
       throw error;
     }
   }
 
-  #leaveReceipt(key: string): void {
+  #writeReceipt(key: string): void {
     if (this.record.receipt !== undefined) return;
     this.record.receipt = `${key}${RECEIPT}${this.record.id}`;
     this.txn.put(this.record.receipt, "it is there");
   }
 
-  #noteLocked(key: string, value: string | undefined): void {
+  #recordLockedRead(key: string, value: string | undefined): void {
     const { writes, reads, locked, startTs } = this.record;
-    this.#leaveReceipt(key);
+    this.#writeReceipt(key);
     locked.add(key);
     if (writes.has(key)) return assert.equal(value, writes.get(key), `its own write of ${key} is not read`);
     // An optimistic transaction reads its snapshot, and the commit verifies that the value is still the
@@ -221,7 +221,7 @@ export function valueOf(unique: string | undefined): string | undefined {
 export async function runTxn(
   sim: Simulation,
   history: History,
-  { client, options = {}, readsPastOneIn, givesUpOneIn = Infinity, body }: {
+  { client, options = {}, readsPastOneIn, cancelsOneIn = Infinity, body }: {
     readonly client: SimClient;
     readonly options?: BeginOptions | undefined;
     /** One in this many transactions reuses the start timestamp of the most recent one. */
@@ -230,11 +230,11 @@ export async function runTxn(
      * One in this many lock calls and commits gets a short timeout or an abort; see
      * {@linkcode randomCallLimit}.
      */
-    readonly givesUpOneIn?: number | undefined;
+    readonly cancelsOneIn?: number | undefined;
     readonly body: (txn: RecordedTxn) => Promise<void>;
   },
 ): Promise<Outcome> {
-  const patience = (): Patience => patienceOf(sim, givesUpOneIn);
+  const nextLimit = (): CallLimit => randomCallLimit(sim, cancelsOneIn);
   const what = `${options.mode ?? "optimistic"} ${options.commit ?? "auto"}`;
   const isPipelined = options.pipelined !== undefined;
   let record: TxnRecord | undefined;
@@ -247,33 +247,33 @@ export async function runTxn(
     const { causalConsistency: isCausal = false } = options;
     record = history.add({ what, beganAt, startTs: txn.readTs, isCausal, isPipelined });
     // The outcome stays unknown if the client crashes.
-    record.fate = "unknown";
+    record.outcome = "unknown";
     try {
-      await client.race(body(new RecordedTxn(record, txn, patience)));
+      await client.race(body(new RecordedTxn(record, txn, nextLimit)));
     } catch (error) {
-      if (error instanceof Vanished) throw error;
-      record.fate = "failed";
+      if (error instanceof ClientCrashed) throw error;
+      record.outcome = "failed";
       await client.race(txn.rollback());
       throw error;
     }
     record.commitCalledAt = sim.tick();
     try {
       const timeoutMs = sim.random.pick([400, 3_000, 10_000]);
-      const ofCommit = patience();
+      const commitLimit = nextLimit();
       try {
-        const { commitTs } = await client.race(txn.commit({ timeoutMs, ...ofCommit.options }));
-        noteCommit(sim, record, commitTs);
+        const { commitTs } = await client.race(txn.commit({ timeoutMs, ...commitLimit.options }));
+        recordCommit(sim, record, commitTs);
         return "committed";
       } catch (error) {
-        if (!ofCommit.hasEnded(error)) throw error;
-        record.fate = "failed";
-        return "given-up";
+        if (!commitLimit.isCauseOf(error)) throw error;
+        record.outcome = "failed";
+        return "canceled";
       }
     } catch (error) {
-      return await noteFailure(sim, { record, client, error });
+      return await recordFailure(sim, { record, client, error });
     }
   } catch (error) {
-    return endOf(sim, error);
+    return outcomeOfError(sim, error);
   }
 }
 
@@ -281,15 +281,15 @@ export async function runTxn(
 export async function runCall(
   sim: Simulation,
   history: History,
-  { client, options = {}, givesUpOneIn = Infinity, body }: {
+  { client, options = {}, cancelsOneIn = Infinity, body }: {
     readonly client: SimClient;
     readonly options?: TransactionOptions | undefined;
-    readonly givesUpOneIn?: number | undefined;
+    readonly cancelsOneIn?: number | undefined;
     readonly body: (txn: RecordedTxn) => Promise<void>;
   },
 ): Promise<Outcome> {
-  const patience = (): Patience => patienceOf(sim, givesUpOneIn);
-  const ofCall = patience();
+  const nextLimit = (): CallLimit => randomCallLimit(sim, cancelsOneIn);
+  const callLimit = nextLimit();
   const { commit = "auto" } = options;
   const isPipelined = options.pipelined !== undefined;
   const attempts: TxnRecord[] = [];
@@ -301,30 +301,30 @@ export async function runCall(
     const readsLater = txn.mode === "pessimistic" && attempts.length > 0;
     const startTs = readsLater ? txn.startTs : txn.readTs;
     const record = history.add({ what, beganAt, startTs, readsLater, isPipelined });
-    for (const before of attempts) before.fate = "failed";
-    record.fate = "unknown";
+    for (const before of attempts) before.outcome = "failed";
+    record.outcome = "unknown";
     attempts.push(record);
-    await body(new RecordedTxn(record, txn, patience));
+    await body(new RecordedTxn(record, txn, nextLimit));
     record.commitCalledAt = sim.tick();
     beganAt = sim.tick();
-  }, { ...options, ...ofCall.options, onCommit: (told) => info = told });
+  }, { ...options, ...callLimit.options, onCommit: (reported) => info = reported });
   try {
     try {
       await client.race(running);
     } catch (error) {
       const record = attempts.at(-1);
-      if (ofCall.hasEnded(error)) {
-        if (record !== undefined) record.fate = "failed";
-        return "given-up";
+      if (callLimit.isCauseOf(error)) {
+        if (record !== undefined) record.outcome = "failed";
+        return "canceled";
       }
       if (record === undefined) throw error;
-      return await noteFailure(sim, { record, client, error });
+      return await recordFailure(sim, { record, client, error });
     }
     const record = attempts.at(-1);
-    if (record !== undefined) noteCommit(sim, record, info?.commitTs);
+    if (record !== undefined) recordCommit(sim, record, info?.commitTs);
     return "committed";
   } catch (error) {
-    return endOf(sim, error);
+    return outcomeOfError(sim, error);
   }
 }
 
@@ -346,7 +346,7 @@ export async function runSnapshot(
     await client.race(body(new RecordedReads(record, snapshot)));
     return "committed";
   } catch (error) {
-    return endOf(sim, error);
+    return outcomeOfError(sim, error);
   }
 }
 
@@ -354,7 +354,7 @@ export async function runSnapshot(
  * After the workload, determines each transaction's outcome from its receipt and compares it with the
  * reported outcome.
  */
-export async function settleFates(sim: Simulation, history: History): Promise<void> {
+export async function resolveOutcomes(sim: Simulation, history: History): Promise<void> {
   // Wait for delayed requests to arrive and all lock TTLs to expire.
   await sim.sleep(40_000);
   const { client } = await sim.addClient();
@@ -362,23 +362,23 @@ export async function settleFates(sim: Simulation, history: History): Promise<vo
   for (const txn of history.txns) {
     if (txn.receipt === undefined) continue;
     const found = await snapshot.getVersioned(txn.receipt);
-    const told = `#${txn.id} (${txn.what}) was told to be ${txn.fate} at ${txn.commitTs}`;
-    if (txn.fate === "unknown") {
-      txn.fate = found === undefined ? "failed" : "committed";
+    const reported = `#${txn.id} (${txn.what}) was told to be ${txn.outcome} at ${txn.commitTs}`;
+    if (txn.outcome === "unknown") {
+      txn.outcome = found === undefined ? "failed" : "committed";
       txn.commitTs = found?.commitTs;
-    } else if (txn.fate === "committed") {
-      assert.equal(found?.commitTs, txn.commitTs, `${told}, and is not`);
-    } else assert.equal(found, undefined, `${told}, and is there`);
+    } else if (txn.outcome === "committed") {
+      assert.equal(found?.commitTs, txn.commitTs, `${reported}, and is not`);
+    } else assert.equal(found, undefined, `${reported}, and is there`);
   }
 }
 
-function noteCommit(sim: Simulation, record: TxnRecord, commitTs: bigint | undefined): void {
-  record.fate = "committed";
+function recordCommit(sim: Simulation, record: TxnRecord, commitTs: bigint | undefined): void {
+  record.outcome = "committed";
   record.commitTs = commitTs;
   record.commitResolvedAt = sim.tick();
 }
 
-async function noteFailure(
+async function recordFailure(
   sim: Simulation,
   { record, client, error }: {
     readonly record: TxnRecord;
@@ -386,25 +386,25 @@ async function noteFailure(
     readonly error: unknown;
   },
 ): Promise<Outcome> {
-  if (error instanceof Vanished) throw error;
+  if (error instanceof ClientCrashed) throw error;
   if (error instanceof UndeterminedError) {
     try {
-      const fate = await client.race(error.resolve({ timeoutMs: 30_000 }));
-      if (fate.state === "committed") noteCommit(sim, record, fate.commitTs);
-      else record.fate = fate.state === "rolled-back" ? "failed" : "unknown";
+      const outcome = await client.race(error.resolve({ timeoutMs: 30_000 }));
+      if (outcome.state === "committed") recordCommit(sim, record, outcome.commitTs);
+      else record.outcome = outcome.state === "rolled-back" ? "failed" : "unknown";
     } catch (reason) {
-      if (endOf(sim, reason) === "vanished") throw reason;
+      if (outcomeOfError(sim, reason) === "crashed") throw reason;
     }
     return "undetermined";
   }
-  record.fate = "failed";
-  return endOf(sim, error);
+  record.outcome = "failed";
+  return outcomeOfError(sim, error);
 }
 
 /** Returns the outcome for an expected error, and rethrows any other. */
-function endOf({ hasBrokenAnswers }: Simulation, error: unknown): Outcome {
-  if (error instanceof Vanished) return "vanished";
-  if (hasBrokenAnswers && TikvError.is(error) && error.kind === "protocol") return "protocol";
+function outcomeOfError({ hasCorruptResponses }: Simulation, error: unknown): Outcome {
+  if (error instanceof ClientCrashed) return "crashed";
+  if (hasCorruptResponses && TikvError.is(error) && error.kind === "protocol") return "protocol";
   if (TikvError.is(error) && EXPECTED_KINDS.has(error.kind)) return error.kind as FailureKind;
   throw error;
 }
@@ -413,34 +413,32 @@ function textOf(value: Uint8Array | undefined): string | undefined {
   return value === undefined ? undefined : utf8Decode(value);
 }
 
-// Random timeouts and aborts of individual calls.
-
 /** An application-defined abort reason. */
-export class GivenUp extends Error {}
+class CanceledError extends Error {}
 
-export interface Patience {
+export interface CallLimit {
   readonly options: CallOptions;
   /** Whether this timeout or abort caused the error. */
-  hasEnded(error: unknown): boolean;
+  isCauseOf(error: unknown): boolean;
 }
 
-const ENDLESS: Patience = { options: {}, hasEnded: () => false };
+const NO_LIMIT: CallLimit = { options: {}, isCauseOf: () => false };
 
 /** Limits one in `oneIn` calls with a short timeout or an abort signal. */
-function patienceOf({ random, clock }: Simulation, oneIn: number): Patience {
-  if (oneIn === Infinity || random.int(oneIn) > 0) return ENDLESS;
+function randomCallLimit({ random, clock }: Simulation, oneIn: number): CallLimit {
+  if (oneIn === Infinity || random.int(oneIn) > 0) return NO_LIMIT;
   const ms = random.pick([0, 1, 3, 8, 30, 200]) + random.next();
   if (random.int(2) === 0) {
     return {
       options: { timeoutMs: Math.max(1, Math.round(ms)) },
-      hasEnded: (error) => TikvError.is(error) && error.kind === "timeout",
+      isCauseOf: (error) => TikvError.is(error) && error.kind === "timeout",
     };
   }
   // Applications may abort with an error that they caught, so the reason can be a TikvError.
   const reason = random.int(2) === 0
-    ? new GivenUp("canceled by the caller")
+    ? new CanceledError("canceled by the caller")
     : new TikvError("server-busy", "something else has failed");
   const controller = new AbortController();
   clock.timer(ms, () => controller.abort(reason));
-  return { options: { signal: controller.signal }, hasEnded: (error) => error === reason };
+  return { options: { signal: controller.signal }, isCauseOf: (error) => error === reason };
 }

@@ -10,10 +10,10 @@ import { Playground } from "../../src/playground/mod.ts";
 import { ManualClock } from "../../src/testing/mod.ts";
 import type { Timestamp } from "../../src/types.ts";
 import { History } from "./history.ts";
-import { runSnapshot, runTxn, settleFates, valueOf } from "./recorded.ts";
+import { resolveOutcomes, runSnapshot, runTxn, valueOf } from "./recorded.ts";
 import { forEachSeed } from "./seeds.ts";
 import { simulate } from "./simulation.ts";
-import { anyOptions, anyReplica, runWorkers, Tally } from "./workers.ts";
+import { OutcomeStats, randomOptions, randomReplicaRead, runWorkers } from "./workers.ts";
 
 const REGISTERS = ["e", "o"];
 
@@ -28,15 +28,15 @@ interface Swap {
 }
 
 test("register: swaps are linearizable in commit timestamp order", async () => {
-  const tally = new Tally();
-  const isGate = await forEachSeed(3, (seed) =>
+  const stats = new OutcomeStats();
+  const isDefaultSeeds = await forEachSeed(3, (seed) =>
     simulate(seed, {}, async (sim) => {
       const history = new History();
       const tried = new Map<number, Pick<Swap, "register" | "from" | "to">>();
       await runWorkers(sim, {
         workers: 6,
         steps: 12,
-        tally,
+        stats,
         step: (client) => {
           const { random } = sim;
           const register = random.pick(REGISTERS);
@@ -44,13 +44,13 @@ test("register: swaps are linearizable in commit timestamp order", async () => {
             const body = async (reads: { get(key: string): Promise<unknown> }): Promise<void> => {
               await reads.get(register);
             };
-            return runSnapshot(sim, history, { client, options: anyReplica(sim), body });
+            return runSnapshot(sim, history, { client, options: randomReplicaRead(sim), body });
           }
           const causalConsistency = random.int(8) === 0;
           return runTxn(sim, history, {
             client,
-            givesUpOneIn: 6,
-            options: { ...anyOptions(sim, tally), causalConsistency },
+            cancelsOneIn: 6,
+            options: { ...randomOptions(sim, stats), causalConsistency },
             body: async (txn) => {
               const from = random.int(2) === 0 ? await txn.get(register) : await txn.getForUpdate(register);
               const to = String(Number(valueOf(from) ?? "0") + 1);
@@ -61,7 +61,7 @@ test("register: swaps are linearizable in commit timestamp order", async () => {
         },
       });
       return async () => {
-        await settleFates(sim, history);
+        await resolveOutcomes(sim, history);
         history.check();
         for (const register of REGISTERS) {
           const swaps = history.committed.flatMap((txn): Swap[] => {
@@ -74,8 +74,8 @@ test("register: swaps are linearizable in commit timestamp order", async () => {
         }
       };
     }));
-  console.log(`register: ${tally}`);
-  if (isGate) assert.ok(tally.share > 0.15);
+  console.log(`register: ${stats}`);
+  if (isDefaultSeeds) assert.ok(stats.commitRatio > 0.15);
 });
 
 /** In commit order, each swap must read its predecessor's value and respect real-time order. */

@@ -17,10 +17,10 @@ export async function forEachSeed(
   } = {},
 ): Promise<boolean> {
   const first = numberOf("TIKV_SEED");
-  const firstOfGate = FIRST_SEED + (differByRuntime ? count * placeOfRuntime() : 0);
+  const firstDefault = FIRST_SEED + (differByRuntime ? count * runtimeIndex() : 0);
   const many = numberOf("TIKV_SEEDS") ?? (first === undefined ? count : 1);
   for (let i = 0; i < many; i++) {
-    const seed = (first ?? firstOfGate) + i;
+    const seed = (first ?? firstDefault) + i;
     try {
       await model(seed);
     } catch (error) {
@@ -32,7 +32,7 @@ export async function forEachSeed(
   return first === undefined && many === count;
 }
 
-function placeOfRuntime(): number {
+function runtimeIndex(): number {
   if (versions["deno"] !== undefined) return 0;
   return versions["bun"] === undefined ? 1 : 2;
 }

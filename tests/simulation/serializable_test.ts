@@ -8,13 +8,13 @@ import { forEachSeed } from "./seeds.ts";
 
 test("serializable transactions can be replayed in the order of their commit timestamps", async () => {
   let [committed, lockedAhead] = [0, 0];
-  const isGate = await forEachSeed(2, async (seed) => {
-    const findings = await simulateMixed(seed, "serializable");
-    committed += findings.committed;
-    lockedAhead += findings.lockedAhead;
-    assert.deepEqual(findings.anomalies, []);
+  const isDefaultSeeds = await forEachSeed(2, async (seed) => {
+    const result = await simulateMixed(seed, "serializable");
+    committed += result.committed;
+    lockedAhead += result.lockedAhead;
+    assert.deepEqual(result.anomalies, []);
   }, { differByRuntime: true });
-  if (isGate) {
+  if (isDefaultSeeds) {
     assert.ok(committed > 60 && lockedAhead > 0, `${committed} committed, ${lockedAhead} locked ahead`);
   }
 });

@@ -5,16 +5,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { History, type TxnRecord } from "./history.ts";
-import { type RecordedReads, runCall, runSnapshot, runTxn, settleFates, valueOf } from "./recorded.ts";
+import { type RecordedReads, resolveOutcomes, runCall, runSnapshot, runTxn, valueOf } from "./recorded.ts";
 import { forEachSeed } from "./seeds.ts";
 import { simulate, type Simulation } from "./simulation.ts";
-import { anyOptions, anyReplica, runWorkers, Tally } from "./workers.ts";
+import { OutcomeStats, randomOptions, randomReplicaRead, runWorkers } from "./workers.ts";
 
 const KEYS = ["a", "e", "l", "t", "v"];
 
 test("sessions: a worker reads its own writes, and never an older one", async () => {
-  const tally = new Tally();
-  const isGate = await forEachSeed(3, (seed) =>
+  const stats = new OutcomeStats();
+  const isDefaultSeeds = await forEachSeed(3, (seed) =>
     simulate(seed, {}, async (sim) => {
       const history = new History();
       // Per worker, the last value known to be committed and the last value attempted.
@@ -23,32 +23,36 @@ test("sessions: a worker reads its own writes, and never an older one", async ()
       await runWorkers(sim, {
         workers: KEYS.length,
         steps: 12,
-        tally,
+        stats,
         step: async (_, worker) => {
           const { random } = sim;
           const key = KEYS[worker] ?? "";
           // Switch clients, because a commit must be visible to all of them.
           const client = sim.clientOf(random.int(3));
-          const look = async (reads: RecordedReads): Promise<void> => {
-            const value = await readSomehow(sim, reads, key);
+          const observe = async (reads: RecordedReads): Promise<void> => {
+            const value = await readByRandomMethod(sim, reads, key);
             const count = Number(valueOf(value) ?? "0");
             assert.ok(count >= (known[worker] ?? 0) && count <= (tried[worker] ?? 0), `${key} is ${count}`);
             known[worker] = count;
           };
           if (random.int(2) === 0) {
-            return await runSnapshot(sim, history, { client, options: anyReplica(sim), body: look });
+            return await runSnapshot(sim, history, {
+              client,
+              options: randomReplicaRead(sim),
+              body: observe,
+            });
           }
           const next = (tried[worker] ?? 0) + 1;
           tried[worker] = next;
           const run = random.int(2) === 0 ? runCall : runTxn;
           const outcome = await run(sim, history, {
             client,
-            options: anyOptions(sim, tally),
+            options: randomOptions(sim, stats),
             body: async (txn) => {
-              await look(txn);
+              await observe(txn);
               txn.put(key, String(next));
               // `RecordedTxn` asserts that this returns the buffered write.
-              await readSomehow(sim, txn, key);
+              await readByRandomMethod(sim, txn, key);
             },
           });
           if (outcome === "committed") known[worker] = next;
@@ -56,41 +60,45 @@ test("sessions: a worker reads its own writes, and never an older one", async ()
         },
       });
       return async () => {
-        await settleFates(sim, history);
+        await resolveOutcomes(sim, history);
         history.check();
       };
     }));
-  console.log(`sessions: ${tally}`);
-  if (isGate) assert.ok(tally.share > 0.15);
+  console.log(`sessions: ${stats}`);
+  if (isDefaultSeeds) assert.ok(stats.commitRatio > 0.15);
 });
 
 test("a seed always produces the same history", async () => {
-  const play = async (): Promise<TxnRecord[]> => {
+  const runScenario = async (): Promise<TxnRecord[]> => {
     const history = new History();
     await simulate(7, {}, async (sim) => {
-      const tally = new Tally();
+      const stats = new OutcomeStats();
       await runWorkers(sim, {
         workers: 4,
         steps: 6,
-        tally,
+        stats,
         step: (client, worker) =>
           runTxn(sim, history, {
             client,
-            options: { ...anyOptions(sim, tally), onCommit: undefined },
+            options: { ...randomOptions(sim, stats), onCommit: undefined },
             body: async (txn) => {
               await txn.read(KEYS, worker);
               txn.put(sim.random.pick(KEYS), "1");
             },
           }),
       });
-      return () => settleFates(sim, history);
+      return () => resolveOutcomes(sim, history);
     });
     return history.txns;
   };
-  assert.deepEqual(await play(), await play());
+  assert.deepEqual(await runScenario(), await runScenario());
 });
 
-async function readSomehow(sim: Simulation, reads: RecordedReads, key: string): Promise<string | undefined> {
-  const way = sim.random.int(5);
-  return way === 4 ? await reads.get(key) : (await reads.read([key], way)).get(key);
+async function readByRandomMethod(
+  sim: Simulation,
+  reads: RecordedReads,
+  key: string,
+): Promise<string | undefined> {
+  const readMethod = sim.random.int(5);
+  return readMethod === 4 ? await reads.get(key) : (await reads.read([key], readMethod)).get(key);
 }

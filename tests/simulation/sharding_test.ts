@@ -118,8 +118,8 @@ const TXN: Checks = {
   "ranges.split()": async ({ client, range, keys, int }) => {
     const regions = Math.min(2 + int(3), keys.length);
     if (regions < 2) return;
-    const { boundaries: borders } = await client.ranges.split(range, { regions }, { scatter: false });
-    const starts = borders.slice(0, -1).map((key) => keys.indexOf(utf8Decode(key)));
+    const { boundaries: splitKeys } = await client.ranges.split(range, { regions }, { scatter: false });
+    const starts = splitKeys.slice(0, -1).map((key) => keys.indexOf(utf8Decode(key)));
     const sizes = starts.map((start, at) => (starts[at + 1] ?? keys.length) - start);
     assert.ok(sizes.length === regions && Math.max(...sizes) - Math.min(...sizes) <= 1, `${sizes}`);
   },
@@ -171,7 +171,7 @@ const TXN: Checks = {
 };
 
 /** Returns how many requests were rejected for a stale region. */
-async function play(
+async function runScenario(
   mode: "raw" | "txn",
   { check, seed }: { readonly check: Checks[string]; readonly seed: number },
 ): Promise<number> {
@@ -265,7 +265,7 @@ for (const [mode, checks] of [["raw", RAW], ["txn", TXN]] as const) {
   for (const [name, check] of Object.entries(checks)) {
     test(`${mode} ${name} covers each key once with stale caches, splits and merges`, async () => {
       let stale = 0;
-      await forEachSeed(3, async (seed) => void (stale += await play(mode, { check, seed })));
+      await forEachSeed(3, async (seed) => void (stale += await runScenario(mode, { check, seed })));
       assert.ok(stale > 0, "no request had a stale region");
     });
   }

@@ -20,9 +20,9 @@ export interface SimulationOptions {
   /** @default {["d", "h", "m"]} */
   readonly splitKeys?: readonly string[] | undefined;
   /** Whether the nemesis injects faults while the body runs. @default {true} */
-  readonly hasTrouble?: boolean | undefined;
+  readonly hasFaults?: boolean | undefined;
   /** Whether clients crash and are replaced. @default {true} */
-  readonly clientsVanish?: boolean | undefined;
+  readonly clientsCrash?: boolean | undefined;
   /** `"both"` requires API V2. @default {"txn"} */
   readonly mode?: DataMode | undefined;
   readonly cluster?: Pick<PlaygroundOptions, "stores" | "pdMembers" | "apiVersion" | "spreadsRegions">;
@@ -31,7 +31,7 @@ export interface SimulationOptions {
   /** Draws the wall clock skew of each new client. */
   readonly skewMs?: ((sim: Simulation) => number) | undefined;
   /** Whether responses may be corrupt, so that protocol errors are expected. @default {false} */
-  readonly hasBrokenAnswers?: boolean | undefined;
+  readonly hasCorruptResponses?: boolean | undefined;
   /** Installed on every client. */
   readonly interceptors?: readonly Interceptor[] | undefined;
 }
@@ -39,53 +39,53 @@ export interface SimulationOptions {
 export type DataMode = "txn" | "raw" | "both";
 
 /** The client crashed, so the outcome of its call is unknown. */
-export class Vanished extends Error {}
+export class ClientCrashed extends Error {}
 
 /** A client that can simulate a crash. */
 export class SimClient {
   readonly client: Client;
-  readonly #vanished: Promise<never>;
-  readonly #vanish: (reason: unknown) => void;
-  readonly #state: { isGone: boolean };
+  readonly #crashed: Promise<never>;
+  readonly #crash: (reason: unknown) => void;
+  readonly #state: { isCrashed: boolean };
 
-  private constructor(client: Client, state: { isGone: boolean }) {
+  private constructor(client: Client, state: { isCrashed: boolean }) {
     this.client = client;
     this.#state = state;
-    let vanish: (reason: unknown) => void = () => {};
-    this.#vanished = new Promise<never>((_, reject) => vanish = reject);
-    this.#vanished.catch(() => {});
-    this.#vanish = vanish;
+    let crash: (reason: unknown) => void = () => {};
+    this.#crashed = new Promise<never>((_, reject) => crash = reject);
+    this.#crashed.catch(() => {});
+    this.#crash = crash;
   }
 
   static async open(cluster: Playground, options: ConnectOptions): Promise<SimClient> {
-    const state = { isGone: false };
+    const state = { isCrashed: false };
     const never = new Promise<never>(() => {});
     const client = await connect(cluster, {
       timeoutMs: 10_000,
       ...options,
       interceptors: [async (call, next) => {
-        if (state.isGone) return await never;
+        if (state.isCrashed) return await never;
         const reply = await next(call);
-        return state.isGone ? await never : reply;
+        return state.isCrashed ? await never : reply;
       }, ...options.interceptors ?? []],
     });
     return new SimClient(client, state);
   }
 
-  get isGone(): boolean {
-    return this.#state.isGone;
+  get isCrashed(): boolean {
+    return this.#state.isCrashed;
   }
 
   /** Drops all further requests and responses. */
-  vanish(): void {
-    this.#state.isGone = true;
-    this.#vanish(new Vanished("the client has crashed"));
+  crash(): void {
+    this.#state.isCrashed = true;
+    this.#crash(new ClientCrashed("the client has crashed"));
   }
 
   /** Settles with the promise, or rejects when the client crashes. */
   race<T>(promise: Promise<T>): Promise<T> {
     promise.catch(() => {});
-    return Promise.race([promise, this.#vanished]);
+    return Promise.race([promise, this.#crashed]);
   }
 }
 
@@ -95,16 +95,16 @@ export class Simulation {
   readonly clock: ManualClock;
   readonly cluster: Playground;
   readonly mode: DataMode;
-  readonly hasBrokenAnswers: boolean;
+  readonly hasCorruptResponses: boolean;
   readonly #interceptors: readonly Interceptor[];
   readonly #skewMs: SimulationOptions["skewMs"];
   readonly #clients: SimClient[] = [];
-  readonly #gone: SimClient[] = [];
+  readonly #crashedClients: SimClient[] = [];
   #order = 0;
 
   constructor(
-    { seed, random, clock, cluster, mode, hasBrokenAnswers, interceptors, skewMs }:
-      & Pick<Simulation, "seed" | "random" | "clock" | "cluster" | "mode" | "hasBrokenAnswers">
+    { seed, random, clock, cluster, mode, hasCorruptResponses, interceptors, skewMs }:
+      & Pick<Simulation, "seed" | "random" | "clock" | "cluster" | "mode" | "hasCorruptResponses">
       & { readonly interceptors: readonly Interceptor[] }
       & Pick<SimulationOptions, "skewMs">,
   ) {
@@ -113,7 +113,7 @@ export class Simulation {
     this.clock = clock;
     this.cluster = cluster;
     this.mode = mode;
-    this.hasBrokenAnswers = hasBrokenAnswers;
+    this.hasCorruptResponses = hasCorruptResponses;
     this.#interceptors = interceptors;
     this.#skewMs = skewMs;
   }
@@ -144,10 +144,10 @@ export class Simulation {
   async replaceClient(): Promise<void> {
     const index = this.random.int(this.#clients.length);
     const next = await this.#open();
-    const [gone] = this.#clients.splice(index, 1, next);
-    if (gone === undefined) return;
-    gone.vanish();
-    this.#gone.push(gone);
+    const [crashed] = this.#clients.splice(index, 1, next);
+    if (crashed === undefined) return;
+    crashed.crash();
+    this.#crashedClients.push(crashed);
   }
 
   async #open(): Promise<SimClient> {
@@ -169,13 +169,13 @@ export class Simulation {
       } catch (error) {
         // One PD member may return corrupt responses while another is down.
         const isExpected = TikvError.is(error) && (error.kind === "protocol" || error.kind === "connection");
-        if (!this.hasBrokenAnswers || !isExpected) throw error;
+        if (!this.hasCorruptResponses || !isExpected) throw error;
       }
     }
   }
 
   async close(): Promise<void> {
-    await Promise.all([...this.#clients, ...this.#gone].map(({ client }) => client.close()));
+    await Promise.all([...this.#clients, ...this.#crashedClients].map(({ client }) => client.close()));
   }
 }
 
@@ -188,14 +188,14 @@ export async function simulate(
   options: SimulationOptions,
   body: (sim: Simulation) => Promise<() => Promise<void>>,
 ): Promise<void> {
-  const { clients = 3, splitKeys = ["d", "h", "m"], hasTrouble = true, clientsVanish = true } = options;
+  const { clients = 3, splitKeys = ["d", "h", "m"], hasFaults = true, clientsCrash = true } = options;
   const { mode = "txn", interceptors = [], skewMs, limitMs = LIMIT_MS } = options;
   const clock = new ManualClock();
   const random = new SeededRandom(seed);
   const environment = { clock, random: new SeededRandom(seed + 1_000_003) };
-  const ofNetwork = new SeededRandom(seed + 2_000_003);
+  const networkRandom = new SeededRandom(seed + 2_000_003);
   // Mostly low, random latency, so that requests are reordered.
-  const latencyMs = (): number => ofNetwork.next() * (ofNetwork.int(16) === 0 ? 50 : 4);
+  const latencyMs = (): number => networkRandom.next() * (networkRandom.int(16) === 0 ? 50 : 4);
   const network = new MemoryNetwork(environment, { latencyMs });
   // Even seeds use the TSO microservice.
   const services = seed % 2 === 0 ? {} : undefined;
@@ -208,21 +208,21 @@ export async function simulate(
     services,
     ...options.cluster,
   });
-  const { hasBrokenAnswers = false } = options;
-  const world = { seed, random, clock, cluster, mode, hasBrokenAnswers };
-  const sim = new Simulation({ ...world, interceptors, skewMs });
+  const { hasCorruptResponses = false } = options;
+  const parts = { seed, random, clock, cluster, mode, hasCorruptResponses };
+  const sim = new Simulation({ ...parts, interceptors, skewMs });
   await clock.run(
     (async () => {
       for (let i = 0; i < clients; i++) await sim.addClient();
-      const nemesis = new Nemesis(sim, { clientsVanish });
-      const stop = hasTrouble ? nemesis.start() : () => Promise.resolve();
-      let judge: () => Promise<void>;
+      const nemesis = new Nemesis(sim, { clientsCrash });
+      const stop = hasFaults ? nemesis.start() : () => Promise.resolve();
+      let check: () => Promise<void>;
       try {
-        judge = await body(sim);
+        check = await body(sim);
       } finally {
         await stop();
       }
-      await judge();
+      await check();
       assert.deepEqual(cluster.crashes, []);
       await sim.close();
     })(),

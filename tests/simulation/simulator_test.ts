@@ -4,31 +4,31 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { forEachSeed } from "./seeds.ts";
-import { play } from "./simulator/run.ts";
+import { runScenario } from "./simulator/run.ts";
 import { changedScenario, scenarioOf, shrink } from "./simulator/scenario.ts";
 import { Digest } from "./simulator/trace.ts";
 
 /** Generous, because other tests may load the machine. */
 const LIMIT_MS = 900_000;
 
-const PROMISE = "results are correct under faults, and the cluster recovers afterwards";
+const GUARANTEE = "results are correct under faults, and the cluster recovers afterwards";
 
 // Each runtime runs different seeds, since `tests/tools/simulate_test.ts` shows that traces match across
 // runtimes. The gate runs Deno's 100. The nightly workflow runs all 300 and continues from there.
-test(`simulator: ${PROMISE}`, { timeout: LIMIT_MS }, async () => {
+test(`simulator: ${GUARANTEE}`, { timeout: LIMIT_MS }, async () => {
   const seen = { committed: 0, raw: 0, requests: 0 };
-  const isGate = await forEachSeed(100, async (seed) => {
+  const isDefaultSeeds = await forEachSeed(100, async (seed) => {
     const scenario = scenarioOf(seed);
-    const { tally, raw, requests } = await play(scenario).catch(async (error: unknown) => {
-      await play(scenario, { hasStacks: true });
+    const { stats, raw, requests } = await runScenario(scenario).catch(async (error: unknown) => {
+      await runScenario(scenario, { hasStacks: true });
       throw error;
     });
-    seen.committed += tally.outcomes.committed ?? 0;
+    seen.committed += stats.outcomes.committed ?? 0;
     seen.raw += raw.length;
     seen.requests += requests;
   }, { differByRuntime: true });
   console.log(`simulator: ${JSON.stringify(seen)}`);
-  if (isGate) assert.ok(seen.committed > 1_050 && seen.raw > 360);
+  if (isDefaultSeeds) assert.ok(seen.committed > 1_050 && seen.raw > 360);
 });
 
 test("a digest distinguishes values, field names, types and order", () => {
@@ -65,18 +65,18 @@ test("a digest distinguishes values, field names, types and order", () => {
 });
 
 test("shrink() reduces a failing scenario to a minimal one", async () => {
-  const scenario = changedScenario(scenarioOf(7), { troubles: ["split", "merge", "cut-pd", "bounce-pd"] });
+  const scenario = changedScenario(scenarioOf(7), { faults: ["split", "merge", "cut-pd", "bounce-pd"] });
   const found = await shrink(
     scenario,
-    ({ troubles, workers }) => Promise.resolve(troubles.includes("merge") && workers > 1),
+    ({ faults, workers }) => Promise.resolve(faults.includes("merge") && workers > 1),
   );
-  const { troubles, workers, steps, stores } = found;
-  assert.deepEqual({ troubles, steps, stores }, { troubles: ["merge"], steps: 1, stores: 3 });
+  const { faults, workers, steps, stores } = found;
+  assert.deepEqual({ faults, steps, stores }, { faults: ["merge"], steps: 1, stores: 3 });
   assert.ok(workers === 2 || workers === 3);
 });
 
 test("changedScenario() rejects unknown fields, wrong types and a new seed", () => {
-  for (const changes of [{ step: 1 }, { steps: "1" }, { seed: 2 }, { troubles: "split" }]) {
+  for (const changes of [{ step: 1 }, { steps: "1" }, { seed: 2 }, { faults: "split" }]) {
     assert.throws(() => changedScenario(scenarioOf(1), changes), RangeError);
   }
 });

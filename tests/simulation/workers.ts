@@ -2,6 +2,7 @@
 // Concurrent workers, their statistics and their random choices.
 
 import assert from "node:assert/strict";
+import { TikvError } from "../../src/errors.ts";
 import type { BeginOptions } from "../../src/txn/transaction/options.ts";
 import type { SnapshotOptions } from "../../src/txn/snapshot/snapshot_options.ts";
 import type { Outcome } from "./recorded.ts";
@@ -10,7 +11,7 @@ import type { SimClient, Simulation } from "./simulation.ts";
 export type Step = (client: SimClient, worker: number) => Promise<Outcome>;
 
 /** Counts outcomes, so that a test can verify that its workload made progress. */
-export class Tally {
+export class OutcomeStats {
   readonly outcomes: Partial<Record<Outcome, number>> = {};
   readonly paths: Record<string, number> = {};
 
@@ -19,7 +20,7 @@ export class Tally {
   }
 
   /** The fraction of steps that committed. */
-  get share(): number {
+  get commitRatio(): number {
     const all = Object.values(this.outcomes).reduce((sum, count) => sum + count, 0);
     return (this.outcomes.committed ?? 0) / all;
   }
@@ -36,46 +37,58 @@ export class Tally {
 /** Runs the workers concurrently, with random pauses between steps. */
 export async function runWorkers(
   sim: Simulation,
-  { workers, steps, tally, step, pauseMs = 60 }: {
+  { workers, steps, stats, step, pauseMs = 60 }: {
     readonly workers: number;
     readonly steps: number;
-    readonly tally: Tally;
+    readonly stats: OutcomeStats;
     readonly step: Step;
     readonly pauseMs?: number | undefined;
   },
 ): Promise<void> {
   await Promise.all(Array.from({ length: workers }, async (_, worker) => {
     for (let i = 0; i < steps; i++) {
-      tally.add(await step(sim.clientOf(worker), worker));
+      stats.add(await step(sim.clientOf(worker), worker));
       await sim.sleep(pauseMs * sim.random.next());
     }
   }));
 }
 
 /** Picks a random commit protocol, and a random mode unless one is given. */
-export function anyOptions(
+export function randomOptions(
   { random }: Simulation,
-  tally: Tally,
+  stats: OutcomeStats,
   mode: "optimistic" | "pessimistic" | "mixed" = "mixed",
 ): BeginOptions {
   return {
     mode: mode === "mixed" ? random.pick(["optimistic", "pessimistic"] as const) : mode,
     commit: random.pick(["auto", "auto", "1pc", "async", "2pc"] as const),
-    onCommit: ({ error, path }) => tally.addPath(error === undefined ? path : undefined),
+    onCommit: ({ error, path }) => stats.addPath(error === undefined ? path : undefined),
   };
 }
 
 /** Picks a random replica read mode. */
-export function anyReplica({ random }: Simulation): SnapshotOptions {
+export function randomReplicaRead({ random }: Simulation): SnapshotOptions {
   return { replicaRead: random.pick(["leader", "leader", "follower", "mixed", "prefer-leader"] as const) };
 }
 
 /** Samples `count` items without replacement. */
-export function someOf<T>({ random }: Simulation, list: readonly T[], count: number): T[] {
+export function sample<T>({ random }: Simulation, list: readonly T[], count: number): T[] {
   const rest = [...list];
   return Array.from({ length: Math.min(count, list.length) }, () => {
     const [one] = rest.splice(random.int(rest.length), 1);
     assert.ok(one !== undefined);
     return one;
   });
+}
+
+/** Runs an unrecorded transaction and returns its outcome. */
+export async function outcomeOf(client: SimClient, work: () => Promise<void>): Promise<Outcome> {
+  try {
+    await client.race(work());
+    return "committed";
+  } catch (error) {
+    if (client.isCrashed) return "crashed";
+    if (!TikvError.is(error)) throw error;
+    return error.kind as Outcome;
+  }
 }

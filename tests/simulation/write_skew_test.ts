@@ -10,23 +10,23 @@ import { utf8Decode } from "../../src/bytes/utf8.ts";
 import { ManualClock } from "../../src/testing/mod.ts";
 import { TikvError } from "../../src/errors.ts";
 import { History, type TxnRecord } from "./history.ts";
-import { type RecordedTxn, runSnapshot, runTxn, settleFates, valueOf } from "./recorded.ts";
+import { type RecordedTxn, resolveOutcomes, runSnapshot, runTxn, valueOf } from "./recorded.ts";
 import { forEachSeed } from "./seeds.ts";
 import { simulate, type Simulation } from "./simulation.ts";
-import { anyOptions, runWorkers, Tally } from "./workers.ts";
+import { OutcomeStats, randomOptions, runWorkers } from "./workers.ts";
 
 const DOCTORS = ["b", "p"];
 
 /** Reads both keys, with or without locks. */
-type Look = (txn: RecordedTxn, sim: Simulation) => Promise<ReadonlyMap<string, string | undefined>>;
+type ReadBoth = (txn: RecordedTxn, sim: Simulation) => Promise<ReadonlyMap<string, string | undefined>>;
 
-const LOOKS: Readonly<
-  Record<string, { readonly mode: "optimistic" | "pessimistic" | "mixed"; readonly look: Look }>
+const READS: Readonly<
+  Record<string, { readonly mode: "optimistic" | "pessimistic" | "mixed"; readonly read: ReadBoth }>
 > = {
-  "reads only": { mode: "mixed", look: (txn, sim) => txn.read(DOCTORS, sim.random.int(4)) },
+  "reads only": { mode: "mixed", read: (txn, sim) => txn.read(DOCTORS, sim.random.int(4)) },
   "lock() of the read keys, optimistic": {
     mode: "optimistic",
-    look: async (txn, sim) => {
+    read: async (txn, sim) => {
       const seen = await txn.read(DOCTORS, sim.random.int(4));
       await txn.lock(DOCTORS);
       return seen;
@@ -34,15 +34,15 @@ const LOOKS: Readonly<
   },
   "getForUpdate(), optimistic": {
     mode: "optimistic",
-    look: async (txn) => new Map([["b", await txn.getForUpdate("b")], ["p", await txn.getForUpdate("p")]]),
+    read: async (txn) => new Map([["b", await txn.getForUpdate("b")], ["p", await txn.getForUpdate("p")]]),
   },
   "batchGetForUpdate(), pessimistic": {
     mode: "pessimistic",
-    look: (txn) => txn.batchGetForUpdate(DOCTORS),
+    read: (txn) => txn.batchGetForUpdate(DOCTORS),
   },
   "getForUpdate() in any mode and order": {
     mode: "mixed",
-    look: async (txn, sim) => {
+    read: async (txn, sim) => {
       const seen = new Map<string, string | undefined>();
       const order = sim.random.int(2) === 0 ? DOCTORS : [...DOCTORS].reverse();
       for (const key of order) seen.set(key, await txn.getForUpdate(key));
@@ -51,17 +51,17 @@ const LOOKS: Readonly<
   },
 };
 
-for (const [how, { mode, look }] of Object.entries(LOOKS)) {
+for (const [how, { mode, read }] of Object.entries(READS)) {
   const isProtected = how !== "reads only";
   test(`write skew ${isProtected ? "is prevented" : "occurs"} with ${how}`, async () => {
-    const tally = new Tally();
+    const stats = new OutcomeStats();
     let skews = 0;
-    const isGate = await forEachSeed(
+    const isDefaultSeeds = await forEachSeed(
       isProtected ? 2 : 4,
       (seed) =>
-        simulate(seed, { hasTrouble: isProtected || seed % 2 === 0 }, async (sim) => {
+        simulate(seed, { hasFaults: isProtected || seed % 2 === 0 }, async (sim) => {
           const history = new History();
-          const alone: TxnRecord[] = [];
+          const skewed: TxnRecord[] = [];
           const on = async (txn: RecordedTxn): Promise<void> => {
             await txn.lock(DOCTORS);
             for (const key of DOCTORS) txn.put(key, "on");
@@ -72,25 +72,27 @@ for (const [how, { mode, look }] of Object.entries(LOOKS)) {
           await runWorkers(sim, {
             workers: 4,
             steps: 10,
-            tally,
+            stats,
             step: (client, worker) =>
               runTxn(sim, history, {
                 client,
-                options: anyOptions(sim, tally, mode),
+                options: randomOptions(sim, stats, mode),
                 body: async (txn) => {
-                  const seen = await look(txn, sim);
+                  const seen = await read(txn, sim);
                   const own = DOCTORS[worker % 2] ?? "";
                   const isOn = [...seen.values()].filter((value) => valueOf(value) === "on");
-                  if (isOn.length === 0) alone.push(txn.record);
+                  if (isOn.length === 0) skewed.push(txn.record);
                   if (isOn.length === 2) txn.put(own, "off");
                   else for (const key of DOCTORS) txn.put(key, "on");
                 },
               }),
           });
           return async () => {
-            await settleFates(sim, history);
+            await resolveOutcomes(sim, history);
             // A transaction that lost its locks may read anything, but cannot commit.
-            skews += alone.filter(({ fate, writes }) => fate === "committed" && writes.size > 0).length;
+            skews += skewed.filter(({ outcome, writes }) =>
+              outcome === "committed" && writes.size > 0
+            ).length;
             const client = await sim.addClient();
             await runSnapshot(sim, history, {
               client,
@@ -103,10 +105,10 @@ for (const [how, { mode, look }] of Object.entries(LOOKS)) {
           };
         }),
     );
-    console.log(`write skew with ${how}: ${skews} times, ${tally}`);
+    console.log(`write skew with ${how}: ${skews} times, ${stats}`);
     if (isProtected) assert.equal(skews, 0);
-    else if (isGate) assert.ok(skews > 0);
-    if (isGate) assert.ok(tally.share > 0.15);
+    else if (isDefaultSeeds) assert.ok(skews > 0);
+    if (isDefaultSeeds) assert.ok(stats.commitRatio > 0.15);
   });
 }
 

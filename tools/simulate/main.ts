@@ -13,8 +13,8 @@ import {
   scenarioOf,
   shrink,
 } from "../../tests/simulation/simulator/scenario.ts";
-import { playAll, Thread } from "../../tests/simulation/simulator/threads.ts";
-import type { Told } from "../../tests/simulation/simulator/worker.ts";
+import { runAll, Thread } from "../../tests/simulation/simulator/threads.ts";
+import type { WorkerResponse } from "../../tests/simulation/simulator/worker.ts";
 import { goProgram } from "../native_programs.ts";
 
 interface Plan {
@@ -71,11 +71,11 @@ function* scenariosOf({ seed, seeds, until, changes }: Plan): Generator<Scenario
 /** Checks the raw history for linearizability, if Porcupine is available. */
 async function checkLinearizable(
   { seed }: Scenario,
-  result: Told,
+  result: WorkerResponse,
   checker: Porcupine | undefined,
-): Promise<Told> {
+): Promise<WorkerResponse> {
   if ("error" in result || checker === undefined || result.summary.raw.length === 0) return result;
-  const { illegal } = await checker.judge(`seed ${seed}`, result.summary.raw);
+  const { illegal } = await checker.check(`seed ${seed}`, result.summary.raw);
   return illegal.length === 0 ? result : { error: `Raw data is not linearizable at ${illegal.join(", ")}` };
 }
 
@@ -89,7 +89,7 @@ async function reportFailure(
   try {
     const again = await checkLinearizable(
       scenario,
-      await thread.play(scenario, { hasStacks: true }),
+      await thread.runScenario(scenario, { hasStacks: true }),
       checker,
     );
     console.error(
@@ -99,7 +99,7 @@ async function reportFailure(
     console.error(`  reproduce: deno task simulate --seed ${seed}`);
     const smaller = await shrink(
       scenario,
-      async (one) => "error" in await checkLinearizable(one, await thread.play(one), checker),
+      async (one) => "error" in await checkLinearizable(one, await thread.runScenario(one), checker),
     );
     const changed = Object.entries(smaller).filter(([name, value]) =>
       value !== scenario[name as keyof Scenario]
@@ -125,24 +125,24 @@ async function main(): Promise<number> {
   const checker = program.state === "absent" ? undefined : new Porcupine(program.path);
   const sum = { seeds: 0, failed: 0, requests: 0, transactions: 0, raw: 0, virtualMs: 0 };
   const startMs = performance.now();
-  const report = async (scenario: Scenario, unchecked: Told): Promise<void> => {
+  const report = async (scenario: Scenario, unchecked: WorkerResponse): Promise<void> => {
     sum.seeds++;
     const result = await checkLinearizable(scenario, unchecked, checker);
     if ("error" in result) {
       sum.failed++;
       return await reportFailure(scenario, result.error, checker);
     }
-    const { trace, requests, tally, raw, virtualMs, transactions } = result.summary;
+    const { trace, requests, stats, raw, virtualMs, transactions } = result.summary;
     sum.requests += requests;
     sum.transactions += transactions;
     sum.raw += raw.length;
     sum.virtualMs += virtualMs;
     if (plan.seeds <= MAX_LISTED_SEEDS) {
-      console.log(`seed ${scenario.seed}: trace ${trace}, ${requests} requests, ${tally}`);
+      console.log(`seed ${scenario.seed}: trace ${trace}, ${requests} requests, ${stats}`);
     }
   };
   try {
-    await playAll(scenariosOf(plan), { jobs: Math.min(plan.jobs, plan.seeds), report });
+    await runAll(scenariosOf(plan), { jobs: Math.min(plan.jobs, plan.seeds), report });
   } finally {
     await checker?.[Symbol.asyncDispose]();
   }

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// The checker of PingCAP's TiPocket, a port of Elle, judges histories of transactions that read lists and append to
-// them: whether they can be those of a database with the given model, "snapshot-isolation" or "serializable". Reads
-// one history a line, answers each with a line.
+// Checks list-append histories against a consistency model, "snapshot-isolation" or "serializable", with the
+// port of Elle in PingCAP's TiPocket. Reads one JSON history per line and writes one result per line.
 package main
 
 import (
@@ -17,18 +16,18 @@ import (
 	"github.com/pingcap/tipocket/pkg/elle/txn"
 )
 
-// What a transaction did with one list, in its order.
-type look struct {
+// A read of a list or an append to it.
+type listOp struct {
 	List string `json:"list"`
-	// What it has appended; it has read where this is absent.
+	// Nil for a read.
 	Append *int  `json:"append"`
 	Seen   []int `json:"seen"`
 }
 
 type transaction struct {
-	// "ok", "fail", or "info" where nobody knows.
-	Fate  string `json:"fate"`
-	Looks []look `json:"looks"`
+	// "ok", "fail", or "info" if undetermined.
+	Outcome string   `json:"outcome"`
+	Ops     []listOp `json:"ops"`
 }
 
 type history struct {
@@ -37,20 +36,19 @@ type history struct {
 	Transactions []transaction `json:"transactions"`
 }
 
-type verdict struct {
-	Name         string `json:"name"`
-	Transactions int    `json:"transactions"`
-	// The names of what cannot be.
-	Anomalies []string `json:"anomalies"`
+type checkResult struct {
+	Name         string   `json:"name"`
+	Transactions int      `json:"transactions"`
+	Anomalies    []string `json:"anomalies"`
 }
 
-func operations(looks []look, isAnswered bool) *[]core.Mop {
+func operations(ops []listOp, isCompleted bool) *[]core.Mop {
 	mops := []core.Mop{}
-	for _, one := range looks {
+	for _, one := range ops {
 		switch {
 		case one.Append != nil:
 			mops = append(mops, core.Append(one.List, *one.Append))
-		case isAnswered:
+		case isCompleted:
 			mops = append(mops, core.Read(one.List, append([]int{}, one.Seen...)))
 		default:
 			mops = append(mops, core.Read(one.List, nil))
@@ -59,20 +57,20 @@ func operations(looks []look, isAnswered bool) *[]core.Mop {
 	return &mops
 }
 
-func judge(all history) verdict {
+func check(all history) checkResult {
 	ops := core.History{}
 	for process, one := range all.Transactions {
-		for _, kind := range []core.OpType{core.OpTypeInvoke, core.OpType(one.Fate)} {
-			op := core.Op{Type: kind, Value: operations(one.Looks, kind == core.OpTypeOk)}
+		for _, kind := range []core.OpType{core.OpTypeInvoke, core.OpType(one.Outcome)} {
+			op := core.Op{Type: kind, Value: operations(one.Ops, kind == core.OpTypeOk)}
 			ops = append(ops, op.WithProcess(process).WithIndex(len(ops)))
 		}
 	}
 	result := listappend.Check(txn.Opts{
 		ConsistencyModels: []string{all.Model},
-		// Its table of what a model forbids does not have this one, a long fork.
+		// The port's models omit this anomaly, a long fork.
 		Anomalies: []string{"G-nonadjacent"},
 	}, ops)
-	found := verdict{Name: all.Name, Transactions: len(all.Transactions), Anomalies: []string{}}
+	found := checkResult{Name: all.Name, Transactions: len(all.Transactions), Anomalies: []string{}}
 	if !result.Valid {
 		found.Anomalies = append(found.Anomalies, result.AnomalyTypes...)
 		sort.Strings(found.Anomalies)
@@ -89,10 +87,10 @@ func main() {
 			return
 		}
 		if err == nil {
-			err = out.Encode(judge(next))
+			err = out.Encode(check(next))
 		}
 		if err != nil {
-			fmt.Fprintln(os.Stderr, "Cannot judge a history:", err)
+			fmt.Fprintln(os.Stderr, "Cannot check a history:", err)
 			os.Exit(1)
 		}
 	}

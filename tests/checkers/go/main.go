@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Porcupine judges histories of raw data: each has to be what one copy of each key could have answered, in an
-// order that fits real time. Reads one history a line, answers each with a line.
+// Checks raw histories for per-key linearizability with Porcupine. Reads one JSON history per line and
+// writes one result per line.
 package main
 
 import (
@@ -15,17 +15,17 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// An operation on one key. A value is absent where there is none.
+// An operation on one key. A nil value means that the key does not exist.
 type operation struct {
 	Key    string  `json:"key"`
 	Kind   string  `json:"kind"` // "get", "put" or "swap"
 	Value  *string `json:"value"`
 	Expect *string `json:"expect"`
 	Found  *string `json:"found"`
-	// Of a swap that was answered.
+	// Valid only for a swap that returned.
 	IsSwapped bool  `json:"isSwapped"`
 	Call      int64 `json:"call"`
-	// Absent where nobody knows whether it has happened, or will.
+	// Nil if the outcome is undetermined: the operation may take effect at any later time.
 	Return *int64 `json:"return"`
 }
 
@@ -34,20 +34,20 @@ type history struct {
 	Operations []operation `json:"operations"`
 }
 
-type verdict struct {
+type checkResult struct {
 	Name       string `json:"name"`
 	Operations int    `json:"operations"`
-	// Keys whose history cannot be.
+	// Keys whose history is not linearizable.
 	Illegal []string `json:"illegal"`
-	// Keys that took too long to judge.
+	// Keys whose check timed out.
 	Undecided []string `json:"undecided"`
 }
 
-// The longest time for one key. Most take less than a millisecond; with many lost writes that showed there are too
-// many orders.
+// The timeout per key. Most take under a millisecond, but many observed undetermined writes allow too many
+// orders.
 const limit = 10 * time.Second
 
-// What a key has: equal values are equal states.
+// The state of a key, comparable with ==.
 type register struct {
 	exists bool
 	value  string
@@ -82,10 +82,9 @@ var model = porcupine.Model{
 	},
 }
 
-// Leaves out what nobody knows the fate of and nobody can have noticed. Each operation that may happen at any time
-// doubles the orders to look at. One whose value is never found can be put at the end of an order, or taken from
-// there, and nothing changes.
-func noticed(operations []operation) []operation {
+// dropUnobserved removes undetermined writes whose value was never read. Each doubles the search space, and
+// can be linearized last without affecting the result.
+func dropUnobserved(operations []operation) []operation {
 	type entry struct {
 		key string
 		register
@@ -99,7 +98,7 @@ func noticed(operations []operation) []operation {
 	for before := -1; before != len(found); {
 		before = len(found)
 		for _, op := range operations {
-			// A swap that has happened has found what it was for.
+			// An undetermined swap whose value was observed must have read its expected value.
 			if op.Return == nil && op.Kind == "swap" && found[entry{op.Key, registerOf(op.Value)}] {
 				found[entry{op.Key, registerOf(op.Expect)}] = true
 			}
@@ -114,16 +113,16 @@ func noticed(operations []operation) []operation {
 	return kept
 }
 
-func judge(all history) verdict {
+func check(all history) checkResult {
 	keys := map[string][]porcupine.Operation{}
-	for _, op := range noticed(all.Operations) {
+	for _, op := range dropUnobserved(all.Operations) {
 		end := int64(math.MaxInt64)
 		if op.Return != nil {
 			end = *op.Return
 		}
 		keys[op.Key] = append(keys[op.Key], porcupine.Operation{Input: op, Call: op.Call, Return: end})
 	}
-	found := verdict{Name: all.Name, Operations: len(all.Operations), Illegal: []string{}, Undecided: []string{}}
+	found := checkResult{Name: all.Name, Operations: len(all.Operations), Illegal: []string{}, Undecided: []string{}}
 	for key, operations := range keys {
 		switch porcupine.CheckOperationsTimeout(model, operations, limit) {
 		case porcupine.Illegal:
@@ -144,10 +143,10 @@ func main() {
 			return
 		}
 		if err == nil {
-			err = out.Encode(judge(next))
+			err = out.Encode(check(next))
 		}
 		if err != nil {
-			fmt.Fprintln(os.Stderr, "Cannot judge a history:", err)
+			fmt.Fprintln(os.Stderr, "Cannot check a history:", err)
 			os.Exit(1)
 		}
 	}

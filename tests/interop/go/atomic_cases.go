@@ -7,10 +7,10 @@ import (
 	"sync"
 )
 
-// Compare-and-swap and the writes that go with it.
+// Compare-and-swap and atomic mode.
 func atomicCases() []testCase {
 	return []testCase{
-		{"[RAW-016] CompareAndSwap() swaps on equality only and answers what was there", everyAPI, func(t *trial) {
+		{"[RAW-016] CompareAndSwap() swaps only on equality and returns the previous value", everyAPI, func(t *caseRun) {
 			client := t.connect().SetAtomicForCAS(true)
 			for i, c := range []struct {
 				expect, value, previous, after []byte
@@ -34,13 +34,13 @@ func atomicCases() []testCase {
 				t.equal(call+": Get after it", after, c.after)
 			}
 		}},
-		{"[RAW-017] in atomic mode every write works, outside it the swap is refused", everyAPI, func(t *trial) {
+		{"[RAW-017] every write works in atomic mode, and CompareAndSwap() is rejected outside it", everyAPI, func(t *caseRun) {
 			client := t.connect()
 			_, _, err := client.CompareAndSwap(t.ctx, t.key("a"), nil, []byte("1"))
-			t.refused("CompareAndSwap outside atomic mode", err)
+			t.mustFail("CompareAndSwap outside atomic mode", err)
 			client.SetAtomicForCAS(true)
 			keys := t.keys(20)
-			t.must("split", t.askSplit(keys[10]))
+			t.must("split", t.requestSplit(keys[10]))
 			t.must("Put", client.Put(t.ctx, keys[0], []byte("1")))
 			t.must("BatchPut", client.BatchPut(t.ctx, keys[1:], keys[1:]))
 			t.must("Delete", client.Delete(t.ctx, keys[2]))
@@ -49,7 +49,7 @@ func atomicCases() []testCase {
 			t.must("Scan", err)
 			t.equal("Scan", left, [][]byte{keys[0], keys[1], keys[18], keys[19]})
 		}},
-		{"[RAW-016] concurrent swaps on one key lose no step", everyAPI, func(t *trial) {
+		{"[RAW-016] concurrent swaps on one key lose no update", everyAPI, func(t *caseRun) {
 			const callers, steps = 8, 25
 			client := t.connect().SetAtomicForCAS(true)
 			var wait sync.WaitGroup

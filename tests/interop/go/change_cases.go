@@ -16,54 +16,54 @@ import (
 	"github.com/tikv/pd/client/opt"
 )
 
-// The cluster changes while a client that has it all cached goes on.
+// Topology changes that make a client's region cache stale.
 func changeCases() []testCase {
 	return []testCase{
-		{"[RAW-024] cached regions are split, and every key is still found", everyAPI, func(t *trial) {
+		{"[RAW-024] every key is found after cached regions split", everyAPI, func(t *caseRun) {
 			client, keys := t.cached(30)
-			t.must("split", t.askSplit(keys[5], keys[10], keys[20]))
-			t.content(client, keys)
-			t.must("Put behind a split", client.Put(t.ctx, keys[21], []byte("new")))
+			t.must("split", t.requestSplit(keys[5], keys[10], keys[20]))
+			t.assertContent(client, keys)
+			t.must("Put after a split", client.Put(t.ctx, keys[21], []byte("new")))
 			value, err := client.Get(t.ctx, keys[21])
 			t.must("Get", err)
 			t.equal("Get", value, []byte("new"))
 		}},
-		{"[RAW-024] leaders move, and every key is still found", everyAPI, func(t *trial) {
+		{"[RAW-024] every key is found after leader transfers", everyAPI, func(t *caseRun) {
 			client, keys := t.cached(10)
 			for range 4 {
-				t.must("move the leader", t.askMoveLeader(keys[0]))
-				t.content(client, keys)
+				t.must("move the leader", t.requestMoveLeader(keys[0]))
+				t.assertContent(client, keys)
 			}
 		}},
-		{"[RAW-024] regions are merged, and every key is still found", everyAPI, func(t *trial) {
+		{"[RAW-024] every key is found after a merge", everyAPI, func(t *caseRun) {
 			client, keys := t.cached(20)
-			t.must("split", t.askSplit(keys[10]))
-			t.content(client, keys)
-			t.must("merge", t.askMerge(keys[10]))
-			t.content(client, keys)
+			t.must("split", t.requestSplit(keys[10]))
+			t.assertContent(client, keys)
+			t.must("merge", t.requestMerge(keys[10]))
+			t.assertContent(client, keys)
 		}},
-		{"[RAW-024] every store gets another address, and every key is still found", everyAPI, func(t *trial) {
+		{"[RAW-024] every key is found after stores change their addresses", everyAPI, func(t *caseRun) {
 			client, keys := t.cached(10)
 			for _, store := range t.storeIDs() {
-				t.must("readdress", t.askReaddress(store))
-				t.content(client, keys)
+				t.must("readdress", t.requestReaddress(store))
+				t.assertContent(client, keys)
 			}
 		}},
-		{"[RAW-024] a store stops and starts again: its leaders are found elsewhere meanwhile", everyAPI, func(t *trial) {
+		{"[RAW-024] every key is found while a store is down and after it restarts", everyAPI, func(t *caseRun) {
 			client, keys := t.cached(10)
 			for _, store := range t.storeIDs() {
-				t.must("stop", t.askStop(store))
-				t.content(client, keys)
-				t.must("start", t.askStart(store))
-				t.content(client, keys)
+				t.must("stop", t.requestStop(store))
+				t.assertContent(client, keys)
+				t.must("start", t.requestStart(store))
+				t.assertContent(client, keys)
 			}
 		}},
-		{"[PD-008] the leader of PD moves, and timestamps go on growing", everyAPI, func(t *trial) {
+		{"[PD-008] timestamps keep increasing after a PD leader transfer", everyAPI, func(t *caseRun) {
 			client := t.connectPD()
 			before, err := timestamp(t.ctx, client)
 			t.must("GetTS", err)
-			t.must("move the leader of PD", t.askMovePdLeader())
-			// The stream to the old leader ends; who waited on it is told so and asks again.
+			t.must("move the leader of PD", t.requestMovePdLeader())
+			// The TSO stream to the old leader closes and fails pending requests, so retry.
 			t.until("a timestamp of the new leader", 20*time.Second, func() bool {
 				after, err := timestamp(t.ctx, client)
 				t.isTrue(fmt.Sprintf("GetTS after the move, expected more than %d", before), err != nil || after > before, after)
@@ -71,36 +71,35 @@ func changeCases() []testCase {
 			})
 			t.timestamps(client)
 		}},
-		{"[RAW-024] readers and writers under splits, merges and leader moves see their own writes", everyAPI, func(t *trial) {
+		{"[RAW-024] callers read their own writes during splits, merges and leader transfers", everyAPI, func(t *caseRun) {
 			t.underChanges(24, []func(key []byte, step int) error{
-				func(key []byte, _ int) error { return t.askSplit(key) },
-				func(key []byte, _ int) error { return t.askMoveLeader(key) },
+				func(key []byte, _ int) error { return t.requestSplit(key) },
+				func(key []byte, _ int) error { return t.requestMoveLeader(key) },
 				func(key []byte, step int) error {
 					if step%3 == 0 {
-						return t.askMerge(key)
+						return t.requestMerge(key)
 					}
-					return t.askSplit(append(key, byte(step)))
+					return t.requestSplit(append(key, byte(step)))
 				},
 			})
 		}},
-		{"[RAW-024] readers and writers while stores change their addresses see their own writes", everyAPI, func(t *trial) {
+		{"[RAW-024] callers read their own writes while stores change their addresses", everyAPI, func(t *caseRun) {
 			stores := t.storeIDs()
 			t.underChanges(8, []func(key []byte, step int) error{
-				func(_ []byte, step int) error { return t.askReaddress(stores[step%len(stores)]) },
-				func(key []byte, _ int) error { return t.askMoveLeader(key) },
+				func(_ []byte, step int) error { return t.requestReaddress(stores[step%len(stores)]) },
+				func(key []byte, _ int) error { return t.requestMoveLeader(key) },
 			})
 		}},
 	}
 }
 
 func timestamp(ctx context.Context, client pd.Client) (uint64, error) {
-	return steady(ctx, client.GetTS)
+	return retryCanceled(ctx, client.GetTS)
 }
 
-// steady asks again when client-go has ended its own stream under the question, as it does when it
-// looks for the leader of PD anew: the question then fails with "context canceled", although the
-// caller's context lives. It is a finding about client-go (README.md), not about the cluster.
-func steady(ctx context.Context, get func(context.Context) (int64, int64, error)) (uint64, error) {
+// retryCanceled retries a TSO request that failed with "context canceled" on a live context. client-go
+// causes this by closing its stream during PD leader discovery (see README.md).
+func retryCanceled(ctx context.Context, get func(context.Context) (int64, int64, error)) (uint64, error) {
 	const tries = 5
 	for try := 1; ; try++ {
 		physical, logical, err := get(ctx)
@@ -112,15 +111,15 @@ func steady(ctx context.Context, get func(context.Context) (int64, int64, error)
 }
 
 // cached writes count keys and reads them, so that the region of each is in the client's cache.
-func (t *trial) cached(count int) (*rawkv.Client, [][]byte) {
+func (t *caseRun) cached(count int) (*rawkv.Client, [][]byte) {
 	client, keys := t.connect(), t.keys(count)
 	t.must("BatchPut", client.BatchPut(t.ctx, keys, keys))
-	t.content(client, keys)
+	t.assertContent(client, keys)
 	return client, keys
 }
 
-// content reads everything in three ways; each key holds itself.
-func (t *trial) content(client *rawkv.Client, keys [][]byte) {
+// assertContent checks with BatchGet, Scan and Get that each value equals its key.
+func (t *caseRun) assertContent(client *rawkv.Client, keys [][]byte) {
 	values, err := client.BatchGet(t.ctx, keys)
 	t.must("BatchGet", err)
 	t.equal("BatchGet", values, keys)
@@ -134,7 +133,7 @@ func (t *trial) content(client *rawkv.Client, keys [][]byte) {
 	}
 }
 
-func (t *trial) storeIDs() []uint64 {
+func (t *caseRun) storeIDs() []uint64 {
 	stores, err := t.connectPD().GetAllStores(t.ctx, opt.WithExcludeTombstone())
 	t.must("GetAllStores", err)
 	var ids []uint64
@@ -144,9 +143,9 @@ func (t *trial) storeIDs() []uint64 {
 	return ids
 }
 
-// underChanges has eight callers write and read while the cluster is changed. Each caller
-// owns its keys, so that whatever it reads must be what it wrote last.
-func (t *trial) underChanges(steps int, changes []func(key []byte, step int) error) {
+// underChanges runs eight concurrent callers while the cluster changes. Each has private keys, so it must
+// read its last write.
+func (t *caseRun) underChanges(steps int, changes []func(key []byte, step int) error) {
 	const callers = 8
 	client := t.connect()
 	var stop atomic.Bool
@@ -160,9 +159,9 @@ func (t *trial) underChanges(steps int, changes []func(key []byte, step int) err
 		go func() {
 			defer wait.Done()
 			errs <- func() error {
-				for turn := 0; !stop.Load(); turn++ {
-					key := t.key(fmt.Sprintf("%04d/%d", turn%50, caller))
-					value := []byte(fmt.Sprintf("%d", turn))
+				for round := 0; !stop.Load(); round++ {
+					key := t.key(fmt.Sprintf("%04d/%d", round%50, caller))
+					value := []byte(fmt.Sprintf("%d", round))
 					if err := client.Put(t.ctx, key, value); err != nil {
 						return fmt.Errorf("Put %s: %w", key, err)
 					}
@@ -172,7 +171,7 @@ func (t *trial) underChanges(steps int, changes []func(key []byte, step int) err
 						return fmt.Errorf("Get %s: %w", key, err)
 					}
 					if !same(got, value) {
-						return fmt.Errorf("Get %s: answered %s, expected %s", key, show(got), show(value))
+						return fmt.Errorf("Get %s: returned %s, expected %s", key, show(got), show(value))
 					}
 					calls.Add(2)
 				}
@@ -182,7 +181,7 @@ func (t *trial) underChanges(steps int, changes []func(key []byte, step int) err
 	}
 	var changed error
 	for step := 0; step < steps && changed == nil; step++ {
-		// Some calls between two changes, so that each change meets a warm cache.
+		// Wait for some calls, so that each change hits a warm cache.
 		for seen := calls.Load(); calls.Load() < seen+20 && len(errs) == 0; {
 			time.Sleep(time.Millisecond)
 		}
@@ -194,13 +193,13 @@ func (t *trial) underChanges(steps int, changes []func(key []byte, step int) err
 		t.must("a caller", <-errs)
 	}
 	if errors.Is(changed, errUnsupported) {
-		panic(stopTrial{skip: changed.Error()})
+		panic(stopCase{skip: changed.Error()})
 	}
 	t.must("change", changed)
 	t.finalContent(client, last)
 }
 
-func (t *trial) finalContent(client *rawkv.Client, last []map[string][]byte) {
+func (t *caseRun) finalContent(client *rawkv.Client, last []map[string][]byte) {
 	want := map[string][]byte{}
 	for _, own := range last {
 		for key, value := range own {

@@ -16,31 +16,31 @@ import (
 )
 
 var (
-	outMutex sync.Mutex
-	out      = json.NewEncoder(os.Stdout)
-	control  sync.Mutex
-	answers  = bufio.NewScanner(os.Stdin)
+	outMutex  sync.Mutex
+	out       = json.NewEncoder(os.Stdout)
+	control   sync.Mutex
+	responses = bufio.NewScanner(os.Stdin)
 )
 
-func say(line any) {
+func emit(line any) {
 	outMutex.Lock()
 	defer outMutex.Unlock()
 	if err := out.Encode(line); err != nil {
-		os.Exit(3) // whoever listened is gone
+		os.Exit(3) // the parent process has exited
 	}
 }
 
-type answer struct {
+type controlResponse struct {
 	OK          bool   `json:"ok"`
 	Unsupported bool   `json:"unsupported"`
 	Error       string `json:"error"`
 }
 
-// errUnsupported: whoever runs the cluster cannot do this to it, so the case is skipped.
+// errUnsupported skips the case: the cluster's controller cannot make the requested change.
 var errUnsupported = errors.New("not supported by this cluster")
 
-// ask has the cluster changed and waits until that is done.
-func (t *trial) ask(what string, arguments map[string]any) error {
+// request sends a cluster change to the parent process and waits until it is applied.
+func (t *caseRun) request(what string, arguments map[string]any) error {
 	if t.settings.control == "pd" {
 		return fmt.Errorf("%s: %w", what, errUnsupported)
 	}
@@ -50,12 +50,12 @@ func (t *trial) ask(what string, arguments map[string]any) error {
 	for name, value := range arguments {
 		request[name] = value
 	}
-	say(request)
-	if !answers.Scan() {
+	emit(request)
+	if !responses.Scan() {
 		return fmt.Errorf("cannot %s: the driver closed the standard input", what)
 	}
-	var reply answer
-	if err := json.Unmarshal(answers.Bytes(), &reply); err != nil {
+	var reply controlResponse
+	if err := json.Unmarshal(responses.Bytes(), &reply); err != nil {
 		return err
 	}
 	if reply.Unsupported {
@@ -67,9 +67,9 @@ func (t *trial) ask(what string, arguments map[string]any) error {
 	return nil
 }
 
-// The keys are the caller's own: without the prefix of the keyspace.
+// Keys are given without the keyspace prefix.
 
-func (t *trial) askSplit(keys ...[]byte) error {
+func (t *caseRun) requestSplit(keys ...[]byte) error {
 	if t.settings.control == "pd" {
 		return t.splitByPD(keys)
 	}
@@ -77,11 +77,11 @@ func (t *trial) askSplit(keys ...[]byte) error {
 	for i, key := range keys {
 		texts[i] = hex.EncodeToString(key)
 	}
-	return t.ask("split", map[string]any{"keys": texts})
+	return t.request("split", map[string]any{"keys": texts})
 }
 
-// PD waits for seconds where a region begins at the key already, and then fails.
-func (t *trial) splitByPD(keys [][]byte) error {
+// splitByPD skips existing boundaries, where SplitRegions blocks for seconds and then fails.
+func (t *caseRun) splitByPD(keys [][]byte) error {
 	client := t.connect().GetPDClient()
 	var missing [][]byte
 	for _, key := range keys {
@@ -103,25 +103,25 @@ func (t *trial) splitByPD(keys [][]byte) error {
 	return fmt.Errorf("cannot split: PD finished %d %%", reply.GetFinishedPercentage())
 }
 
-func (t *trial) askMoveLeader(key []byte) error {
-	return t.ask("moveLeader", map[string]any{"key": hex.EncodeToString(key)})
+func (t *caseRun) requestMoveLeader(key []byte) error {
+	return t.request("moveLeader", map[string]any{"key": hex.EncodeToString(key)})
 }
 
-func (t *trial) askMerge(key []byte) error {
-	return t.ask("merge", map[string]any{"key": hex.EncodeToString(key)})
+func (t *caseRun) requestMerge(key []byte) error {
+	return t.request("merge", map[string]any{"key": hex.EncodeToString(key)})
 }
 
-// Gives a store another address, as when a pod is replaced.
-func (t *trial) askReaddress(storeID uint64) error {
-	return t.ask("readdress", map[string]any{"store": storeID})
+// requestReaddress gives a store a new address, as when a pod is replaced.
+func (t *caseRun) requestReaddress(storeID uint64) error {
+	return t.request("readdress", map[string]any{"store": storeID})
 }
 
-func (t *trial) askStop(storeID uint64) error {
-	return t.ask("stopStore", map[string]any{"store": storeID})
+func (t *caseRun) requestStop(storeID uint64) error {
+	return t.request("stopStore", map[string]any{"store": storeID})
 }
 
-func (t *trial) askStart(storeID uint64) error {
-	return t.ask("startStore", map[string]any{"store": storeID})
+func (t *caseRun) requestStart(storeID uint64) error {
+	return t.request("startStore", map[string]any{"store": storeID})
 }
 
-func (t *trial) askMovePdLeader() error { return t.ask("movePdLeader", nil) }
+func (t *caseRun) requestMovePdLeader() error { return t.request("movePdLeader", nil) }

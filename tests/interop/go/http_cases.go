@@ -13,10 +13,10 @@ import (
 	pdhttp "github.com/tikv/pd/client/http"
 )
 
-// What PD serves over plain HTTP, through the client that TiDB has for it.
+// PD's HTTP API, through the client that TiDB uses.
 func httpCases() []testCase {
 	return []testCase{
-		{"[PD-080] plain HTTP finds the members and who leads them", everyAPI, func(t *trial) {
+		{"[PD-080] the HTTP API returns the members and the leader", everyAPI, func(t *caseRun) {
 			client := t.connectHTTP()
 			members, err := client.GetMembers(t.ctx)
 			t.must("GetMembers", err)
@@ -30,9 +30,9 @@ func httpCases() []testCase {
 			t.must("GetCluster", err)
 			t.equal("GetCluster", about.GetId(), t.connectPD().GetClusterID(t.ctx))
 		}},
-		{"[PD-081] plain HTTP tells of regions, their neighbours and their size", everyAPI, func(t *trial) {
+		{"[PD-081] the HTTP API returns regions, their siblings and statistics", everyAPI, func(t *caseRun) {
 			client, keys := t.connectHTTP(), t.keys(3)
-			t.must("split", t.askSplit(keys...))
+			t.must("split", t.requestSplit(keys...))
 			all, err := client.GetRegions(t.ctx)
 			t.must("GetRegions", err)
 			t.isTrue("GetRegions: count", all.Count >= 4 && int(all.Count) == len(all.Regions), all.Count)
@@ -55,7 +55,7 @@ func httpCases() []testCase {
 			t.must("GetRegionStatusByKeyRange", err)
 			t.isTrue("GetRegionStatusByKeyRange", status.Count >= int(all.Count) && status.StorageSize > 0, status)
 		}},
-		{"[PD-081] plain HTTP tells of stores, their labels and what is hot", everyAPI, func(t *trial) {
+		{"[PD-081] the HTTP API returns stores, their labels and hot regions", everyAPI, func(t *caseRun) {
 			client := t.connectHTTP()
 			stores, err := client.GetStores(t.ctx)
 			t.must("GetStores", err)
@@ -82,7 +82,7 @@ func httpCases() []testCase {
 			t.must("GetMinResolvedTSByStoresIDs", err)
 			t.isTrue("GetMinResolvedTSByStoresIDs", least > 0 && byStore[uint64(id)] == least, byStore)
 		}},
-		{"[PD-081] placement rules and their groups are set, found and deleted", everyAPI, func(t *trial) {
+		{"[PD-081] placement rules and groups can be set, read and deleted", everyAPI, func(t *caseRun) {
 			client, keys := t.connectHTTP(), t.keys(2)
 			start, end := codec.EncodeBytes(nil, keys[0]), codec.EncodeBytes(nil, keys[1])
 			rule := &pdhttp.Rule{GroupID: "interop", ID: "one", StartKeyHex: hex.EncodeToString(start), EndKeyHex: hex.EncodeToString(end), Role: pdhttp.Voter, Count: 3}
@@ -104,7 +104,7 @@ func httpCases() []testCase {
 			t.must("GetPlacementRulesByGroup", err)
 			t.equal("GetPlacementRulesByGroup", len(rules), 0)
 		}},
-		{"[PD-081] rules that label regions are set, found and deleted", everyAPI, func(t *trial) {
+		{"[PD-081] region label rules can be set, read and deleted", everyAPI, func(t *caseRun) {
 			client, keys := t.connectHTTP(), t.keys(2)
 			data := []map[string]string{{"start_key": hex.EncodeToString(keys[0]), "end_key": hex.EncodeToString(keys[1])}}
 			rule := &pdhttp.LabelRule{ID: "interop/one", Labels: []pdhttp.RegionLabel{{Key: "use", Value: "test"}}, RuleType: "key-range", Data: data}
@@ -117,13 +117,13 @@ func httpCases() []testCase {
 			t.must("GetAllRegionLabelRules", err)
 			t.isTrue("GetAllRegionLabelRules", !slices.ContainsFunc(all, func(r *pdhttp.LabelRule) bool { return r.ID == rule.ID }), all)
 		}},
-		{"[PD-081] an operator merges two regions", everyAPI, func(t *trial) {
+		{"[PD-081] an operator merges two regions", everyAPI, func(t *caseRun) {
 			if t.control == "pd" {
-				// Whether regions are merged is up to the stores, and not all do.
+				// Not every store implementation executes merges.
 				t.must("merge", errUnsupported)
 			}
 			client, keys := t.connectHTTP(), t.keys(2)
-			t.must("split", t.askSplit(keys...))
+			t.must("split", t.requestSplit(keys...))
 			pd := t.connect().GetPDClient()
 			source, err := pd.GetRegion(t.ctx, keys[0])
 			t.must("GetRegion", err)
@@ -132,12 +132,12 @@ func httpCases() []testCase {
 			t.must("CreateOperators", client.CreateOperators(t.ctx, map[string]any{
 				"name": "merge-region", "source_region_id": source.Meta.GetId(), "target_region_id": target.Meta.GetId(),
 			}))
-			t.until("the regions are one", 20*time.Second, func() bool {
+			t.until("the regions are merged", 20*time.Second, func() bool {
 				merged, err := pd.GetRegion(t.ctx, keys[0])
 				return err == nil && merged.Meta.GetId() == target.Meta.GetId()
 			})
 		}},
-		{"[PD-081] settings and schedulers are told and changed", everyAPI, func(t *trial) {
+		{"[PD-081] the schedule config can be read and changed, and schedulers paused", everyAPI, func(t *caseRun) {
 			client := t.connectHTTP()
 			before, err := client.GetScheduleConfig(t.ctx)
 			t.must("GetScheduleConfig", err)
@@ -157,7 +157,7 @@ func httpCases() []testCase {
 	}
 }
 
-func (t *trial) connectHTTP() pdhttp.Client {
+func (t *caseRun) connectHTTP() pdhttp.Client {
 	security := t.security()
 	config, err := security.ToTLSConfig()
 	t.must("ToTLSConfig", err)

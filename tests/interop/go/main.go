@@ -1,12 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// The judge of the playground: client-go, written by others, uses a cluster and tells what differs
-// from what TiKV promises. `suite` runs the cases one after another, `list` names them, `workload`
-// runs a seeded history of raw calls and prints every answer, `serve` makes the calls of transactions
-// that it is told to (serve.go).
+// Validates a cluster with client-go and reports deviations from TiKV's behavior. `suite` runs the cases
+// sequentially, `list` names them, `workload` runs seeded raw calls and prints every result, and `serve`
+// executes transaction calls from stdin (serve.go).
 //
-// Everything it says is one JSON object a line on the standard output. What it wants done to the
-// cluster ("do") it asks there too, and reads the answer from the standard input.
+// All output is JSON lines on stdout. A line with a "do" field requests a cluster change from the parent
+// process, which responds on stdin.
 package main
 
 import (
@@ -57,11 +56,11 @@ func main() {
 	var s settings
 	flags := flag.NewFlagSet(os.Args[1], flag.ExitOnError)
 	flags.StringVar(&s.pd, "pd", "127.0.0.1:2379", "PD addresses, separated by commas")
-	flags.StringVar(&s.api, "api", "v1", "v1, v1ttl or v2: what the stores run")
+	flags.StringVar(&s.api, "api", "v1", "API version of the stores: v1, v1ttl or v2")
 	flags.StringVar(&s.keyspace, "keyspace", "", "keyspace to work in (v2)")
 	flags.StringVar(&s.only, "only", "", "run only the cases whose name matches this expression")
 	flags.StringVar(&s.tls, "tls", "", "folder with ca.pem, cert.pem and key.pem")
-	flags.StringVar(&s.control, "control", "driver", "who changes the cluster: driver (standard input and output) or pd (its own calls)")
+	flags.StringVar(&s.control, "control", "driver", "how to change the cluster: driver (requests over stdin and stdout) or pd (PD RPCs)")
 	flags.UintVar(&s.seed, "seed", 1, "seed of the workload")
 	flags.IntVar(&s.calls, "calls", 300, "calls of the workload")
 	_ = flags.Parse(os.Args[2:])
@@ -70,7 +69,7 @@ func main() {
 	switch os.Args[1] {
 	case "list":
 		for _, c := range allCases() {
-			say(map[string]any{"name": c.name, "apis": c.apis})
+			emit(map[string]any{"name": c.name, "apis": c.apis})
 		}
 	case "suite":
 		runSuite(&s)

@@ -18,10 +18,10 @@ import (
 	"github.com/tikv/pd/client/opt"
 )
 
-// The calls of the PD client, some through client-go's key codec, as its region cache makes them.
+// PD client calls. Some go through client-go's key codec, as its region cache does.
 func pdCases() []testCase {
 	return []testCase{
-		{"[PD-006] [PD-020] GetAllMembers() names the leader that the client found", everyAPI, func(t *trial) {
+		{"[PD-006] [PD-020] GetAllMembers() names the leader that the client found", everyAPI, func(t *caseRun) {
 			client := t.connectPD()
 			members, err := client.GetAllMembers(t.ctx)
 			t.must("GetAllMembers", err)
@@ -33,19 +33,19 @@ func pdCases() []testCase {
 			})
 			t.isTrue("GetAllMembers: the leader is a member", named, members.Members)
 		}},
-		{"[PD-031] [PD-032] 10 000 concurrent GetTS() are distinct and newer than those before", everyAPI, func(t *trial) {
+		{"[PD-031] [PD-032] 10,000 concurrent GetTS() calls return distinct timestamps, newer than earlier ones", everyAPI, func(t *caseRun) {
 			t.timestamps(t.connectPD())
 		}},
-		{"[PD-033] four timestamp requests at a time stay distinct and ordered", everyAPI, func(t *trial) {
+		{"[PD-033] timestamps stay distinct and ordered with four concurrent TSO RPCs", everyAPI, func(t *caseRun) {
 			client := t.connectPD()
 			t.must("UpdateOption", client.UpdateOption(opt.TSOClientRPCConcurrency, 4))
 			t.timestamps(client)
 		}},
-		{"[PD-040] GetMinTS() is a timestamp between two others", everyAPI, func(t *trial) {
+		{"[PD-040] GetMinTS() is ordered between the surrounding GetTS() calls", everyAPI, func(t *caseRun) {
 			client := t.connectPD()
 			var seen [3]uint64
 			for i, get := range []func(context.Context) (int64, int64, error){client.GetTS, client.GetMinTS, client.GetTS} {
-				ts, err := steady(t.ctx, get)
+				ts, err := retryCanceled(t.ctx, get)
 				t.must("GetTS", err)
 				seen[i] = ts
 			}
@@ -53,29 +53,29 @@ func pdCases() []testCase {
 			drift := time.Since(time.UnixMilli(int64(seen[2] >> 18))).Abs()
 			t.isTrue("GetTS: physical part against the clock", drift < 10*time.Second, drift)
 		}},
-		{"[PD-050] GetRegion(), GetPrevRegion() and GetRegionByID() agree", everyAPI, func(t *trial) {
+		{"[PD-050] GetRegion(), GetPrevRegion() and GetRegionByID() agree", everyAPI, func(t *caseRun) {
 			t.regions(t.connect().GetPDClient())
 		}},
-		{"[PD-051] the same over the stream of region questions", everyAPI, func(t *trial) {
+		{"[PD-051] region lookups agree over the QueryRegion stream", everyAPI, func(t *caseRun) {
 			client := t.connect()
 			t.must("UpdateOption", client.GetPDClient().UpdateOption(opt.EnableRouterClient, true))
 			t.regions(client.GetPDClient())
 		}},
-		{"[PD-012] the same when followers may answer", everyAPI, func(t *trial) {
+		{"[PD-012] region lookups agree when PD followers may serve them", everyAPI, func(t *caseRun) {
 			client := t.connect()
 			t.must("UpdateOption", client.GetPDClient().UpdateOption(opt.EnableFollowerHandle, true))
 			t.regions(client.GetPDClient(), opt.WithAllowFollowerHandle(), opt.WithBuckets())
 		}},
-		{"[PD-054] GetRegionFromMember() asks the members that are named", everyAPI, func(t *trial) {
+		{"[PD-054] GetRegionFromMember() queries the given members", everyAPI, func(t *caseRun) {
 			client := t.connectPD()
 			region, err := client.GetRegionFromMember(t.ctx, t.key("a"), []string{client.GetLeaderURL()})
 			t.must("GetRegionFromMember", err)
 			t.isTrue("GetRegionFromMember", region != nil && region.Meta.GetId() != 0, region)
 		}},
-		{"[PD-052] ScanRegions() lists neighbours in order, up to the limit", everyAPI, func(t *trial) {
+		{"[PD-052] ScanRegions() lists adjacent regions in order, up to the limit", everyAPI, func(t *caseRun) {
 			client, keys := t.connect().GetPDClient(), t.keys(5)
-			t.must("split", t.askSplit(keys...))
-			//nolint:staticcheck // deprecated, and still what old clients call
+			t.must("split", t.requestSplit(keys...))
+			//nolint:staticcheck // deprecated, but old clients still call it
 			all, err := client.ScanRegions(t.ctx, keys[0], keys[4], 100)
 			t.must("ScanRegions", err)
 			t.equal("ScanRegions: bounds", bounds(all), keys)
@@ -84,9 +84,9 @@ func pdCases() []testCase {
 			t.must("ScanRegions with a limit", err)
 			t.equal("ScanRegions with a limit: bounds", bounds(two), keys[1:4])
 		}},
-		{"[PD-053] BatchScanRegions() lists each region of several ranges once", everyAPI, func(t *trial) {
+		{"[PD-053] BatchScanRegions() lists each region of several ranges once", everyAPI, func(t *caseRun) {
 			client, keys := t.connect().GetPDClient(), t.keys(6)
-			t.must("split", t.askSplit(keys...))
+			t.must("split", t.requestSplit(keys...))
 			ranges := []router.KeyRange{
 				{StartKey: keys[0], EndKey: append(slices.Clone(keys[1]), 1)},
 				{StartKey: append(slices.Clone(keys[1]), 2), EndKey: keys[2]}, {StartKey: keys[3], EndKey: keys[5]},
@@ -101,7 +101,7 @@ func pdCases() []testCase {
 				t.isTrue("BatchScanRegions: leader", region.Leader.GetStoreId() != 0, region.Leader)
 			}
 		}},
-		{"[PD-055] GetAllStores() and GetStore() agree; an unknown store is refused", everyAPI, func(t *trial) {
+		{"[PD-055] GetAllStores() and GetStore() agree; an unknown store is an error", everyAPI, func(t *caseRun) {
 			client := t.connectPD()
 			stores, err := client.GetAllStores(t.ctx, opt.WithExcludeTombstone())
 			t.must("GetAllStores", err)
@@ -113,9 +113,9 @@ func pdCases() []testCase {
 				t.equal("GetStore: address", store.GetAddress(), one.GetAddress())
 			}
 			_, err = client.GetStore(t.ctx, 999_999)
-			t.refused("GetStore of an unknown store", err)
+			t.mustFail("GetStore of an unknown store", err)
 		}},
-		{"[PD-057] [KS-012] SplitRegions() splits where it is told", everyAPI, func(t *trial) {
+		{"[PD-057] [KS-012] SplitRegions() splits at the given keys", everyAPI, func(t *caseRun) {
 			raw := t.connect()
 			client, keys := raw.GetPDClient(), t.keys(3)
 			t.must("Put", raw.Put(t.ctx, keys[1], []byte("v")))
@@ -130,11 +130,11 @@ func pdCases() []testCase {
 			t.must("Get", err)
 			t.equal("Get after the split", value, []byte("v"))
 		}},
-		{"[PD-056] [PD-058] ScatterRegions() finishes and leaves the data reachable", everyAPI, func(t *trial) {
+		{"[PD-056] [PD-058] ScatterRegions() finishes and leaves the data reachable", everyAPI, func(t *caseRun) {
 			raw := t.connect()
 			client, keys := raw.GetPDClient(), t.keys(4)
 			t.must("BatchPut", raw.BatchPut(t.ctx, keys, keys))
-			t.must("split", t.askSplit(keys...))
+			t.must("split", t.requestSplit(keys...))
 			found, err := client.BatchScanRegions(t.ctx, []router.KeyRange{{StartKey: keys[0], EndKey: keys[3]}}, 10)
 			t.must("BatchScanRegions", err)
 			var ids []uint64
@@ -144,7 +144,7 @@ func pdCases() []testCase {
 			reply, err := client.ScatterRegions(t.ctx, ids, opt.WithGroup("interop"))
 			t.must("ScatterRegions", err)
 			t.equal("ScatterRegions: finished", reply.GetFinishedPercentage(), uint64(100))
-			//nolint:staticcheck // deprecated, and still what old clients call
+			//nolint:staticcheck // deprecated, but old clients still call it
 			t.must("ScatterRegion", client.ScatterRegion(t.ctx, ids[0]))
 			operator, err := client.GetOperator(t.ctx, ids[0])
 			t.must("GetOperator", err)
@@ -153,7 +153,7 @@ func pdCases() []testCase {
 			t.must("BatchGet", err)
 			t.equal("BatchGet after the scatter", values, keys)
 		}},
-		{"[PD-057] SplitAndScatterRegions() does both", []string{"v1", "v1ttl"}, func(t *trial) {
+		{"[PD-057] SplitAndScatterRegions() completes the split and the scatter", []string{"v1", "v1ttl"}, func(t *caseRun) {
 			client, keys := t.connectPD(), t.keys(2)
 			reply, err := client.SplitAndScatterRegions(t.ctx, keys, opt.WithRetry(3))
 			t.must("SplitAndScatterRegions", err)
@@ -161,7 +161,7 @@ func pdCases() []testCase {
 			t.equal("SplitAndScatterRegions: scattered", reply.GetScatterFinishedPercentage(), uint64(100))
 			t.equal("SplitAndScatterRegions: regions", len(reply.GetRegionsId()), 2)
 		}},
-		{"[PD-075] LoadKeyspace() and GetAllKeyspaces() agree; an unknown name is refused", everyAPI, func(t *trial) {
+		{"[PD-075] LoadKeyspace() and GetAllKeyspaces() agree; an unknown name is an error", everyAPI, func(t *caseRun) {
 			client := t.connectPD()
 			all, err := client.GetAllKeyspaces(t.ctx, 0, 100)
 			t.must("GetAllKeyspaces", err)
@@ -176,12 +176,12 @@ func pdCases() []testCase {
 			t.isTrue("GetAllKeyspaces: DEFAULT is there", slices.Contains(names, "DEFAULT"), names)
 			t.isTrue("GetAllKeyspaces: "+t.keyspace, t.keyspace == "" || slices.Contains(names, t.keyspace), names)
 			_, err = client.LoadKeyspace(t.ctx, "no-such-keyspace")
-			t.refused("LoadKeyspace of an unknown name", err)
+			t.mustFail("LoadKeyspace of an unknown name", err)
 		}},
 	}
 }
 
-func (t *trial) connectPD() pd.Client {
+func (t *caseRun) connectPD() pd.Client {
 	client, err := pd.NewClientWithContext(t.ctx, "interop", t.members(), pd.SecurityOption{CAPath: t.security().ClusterSSLCA, CertPath: t.security().ClusterSSLCert, KeyPath: t.security().ClusterSSLKey})
 	t.must("pd.NewClient", err)
 	t.cleanups = append(t.cleanups, client.Close)
@@ -190,12 +190,13 @@ func (t *trial) connectPD() pd.Client {
 
 func compose(physical, logical int64) uint64 { return uint64(physical)<<18 + uint64(logical) }
 
-// timestamps asks for 10 000 at a time, twice: none twice, and none of the second lot is older.
-func (t *trial) timestamps(client pd.Client) {
+// timestamps requests two rounds of 10,000 concurrent timestamps. All must be distinct, and each round newer
+// than the last.
+func (t *caseRun) timestamps(client pd.Client) {
 	const callers = 10_000
 	seen := map[uint64]bool{}
 	newest := uint64(0)
-	for lot := range 2 {
+	for round := range 2 {
 		got := make([]uint64, callers)
 		errs := make([]error, callers)
 		var wait sync.WaitGroup
@@ -209,9 +210,9 @@ func (t *trial) timestamps(client pd.Client) {
 		wait.Wait()
 		before := newest
 		for i, ts := range got {
-			t.must(fmt.Sprintf("GetTS %d of lot %d", i, lot), errs[i])
+			t.must(fmt.Sprintf("GetTS %d of round %d", i, round), errs[i])
 			if seen[ts] || ts <= before {
-				t.isTrue(fmt.Sprintf("GetTS, lot %d: distinct and newer than %d", lot, before), false, ts)
+				t.isTrue(fmt.Sprintf("GetTS, round %d: distinct and newer than %d", round, before), false, ts)
 				return
 			}
 			seen[ts] = true
@@ -220,10 +221,10 @@ func (t *trial) timestamps(client pd.Client) {
 	}
 }
 
-// regions checks the three ways to ask for one region.
-func (t *trial) regions(client pd.Client, options ...opt.GetRegionOption) {
+// regions checks GetRegion, GetPrevRegion and GetRegionByID.
+func (t *caseRun) regions(client pd.Client, options ...opt.GetRegionOption) {
 	keys := t.keys(3)
-	t.must("split", t.askSplit(keys...))
+	t.must("split", t.requestSplit(keys...))
 	inside := append(slices.Clone(keys[1]), 'x')
 	region, err := client.GetRegion(t.ctx, inside, options...)
 	t.must("GetRegion", err)
@@ -251,7 +252,7 @@ func starts(regions []*router.Region) [][]byte {
 	return all
 }
 
-// bounds returns the starts and the last end of regions that must be neighbours.
+// bounds returns the start keys and the last end key of adjacent regions, and marks any gap.
 func bounds(regions []*router.Region) [][]byte {
 	all := starts(regions)
 	for i, region := range regions {

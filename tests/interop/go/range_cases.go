@@ -11,10 +11,10 @@ import (
 
 var crcTable = crc64.MakeTable(crc64.ECMA)
 
-// Calls over a range of keys, each over several regions.
+// Range calls that span several regions.
 func rangeCases() []testCase {
 	return []testCase{
-		{"[RAW-012] Scan() is ordered, half-open, limited, and crosses regions", everyAPI, func(t *trial) {
+		{"[RAW-012] Scan() is ordered, half-open, limited, and crosses regions", everyAPI, func(t *caseRun) {
 			client, keys := t.filled(40)
 			for _, c := range []struct{ from, to, limit, want int }{
 				{0, 40, 100, 40}, {5, 25, 100, 20}, {5, 25, 7, 7}, {7, 8, 10, 1}, {9, 9, 10, 0}, {25, 5, 10, 0}, {0, 40, 0, 0},
@@ -25,21 +25,21 @@ func rangeCases() []testCase {
 				t.equal("Scan: values", values, orNone(keys, c.from, c.from+c.want))
 			}
 			_, _, err := client.Scan(t.ctx, keys[0], nil, rawkv.MaxRawKVScanLimit+1)
-			t.refused("Scan beyond the greatest limit", err)
+			t.mustFail("Scan beyond the greatest limit", err)
 		}},
-		{"[RAW-011] [RAW-012] Scan() and DeleteRange() without an end go to the last key and stay in the keyspace", everyAPI, func(t *trial) {
-			t.prefix = "\xff\xff\xff/" // behind all other cases
+		{"[RAW-011] [RAW-012] Scan() and DeleteRange() without an end key reach the last key of the keyspace", everyAPI, func(t *caseRun) {
+			t.prefix = "\xff\xff\xff/" // sorts after all other cases
 			client, keys := t.filled(12)
 			got, _, err := client.Scan(t.ctx, keys[3], nil, 100)
 			t.must("Scan", err)
 			t.equal("Scan", got, keys[3:])
-			// From within the last region: before it, client-go sends an end that TiKV refuses.
+			// Start in the last region: from an earlier one, client-go sends an end key that TiKV rejects.
 			t.must("DeleteRange", client.DeleteRange(t.ctx, keys[10], nil))
 			got, _, err = client.Scan(t.ctx, t.key(""), nil, 100)
 			t.must("Scan", err)
 			t.equal("Scan after DeleteRange without an end", got, keys[:10])
 		}},
-		{"[RAW-013] ReverseScan() goes down from the upper bound, over regions", everyAPI, func(t *trial) {
+		{"[RAW-013] ReverseScan() descends from the upper bound across regions", everyAPI, func(t *caseRun) {
 			client, keys := t.filled(40)
 			for _, c := range []struct{ upper, lower, limit, want int }{
 				{40, 0, 100, 40}, {25, 5, 100, 20}, {25, 5, 3, 3}, {8, 7, 10, 1}, {9, 9, 10, 0}, {5, 25, 10, 0},
@@ -52,7 +52,7 @@ func rangeCases() []testCase {
 				t.equal("ReverseScan: values", values, want)
 			}
 		}},
-		{"[RAW-014] ScanKeyOnly() leaves the values out, in both directions", everyAPI, func(t *trial) {
+		{"[RAW-014] ScanKeyOnly() omits values, in both directions", everyAPI, func(t *caseRun) {
 			client, keys := t.filled(20)
 			got, values, err := client.Scan(t.ctx, keys[0], t.end(), 100, rawkv.ScanKeyOnly())
 			t.must("Scan", err)
@@ -64,7 +64,7 @@ func rangeCases() []testCase {
 			t.equal("ReverseScan: keys", down, keys)
 			t.equal("ReverseScan: values", values, repeated([]byte{}, 20))
 		}},
-		{"[RAW-011] DeleteRange() removes the range over regions and nothing else", everyAPI, func(t *trial) {
+		{"[RAW-011] DeleteRange() deletes exactly its range across regions", everyAPI, func(t *caseRun) {
 			client, keys := t.filled(40)
 			t.must("DeleteRange", client.DeleteRange(t.ctx, keys[7], keys[33]))
 			left, _, err := client.Scan(t.ctx, t.key(""), t.end(), 100)
@@ -75,7 +75,7 @@ func rangeCases() []testCase {
 			t.must("Scan", err)
 			t.equal("Scan: count", len(left), 14)
 		}},
-		{"[RAW-015] Checksum() is the xor of CRC-64 of key and value, and counts", everyAPI, func(t *trial) {
+		{"[RAW-015] Checksum() returns the XOR of each entry's CRC-64, and key and byte counts", everyAPI, func(t *caseRun) {
 			client, keys := t.filled(40)
 			sum, err := client.Checksum(t.ctx, keys[3], keys[37])
 			t.must("Checksum", err)
@@ -84,7 +84,7 @@ func rangeCases() []testCase {
 			t.must("Checksum of nothing", err)
 			t.equal("Checksum of nothing", sum, rawkv.RawChecksum{})
 		}},
-		{"[RAW-018] SetColumnFamily() separates families, for the client and per call", []string{"v1", "v1ttl"}, func(t *trial) {
+		{"[RAW-018] SetColumnFamily() separates families, for the client and per call", []string{"v1", "v1ttl"}, func(t *caseRun) {
 			write := t.connect().SetColumnFamily("write")
 			client := t.connect()
 			inLock := rawkv.SetColumnFamily("lock")
@@ -115,27 +115,27 @@ func rangeCases() []testCase {
 			t.must("Get", err)
 			t.equal("Get after deletes in other families", value, []byte("d"))
 			_, err = client.Get(t.ctx, t.key("k"), rawkv.SetColumnFamily("no-such-family"))
-			t.refused("Get in an unknown family", err)
+			t.mustFail("Get in an unknown family", err)
 		}},
-		{"[RAW-018] API V2 has no column families: naming one is refused", []string{"v2"}, func(t *trial) {
+		{"[RAW-018] API V2 rejects a column family", []string{"v2"}, func(t *caseRun) {
 			client := t.connect()
-			t.refused("Put in write", client.Put(t.ctx, t.key("k"), []byte("v"), rawkv.SetColumnFamily("write")))
+			t.mustFail("Put in write", client.Put(t.ctx, t.key("k"), []byte("v"), rawkv.SetColumnFamily("write")))
 			_, err := client.Get(t.ctx, t.key("k"), rawkv.SetColumnFamily("write"))
-			t.refused("Get in write", err)
+			t.mustFail("Get in write", err)
 		}},
 	}
 }
 
-// filled writes count keys, each its own value, over four regions.
-func (t *trial) filled(count int) (*rawkv.Client, [][]byte) {
+// filled writes count keys over four regions. Each value equals its key.
+func (t *caseRun) filled(count int) (*rawkv.Client, [][]byte) {
 	client, keys := t.connect(), t.keys(count)
 	t.must("BatchPut", client.BatchPut(t.ctx, keys, keys))
-	t.must("split", t.askSplit(keys[count/4], keys[count/2], append(slices.Clone(keys[count*3/4]), 0)))
+	t.must("split", t.requestSplit(keys[count/4], keys[count/2], append(slices.Clone(keys[count*3/4]), 0)))
 	return client, keys
 }
 
-// bound returns the key at the index, or the end of the trial's keys.
-func (t *trial) bound(keys [][]byte, index int) []byte {
+// bound returns the key at the index, or the end of the case's keys.
+func (t *caseRun) bound(keys [][]byte, index int) []byte {
 	if index < len(keys) {
 		return keys[index]
 	}
@@ -157,8 +157,8 @@ func repeated(value []byte, count int) [][]byte {
 	return all
 }
 
-// The keys are counted as they are stored: in API V2 with the four bytes of mode and keyspace.
-func (t *trial) checksum(keys, values [][]byte) rawkv.RawChecksum {
+// checksum covers keys as stored, which in API V2 includes the four-byte mode and keyspace prefix.
+func (t *caseRun) checksum(keys, values [][]byte) rawkv.RawChecksum {
 	var sum rawkv.RawChecksum
 	for i, key := range keys {
 		stored := append(t.storedPrefix(), key...)
@@ -169,7 +169,7 @@ func (t *trial) checksum(keys, values [][]byte) rawkv.RawChecksum {
 	return sum
 }
 
-func (t *trial) storedPrefix() []byte {
+func (t *caseRun) storedPrefix() []byte {
 	if !t.isV2() {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"runtime/debug"
@@ -13,15 +14,15 @@ import (
 	"sync"
 
 	"github.com/tikv/client-go/v2/config"
+	tikverr "github.com/tikv/client-go/v2/error"
 	"github.com/tikv/client-go/v2/txnkv"
 	"github.com/tikv/client-go/v2/txnkv/transaction"
 )
 
-// `serve` is client-go by remote control: each line of the standard input is a call on a client for
-// transactions, each line of the standard output the answer to one. Calls run at the same time;
-// whoever wants an order waits for the answer. The program ends with its input, or when it is killed.
+// `serve` executes each line of stdin as a call on a transactional client, and writes one response line to
+// stdout. Calls run concurrently, so the caller must await a response to order them. It exits on EOF.
 
-// A call; which fields count depends on `op`. Keys and values are hexadecimal, timestamps decimal.
+// A call. `op` determines which fields apply. Keys and values are hex, timestamps decimal.
 type remoteCall struct {
 	ID          int      `json:"id"`
 	Op          string   `json:"op"`
@@ -52,7 +53,7 @@ type server struct {
 	txns   map[string]*openTxn
 }
 
-// openTxn is a transaction of the caller's, by the name that the caller gave it.
+// openTxn is a transaction and the commit protocol that it used.
 type openTxn struct {
 	*transaction.KVTxn
 	path string
@@ -67,7 +68,7 @@ func runServe(s *settings) {
 	}
 	defer client.Close()
 	server := &server{client: client, txns: map[string]*openTxn{}}
-	say(map[string]any{"ready": true})
+	emit(map[string]any{"ready": true})
 	lines := bufio.NewScanner(os.Stdin)
 	lines.Buffer(nil, 64<<20)
 	var running sync.WaitGroup
@@ -80,22 +81,22 @@ func runServe(s *settings) {
 		running.Add(1)
 		go func() {
 			defer running.Done()
-			server.answer(&call)
+			server.handle(&call)
 		}()
 	}
 	running.Wait()
 }
 
-// An answer is a result, or the kind of an error in the words of this project with what it carries.
-func (s *server) answer(call *remoteCall) {
+// handle executes a call and emits its result or error.
+func (s *server) handle(call *remoteCall) {
 	defer func() {
 		if thrown := recover(); thrown != nil {
-			say(map[string]any{"id": call.ID, "error": map[string]any{
+			emit(map[string]any{"id": call.ID, "error": map[string]any{
 				"kind": "panic", "message": fmt.Sprintf("%v\n%s", thrown, debug.Stack()),
 			}})
 		}
 	}()
-	// Not one that ends with the call: client-go rolls locks back behind it on the same context.
+	// Never canceled: client-go rolls back locks asynchronously on the caller's context.
 	ctx := context.Background()
 	perform, known := remoteOps[call.Op]
 	if !known {
@@ -103,9 +104,9 @@ func (s *server) answer(call *remoteCall) {
 	}
 	result, err := perform(s, ctx, call)
 	if err != nil {
-		say(map[string]any{"id": call.ID, "error": describe(err)})
+		emit(map[string]any{"id": call.ID, "error": describe(err)})
 	} else {
-		say(map[string]any{"id": call.ID, "result": result})
+		emit(map[string]any{"id": call.ID, "result": result})
 	}
 }
 
@@ -123,4 +124,63 @@ func (s *server) keep(name string, txn *openTxn) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	s.txns[name] = txn
+}
+
+// describe maps a client-go error to this client's error kind and details (docs/errors.md).
+func describe(err error) map[string]any {
+	details := map[string]any{"kind": kindOf(err), "message": err.Error()}
+	var conflict *tikverr.ErrWriteConflict
+	var deadlock *tikverr.ErrDeadlock
+	switch {
+	case errors.As(err, &conflict):
+		details["reason"] = conflict.GetReason().String()
+	case errors.As(err, &deadlock):
+		details["lockTs"] = decimal(deadlock.GetLockTs())
+		details["isRetryable"] = deadlock.IsRetryable
+		chain := [][]string{}
+		for _, wait := range deadlock.GetWaitChain() {
+			chain = append(chain, []string{decimal(wait.GetTxn()), decimal(wait.GetWaitForTxn())})
+		}
+		details["waitChain"] = chain
+	}
+	return details
+}
+
+func kindOf(err error) string {
+	var (
+		latch     *tikverr.ErrWriteConflictInLatch
+		conflict  *tikverr.ErrWriteConflict
+		exists    *tikverr.ErrKeyExist
+		deadlock  *tikverr.ErrDeadlock
+		assertion *tikverr.ErrAssertionFailed
+		collected *tikverr.ErrTxnAbortedByGC
+		retryable *tikverr.ErrRetryable
+		entry     *tikverr.ErrEntryTooLarge
+		key       *tikverr.ErrKeyTooLarge
+	)
+	switch {
+	case errors.Is(err, tikverr.ErrResultUndetermined):
+		return "undetermined"
+	case errors.As(err, &conflict), errors.As(err, &latch):
+		return "write-conflict"
+	case errors.As(err, &exists):
+		return "key-exists"
+	case errors.As(err, &deadlock):
+		return "deadlock"
+	case errors.As(err, &assertion):
+		return "assertion-failed"
+	case errors.As(err, &collected):
+		return "snapshot-too-old"
+	case errors.Is(err, tikverr.ErrLockAcquireFailAndNoWaitSet), errors.Is(err, tikverr.ErrLockWaitTimeout):
+		return "lock-wait-timeout"
+	case errors.Is(err, tikverr.ErrInvalidTxn):
+		return "misuse"
+	case errors.As(err, &entry), errors.As(err, &key):
+		return "too-large"
+	// client-go has no dedicated types for these.
+	case errors.As(err, &retryable), strings.Contains(err.Error(), "PessimisticLockNotFound"),
+		strings.Contains(err.Error(), "not found"):
+		return "txn-aborted"
+	}
+	return "other"
 }

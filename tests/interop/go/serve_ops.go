@@ -69,7 +69,7 @@ func begin(s *server, _ context.Context, call *remoteCall) (any, error) {
 	}
 	txn := &openTxn{KVTxn: inner, path: "none"}
 	if !call.Pipelined {
-		txn.SetPessimistic(call.Pessimistic) // it panics otherwise
+		txn.SetPessimistic(call.Pessimistic) // panics for a pipelined transaction
 	}
 	txn.SetEnable1PC(call.Commit == "auto" || call.Commit == "1pc")
 	txn.SetEnableAsyncCommit(call.Commit == "auto" || call.Commit == "async")
@@ -115,8 +115,8 @@ func remove(_ *server, _ context.Context, txn *openTxn, call *remoteCall) (any, 
 	return nil, txn.Delete(call.key())
 }
 
-// An insert is what callers of client-go make of its flags: a value that is there already is
-// refused; over the transaction's own delete it is a put.
+// insert sets the buffer flags as client-go's callers do. It fails if the key is already buffered, and is a
+// plain put after the transaction's own delete.
 func insert(_ *server, ctx context.Context, txn *openTxn, call *remoteCall) (any, error) {
 	key, buffer := call.key(), txn.GetMemBuffer()
 	pending, err := buffer.GetLocal(ctx, key)
@@ -130,7 +130,7 @@ func insert(_ *server, ctx context.Context, txn *openTxn, call *remoteCall) (any
 	return nil, buffer.SetWithFlags(key, unhex(call.Value), kv.SetPresumeKeyNotExists, kv.SetNewlyInserted)
 }
 
-// insertLocked is a statement that inserts and locks; what it wrote is undone when it fails.
+// insertLocked inserts and locks in one statement, which is rolled back on failure.
 func insertLocked(s *server, ctx context.Context, txn *openTxn, call *remoteCall) (any, error) {
 	buffer := txn.GetMemBuffer()
 	stage := buffer.Staging()
@@ -155,7 +155,7 @@ func assertExistence(_ *server, _ context.Context, txn *openTxn, call *remoteCal
 	return nil, nil
 }
 
-// lock returns the values of the keys as of the lock, with what the transaction wrote itself.
+// lock returns the keys' values at forUpdateTs, overlaid with the transaction's writes.
 func lock(s *server, ctx context.Context, txn *openTxn, call *remoteCall) (any, error) {
 	if !txn.IsPessimistic() {
 		if err := txn.LockKeys(ctx, kv.NewLockCtx(0, kv.LockAlwaysWait, time.Now()), call.keys()...); err != nil {
@@ -164,7 +164,7 @@ func lock(s *server, ctx context.Context, txn *openTxn, call *remoteCall) (any, 
 		found, err := txn.BatchGet(ctx, call.keys())
 		return map[string]any{"values": mapOf(found)}, err
 	}
-	// A conflict is no matter to who reads what is there now: callers of client-go lock again.
+	// client-go leaves it to its caller to retry a write conflict with a newer forUpdateTs.
 	lockCtx, err := tryLock(s, ctx, txn, call)
 	for tikverr.IsErrWriteConflict(err) {
 		lockCtx, err = tryLock(s, ctx, txn, call)
@@ -270,7 +270,7 @@ func snapScan(s *server, _ context.Context, call *remoteCall) (any, error) {
 	return collect(snapshot.Iter, snapshot.IterReverse, call)
 }
 
-// safePoint makes the client know what PD says about garbage now, and not only every ten seconds.
+// safePoint refreshes the cached safe point, which client-go polls only every ten seconds.
 func safePoint(s *server, ctx context.Context, _ *remoteCall) (any, error) {
 	state, err := tikv.StoreProbe{KVStore: s.client.KVStore}.GetGCStatesClient().GetGCState(ctx)
 	if err != nil {
@@ -280,7 +280,7 @@ func safePoint(s *server, ctx context.Context, _ *remoteCall) (any, error) {
 	return decimal(state.TxnSafePoint), nil
 }
 
-// collectGarbage resolves all locks up to a timestamp, and moves the safe points there.
+// collectGarbage resolves all locks up to a timestamp and advances the safe points to it.
 func collectGarbage(s *server, ctx context.Context, call *remoteCall) (any, error) {
 	reached, err := s.client.GC(ctx, timestampOf(call.Ts))
 	return decimal(reached), err
@@ -288,7 +288,7 @@ func collectGarbage(s *server, ctx context.Context, call *remoteCall) (any, erro
 
 type iterate func(from, to []byte) (tikv.Iterator, error)
 
-// An absent bound is no bound. The entries come as pairs of key and value.
+// collect returns key-value pairs. An empty bound is unbounded.
 func collect(forward, backward iterate, call *remoteCall) (any, error) {
 	start, end := unhex(call.Start), unhex(call.End)
 	var iterator tikv.Iterator

@@ -20,7 +20,7 @@ import (
 type testCase struct {
 	name string
 	apis []string
-	run  func(t *trial)
+	run  func(t *caseRun)
 }
 
 var (
@@ -38,8 +38,8 @@ func allCases() []testCase {
 	return append(cases, changeCases()...)
 }
 
-// trial is one run of a case: its own key prefix, its failures, and what must be closed after it.
-type trial struct {
+// caseRun is one run of a case, with its key prefix, failures and cleanups.
+type caseRun struct {
 	*settings
 	ctx      context.Context
 	prefix   string
@@ -47,8 +47,8 @@ type trial struct {
 	cleanups []func()
 }
 
-// Thrown by a trial that cannot go on.
-type stopTrial struct{ skip string }
+// The panic value that ends a case early.
+type stopCase struct{ skip string }
 
 func runSuite(s *settings) {
 	failed, only := false, regexp.MustCompile(s.only)
@@ -58,7 +58,7 @@ func runSuite(s *settings) {
 		}
 		failed = runCase(s, i, c) || failed
 	}
-	say(map[string]any{"done": true})
+	emit(map[string]any{"done": true})
 	if failed {
 		os.Exit(1)
 	}
@@ -67,7 +67,7 @@ func runSuite(s *settings) {
 func runCase(s *settings, number int, c testCase) (failed bool) {
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	t := &trial{settings: s, ctx: ctx, prefix: fmt.Sprintf("case-%03d/", number)}
+	t := &caseRun{settings: s, ctx: ctx, prefix: fmt.Sprintf("case-%03d/", number)}
 	skip := ""
 	func() {
 		defer func() {
@@ -77,7 +77,7 @@ func runCase(s *settings, number int, c testCase) (failed bool) {
 			cancel()
 			switch stopped := recover().(type) {
 			case nil:
-			case stopTrial:
+			case stopCase:
 				skip = stopped.skip
 			default:
 				t.failures = append(t.failures, fmt.Sprintf("client-go panicked: %v\n%s", stopped, debug.Stack()))
@@ -91,7 +91,7 @@ func runCase(s *settings, number int, c testCase) (failed bool) {
 	} else if skip != "" {
 		line["skip"] = skip
 	}
-	say(line)
+	emit(line)
 	return len(t.failures) > 0
 }
 
@@ -104,8 +104,8 @@ func contains(list []string, item string) bool {
 	return false
 }
 
-// connect opens a raw client with the settings of the run; the trial closes it.
-func (t *trial) connect(options ...rawkv.ClientOpt) *rawkv.Client {
+// connect opens a raw client that is closed when the case ends.
+func (t *caseRun) connect(options ...rawkv.ClientOpt) *rawkv.Client {
 	options = append([]rawkv.ClientOpt{rawkv.WithAPIVersion(t.version()), rawkv.WithKeyspace(t.keyspace), rawkv.WithSecurity(t.security())}, options...)
 	client, err := rawkv.NewClientWithOpts(t.ctx, t.members(), options...)
 	t.must("connect", err)
@@ -113,12 +113,12 @@ func (t *trial) connect(options ...rawkv.ClientOpt) *rawkv.Client {
 	return client
 }
 
-func (t *trial) members() []string { return strings.Split(t.pd, ",") }
+func (t *caseRun) members() []string { return strings.Split(t.pd, ",") }
 
-func (t *trial) key(name string) []byte { return []byte(t.prefix + name) }
+func (t *caseRun) key(name string) []byte { return []byte(t.prefix + name) }
 
 // keys returns count keys in order: prefix + four digits.
-func (t *trial) keys(count int) [][]byte {
+func (t *caseRun) keys(count int) [][]byte {
 	all := make([][]byte, count)
 	for i := range all {
 		all[i] = t.key(fmt.Sprintf("%04d", i))
@@ -126,44 +126,43 @@ func (t *trial) keys(count int) [][]byte {
 	return all
 }
 
-// end returns the first key behind all keys of the trial.
-func (t *trial) end() []byte {
+// end returns the exclusive upper bound of the case's keys.
+func (t *caseRun) end() []byte {
 	return append([]byte(t.prefix[:len(t.prefix)-1]), '/'+1)
 }
 
-// equal reports the call, what came back and what TiKV promises.
-func (t *trial) equal(call string, got, want any) {
+func (t *caseRun) equal(call string, got, want any) {
 	if !same(got, want) {
-		t.failures = append(t.failures, fmt.Sprintf("%s: answered %s, expected %s", call, show(got), show(want)))
+		t.failures = append(t.failures, fmt.Sprintf("%s: returned %s, expected %s", call, show(got), show(want)))
 	}
 }
 
-func (t *trial) isTrue(call string, holds bool, got any) {
+func (t *caseRun) isTrue(call string, holds bool, got any) {
 	if !holds {
-		t.failures = append(t.failures, fmt.Sprintf("%s: answered %s", call, show(got)))
+		t.failures = append(t.failures, fmt.Sprintf("%s: returned %s", call, show(got)))
 	}
 }
 
-// must ends the trial on an error: an expectation after it would be noise.
-func (t *trial) must(call string, err error) {
+// must ends the case on an error, since later failures would be noise.
+func (t *caseRun) must(call string, err error) {
 	if err == nil {
 		return
 	}
 	if errors.Is(err, errUnsupported) {
-		panic(stopTrial{skip: err.Error()})
+		panic(stopCase{skip: err.Error()})
 	}
 	t.failures = append(t.failures, fmt.Sprintf("%s: failed with %q, expected success", call, err.Error()))
-	panic(stopTrial{})
+	panic(stopCase{})
 }
 
-func (t *trial) refused(call string, err error) {
+func (t *caseRun) mustFail(call string, err error) {
 	if err == nil {
-		t.failures = append(t.failures, call+": succeeded, expected a refusal")
+		t.failures = append(t.failures, call+": succeeded, expected an error")
 	}
 }
 
-// until polls a condition that the cluster reaches by itself.
-func (t *trial) until(what string, limit time.Duration, holds func() bool) {
+// until polls a condition, and records a failure on timeout.
+func (t *caseRun) until(what string, limit time.Duration, holds func() bool) {
 	for deadline := time.Now().Add(limit); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 		if holds() {
 			return

@@ -13,9 +13,8 @@ import (
 	"github.com/tikv/client-go/v2/rawkv"
 )
 
-// The history of a seed: `tests/interop/workload.ts` draws the same numbers in the same order and
-// makes the same calls through the client of this project. Every call and its answer is one line.
-// An error counts as "refused", whatever its words.
+// A seeded raw workload. `tests/interop/workload.ts` makes the same random draws and calls through the
+// TypeScript client. Each call and its result is one line, and any error is recorded as "rejected".
 
 const workloadKeys = 40
 
@@ -59,31 +58,31 @@ func (s *seeded) bounds() ([]byte, []byte) {
 }
 
 type history struct {
-	*trial
+	*caseRun
 	random *seeded
 	plain  *rawkv.Client
 	atomic *rawkv.Client
 }
 
 func runWorkload(s *settings) {
-	failed := runCase(s, 0, testCase{fmt.Sprintf("workload %d", s.seed), everyAPI, func(t *trial) {
-		h := &history{trial: t, random: &seeded{uint32(s.seed)}, plain: t.connect(), atomic: t.connect().SetAtomicForCAS(true)}
+	failed := runCase(s, 0, testCase{fmt.Sprintf("workload %d", s.seed), everyAPI, func(t *caseRun) {
+		h := &history{caseRun: t, random: &seeded{uint32(s.seed)}, plain: t.connect(), atomic: t.connect().SetAtomicForCAS(true)}
 		for range s.calls {
 			h.step()
 		}
 		keys, values, err := h.plain.Scan(t.ctx, []byte("k"), []byte("l"), workloadKeys+1)
-		h.tell("content", pairs(keys, values), err)
+		h.record("content", pairs(keys, values), err)
 	}})
 	if failed {
 		os.Exit(1)
 	}
 }
 
-func (h *history) tell(call, answer string, err error) {
+func (h *history) record(call, result string, err error) {
 	if err != nil {
-		answer = "refused"
+		result = "rejected"
 	}
-	say(map[string]any{"call": call, "answer": answer})
+	emit(map[string]any{"call": call, "result": result})
 }
 
 func (h *history) step() {
@@ -92,53 +91,53 @@ func (h *history) step() {
 		h.get()
 	case r < 40:
 		key, value := h.random.key(), h.random.value()
-		h.tell("put "+text(key)+" "+text(value), "done", h.plain.Put(h.ctx, key, value))
+		h.record("put "+text(key)+" "+text(value), "done", h.plain.Put(h.ctx, key, value))
 	case r < 45:
 		key, value, ttl := h.random.key(), h.random.value(), 1000+h.random.int(1000)
-		h.tell(fmt.Sprintf("put %s %s ttl %d", text(key), text(value), ttl), "done", h.plain.PutWithTTL(h.ctx, key, value, uint64(ttl)))
+		h.record(fmt.Sprintf("put %s %s ttl %d", text(key), text(value), ttl), "done", h.plain.PutWithTTL(h.ctx, key, value, uint64(ttl)))
 	case r < 55:
 		keys := h.random.keys()
 		values, err := h.plain.BatchGet(h.ctx, keys)
-		h.tell("batchGet "+texts(keys), texts(values), err)
+		h.record("batchGet "+texts(keys), texts(values), err)
 	case r < 65:
 		h.batchPut()
 	case r < 71:
 		key := h.random.key()
-		h.tell("delete "+text(key), "done", h.plain.Delete(h.ctx, key))
+		h.record("delete "+text(key), "done", h.plain.Delete(h.ctx, key))
 	case r < 75:
 		keys := h.random.keys()
-		h.tell("batchDelete "+texts(keys), "done", h.plain.BatchDelete(h.ctx, keys))
+		h.record("batchDelete "+texts(keys), "done", h.plain.BatchDelete(h.ctx, keys))
 	case r < 77:
 		start, end := h.random.bounds()
-		h.tell("deleteRange "+text(start)+" "+text(end), "done", h.plain.DeleteRange(h.ctx, start, end))
+		h.record("deleteRange "+text(start)+" "+text(end), "done", h.plain.DeleteRange(h.ctx, start, end))
 	case r < 84:
 		start, end := h.random.bounds()
 		limit := 1 + h.random.int(10)
 		keys, values, err := h.plain.Scan(h.ctx, start, end, limit)
-		h.tell(fmt.Sprintf("scan %s %s limit %d", text(start), text(end), limit), pairs(keys, values), err)
+		h.record(fmt.Sprintf("scan %s %s limit %d", text(start), text(end), limit), pairs(keys, values), err)
 	case r < 89:
 		start, end := h.random.bounds()
 		limit := 1 + h.random.int(10)
 		keys, values, err := h.plain.ReverseScan(h.ctx, end, start, limit)
-		h.tell(fmt.Sprintf("scan down %s %s limit %d", text(start), text(end), limit), pairs(keys, values), err)
+		h.record(fmt.Sprintf("scan down %s %s limit %d", text(start), text(end), limit), pairs(keys, values), err)
 	case r < 91:
 		start, end := h.random.bounds()
 		keys, _, err := h.plain.Scan(h.ctx, start, end, workloadKeys, rawkv.ScanKeyOnly())
-		h.tell("scan keys "+text(start)+" "+text(end), texts(keys), err)
+		h.record("scan keys "+text(start)+" "+text(end), texts(keys), err)
 	case r < 93:
 		start, end := h.random.bounds()
 		sum, err := h.plain.Checksum(h.ctx, start, end)
-		h.tell("checksum "+text(start)+" "+text(end), fmt.Sprintf("%016x %d %d", sum.Crc64Xor, sum.TotalKvs, sum.TotalBytes), err)
+		h.record("checksum "+text(start)+" "+text(end), fmt.Sprintf("%016x %d %d", sum.Crc64Xor, sum.TotalKvs, sum.TotalBytes), err)
 	case r < 97:
 		h.swap()
 	case r < 98:
 		h.ttl()
 	case r < 99:
 		key := h.random.key()
-		h.must("split", h.askSplit(key))
+		h.must("split", h.requestSplit(key))
 	default:
 		key := h.random.key()
-		if err := h.askMoveLeader(key); !errors.Is(err, errUnsupported) {
+		if err := h.requestMoveLeader(key); !errors.Is(err, errUnsupported) {
 			h.must("move the leader", err)
 		}
 	}
@@ -147,7 +146,7 @@ func (h *history) step() {
 func (h *history) get() {
 	key := h.random.key()
 	value, err := h.plain.Get(h.ctx, key)
-	h.tell("get "+text(key), text(value), err)
+	h.record("get "+text(key), text(value), err)
 }
 
 func (h *history) batchPut() {
@@ -156,10 +155,10 @@ func (h *history) batchPut() {
 	for i := range values {
 		values[i] = h.random.value()
 	}
-	h.tell("batchPut "+pairs(keys, values), "done", h.plain.BatchPut(h.ctx, keys, values))
+	h.record("batchPut "+pairs(keys, values), "done", h.plain.BatchPut(h.ctx, keys, values))
 }
 
-// swap expects nothing, a guess, or what is there.
+// swap expects a missing key, a random value or the current value.
 func (h *history) swap() {
 	key, guess, value := h.random.key(), h.random.value(), h.random.value()
 	var expect []byte
@@ -173,20 +172,20 @@ func (h *history) swap() {
 		h.must("Get", err)
 	}
 	previous, swapped, err := h.atomic.CompareAndSwap(h.ctx, key, expect, value)
-	h.tell("swap "+text(key)+" "+text(expect)+" "+text(value), fmt.Sprintf("%v %s", swapped, text(previous)), err)
+	h.record("swap "+text(key)+" "+text(expect)+" "+text(value), fmt.Sprintf("%v %s", swapped, text(previous)), err)
 }
 
-// The seconds that are left depend on when the question comes; whether there is a limit does not.
+// ttl records only whether a TTL is set, because the remaining time varies between runs.
 func (h *history) ttl() {
 	key := h.random.key()
 	ttl, err := h.plain.GetKeyTTL(h.ctx, key)
-	answer := "none"
+	result := "none"
 	if ttl != nil && *ttl == 0 {
-		answer = "endless"
+		result = "endless"
 	} else if ttl != nil {
-		answer = "limited"
+		result = "limited"
 	}
-	h.tell("ttl "+text(key), answer, err)
+	h.record("ttl "+text(key), result, err)
 }
 
 func text(bytes []byte) string {

@@ -45,7 +45,7 @@ func main() {
 	replicas := flag.Int("replicas", 1, "peers per region at bootstrap")
 	version := flag.String("version", "8.5.0", "version reported to PD")
 	volatile := flag.Bool("volatile", true, "keep everything in memory")
-	apiVersion := flag.Int("api-version", 1, "storage.api-version that /config tells")
+	apiVersion := flag.Int("api-version", 1, "storage.api-version that /config reports")
 	verbose := flag.Bool("v", false, "unistore logs")
 	flag.Parse()
 	t0 := time.Now()

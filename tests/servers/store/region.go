@@ -2,10 +2,9 @@
 
 package main
 
-// A region manager for N stores that share one MVCC engine: real region epochs,
-// NotLeader / EpochNotMatch / RegionNotFound / StoreNotMatch errors, real splits through
-// PD's AskBatchSplit, region and store heartbeats, and PD's operators (transfer leader,
-// change peer, split) obeyed.
+// A region manager for stores that share one MVCC engine. It tracks region epochs, returns NotLeader,
+// EpochNotMatch, RegionNotFound and StoreNotMatch, splits through PD's AskBatchSplit, sends region and store
+// heartbeats, and executes PD's operators (transfer leader, change peer, split).
 
 import (
 	"bytes"
@@ -163,7 +162,7 @@ func (s *storeRM) find(ctx *kvrpcpb.Context) (*region, *errorpb.Error) {
 	a, b := r.meta.RegionEpoch, ctx.GetRegionEpoch()
 	if a.GetConfVer() != b.GetConfVer() || a.GetVersion() != b.GetVersion() {
 		cur := []*metapb.Region{r.meta}
-		// like TiKV: also report the sibling on the left, which a split usually created
+		// Like TiKV, also report the left sibling, which a split usually created.
 		for _, o := range s.c.regions {
 			if o != r && len(o.meta.EndKey) > 0 && bytes.Equal(o.meta.EndKey, r.meta.StartKey) {
 				cur = append(cur, o.meta)
@@ -342,7 +341,7 @@ func (c *cluster) bootstrap(metas []*metapb.Store, pdcs []pd.Client) error {
 			return err
 		}
 	}
-	if c.replicas > 1 { // give the first region a peer on each store at once
+	if c.replicas > 1 { // give the first region a peer on each store immediately
 		n := first.clone()
 		for _, m := range metas[1:min(c.replicas, len(metas))] {
 			id, err := pdcs[0].AllocID(ctx)
@@ -395,7 +394,7 @@ func (s *storeRM) storeHeartbeats() {
 	}
 }
 
-// reportResolvedTS does what TiKV's resolved-ts worker does (min-resolved-ts of PD).
+// reportResolvedTS reports the min resolved timestamp to PD, like TiKV's resolved-ts worker.
 func (s *storeRM) reportResolvedTS(cc *grpc.ClientConn, clusterID uint64) {
 	for {
 		_, _ = pdpb.NewPDClient(cc).ReportMinResolvedTS(context.Background(), &pdpb.ReportMinResolvedTsRequest{
@@ -427,12 +426,12 @@ func (s *storeRM) onHeartbeatResp(resp *pdpb.RegionHeartbeatResponse) {
 		if len(resp.SplitRegion.Keys) > 0 {
 			go func() {
 				if _, err := s.split(r, resp.SplitRegion.Keys); err != nil {
-					log.Printf("PD asked to split region %d: %v", r.meta.Id, err)
+					log.Printf("PD's operator failed to split region %d: %v", r.meta.Id, err)
 				}
 			}()
 		}
 	case resp.Merge != nil:
-		log.Printf("PD asked to merge region %d: ignored", r.meta.Id)
+		log.Printf("ignoring PD's operator to merge region %d", r.meta.Id)
 	}
 }
 

@@ -25,7 +25,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// rawKV is what client-go's mocktikv engine offers (unexported interface there).
+// rawKV mirrors the unexported raw interface of client-go's mocktikv engine.
 type rawKV interface {
 	RawGet(cf string, key []byte) []byte
 	RawPut(cf string, key, value []byte)
@@ -65,8 +65,8 @@ func (t *ttlMap) left(cf string, k []byte) (d time.Duration, has bool) {
 	return time.Until(at), ok
 }
 
-// at returns the region for a raw request, checking that the keys lie in it.
-func (s *storeServer) at(ctx *kvrpcpb.Context, keys ...[]byte) (*region, *errorpb.Error) {
+// regionFor returns the region of a raw request and checks that it contains the keys.
+func (s *storeServer) regionFor(ctx *kvrpcpb.Context, keys ...[]byte) (*region, *errorpb.Error) {
 	r, e := s.rm.find(ctx)
 	if e != nil {
 		return nil, e
@@ -108,7 +108,7 @@ func (s *storeServer) get(cf string, k []byte) []byte {
 	return s.raw.RawGet(cf, k)
 }
 
-// deleteExpired removes expired keys from the engine, whose checksum does not know of TTLs.
+// deleteExpired removes expired keys from the engine, whose checksum ignores TTLs.
 func (s *storeServer) deleteExpired() {
 	s.ttl.mu.Lock()
 	defer s.ttl.mu.Unlock()
@@ -122,7 +122,7 @@ func (s *storeServer) deleteExpired() {
 }
 
 func (s *storeServer) RawGet(_ context.Context, q *kvrpcpb.RawGetRequest) (*kvrpcpb.RawGetResponse, error) {
-	if _, e := s.at(q.Context, q.Key); e != nil {
+	if _, e := s.regionFor(q.Context, q.Key); e != nil {
 		return &kvrpcpb.RawGetResponse{RegionError: e}, nil
 	}
 	v := s.get(q.Cf, q.Key)
@@ -130,7 +130,7 @@ func (s *storeServer) RawGet(_ context.Context, q *kvrpcpb.RawGetRequest) (*kvrp
 }
 
 func (s *storeServer) RawGetKeyTTL(_ context.Context, q *kvrpcpb.RawGetKeyTTLRequest) (*kvrpcpb.RawGetKeyTTLResponse, error) {
-	if _, e := s.at(q.Context, q.Key); e != nil {
+	if _, e := s.regionFor(q.Context, q.Key); e != nil {
 		return &kvrpcpb.RawGetKeyTTLResponse{RegionError: e}, nil
 	}
 	if s.get(q.Cf, q.Key) == nil {
@@ -144,7 +144,7 @@ func (s *storeServer) RawGetKeyTTL(_ context.Context, q *kvrpcpb.RawGetKeyTTLReq
 }
 
 func (s *storeServer) RawBatchGet(_ context.Context, q *kvrpcpb.RawBatchGetRequest) (*kvrpcpb.RawBatchGetResponse, error) {
-	if _, e := s.at(q.Context, q.Keys...); e != nil {
+	if _, e := s.regionFor(q.Context, q.Keys...); e != nil {
 		return &kvrpcpb.RawBatchGetResponse{RegionError: e}, nil
 	}
 	resp := &kvrpcpb.RawBatchGetResponse{}
@@ -157,7 +157,7 @@ func (s *storeServer) RawBatchGet(_ context.Context, q *kvrpcpb.RawBatchGetReque
 }
 
 func (s *storeServer) RawPut(_ context.Context, q *kvrpcpb.RawPutRequest) (*kvrpcpb.RawPutResponse, error) {
-	if _, e := s.at(q.Context, q.Key); e != nil {
+	if _, e := s.regionFor(q.Context, q.Key); e != nil {
 		return &kvrpcpb.RawPutResponse{RegionError: e}, nil
 	}
 	s.raw.RawPut(q.Cf, q.Key, q.Value)
@@ -167,7 +167,7 @@ func (s *storeServer) RawPut(_ context.Context, q *kvrpcpb.RawPutRequest) (*kvrp
 
 func (s *storeServer) RawBatchPut(_ context.Context, q *kvrpcpb.RawBatchPutRequest) (*kvrpcpb.RawBatchPutResponse, error) {
 	for _, p := range q.Pairs {
-		if _, e := s.at(q.Context, p.Key); e != nil {
+		if _, e := s.regionFor(q.Context, p.Key); e != nil {
 			return &kvrpcpb.RawBatchPutResponse{RegionError: e}, nil
 		}
 	}
@@ -185,7 +185,7 @@ func (s *storeServer) RawBatchPut(_ context.Context, q *kvrpcpb.RawBatchPutReque
 }
 
 func (s *storeServer) RawDelete(_ context.Context, q *kvrpcpb.RawDeleteRequest) (*kvrpcpb.RawDeleteResponse, error) {
-	if _, e := s.at(q.Context, q.Key); e != nil {
+	if _, e := s.regionFor(q.Context, q.Key); e != nil {
 		return &kvrpcpb.RawDeleteResponse{RegionError: e}, nil
 	}
 	s.raw.RawDelete(q.Cf, q.Key)
@@ -194,7 +194,7 @@ func (s *storeServer) RawDelete(_ context.Context, q *kvrpcpb.RawDeleteRequest) 
 }
 
 func (s *storeServer) RawBatchDelete(_ context.Context, q *kvrpcpb.RawBatchDeleteRequest) (*kvrpcpb.RawBatchDeleteResponse, error) {
-	if _, e := s.at(q.Context, q.Keys...); e != nil {
+	if _, e := s.regionFor(q.Context, q.Keys...); e != nil {
 		return &kvrpcpb.RawBatchDeleteResponse{RegionError: e}, nil
 	}
 	for _, k := range q.Keys {
@@ -205,7 +205,7 @@ func (s *storeServer) RawBatchDelete(_ context.Context, q *kvrpcpb.RawBatchDelet
 }
 
 func (s *storeServer) RawDeleteRange(_ context.Context, q *kvrpcpb.RawDeleteRangeRequest) (*kvrpcpb.RawDeleteRangeResponse, error) {
-	if _, e := s.at(q.Context, q.StartKey); e != nil {
+	if _, e := s.regionFor(q.Context, q.StartKey); e != nil {
 		return &kvrpcpb.RawDeleteRangeResponse{RegionError: e}, nil
 	}
 	s.raw.RawDeleteRange(q.Cf, q.StartKey, q.EndKey)
@@ -240,7 +240,7 @@ func (s *storeServer) scan(ctx *kvrpcpb.Context, r *region, cf string, start, en
 }
 
 func (s *storeServer) RawScan(_ context.Context, q *kvrpcpb.RawScanRequest) (*kvrpcpb.RawScanResponse, error) {
-	r, e := s.at(q.Context)
+	r, e := s.regionFor(q.Context)
 	if e != nil {
 		return &kvrpcpb.RawScanResponse{RegionError: e}, nil
 	}
@@ -248,7 +248,7 @@ func (s *storeServer) RawScan(_ context.Context, q *kvrpcpb.RawScanRequest) (*kv
 }
 
 func (s *storeServer) RawBatchScan(_ context.Context, q *kvrpcpb.RawBatchScanRequest) (*kvrpcpb.RawBatchScanResponse, error) {
-	r, e := s.at(q.Context)
+	r, e := s.regionFor(q.Context)
 	if e != nil {
 		return &kvrpcpb.RawBatchScanResponse{RegionError: e}, nil
 	}
@@ -262,7 +262,7 @@ func (s *storeServer) RawBatchScan(_ context.Context, q *kvrpcpb.RawBatchScanReq
 var casMu sync.Mutex
 
 func (s *storeServer) RawCompareAndSwap(_ context.Context, q *kvrpcpb.RawCASRequest) (*kvrpcpb.RawCASResponse, error) {
-	if _, e := s.at(q.Context, q.Key); e != nil {
+	if _, e := s.regionFor(q.Context, q.Key); e != nil {
 		return &kvrpcpb.RawCASResponse{RegionError: e}, nil
 	}
 	casMu.Lock()
@@ -278,7 +278,7 @@ func (s *storeServer) RawCompareAndSwap(_ context.Context, q *kvrpcpb.RawCASRequ
 }
 
 func (s *storeServer) RawChecksum(_ context.Context, q *kvrpcpb.RawChecksumRequest) (*kvrpcpb.RawChecksumResponse, error) {
-	r, e := s.at(q.Context)
+	r, e := s.regionFor(q.Context)
 	if e != nil {
 		return &kvrpcpb.RawChecksumResponse{RegionError: e}, nil
 	}
@@ -309,7 +309,7 @@ func (s *storeServer) GetStoreSafeTS(context.Context, *kvrpcpb.StoreSafeTSReques
 	return &kvrpcpb.StoreSafeTSResponse{SafeTs: uint64(time.Now().Add(-time.Second).UnixMilli()) << 18}, nil
 }
 
-// KvScanLock: unistore ignores the key range of the request; a client that pages then never ends.
+// KvScanLock applies the request's key range. Unistore ignores it, so a paging client would never finish.
 func (s *storeServer) KvScanLock(ctx context.Context, q *kvrpcpb.ScanLockRequest) (*kvrpcpb.ScanLockResponse, error) {
 	all := *q
 	all.Limit = 1<<31 - 1
@@ -348,8 +348,8 @@ func (s *storeServer) BroadcastTxnStatus(context.Context, *kvrpcpb.BroadcastTxnS
 	return &kvrpcpb.BroadcastTxnStatusResponse{}, nil
 }
 
-// ---- BatchCommands: every command of the oneof, by reflection (unistore's own drops
-// CheckSecondaryLocks, Flush, BufferBatchGet, ... on the floor).
+// BatchCommands dispatches every command by reflection, because unistore's implementation drops
+// CheckSecondaryLocks, Flush, BufferBatchGet and others.
 
 type batchCmd struct {
 	method reflect.Method
@@ -372,7 +372,7 @@ var batchTable = func() map[string]batchCmd {
 	return t
 }()
 
-func (s *storeServer) one(ctx context.Context, req *tikvpb.BatchCommandsRequest_Request) (resp *tikvpb.BatchCommandsResponse_Response, err error) {
+func (s *storeServer) execute(ctx context.Context, req *tikvpb.BatchCommandsRequest_Request) (resp *tikvpb.BatchCommandsResponse_Response, err error) {
 	if e, ok := req.Cmd.(*tikvpb.BatchCommandsRequest_Request_Empty); ok {
 		if d := e.Empty.GetDelayTime(); d > 0 {
 			time.Sleep(time.Duration(d) * time.Millisecond)
@@ -429,7 +429,7 @@ func (s *storeServer) BatchCommands(stream tikvpb.Tikv_BatchCommandsServer) erro
 			}
 			for i, req := range b.Requests {
 				go func(id uint64, req *tikvpb.BatchCommandsRequest_Request) {
-					resp, err := s.one(ctx, req)
+					resp, err := s.execute(ctx, req)
 					if err != nil {
 						log.Printf("store %d: %v", s.rm.meta.Id, err)
 						cancel(err)
@@ -477,7 +477,7 @@ func (s *storeServer) BatchCommands(stream tikvpb.Tikv_BatchCommandsServer) erro
 	}
 }
 
-// strictKeys answers KeyNotInRegion like TiKV's raftstore does: unistore itself never looks.
+// strictKeys adds the KeyNotInRegion check of TiKV's raftstore, which unistore lacks.
 // It returns the response (of the handler's type) carrying the error, or nil.
 func (s *storeServer) strictKeys(req any, resp reflect.Type) any {
 	v := reflect.ValueOf(req)

@@ -10,10 +10,10 @@ import { fault } from "../../../src/playground/mod.ts";
 import { Nemesis } from "../nemesis.ts";
 import type { Simulation } from "../simulation.ts";
 import type { Scenario } from "./scenario.ts";
-import { serverTroubles } from "./server_faults.ts";
+import { serverFaults } from "./server_faults.ts";
 
 /** Runs a scenario's maintenance rounds after its workers have finished. */
-export async function playMaintenance(sim: Simulation, scenario: Scenario): Promise<void> {
+export async function runMaintenance(sim: Simulation, scenario: Scenario): Promise<void> {
   const { cluster, random } = sim;
   const keyspace = scenario.apiVersion === "v2" ? "tenant" : undefined;
   if (keyspace !== undefined) {
@@ -21,19 +21,19 @@ export async function playMaintenance(sim: Simulation, scenario: Scenario): Prom
       config: { gc_management_type: random.pick(["keyspace_level", "unified"]) },
     });
   }
-  const ended = new Set<bigint>();
-  const noteEnded: Interceptor = (call, next) => {
-    if (call.method === "KvCheckTxnStatus") ended.add((call.request as { lockTs: bigint }).lockTs);
+  const resolved = new Set<bigint>();
+  const recordResolved: Interceptor = (call, next) => {
+    if (call.method === "KvCheckTxnStatus") resolved.add((call.request as { lockTs: bigint }).lockTs);
     return next(call);
   };
   await using client = await connect(cluster, { keyspace, dataMode: "txn" });
-  await using collector = await connect(cluster, { dataMode: "txn", interceptors: [noteEnded] });
+  await using collector = await connect(cluster, { dataMode: "txn", interceptors: [recordResolved] });
   await client.pd.splitRegions([KEYS[2]]);
-  const tenant: Tenant = { sim, client, collector, ended };
+  const tenant: Tenant = { sim, client, collector, resolved };
   const stop = new Nemesis(sim, {
-    clientsVanish: false,
-    more: serverTroubles(sim),
-    chosen: new Set(scenario.troubles),
+    clientsCrash: false,
+    more: serverFaults(sim),
+    chosen: new Set(scenario.faults),
     // A flashback needs many requests in a row to succeed.
     meanMs: Math.max(scenario.meanMs, 400),
   }).start();
@@ -65,12 +65,12 @@ interface Tenant {
   /** Runs GC, from another keyspace in API V2. */
   readonly collector: Client;
   /** Start timestamps of the transactions whose locks GC tried to resolve. */
-  readonly ended: ReadonlySet<bigint>;
+  readonly resolved: ReadonlySet<bigint>;
 }
 
 /** Writes all keys in a pipelined transaction that holds its history while GC runs. */
 async function load(tenant: Tenant, value: string): Promise<void> {
-  const { sim, client, ended } = tenant;
+  const { sim, client, resolved } = tenant;
   await retryOpen(tenant, async () => {
     await using txn = await client.begin({ pipelined: { flushBytes: 1 } });
     await using _history = await client.holdHistory({ ts: txn.startTs });
@@ -78,7 +78,7 @@ async function load(tenant: Tenant, value: string): Promise<void> {
     await txn.ready();
     await sim.sleep(100);
     await collect(tenant, txn.startTs);
-    assert.ok(!ended.has(txn.startTs), "GC has ended a transaction that holds its history");
+    assert.ok(!resolved.has(txn.startTs), "GC has ended a transaction that holds its history");
     for (const key of [KEYS[0], KEYS[3]]) txn.put(key, value);
     await txn.commit();
   });

@@ -2,10 +2,10 @@
 // Prints the traces of seeds, so that runtimes can be compared: `print_traces.ts 1 2 3`.
 
 import { argv } from "node:process";
-import { play } from "./run.ts";
+import { runScenario } from "./run.ts";
 import { scenarioOf } from "./scenario.ts";
 
 for (const seed of argv.slice(2).map(Number)) {
-  const { trace, requests } = await play(scenarioOf(seed));
+  const { trace, requests } = await runScenario(scenarioOf(seed));
   console.log(`${seed} ${trace} ${requests}`);
 }

@@ -7,21 +7,21 @@ import { TikvError } from "../../../src/errors.ts";
 import type { BeginOptions } from "../../../src/txn/transaction/options.ts";
 import type { RawOperation } from "../../checkers/porcupine.ts";
 import { act as actRaw, countWrites, read as readRaw } from "../../checkers/raw_workload.ts";
-import { actOnce, actPipelined, type Scope } from "../actions.ts";
-import { Follower, troubleFeeds } from "../follower.ts";
+import { randomOperation, randomPipelinedOperation, type Scope } from "../actions.ts";
+import { Follower, injectFeedFaults } from "../follower.ts";
 import { History } from "../history.ts";
 import { Nemesis } from "../nemesis.ts";
-import { type RecordedTxn, runCall, runSnapshot, runTxn, settleFates } from "../recorded.ts";
+import { type RecordedTxn, resolveOutcomes, runCall, runSnapshot, runTxn } from "../recorded.ts";
 import { SimClient, simulate, type Simulation } from "../simulation.ts";
-import { anyOptions, anyReplica, someOf, Tally } from "../workers.ts";
-import { playMaintenance } from "./maintenance.ts";
+import { OutcomeStats, randomOptions, randomReplicaRead, sample } from "../workers.ts";
+import { runMaintenance } from "./maintenance.ts";
 import type { Feature, Scenario } from "./scenario.ts";
-import { serverTroubles } from "./server_faults.ts";
+import { serverFaults } from "./server_faults.ts";
 import { Trace } from "./trace.ts";
 
 /** The result of a scenario that passed. */
-export interface Played {
-  readonly tally: Tally;
+export interface ScenarioResult {
+  readonly stats: OutcomeStats;
   readonly history: History;
   /** The history for the linearizability checker. */
   readonly raw: readonly RawOperation[];
@@ -36,21 +36,21 @@ export interface Played {
  * Rejects if the scenario fails. Stack traces of the many retried errors cost a tenth of the run time, so
  * they require `hasStacks`.
  */
-export async function play(
+export async function runScenario(
   scenario: Scenario,
   { hasStacks = false }: { readonly hasStacks?: boolean | undefined } = {},
-): Promise<Played> {
+): Promise<ScenarioResult> {
   const { stackTraceLimit } = Error;
   if (!hasStacks) Error.stackTraceLimit = 0;
   try {
-    return await playOnce(scenario);
+    return await runOnce(scenario);
   } finally {
     Error.stackTraceLimit = stackTraceLimit;
   }
 }
 
-async function playOnce(scenario: Scenario): Promise<Played> {
-  const { seed, data, apiVersion, stores, clients, skewMs, troubles } = scenario;
+async function runOnce(scenario: Scenario): Promise<ScenarioResult> {
+  const { seed, data, apiVersion, stores, clients, skewMs, faults } = scenario;
   const trace = new Trace();
   const sent = new Map<string, number>();
   let run: Run | undefined;
@@ -58,9 +58,9 @@ async function playOnce(scenario: Scenario): Promise<Played> {
   await simulate(seed, {
     mode: data,
     clients,
-    hasTrouble: false,
+    hasFaults: false,
     limitMs: LIMIT_MS,
-    hasBrokenAnswers: troubles.includes("broken-answers"),
+    hasCorruptResponses: faults.includes("corrupt-responses"),
     interceptors: [trace.interceptor, countWrites(sent)],
     skewMs: (sim) => Math.round(skewMs * (2 * sim.random.next() - 1)),
     cluster: { stores, pdMembers: 3, apiVersion, spreadsRegions: true },
@@ -69,18 +69,18 @@ async function playOnce(scenario: Scenario): Promise<Played> {
     const running = run = new Run(sim, scenario, sent);
     await running.work();
     return async () => {
-      await running.judge();
-      if (scenario.maintenanceRounds > 0) await playMaintenance(sim, scenario);
+      await running.check();
+      if (scenario.maintenanceRounds > 0) await runMaintenance(sim, scenario);
       virtualMs = sim.clock.now() - startMs;
     };
   });
   assert.ok(run !== undefined);
-  const { tally, history, raw, longestMs } = run;
-  return { tally, history, raw, longestMs, virtualMs, trace: trace.digest(), requests: trace.requests };
+  const { stats, history, raw, longestMs } = run;
+  return { stats, history, raw, longestMs, virtualMs, trace: trace.digest(), requests: trace.requests };
 }
 
 class Run {
-  readonly tally: Tally = new Tally();
+  readonly stats: OutcomeStats = new OutcomeStats();
   readonly history: History = new History();
   readonly raw: RawOperation[] = [];
   longestMs = 0;
@@ -90,8 +90,8 @@ class Run {
   readonly #seen = new Map<number, Map<string, string | undefined>>();
   readonly #steps: readonly StepFeature[];
   readonly #background: Promise<unknown>[] = [];
-  readonly #state = { isOver: false };
-  #keeper: SimClient | undefined;
+  readonly #state = { isStopped: false };
+  #stableClient: SimClient | undefined;
   #follower: Follower | undefined;
   #healedAt = Infinity;
   #values = 0;
@@ -105,18 +105,18 @@ class Run {
 
   /** Faults stop when the first worker finishes, while the others are still mid-operation. */
   async work(): Promise<void> {
-    const { troubles, meanMs, workers, features } = this.#scenario;
+    const { faults, meanMs, workers, features } = this.#scenario;
     const sim = this.#sim;
     if (features.includes("garbage-collection") || features.includes("change-feed")) {
       // This client never crashes, because no other would take over its feed and GC.
-      this.#keeper = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
-      if (features.includes("change-feed")) this.#follow(this.#keeper);
-      if (features.includes("garbage-collection")) this.#background.push(this.#collect(this.#keeper));
+      this.#stableClient = await SimClient.open(sim.cluster, { timeoutMs: 60_000 });
+      if (features.includes("change-feed")) this.#follow(this.#stableClient);
+      if (features.includes("garbage-collection")) this.#background.push(this.#collect(this.#stableClient));
     }
     const nemesis = new Nemesis(sim, {
-      clientsVanish: true,
-      more: serverTroubles(sim),
-      chosen: new Set(troubles),
+      clientsCrash: true,
+      more: serverFaults(sim),
+      chosen: new Set(faults),
       meanMs,
     });
     const stop = nemesis.start();
@@ -128,15 +128,15 @@ class Run {
     }
     this.#healedAt = sim.clock.now();
     await Promise.all(working);
-    this.#state.isOver = true;
+    this.#state.isStopped = true;
   }
 
   /** Checks that the healed cluster serves calls and that every reported result was correct. */
-  async judge(): Promise<void> {
+  async check(): Promise<void> {
     const { data, features } = this.#scenario;
     const sim = this.#sim;
     sim.cluster.setFeedFaults({});
-    if (data !== "raw") await settleFates(sim, this.history);
+    if (data !== "raw") await resolveOutcomes(sim, this.history);
     else await sim.sleep(40_000);
     const startMs = sim.clock.now();
     const client = await sim.addClient();
@@ -145,9 +145,9 @@ class Run {
         const outcome = await runCall(sim, this.history, { client, body });
         assert.equal(outcome, "committed", "after the faults stopped, a transaction fails");
       }
-      for (let way = 0; way < 4; way++) {
+      for (let readMethod = 0; readMethod < 4; readMethod++) {
         const body = async (reads: Pick<RecordedTxn, "read">): Promise<void> =>
-          void await reads.read(KEYS, way);
+          void await reads.read(KEYS, readMethod);
         const outcome = await runSnapshot(sim, this.history, { client, body });
         assert.equal(outcome, "committed", "after the faults stopped, a snapshot cannot be read");
       }
@@ -171,7 +171,7 @@ class Run {
       await client.client.gc({ keepMs: 0 });
       for await (const lock of client.client.locks.scan({})) assert.fail(`${lock.lockVersion} has a lock`);
     }
-    await this.#keeper?.client.close();
+    await this.#stableClient?.client.close();
   }
 
   readonly #writeAll = async (txn: RecordedTxn): Promise<void> => {
@@ -203,7 +203,7 @@ class Run {
     const { random } = sim;
     const client = sim.clientOf(worker);
     const scope: Scope = { keys: KEYS, next: this.#next };
-    const givesUpOneIn = this.#scenario.givesUpOneIn || Infinity;
+    const cancelsOneIn = this.#scenario.cancelsOneIn || Infinity;
     switch (feature) {
       case "raw": {
         const seen = this.#seen.get(worker) ?? new Map<string, string | undefined>();
@@ -217,28 +217,28 @@ class Run {
         const options = feature === "snapshots" ? {} : { staleMs: 1 + random.int(5_000) };
         const body = async (reads: Pick<RecordedTxn, "read">): Promise<void> => {
           for (let i = random.int(3); i >= 0; i--) {
-            await reads.read(someOf(sim, KEYS, 1 + random.int(5)), random.int(4));
+            await reads.read(sample(sim, KEYS, 1 + random.int(5)), random.int(4));
           }
         };
-        const snapshot = { client, options: { ...anyReplica(sim), ...options }, body };
-        return this.tally.add(await runSnapshot(sim, this.history, snapshot));
+        const snapshot = { client, options: { ...randomReplicaRead(sim), ...options }, body };
+        return this.stats.add(await runSnapshot(sim, this.history, snapshot));
       }
       case "pipelined": {
         const options = { pipelined: { flushBytes: random.pick([1, 30, 1_000]) } };
-        const body = repeated(sim, 8, (txn) => actPipelined(sim, txn, scope));
+        const body = repeated(sim, 8, (txn) => randomPipelinedOperation(sim, txn, scope));
         const run = random.int(3) === 0 ? runCall : runTxn;
-        return this.tally.add(await run(sim, this.history, { client, options, givesUpOneIn, body }));
+        return this.stats.add(await run(sim, this.history, { client, options, cancelsOneIn, body }));
       }
       case "calls": {
         const options = { ...this.#options(), pessimisticAfter: random.pick([1, 2, 5, 10]) };
-        const body = repeated(sim, 5, (txn) => actOnce(sim, txn, scope));
-        return this.tally.add(await runCall(sim, this.history, { client, options, givesUpOneIn, body }));
+        const body = repeated(sim, 5, (txn) => randomOperation(sim, txn, scope));
+        return this.stats.add(await runCall(sim, this.history, { client, options, cancelsOneIn, body }));
       }
       default: {
         const options = { ...this.#options(), causalConsistency: random.int(8) === 0 };
-        const body = repeated(sim, 5, (txn) => actOnce(sim, txn, scope));
-        const txn = { client, options, givesUpOneIn, readsPastOneIn: 10, body };
-        this.tally.add(await runTxn(sim, this.history, txn));
+        const body = repeated(sim, 5, (txn) => randomOperation(sim, txn, scope));
+        const txn = { client, options, cancelsOneIn, readsPastOneIn: 10, body };
+        this.stats.add(await runTxn(sim, this.history, txn));
       }
     }
   }
@@ -246,8 +246,8 @@ class Run {
   #options(): BeginOptions {
     const { random } = this.#sim;
     return {
-      ...anyOptions(this.#sim, this.tally),
-      replicaRead: anyReplica(this.#sim).replicaRead,
+      ...randomOptions(this.#sim, this.stats),
+      replicaRead: randomReplicaRead(this.#sim).replicaRead,
       fairLocking: random.int(2) === 0,
       assertions: random.pick(["off", "fast", "strict"] as const),
       onFullDisk: random.pick(["refuse", "write-almost-full", "write-full"] as const),
@@ -255,18 +255,18 @@ class Run {
     };
   }
 
-  #follow(keeper: SimClient): void {
-    this.#follower = new Follower(this.#sim, keeper, KEYS);
+  #follow(stableClient: SimClient): void {
+    this.#follower = new Follower(this.#sim, stableClient, KEYS);
     const following = this.#follower.run();
     // Awaited in `check()`.
     following.catch(() => {});
-    this.#background.push(following, troubleFeeds(this.#sim, this.#state));
+    this.#background.push(following, injectFeedFaults(this.#sim, this.#state));
   }
 
   /** Runs GC at random intervals, up to the newest safe point that readers allow. */
   async #collect({ client }: SimClient): Promise<void> {
     const { random } = this.#sim;
-    while (!this.#state.isOver) {
+    while (!this.#state.isStopped) {
       await this.#sim.sleep(this.#scenario.pauseMs * 10 * random.next());
       try {
         await client.gc({ keepMs: random.pick([0, 500, 20_000]) });

@@ -2,9 +2,9 @@
 // Derives the cluster, clients, workload and faults of a run from its seed.
 
 import { SeededRandom } from "../../../src/testing/mod.ts";
-import { TROUBLES } from "../nemesis.ts";
+import { FAULTS } from "../nemesis.ts";
 import type { DataMode } from "../simulation.ts";
-import { SERVER_TROUBLES } from "./server_faults.ts";
+import { SERVER_FAULTS } from "./server_faults.ts";
 
 /** The workloads that a scenario can enable. */
 export const FEATURES = [
@@ -33,11 +33,11 @@ export interface Scenario {
   /** The maximum pause between steps. */
   readonly pauseMs: number;
   /** One in this many calls gets a short timeout or an abort; 0 for none. */
-  readonly givesUpOneIn: number;
+  readonly cancelsOneIn: number;
   /** The maximum clock skew of clients. */
   readonly skewMs: number;
   readonly features: readonly Feature[];
-  readonly troubles: readonly string[];
+  readonly faults: readonly string[];
   /** The mean interval between faults. */
   readonly meanMs: number;
   /** Rounds of GC, pipelined transactions, flashback and feeds together, after the workers are done. */
@@ -63,10 +63,10 @@ export function scenarioOf(seed: number): Scenario {
     workers: 3 + random.int(6),
     steps: 4 + random.int(12),
     pauseMs: random.pick([30, 60, 60, 500, 5_000]),
-    givesUpOneIn: random.pick([0, 4, 8]),
+    cancelsOneIn: random.pick([0, 4, 8]),
     skewMs: random.pick([0, 0, 500, 60_000]),
     features: FEATURES.filter((name) => always.includes(name) || (drawn.includes(name) && fits(name, data))),
-    troubles: some([...TROUBLES, ...SERVER_TROUBLES], 2),
+    faults: some([...FAULTS, ...SERVER_FAULTS], 2),
     meanMs: random.pick([15, 50, 150, 400]),
     maintenanceRounds: data !== "raw" && random.int(12) === 0 ? 2 : 0,
   };
@@ -118,22 +118,22 @@ export async function shrink(
 
 /** Returns candidate reductions, largest first. */
 function changesOf(scenario: Scenario): Partial<Scenario>[] {
-  const { steps, workers, clients, stores, troubles, features, skewMs, givesUpOneIn } = scenario;
+  const { steps, workers, clients, stores, faults, features, skewMs, cancelsOneIn } = scenario;
   const changes: Partial<Scenario>[] = [];
-  const half = Math.ceil(troubles.length / 2);
-  if (troubles.length > 3) {
-    changes.push({ troubles: troubles.slice(half) }, { troubles: troubles.slice(0, half) });
+  const half = Math.ceil(faults.length / 2);
+  if (faults.length > 3) {
+    changes.push({ faults: faults.slice(half) }, { faults: faults.slice(0, half) });
   }
   if (scenario.maintenanceRounds > 0) changes.push({ maintenanceRounds: scenario.maintenanceRounds - 1 });
   if (steps > 1) changes.push({ steps: Math.floor(steps / 2) });
   if (workers > 1) changes.push({ workers: Math.floor(workers / 2) });
-  for (const name of troubles) changes.push({ troubles: troubles.filter((other) => other !== name) });
+  for (const name of faults) changes.push({ faults: faults.filter((other) => other !== name) });
   if (features.length > 1) {
     for (const name of features) changes.push({ features: features.filter((other) => other !== name) });
   }
   if (clients > 1) changes.push({ clients: clients - 1 });
   if (stores > 3) changes.push({ stores: 3 });
   if (skewMs > 0) changes.push({ skewMs: 0 });
-  if (givesUpOneIn > 0) changes.push({ givesUpOneIn: 0 });
+  if (cancelsOneIn > 0) changes.push({ cancelsOneIn: 0 });
   return changes;
 }

@@ -3,10 +3,10 @@
 // responses.
 
 import { fault, type FaultRule } from "../../../src/playground/mod.ts";
-import { ignoreRefusal, type Trouble } from "../nemesis.ts";
+import { type FaultKind, ignoreRejection } from "../nemesis.ts";
 import type { Simulation } from "../simulation.ts";
 
-export const SERVER_TROUBLES = [
+export const SERVER_FAULTS = [
   "move-pd-leader",
   "bounce-pd",
   "cut-pd",
@@ -18,30 +18,34 @@ export const SERVER_TROUBLES = [
   "move-peers",
   "new-address",
   "lose-leader",
-  "broken-answers",
+  "corrupt-responses",
 ] as const;
 
-type ServerTroubleName = (typeof SERVER_TROUBLES)[number];
+type ServerFaultName = (typeof SERVER_FAULTS)[number];
 
-export function serverTroubles(sim: Simulation): Trouble[] {
+export function serverFaults(sim: Simulation): FaultKind[] {
   const { cluster, random } = sim;
   const storeId = (): bigint => random.pick(cluster.stores()).id;
   const member = (): string => random.pick(cluster.members()).name;
   const rules: FaultRule[] = [];
-  const kinds: Readonly<Record<ServerTroubleName, readonly [weight: number, make: () => Lasting]>> = {
+  const kinds: Readonly<Record<ServerFaultName, readonly [weight: number, make: () => TimedFault]>> = {
     "move-pd-leader": [2, () => ({
       begin: () => cluster.movePdLeader(undefined, { electionMs: random.int(1_500) }),
     })],
     "bounce-pd": [2, () => {
       const name = member();
-      return { begin: () => cluster.stopPd(name), end: () => cluster.startPd(name), lastsMs: 4_000 };
+      return { begin: () => cluster.stopPd(name), end: () => cluster.startPd(name), maxDurationMs: 4_000 };
     }],
     "cut-pd": [2, () => ({ begin: () => cluster.disconnectPd(member()) })],
     // Only forward: a restarted PD resumes above every timestamp that it may have allocated.
     "jump-timestamps": [1, () => ({ begin: () => cluster.jumpTso(random.int(5_000)) })],
     "fill-disk": [1, () => {
       const id = storeId();
-      return { begin: () => cluster.fillDisk(id), end: () => cluster.fillDisk(id, false), lastsMs: 3_000 };
+      return {
+        begin: () => cluster.fillDisk(id),
+        end: () => cluster.fillDisk(id, false),
+        maxDurationMs: 3_000,
+      };
     }],
     "slow-store": [2, () => {
       const id = storeId();
@@ -55,7 +59,7 @@ export function serverTroubles(sim: Simulation): Trouble[] {
         cluster.setBusy(id, 0);
         for (const rule of rules.splice(0)) rule.remove();
       };
-      return { begin, end, lastsMs: 4_000 };
+      return { begin, end, maxDurationMs: 4_000 };
     }],
     "silent-server": [2, () => {
       const { address } = random.pick([...cluster.stores(), ...cluster.members()]);
@@ -63,7 +67,7 @@ export function serverTroubles(sim: Simulation): Trouble[] {
       return {
         begin: () => network.setLink(address, "silent"),
         end: () => network.setLink(address, "up"),
-        lastsMs: 8_000,
+        maxDurationMs: 8_000,
       };
     }],
     "lagging-replicas": [2, () => {
@@ -71,7 +75,7 @@ export function serverTroubles(sim: Simulation): Trouble[] {
       return {
         begin: () => cluster.lagStore(id, random.pick([100, 3_000, Infinity])),
         end: () => cluster.lagStore(id, 0),
-        lastsMs: 6_000,
+        maxDurationMs: 6_000,
       };
     }],
     "move-peers": [3, () => ({ begin: () => movePeer(sim) })],
@@ -89,34 +93,34 @@ export function serverTroubles(sim: Simulation): Trouble[] {
           if (region.leader === undefined) await cluster.moveLeader(region.id);
         }
       };
-      return { begin: () => cluster.dropLeader(id), end, lastsMs: 2_000 };
+      return { begin: () => cluster.dropLeader(id), end, maxDurationMs: 2_000 };
     }],
-    "broken-answers": [2, () => ({
+    "corrupt-responses": [2, () => ({
       begin: () => {
         const effect = random.pick([fault.corrupt(), fault.unknownId(), fault.pad(random.int(100_000))]);
         cluster.faults.add({ times: 1 + random.int(3), probability: 0.3 }, effect);
       },
     })],
   };
-  return SERVER_TROUBLES.map((name) => {
+  return SERVER_FAULTS.map((name) => {
     const [weight, make] = kinds[name];
-    return lasting(sim, { name, weight, make });
+    return exclusiveFault(sim, { name, weight, make });
   });
 }
 
 /** A fault, and how to heal it. */
-interface Lasting {
+interface TimedFault {
   readonly begin: () => unknown;
   readonly end?: (() => unknown) | undefined;
   /** The maximum duration. */
-  readonly lastsMs?: number | undefined;
+  readonly maxDurationMs?: number | undefined;
 }
 
 /** Allows one active fault of this kind at a time, so that most of the cluster stays available. */
-function lasting(
+function exclusiveFault(
   sim: Simulation,
-  { name, weight, make }: Pick<Trouble, "name" | "weight"> & { readonly make: () => Lasting },
-): Trouble {
+  { name, weight, make }: Pick<FaultKind, "name" | "weight"> & { readonly make: () => TimedFault },
+): FaultKind {
   let running: Promise<void> | undefined;
   let end: (() => Promise<void>) | undefined;
   const act = async (): Promise<void> => {
@@ -133,9 +137,11 @@ function lasting(
     await one.begin();
     const mine = end;
     if (one.end === undefined) return await mine?.();
-    void sim.sleep((one.lastsMs ?? 0) * sim.random.next()).then(() => end === mine ? mine?.() : undefined);
+    void sim.sleep((one.maxDurationMs ?? 0) * sim.random.next()).then(() =>
+      end === mine ? mine?.() : undefined
+    );
   };
-  return { name, weight, act, mend: async () => await (end?.() ?? running) };
+  return { name, weight, act, heal: async () => await (end?.() ?? running) };
 }
 
 /** Adds a peer on another store, then removes an old one, so that a majority remains. */
@@ -144,6 +150,6 @@ async function movePeer({ cluster, random }: Simulation): Promise<void> {
   const has = new Set(region.peers.map(({ storeId }) => storeId));
   const others = cluster.stores().filter(({ id, isRunning }) => isRunning && !has.has(id));
   if (others.length === 0) return;
-  await cluster.addPeer(region.id, random.pick(others).id).catch(ignoreRefusal);
-  await cluster.removePeer(region.id, random.pick([...has])).catch(ignoreRefusal);
+  await cluster.addPeer(region.id, random.pick(others).id).catch(ignoreRejection);
+  await cluster.removePeer(region.id, random.pick([...has])).catch(ignoreRejection);
 }

@@ -2,23 +2,26 @@
 // Runs scenarios in isolated worker threads.
 
 import type { Scenario } from "./scenario.ts";
-import type { Order, Told } from "./worker.ts";
+import type { WorkerRequest, WorkerResponse } from "./worker.ts";
 
 /** Runs one scenario at a time. */
 export class Thread {
   #worker: Worker | undefined;
 
-  play(scenario: Scenario, { hasStacks = false }: Partial<Pick<Order, "hasStacks">> = {}): Promise<Told> {
+  runScenario(
+    scenario: Scenario,
+    { hasStacks = false }: Partial<Pick<WorkerRequest, "hasStacks">> = {},
+  ): Promise<WorkerResponse> {
     const worker = this.#worker ??= new Worker(new URL("./worker.ts", import.meta.url), { type: "module" });
     return new Promise((resolve) => {
-      worker.onmessage = ({ data }: MessageEvent<Told>) => resolve(data);
+      worker.onmessage = ({ data }: MessageEvent<WorkerResponse>) => resolve(data);
       // An uncaught error ends the worker, so the next scenario starts a new one.
       worker.onerror = (event) => {
         event.preventDefault();
         this.end();
         resolve({ error: event.message });
       };
-      worker.postMessage({ scenario, hasStacks } satisfies Order);
+      worker.postMessage({ scenario, hasStacks } satisfies WorkerRequest);
     });
   }
 
@@ -29,14 +32,14 @@ export class Thread {
 }
 
 /** Runs scenarios on `jobs` threads and reports the results sequentially, in input order. */
-export async function playAll(
+export async function runAll(
   scenarios: Iterator<Scenario>,
   { jobs, report }: {
     readonly jobs: number;
-    readonly report: (scenario: Scenario, told: Told) => Promise<void>;
+    readonly report: (scenario: Scenario, response: WorkerResponse) => Promise<void>;
   },
 ): Promise<void> {
-  const early = new Map<number, readonly [Scenario, Told]>();
+  const early = new Map<number, readonly [Scenario, WorkerResponse]>();
   let [taken, reported] = [0, 0];
   let reporting = Promise.resolve();
   const work = async (): Promise<void> => {
@@ -44,12 +47,12 @@ export async function playAll(
     try {
       for (let next = scenarios.next(); next.done !== true; next = scenarios.next()) {
         const { value } = next;
-        const place = taken++;
-        early.set(place, [value, await thread.play(value)]);
+        const index = taken++;
+        early.set(index, [value, await thread.runScenario(value)]);
         for (let one = early.get(reported); one !== undefined; one = early.get(reported)) {
-          const [scenario, told] = one;
+          const [scenario, response] = one;
           early.delete(reported++);
-          reporting = reporting.then(() => report(scenario, told));
+          reporting = reporting.then(() => report(scenario, response));
         }
       }
     } finally {
