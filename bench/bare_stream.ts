@@ -25,7 +25,7 @@ const CONTEXT: Uint8Array = encodeRegionContext({
   peer: { id: 5n, storeId: 1n, role: "voter" },
 });
 
-interface Waiting extends BatchItem {
+interface PendingCall extends BatchItem {
   readonly command: Descriptor<unknown, unknown>;
   readonly resolve: (reply: unknown) => void;
   readonly reject: (error: unknown) => void;
@@ -36,9 +36,9 @@ export class BareStream {
   readonly #transport: Http2Transport;
   readonly #stream: WireStream;
   readonly #writer = new Writer(64 * 1024);
-  readonly #answers = new BatchResponses();
-  readonly #sent: Waiting[][] = [];
-  #queue: Waiting[] = [];
+  readonly #responses = new BatchResponses();
+  readonly #sent: PendingCall[][] = [];
+  #queue: PendingCall[] = [];
   #assembled: Uint8Array | undefined;
   #lastId = 0;
 
@@ -46,7 +46,7 @@ export class BareStream {
     this.#transport = transport;
     const deadline = Deadline.never(systemClock);
     this.#stream = transport.stream({ address, kind: "store" }, BATCH_COMMANDS_PATH, {
-      onMessage: (message) => this.#answer(message),
+      onMessage: (message) => this.#onMessage(message),
       allocate: (size) => this.#assembled = takeBuffer(size),
       onClose: (status) => {
         const error = new Error(`the stream ended: ${status.message}`);
@@ -86,13 +86,13 @@ export class BareStream {
     }
   }
 
-  #answer(message: Uint8Array): void {
-    const answers = this.#answers;
+  #onMessage(message: Uint8Array): void {
+    const responses = this.#responses;
     const reader = new Reader(message);
-    answers.read(reader);
+    responses.read(reader);
     this.#sent.shift()?.forEach(({ command, resolve }, index) => {
-      reader.pos = answers.starts[index] ?? 0;
-      reader.end = answers.ends[index] ?? 0;
+      reader.pos = responses.starts[index] ?? 0;
+      reader.end = responses.ends[index] ?? 0;
       reader.tag();
       reader.enter();
       resolve(command.decodeFrom?.(reader));

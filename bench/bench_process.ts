@@ -7,7 +7,7 @@ const SERVER_CPU = "1";
 const CLIENT_CPU = "0";
 
 /** Timeout for a phase, in addition to its duration. */
-const PATIENCE_MS = 30_000;
+const TIMEOUT_MS = 30_000;
 
 export interface BenchServer {
   readonly address: string;
@@ -58,31 +58,31 @@ export class BenchProcess {
 
   async run({ operation, callers, seconds, rate }: Phase): Promise<Result> {
     const line = `${operation} ${callers} ${seconds} ${rate}`;
-    return await this.ask<Result>(line, seconds * 2_000 + PATIENCE_MS);
+    return await this.request<Result>(line, seconds * 2_000 + TIMEOUT_MS);
   }
 
   /** Sends a line and parses the JSON response. Kills the process on timeout. */
-  async ask<T>(line: string, patienceMs = PATIENCE_MS): Promise<T> {
+  async request<T>(line: string, timeoutMs = TIMEOUT_MS): Promise<T> {
     await this.#input.write(new TextEncoder().encode(`${line}\n`));
-    const late = setTimeout(() => this.#child.kill("SIGKILL"), patienceMs);
+    const timer = setTimeout(() => this.#child.kill("SIGKILL"), timeoutMs);
     try {
       const { value } = await this.#lines.read();
       if (value === undefined) throw new Error(`Cannot measure "${line}": ${this.name} ended`);
       return JSON.parse(value) as T;
     } finally {
-      clearTimeout(late);
+      clearTimeout(timer);
     }
   }
 
   /** Stops the process by closing its stdin. */
   async close(): Promise<void> {
-    const late = setTimeout(() => this.#child.kill("SIGKILL"), PATIENCE_MS);
+    const timer = setTimeout(() => this.#child.kill("SIGKILL"), TIMEOUT_MS);
     try {
       await this.#input.close().catch(() => undefined);
       await this.#lines.cancel();
       await this.#child.status;
     } finally {
-      clearTimeout(late);
+      clearTimeout(timer);
     }
   }
 }

@@ -39,7 +39,7 @@ const client = await clock.run(connect(cluster, { timeoutMs: 60_000 }));
 const sleep = (ms: number): Promise<void> => new Promise((resolve) => void clock.timer(ms, resolve));
 
 let written = 0;
-let told = 0;
+let delivered = 0;
 const delays: number[] = [];
 const stop = new AbortController();
 
@@ -52,7 +52,7 @@ async function follow(): Promise<void> {
     for await (
       const { kind, ts, changes } of client.changes({ prefix: "k" }, { since, signal, historyTtlMs: 5_000 })
     ) {
-      told += changes.length;
+      delivered += changes.length;
       if (kind === "transaction") delays.push(clock.wallNow() - physicalMsOf(ts));
     }
   } catch (error) {
@@ -83,7 +83,7 @@ async function write(): Promise<void> {
     const spent = Math.round((performance.now() - startedAt) / 1000);
     const delay = `${at(0.5)} ms median, ${at(1)} ms at most`;
     console.log(
-      `${second} s: ${told} of ${written} changes delivered, ${delay}; heap ${heap} MB; took ${spent} s`,
+      `${second} s: ${delivered} of ${written} changes delivered, ${delay}; heap ${heap} MB; took ${spent} s`,
     );
     delays.length = 0;
   }
@@ -94,4 +94,4 @@ async function write(): Promise<void> {
 await clock.run(write(), Infinity);
 await clock.run(client.close());
 await clock.run(cluster.close());
-if (told !== written) process.exitCode = 1;
+if (delivered !== written) process.exitCode = 1;

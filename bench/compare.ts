@@ -11,7 +11,7 @@ import { build } from "rolldown";
 import options from "../tools/pack/bundle.ts";
 
 /** A client program. Its last argument is the address of PD. */
-export interface Contender {
+export interface BenchClient {
   /** The column of its results. This client's are `public`, `bare`, `contract` and `before`, once per runtime. */
   readonly name: string;
   readonly program: string;
@@ -19,7 +19,7 @@ export interface Contender {
   readonly env?: Readonly<Record<string, string>>;
 }
 
-export interface ContenderOptions {
+export interface BenchClientOptions {
   readonly go: string;
   readonly runtimes: readonly RuntimeName[];
   readonly hasRust: boolean;
@@ -46,9 +46,9 @@ export interface Measured {
 }
 
 /** Builds the clients. The first is client-go. */
-export async function buildContenders(options: ContenderOptions): Promise<Contender[]> {
+export async function buildClients(options: BenchClientOptions): Promise<BenchClient[]> {
   const goArgs = ["load", "--operation", "-", "--pd"];
-  const all: Contender[] = [{
+  const all: BenchClient[] = [{
     name: "client-go",
     program: options.go,
     args: goArgs,
@@ -77,7 +77,7 @@ export async function buildContenders(options: ContenderOptions): Promise<Conten
 export async function compare(
   workload: Workload,
   { contenders, pd, schedule }: {
-    readonly contenders: readonly Contender[];
+    readonly contenders: readonly BenchClient[];
     readonly pd: string;
     readonly schedule: Schedule;
   },
@@ -91,14 +91,14 @@ export async function compare(
     );
   const results: Result[] = [];
   try {
-    const asked = { operation, callers, seconds: schedule.seconds, rate: 0 };
+    const basePhase = { operation, callers, seconds: schedule.seconds, rate: 0 };
     const fixedRate = schedule.rate === "half" ? 0 : schedule.rate;
     // In rounds too: a V8 process that idles while the others warm up discards its optimized code.
     for (let spent = 0; spent < schedule.warmUpSeconds; spent += schedule.seconds) {
-      for (const client of clients) await client.run({ ...asked, rate: fixedRate });
+      for (const client of clients) await client.run({ ...basePhase, rate: fixedRate });
     }
-    const peak = schedule.rate === "half" ? await clients[0]?.run(asked) : undefined;
-    const phase = { ...asked, rate: peak === undefined ? fixedRate : peak.opsPerSecond / 2 };
+    const peak = schedule.rate === "half" ? await clients[0]?.run(basePhase) : undefined;
+    const phase = { ...basePhase, rate: peak === undefined ? fixedRate : peak.opsPerSecond / 2 };
     for (let round = 0; round < schedule.rounds; round++) {
       for (const client of clients) results.push({ ...await client.run(phase), client: client.name });
     }

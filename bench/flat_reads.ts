@@ -30,7 +30,7 @@ export async function flatScan(session: Session, from: Uint8Array, rows: number)
   const operation = operationOf(session);
   const region = regions.peek(start) ?? await regions.locate(start, operation);
   const request = sender.request(SCAN_RAW_ENTRIES, { startKey: start, endKey: end, limit });
-  const { kvs } = await ask(session, region, request, operation);
+  const { kvs } = await sendToLeader(session, region, request, operation);
   if (kvs.some(({ error }) => error !== undefined)) throw new Error("The scan failed");
   return ROOT_CODING.decodeEntries(kvs);
 }
@@ -49,7 +49,7 @@ export async function flatBatchGet(
   const region = regions.peek(keys[0] ?? EMPTY) ?? await regions.locate(keys[0] ?? EMPTY, operation);
   if (!keys.every((key) => region.contains(key))) throw new Error("The floor needs a single region");
   const request = sender.request(COMMANDS.KvBatchGet, { keys, version: ts });
-  const { pairs } = await ask(session, region, request, operation);
+  const { pairs } = await sendToLeader(session, region, request, operation);
   for (const pair of pairs) found.set(pair.key, pair);
   const checking = parts.safePoint.check(ts, operation);
   if (checking !== undefined) await checking;
@@ -61,13 +61,15 @@ function operationOf({ settings: { environment, timeoutMs } }: Session): Operati
   return new Operation("floor", { deadline: Deadline.after(environment.clock, timeoutMs), environment });
 }
 
-function ask<I, O>(
+function sendToLeader<I, O>(
   { routing: { sender } }: Session,
   region: Region,
   request: RegionRequest<I, O>,
   operation: Operation,
 ): Promise<O> {
-  const answer = sender instanceof RegionSender ? sender.sendToLeader(region, request, operation) : undefined;
-  if (answer === undefined) throw new Error("The floor needs a reachable leader");
-  return answer;
+  const response = sender instanceof RegionSender
+    ? sender.sendToLeader(region, request, operation)
+    : undefined;
+  if (response === undefined) throw new Error("The floor needs a reachable leader");
+  return response;
 }

@@ -33,7 +33,7 @@ export interface Phase {
 }
 
 /** One operation; `iteration` selects the keys. */
-export type Call = (turn: number) => Promise<unknown>;
+export type Call = (iteration: number) => Promise<unknown>;
 
 export const KEY_COUNT = 16_384;
 export const BATCH_GET_KEYS = 16;
@@ -59,9 +59,9 @@ export function mixOf(calls: Readonly<Record<string, Call>>, operation: string):
   const first = calls[name];
   if (share === undefined || first === undefined) return undefined;
   const others = names.flatMap((other) => calls[other] ?? []);
-  return async (turn) => {
+  return async (iteration) => {
     // Multiplying by a prime interleaves the operations of each caller.
-    for (const call of turn * 37 % 100 < share ? [first] : others) await call(turn);
+    for (const call of iteration * 37 % 100 < share ? [first] : others) await call(iteration);
   };
 }
 
@@ -129,14 +129,14 @@ interface Counted {
 async function runPhase(call: Call, { callers, seconds, rate }: Phase): Promise<Counted> {
   const samples: number[] = [];
   let operations = 0;
-  let isOver = false;
-  const timer = setTimeout(() => isOver = true, seconds * 1000);
+  let isDone = false;
+  const timer = setTimeout(() => isDone = true, seconds * 1000);
   const intervalMs = rate === 0 ? 0 : callers * 1000 / rate;
   const alarms = new Alarms();
   const caller = async (first: number): Promise<void> => {
     let calls = 0;
     let dueAt = performance.now() + intervalMs * Math.random();
-    for (; !isOver; calls++) {
+    for (; !isDone; calls++) {
       if (intervalMs > 0) {
         if (dueAt > performance.now()) await alarms.at(dueAt);
         // Measured from the scheduled start, to avoid coordinated omission. Timers may fire early.

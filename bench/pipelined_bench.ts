@@ -21,7 +21,7 @@ const { values: options } = parseArgs({
 });
 const MIB = 2 ** 20;
 const count = Number(options.keys);
-const mostBytes = Number(options.most) * MIB;
+const maxBytes = Number(options.most) * MIB;
 const value = new Uint8Array(16).fill(7);
 
 const client = await connect(options.pd);
@@ -33,11 +33,11 @@ const txn = await client.begin({ pipelined: true, timeoutMs: 3_600_000 });
 for (let id = 0; id < count; id++) {
   txn.put(`reading/${String(id).padStart(12, "0")}`, value);
   await txn.ready();
-  if (id % 10_000 === 0) look();
+  if (id % 10_000 === 0) sampleRss();
 }
-look();
+sampleRss();
 await txn.commit();
-look();
+sampleRss();
 const { user, system } = process.cpuUsage(cpu);
 console.log(JSON.stringify({
   runtime: runtimeName(),
@@ -49,9 +49,9 @@ console.log(JSON.stringify({
 }));
 await client.close();
 
-function look(): void {
+function sampleRss(): void {
   peakBytes = Math.max(peakBytes, process.memoryUsage.rss());
-  if (peakBytes <= mostBytes) return;
+  if (peakBytes <= maxBytes) return;
   console.error(`Memory limit exceeded: RSS is ${Math.round(peakBytes / MIB)} MiB`);
   process.exit(1);
 }

@@ -40,12 +40,12 @@ interface Subject {
 
 const keys = benchKeys();
 
-function key(turn: number): Uint8Array {
-  return keys[turn % KEY_COUNT] ?? VALUE;
+function key(iteration: number): Uint8Array {
+  return keys[iteration % KEY_COUNT] ?? VALUE;
 }
 
-function someKeys(turn: number): Uint8Array[] {
-  const from = turn * BATCH_GET_KEYS % (KEY_COUNT - BATCH_GET_KEYS);
+function batchKeys(iteration: number): Uint8Array[] {
+  const from = iteration * BATCH_GET_KEYS % (KEY_COUNT - BATCH_GET_KEYS);
   return keys.slice(from, from + BATCH_GET_KEYS);
 }
 
@@ -53,13 +53,13 @@ async function publicClient(pd: string, transport: ConnectOptions["transport"]):
   const client = await connect(pd, { dataMode: "mixed", transport });
   const { raw } = client;
   const calls: Readonly<Record<string, Call>> = {
-    get: (turn) => raw.get(key(turn)),
-    put: (turn) => raw.put(key(turn), VALUE),
-    batchGet: (turn) => raw.batchGet(someKeys(turn)),
-    scan: (turn) => raw.scan({ start: key(turn) }, { limit: SCAN_ROWS }).toArray(),
-    firstGet: async (turn) => {
+    get: (iteration) => raw.get(key(iteration)),
+    put: (iteration) => raw.put(key(iteration), VALUE),
+    batchGet: (iteration) => raw.batchGet(batchKeys(iteration)),
+    scan: (iteration) => raw.scan({ start: key(iteration) }, { limit: SCAN_ROWS }).toArray(),
+    firstGet: async (iteration) => {
       const fresh = await connect(pd, { transport });
-      await fresh.raw.get(key(turn)).finally(() => fresh.close());
+      await fresh.raw.get(key(iteration)).finally(() => fresh.close());
     },
   };
   return {
@@ -76,10 +76,11 @@ async function publicClient(pd: string, transport: ConnectOptions["transport"]):
 async function bareStream(store: string): Promise<Subject> {
   const stream = await BareStream.open(store);
   const calls: Readonly<Record<string, Call>> = {
-    get: (turn) => stream.call(COMMANDS.RawGet, { key: key(turn) }),
-    put: (turn) => stream.call(COMMANDS.RawPut, { key: key(turn), value: VALUE }),
-    scan: (turn) => stream.call(SCAN_RAW_ENTRIES, { startKey: key(turn), limit: SCAN_ROWS }),
-    snapshotBatchGet: (turn) => stream.call(COMMANDS.KvBatchGet, { keys: someKeys(turn), version: 1n }),
+    get: (iteration) => stream.call(COMMANDS.RawGet, { key: key(iteration) }),
+    put: (iteration) => stream.call(COMMANDS.RawPut, { key: key(iteration), value: VALUE }),
+    scan: (iteration) => stream.call(SCAN_RAW_ENTRIES, { startKey: key(iteration), limit: SCAN_ROWS }),
+    snapshotBatchGet: (iteration) =>
+      stream.call(COMMANDS.KvBatchGet, { keys: batchKeys(iteration), version: 1n }),
   };
   return {
     call: (operation) => calls[operation] ?? unknownOperation(operation),
@@ -91,8 +92,8 @@ async function contractFloor(pd: string): Promise<Subject> {
   const parts = await connectWith(pd, { dataMode: "mixed" }, { resolve: resolveSettings, assemble });
   const ts = await parts.pd().timestamp();
   const calls: Readonly<Record<string, Call>> = {
-    scan: (turn) => flatScan(parts.session, key(turn), SCAN_ROWS),
-    snapshotBatchGet: (turn) => flatBatchGet(parts.txn(), ts, someKeys(turn)),
+    scan: (iteration) => flatScan(parts.session, key(iteration), SCAN_ROWS),
+    snapshotBatchGet: (iteration) => flatBatchGet(parts.txn(), ts, batchKeys(iteration)),
   };
   return {
     call: (operation) => calls[operation] ?? unknownOperation(operation),

@@ -48,19 +48,19 @@ cache.close();
 
 function filledCache(): RegionCache {
   const settings = { regionCacheBytes: Infinity, regionCacheTtlMs: 600_000, pdTimeoutMs: 3_000 };
-  const nothing = (): never => {
+  const unexpected = (): never => {
     throw new Error("Unexpected request to PD");
   };
   const loader = new RegionLoader({
     meta: {
-      regionByKey: nothing,
-      regionsByKeys: nothing,
-      previousRegion: nothing,
-      batchScanRegions: nothing,
-      store: nothing,
-      stores: nothing,
+      regionByKey: unexpected,
+      regionsByKeys: unexpected,
+      previousRegion: unexpected,
+      batchScanRegions: unexpected,
+      store: unexpected,
+      stores: unexpected,
     },
-    stores: { peek: () => undefined, resolveMany: nothing },
+    stores: { peek: () => undefined, resolveMany: unexpected },
     environment: systemEnvironment,
     settings,
     observe: () => {},
@@ -81,8 +81,8 @@ function regionAt(index: number): Region {
     id: BigInt(index * 4 + 3_000_000),
     confVer: 5n,
     version: BigInt(index % 100 + 1),
-    start: index === 0 ? new Uint8Array(0) : border(index),
-    end: index === count - 1 ? new Uint8Array(0) : border(index + 1),
+    start: index === 0 ? new Uint8Array(0) : boundaryKey(index),
+    end: index === count - 1 ? new Uint8Array(0) : boundaryKey(index + 1),
     peers,
     leader: peers[0],
     downPeers: [],
@@ -95,7 +95,7 @@ function regionAt(index: number): Region {
 }
 
 /** Returns a region's start key as a new array, as when it is decoded from PD's response. */
-function border(index: number): Uint8Array {
+function boundaryKey(index: number): Uint8Array {
   const key = new Uint8Array(KEY_BYTES);
   new DataView(key.buffer).setUint32(KEY_BYTES - 8, index);
   // Bun allocates an array's ArrayBuffer on first access to `buffer`. Real keys have none, so return a copy.
@@ -104,7 +104,7 @@ function border(index: number): Uint8Array {
 
 function lookups(cache: RegionCache): { readonly perSecond: number; readonly found: number } {
   const random = new SeededRandom(1);
-  const keys = Array.from({ length: PROBES }, () => border(random.int(count)));
+  const keys = Array.from({ length: PROBES }, () => boundaryKey(random.int(count)));
   let found = 0;
   const run = (times: number): void => {
     for (let i = 0; i < times; i++) if (cache.peek(keys[i % PROBES] ?? EMPTY) !== undefined) found++;

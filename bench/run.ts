@@ -7,7 +7,7 @@ import { goProgram } from "../tools/native_programs.ts";
 import type { RuntimeName } from "../tools/runtimes.ts";
 import { type BenchServer, startServer } from "./bench_process.ts";
 import { runBuffers } from "./buffer_run.ts";
-import { buildContenders, compare, type Measured, type Schedule } from "./compare.ts";
+import { buildClients, compare, type Measured, type Schedule } from "./compare.ts";
 import { runPipelined } from "./pipelined_run.ts";
 import {
   briefTable,
@@ -170,7 +170,7 @@ if (options.turns) {
   Deno.exit(0);
 }
 
-const contenders = await buildContenders({
+const contenders = await buildClients({
   go: goPath,
   runtimes,
   hasRust: !options.quick && !options["no-rust"],

@@ -79,15 +79,15 @@ async function run(client: Client): Promise<void> {
 /** Runs a step, and prints its wall time, CPU time, and peak and final heap. */
 async function step(name: string, work: () => Promise<unknown>): Promise<void> {
   let peak = 0;
-  const look = (): number => peak = Math.max(peak, process.memoryUsage().heapUsed);
-  const timer = setInterval(look, 20);
+  const sampleHeap = (): number => peak = Math.max(peak, process.memoryUsage().heapUsed);
+  const timer = setInterval(sampleHeap, 20);
   const before = process.cpuUsage();
   const beganAt = performance.now();
   const result = await work();
   const ms = performance.now() - beganAt;
   const { user, system } = process.cpuUsage(before);
   clearInterval(timer);
-  look();
+  sampleHeap();
   collectGarbage();
   const { heapUsed, rss } = process.memoryUsage();
   const mib = (bytes: number): string => `${Math.round(bytes / 2 ** 20)} MiB`;

@@ -13,7 +13,7 @@ import { fault, Playground } from "../src/playground/mod.ts";
 import { SeededRandom } from "../src/testing/mod.ts";
 import { runtimeName } from "./load.ts";
 import { growthOf, type Resources, resources } from "./resources.ts";
-import { Tally, Writer } from "./soak_writer.ts";
+import { SoakStats, Writer } from "./soak_writer.ts";
 
 const WRITERS = 16;
 const TIMEOUT_MS = 8_000;
@@ -34,7 +34,7 @@ async function pause(ms: number): Promise<void> {
 async function chaos(cluster: Playground, random: SeededRandom, endsAt: number): Promise<number> {
   const anyKey = (): string => `w${String.fromCharCode(97 + random.int(26))}/${random.int(20)}`;
   const anyStore = (): bigint => random.pick(cluster.stores()).id;
-  const acts: readonly (() => Promise<unknown> | unknown)[] = [
+  const faults: readonly (() => Promise<unknown> | unknown)[] = [
     () => cluster.split(anyKey()),
     () => cluster.moveLeader(anyKey()),
     () => cluster.moveLeader(anyKey()),
@@ -55,7 +55,7 @@ async function chaos(cluster: Playground, random: SeededRandom, endsAt: number):
   while (Date.now() < endsAt) {
     await pause(50 + random.int(250));
     try {
-      await random.pick(acts)();
+      await random.pick(faults)();
       done++;
     } catch {
       // Some faults do not apply to the current state, such as a split at an existing boundary.
@@ -75,8 +75,8 @@ async function main(): Promise<number> {
   });
   const seed = Number(values.seed);
   const runMs = Math.min(Number(values.seconds) * 1_000, LONGEST_MS);
-  const tally = new Tally();
-  process.on("unhandledRejection", (error) => tally.accuse(`unhandled rejection: ${error}`));
+  const tally = new SoakStats();
+  process.on("unhandledRejection", (error) => tally.recordViolation(`unhandled rejection: ${error}`));
   const cluster = await Playground.start({ stores: 3, apiVersion: "v2", pdMembers: 3, ports: {} });
   const client = await connect(cluster.pdAddresses, {
     apiVersion: 2,
@@ -84,7 +84,7 @@ async function main(): Promise<number> {
     timeoutMs: TIMEOUT_MS,
   });
   const { signal } = new AbortController();
-  const scene = { client, tally, signal };
+  const context = { client, tally, signal };
   const endsAt = Date.now() + runMs;
   const checkpoints: Resources[] = [];
   const watch = async (): Promise<void> => {
@@ -92,26 +92,26 @@ async function main(): Promise<number> {
       await pause(Math.max(0, endsAt - runMs * (1 - i / CHECKPOINTS) - Date.now()));
       // The playground's old MVCC versions would otherwise look like a leak in the client.
       await client.gc({ keepMs: KEPT_MS }, { waitMs: 0 }).catch(() => {});
-      const held = await resources();
-      checkpoints.push(held);
-      console.log(JSON.stringify({ operations: tally.operations, ...held }));
+      const sample = await resources();
+      checkpoints.push(sample);
+      console.log(JSON.stringify({ operations: tally.operations, ...sample }));
     }
   };
   try {
     const writers = Array.from(
       { length: WRITERS },
-      (_, id) => new Writer(scene, id, new SeededRandom(seed * 1_000 + id)),
+      (_, id) => new Writer(context, id, new SeededRandom(seed * 1_000 + id)),
     );
-    const [acts] = await Promise.all([
+    const [faults] = await Promise.all([
       chaos(cluster, new SeededRandom(seed), endsAt - QUIET_MS),
       watch(),
       ...writers.map((writer) => writer.run(endsAt)),
     ]);
     const listeners = listenersOf(signal);
-    if (listeners > 0) tally.accuse(`${listeners} calls still listen to their signal`);
+    if (listeners > 0) tally.recordViolation(`${listeners} calls still listen to their signal`);
     const growth = growthOf(checkpoints.slice(WARM_CHECKPOINTS));
-    if (growth !== undefined) tally.accuse(growth);
-    console.log(JSON.stringify({ runtime: runtimeName(), seed, acts, ...tally }));
+    if (growth !== undefined) tally.recordViolation(growth);
+    console.log(JSON.stringify({ runtime: runtimeName(), seed, acts: faults, ...tally }));
   } finally {
     await client.close();
     await cluster.close();

@@ -14,30 +14,30 @@ const EXPECTED: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
 ]);
 
 /** Counters over all writers. */
-export class Tally {
+export class SoakStats {
   operations = 0;
   wrong = 0;
   longestMs = 0;
   readonly errors: Record<string, number> = {};
 
   /** Records a result that violates the model. */
-  accuse(what: string): void {
+  recordViolation(what: string): void {
     this.wrong++;
     console.error(`WRONG ${what}`);
   }
 
   /** Counts an error, and records a violation if it is unexpected. */
-  take(error: unknown, wasGivenUp: boolean): void {
+  recordError(error: unknown, wasAborted: boolean): void {
     const name = TikvError.is(error) ? error.kind : error instanceof Error ? error.name : String(error);
     this.errors[name] = (this.errors[name] ?? 0) + 1;
-    const isExpected = TikvError.is(error) ? EXPECTED.has(error.kind) : wasGivenUp;
-    if (!isExpected) this.accuse(String(error));
+    const isExpected = TikvError.is(error) ? EXPECTED.has(error.kind) : wasAborted;
+    if (!isExpected) this.recordViolation(String(error));
   }
 }
 
-export interface SoakScene {
+export interface SoakContext {
   readonly client: Client;
-  readonly tally: Tally;
+  readonly tally: SoakStats;
   /** Passed to every call, like a service's shutdown signal. */
   readonly signal: AbortSignal;
 }
@@ -46,31 +46,31 @@ type Values = Set<string | undefined>;
 
 /** Tracks the possible values of each of its keys; a failed write adds one. */
 export class Writer {
-  readonly #scene: SoakScene;
+  readonly #context: SoakContext;
   readonly #random: SeededRandom;
   readonly #id: number;
   readonly #raw = new Map<string, Values>();
   readonly #txn = new Map<string, Values>();
   #writes = 0;
 
-  constructor(scene: SoakScene, id: number, random: SeededRandom) {
-    this.#scene = scene;
+  constructor(context: SoakContext, id: number, random: SeededRandom) {
+    this.#context = context;
     this.#id = id;
     this.#random = random;
   }
 
   async run(endsAt: number): Promise<void> {
-    const { tally, signal } = this.#scene;
+    const { tally, signal } = this.#context;
     while (Date.now() < endsAt) {
       const started = Date.now();
       // Some calls are aborted early.
-      const isImpatient = this.#random.int(20) === 0;
-      const own = isImpatient ? AbortSignal.any([signal, AbortSignal.timeout(this.#random.int(10))]) : signal;
+      const abortsEarly = this.#random.int(20) === 0;
+      const own = abortsEarly ? AbortSignal.any([signal, AbortSignal.timeout(this.#random.int(10))]) : signal;
       try {
         await this.#step(own);
         tally.operations++;
       } catch (error) {
-        tally.take(error, isImpatient);
+        tally.recordError(error, abortsEarly);
       }
       tally.longestMs = Math.max(tally.longestMs, Date.now() - started);
     }
@@ -97,43 +97,43 @@ export class Writer {
   }
 
   async #get(key: string, signal: AbortSignal): Promise<void> {
-    this.#learn(this.#raw, key, await this.#scene.client.raw.get(key, { signal }));
+    this.#check(this.#raw, key, await this.#context.client.raw.get(key, { signal }));
   }
 
   async #put(key: string, signal: AbortSignal): Promise<void> {
     const value = this.#next();
-    mayHold(this.#raw, key).add(value);
-    await this.#scene.client.raw.put(key, value, { signal });
+    possibleValues(this.#raw, key).add(value);
+    await this.#context.client.raw.put(key, value, { signal });
     this.#raw.set(key, new Set([value]));
   }
 
   async #delete(key: string, signal: AbortSignal): Promise<void> {
-    mayHold(this.#raw, key).add(undefined);
-    await this.#scene.client.raw.delete(key, { signal });
+    possibleValues(this.#raw, key).add(undefined);
+    await this.#context.client.raw.delete(key, { signal });
     this.#raw.set(key, new Set([undefined]));
   }
 
   async #swap(key: string, signal: AbortSignal): Promise<void> {
-    const held = mayHold(this.#raw, key);
-    if (held.size !== 1) return; // the current value is ambiguous
-    const [before] = held;
+    const possible = possibleValues(this.#raw, key);
+    if (possible.size !== 1) return; // the current value is ambiguous
+    const [before] = possible;
     const value = this.#next();
-    held.add(value);
+    possible.add(value);
     const swap = { expect: before ?? null, value };
-    const { swapped } = await this.#scene.client.raw.atomic().compareAndSwap(key, swap, { signal });
-    if (!swapped) this.#scene.tally.accuse(`compareAndSwap("${key}") did not find ${before}`);
+    const { swapped } = await this.#context.client.raw.atomic().compareAndSwap(key, swap, { signal });
+    if (!swapped) this.#context.tally.recordViolation(`compareAndSwap("${key}") did not find ${before}`);
     this.#raw.set(key, new Set([value]));
   }
 
   async #scan(prefix: string, signal: AbortSignal): Promise<void> {
     const seen = new Map<string, string | undefined>();
     const options = { batchSize: 7, reverse: this.#random.int(2) === 0, signal };
-    for await (const { key, value } of this.#scene.client.raw.scan({ prefix }, options)) {
+    for await (const { key, value } of this.#context.client.raw.scan({ prefix }, options)) {
       seen.set(textOf(key) ?? "", textOf(value));
     }
-    for (const [key, held] of this.#raw) {
-      if (key.startsWith(prefix) && !held.has(seen.get(key))) {
-        this.#scene.tally.accuse(`scan() has ${seen.get(key)} at "${key}"`);
+    for (const [key, possible] of this.#raw) {
+      if (key.startsWith(prefix) && !possible.has(seen.get(key))) {
+        this.#context.tally.recordViolation(`scan() has ${seen.get(key)} at "${key}"`);
       }
     }
   }
@@ -141,13 +141,15 @@ export class Writer {
   /** Writes the same value to two keys, which are usually in different regions. */
   async #transact(signal: AbortSignal): Promise<void> {
     const name = `${this.#id}/${this.#random.int(20)}`;
-    const held = mayHold(this.#txn, name);
+    const possible = possibleValues(this.#txn, name);
     const value = this.#next();
-    const before = new Set(held);
-    held.add(value);
-    await this.#scene.client.transaction(async (txn) => {
+    const before = new Set(possible);
+    possible.add(value);
+    await this.#context.client.transaction(async (txn) => {
       const found = textOf(await txn.get(`a/${name}`));
-      if (!before.has(found)) this.#scene.tally.accuse(`a transaction reads ${found} at "a/${name}"`);
+      if (!before.has(found)) {
+        this.#context.tally.recordViolation(`a transaction reads ${found} at "a/${name}"`);
+      }
       txn.put(`a/${name}`, value);
       txn.put(`z/${name}`, value);
     }, { mode: this.#random.int(2) === 0 ? "optimistic" : "pessimistic", signal });
@@ -156,20 +158,22 @@ export class Writer {
 
   async #read(signal: AbortSignal): Promise<void> {
     const name = `${this.#id}/${this.#random.int(20)}`;
-    const snapshot = await this.#scene.client.snapshot({ signal });
+    const snapshot = await this.#context.client.snapshot({ signal });
     const found = await snapshot.batchGet([`a/${name}`, `z/${name}`], { signal });
     const [first, second] = [textOf(found.get(`a/${name}`)), textOf(found.get(`z/${name}`))];
-    if (first !== second) this.#scene.tally.accuse(`a snapshot has ${first} and ${second} of "${name}"`);
-    this.#learn(this.#txn, name, found.get(`a/${name}`));
+    if (first !== second) {
+      this.#context.tally.recordViolation(`a snapshot has ${first} and ${second} of "${name}"`);
+    }
+    this.#check(this.#txn, name, found.get(`a/${name}`));
   }
 
-  #learn(model: Map<string, Values>, key: string, found: Uint8Array | undefined): void {
+  #check(model: Map<string, Values>, key: string, found: Uint8Array | undefined): void {
     const value = textOf(found);
-    if (!mayHold(model, key).has(value)) this.#scene.tally.accuse(`"${key}" has ${value}`);
+    if (!possibleValues(model, key).has(value)) this.#context.tally.recordViolation(`"${key}" has ${value}`);
   }
 }
 
-function mayHold(model: Map<string, Values>, key: string): Values {
+function possibleValues(model: Map<string, Values>, key: string): Values {
   const found = model.get(key) ?? new Set([undefined]);
   model.set(key, found);
   return found;

@@ -8,7 +8,7 @@ import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
 import type { Client, connect as Connect } from "../mod.ts";
 
-export interface TurnsResult {
+export interface DelayResult {
   /** The longest delay of a concurrent timer. */
   readonly longestMs: number;
   /** The most CPU time between two timer ticks, which other processes do not affect. */
@@ -49,12 +49,12 @@ async function commit(
   for (const [index, key] of keys.entries()) {
     txn.put(key, VALUE);
     // Yield in the caller's own loop, so that only the commit's delay is measured.
-    if (index % 1_000 === 0) await turn();
+    if (index % 1_000 === 0) await yieldToEventLoop();
   }
   await txn.commit();
 }
 
-function turn(): Promise<void> {
+function yieldToEventLoop(): Promise<void> {
   return new Promise((resolve) => {
     setTimeout(resolve, 0);
   });
@@ -65,7 +65,7 @@ function cpuMs(): number {
   return (user + system) / 1000;
 }
 
-async function measure(client: Client, operation: string, count: number): Promise<TurnsResult> {
+async function measure(client: Client, operation: string, count: number): Promise<DelayResult> {
   const encoder = new TextEncoder();
   const keys = Array.from(
     { length: count },
@@ -74,18 +74,18 @@ async function measure(client: Client, operation: string, count: number): Promis
   const load = LOADS[operation];
   if (load === undefined) throw new RangeError(`Cannot run the load: no operation "${operation}"`);
   const call = load(client, keys);
-  await turn();
+  await yieldToEventLoop();
   // Two runs, because the timer of the first adds CPU time.
-  return { ...await watched(call), ...await timed(call) };
+  return { ...await measureDelay(call), ...await measureCost(call) };
 }
 
 /** Returns the longest delays of a timer that runs during the call. */
-async function watched(
+async function measureDelay(
   call: () => Promise<unknown>,
-): Promise<Pick<TurnsResult, "longestMs" | "longestCpuMs">> {
+): Promise<Pick<DelayResult, "longestMs" | "longestCpuMs">> {
   let longestMs = 0;
   let longestCpuMs = 0;
-  let isOver = false;
+  let isDone = false;
   let last = performance.now();
   let lastCpuMs = cpuMs();
   const watch = (): void => {
@@ -94,27 +94,29 @@ async function watched(
     longestCpuMs = Math.max(longestCpuMs, nowCpuMs - lastCpuMs);
     last = now;
     lastCpuMs = nowCpuMs;
-    if (!isOver) setTimeout(watch, 0);
+    if (!isDone) setTimeout(watch, 0);
   };
   setTimeout(watch, 0);
   await call();
-  isOver = true;
-  await turn();
-  await turn();
+  isDone = true;
+  await yieldToEventLoop();
+  await yieldToEventLoop();
   return { longestMs, longestCpuMs };
 }
 
-async function timed(call: () => Promise<unknown>): Promise<Omit<TurnsResult, "longestMs" | "longestCpuMs">> {
+async function measureCost(
+  call: () => Promise<unknown>,
+): Promise<Omit<DelayResult, "longestMs" | "longestCpuMs">> {
   let peakBytes = 0;
-  const look = (): number => peakBytes = Math.max(peakBytes, process.memoryUsage().rss);
-  const memory = setInterval(look, 50);
+  const sampleRss = (): number => peakBytes = Math.max(peakBytes, process.memoryUsage().rss);
+  const memory = setInterval(sampleRss, 50);
   const cpuBefore = cpuMs();
   const startedAt = performance.now();
   await call();
   const totalMs = performance.now() - startedAt;
   const usedMs = cpuMs() - cpuBefore;
   clearInterval(memory);
-  look();
+  sampleRss();
   return { totalMs, cpuMs: usedMs, peakMb: peakBytes / 2 ** 20 };
 }
 

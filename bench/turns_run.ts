@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../tools/runtimes.ts";
 import { BenchProcess } from "./bench_process.ts";
 import { aligned } from "./table.ts";
-import type { TurnsResult } from "./turns_bench.ts";
+import type { DelayResult } from "./turns_bench.ts";
 
 export interface TurnsOptions {
   readonly pd: string;
@@ -33,11 +33,11 @@ export async function runTurns(options: TurnsOptions): Promise<void> {
     const subjects = await subjectsOf(runtime, options);
     try {
       for (const [operation, keys] of calls) {
-        const results = new Map<Subject, TurnsResult[]>(subjects.map((subject) => [subject, []]));
+        const results = new Map<Subject, DelayResult[]>(subjects.map((subject) => [subject, []]));
         // The first round warms up the JIT.
         for (let round = 0; round <= options.rounds; round++) {
           for (const [subject, ofSubject] of results) {
-            const result = await subject.process.ask<TurnsResult>(`${operation} ${keys}`, PATIENCE_MS);
+            const result = await subject.process.request<DelayResult>(`${operation} ${keys}`, TIMEOUT_MS);
             if (round > 0) ofSubject.push(result);
           }
         }
@@ -63,7 +63,7 @@ async function subjectsOf(runtime: RuntimeName, { pd, against }: TurnsOptions): 
 }
 
 /** Uses the minimum of the rounds, since machine noise only adds time. */
-function columns(results: ReadonlyMap<Subject, readonly TurnsResult[]>): string[] {
+function columns(results: ReadonlyMap<Subject, readonly DelayResult[]>): string[] {
   return FIGURES.flatMap(([, figure]) => {
     const [now, before] = [false, true].map((isReference) => {
       const [, rounds = []] = [...results].find(([subject]) => subject.isReference === isReference) ?? [];
@@ -80,7 +80,7 @@ const FIGURES = [
   ["total ms", "totalMs"],
   ["CPU ms", "cpuMs"],
   ["MB", "peakMb"],
-] as const satisfies readonly (readonly [string, keyof TurnsResult])[];
+] as const satisfies readonly (readonly [string, keyof DelayResult])[];
 
 /** The key count of each call. */
 const KEYS: Readonly<Record<string, number>> = {
@@ -94,4 +94,4 @@ const KEYS: Readonly<Record<string, number>> = {
   puts: 10_000,
 };
 
-const PATIENCE_MS = 120_000;
+const TIMEOUT_MS = 120_000;

@@ -22,28 +22,29 @@ export function txnLoad(
   operation: string,
   { keys, ts }: { readonly keys: readonly Uint8Array[]; readonly ts: Timestamp },
 ): Call {
-  const key = (turn: number): Uint8Array => keys[turn % KEY_COUNT] ?? VALUE;
-  const some = (turn: number, count: number): readonly Uint8Array[] => {
-    const from = turn * count % (KEY_COUNT - count);
+  const key = (iteration: number): Uint8Array => keys[iteration % KEY_COUNT] ?? VALUE;
+  const keysOf = (iteration: number, count: number): readonly Uint8Array[] => {
+    const from = iteration * count % (KEY_COUNT - count);
     return keys.slice(from, from + count);
   };
   switch (operation) {
     case "snapshotGet":
-      return async (turn) => await (await client.snapshot({ ts })).get(key(turn));
+      return async (iteration) => await (await client.snapshot({ ts })).get(key(iteration));
     case "snapshotBatchGet":
-      return async (turn) => await (await client.snapshot({ ts })).batchGet(some(turn, BATCH_GET_KEYS));
+      return async (iteration) =>
+        await (await client.snapshot({ ts })).batchGet(keysOf(iteration, BATCH_GET_KEYS));
     case "snapshotScan":
-      return async (turn) => {
+      return async (iteration) => {
         const snapshot = await client.snapshot({ ts });
-        return await snapshot.scan({ start: key(turn) }, { limit: SCAN_ROWS, batchSize: SCAN_ROWS })
+        return await snapshot.scan({ start: key(iteration) }, { limit: SCAN_ROWS, batchSize: SCAN_ROWS })
           .toArray();
       };
   }
   const [, count = "", path = ""] = /^txn(\d+)-(\w+)$/.exec(operation) ?? [];
   const options = PATHS[path];
   if (options === undefined) throw new RangeError(`Cannot run the load: no operation "${operation}"`);
-  return (turn) => {
-    const written = some(turn, Number(count));
+  return (iteration) => {
+    const written = keysOf(iteration, Number(count));
     return client.transaction(async (txn) => {
       if (path === "pessimistic") await txn.lock(written);
       for (const one of written) txn.put(one, VALUE);
