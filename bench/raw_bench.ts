@@ -17,8 +17,8 @@ import { assemble } from "../src/client/layers.ts";
 import { resolveSettings } from "../src/config/settings.ts";
 import { SCAN_RAW_ENTRIES } from "../src/rpc/commands/entry_scans.ts";
 import { COMMANDS } from "../src/rpc/commands/table.ts";
-import { BareStream } from "./bare_stream.ts";
-import { flatBatchGet, flatScan } from "./flat_reads.ts";
+import { BareStream } from "./workloads/bare_stream.ts";
+import { flatBatchGet, flatScan } from "./workloads/flat_reads.ts";
 import {
   BATCH_GET_KEYS,
   benchKeys,
@@ -29,8 +29,8 @@ import {
   type Phase,
   SCAN_ROWS,
   VALUE,
-} from "./load.ts";
-import { isTxnLoad, txnLoad } from "./txn_load.ts";
+} from "./harness/load.ts";
+import { isTxnLoad, txnLoad } from "./workloads/txn_load.ts";
 
 /** A client under load. */
 interface Subject {

@@ -5,10 +5,10 @@
 import { parseArgs } from "node:util";
 import { goProgram } from "../tools/native_programs.ts";
 import type { RuntimeName } from "../tools/runtimes.ts";
-import { type BenchServer, startServer } from "./bench_process.ts";
-import { runBuffers } from "./buffer_run.ts";
-import { buildClients, compare, type Measured, type Schedule } from "./compare.ts";
-import { runPipelined } from "./pipelined_run.ts";
+import { type BenchServer, startServer } from "./harness/process.ts";
+import { runBuffers } from "./harness/buffer_run.ts";
+import { buildClients, compare, type Measured, type Schedule } from "./harness/compare.ts";
+import { runPipelined } from "./harness/pipelined_run.ts";
 import {
   briefTable,
   type Figure,
@@ -21,8 +21,8 @@ import {
   table,
   TXN_OPERATIONS,
   type Workload,
-} from "./table.ts";
-import { runTurns } from "./turns_run.ts";
+} from "./harness/table.ts";
+import { runTurns } from "./harness/event_loop_run.ts";
 
 const USAGE = `Usage: deno task bench [options]
 
@@ -152,7 +152,7 @@ const { path: goPath } = go;
 async function withServer(valueBytes: number, work: (pd: string) => Promise<void>): Promise<void> {
   if (options.pd !== undefined) return await work(options.pd);
   const server: BenchServer = options.playground
-    ? await startServer(Deno.execPath(), ["run", "-A", "--no-check", "bench/playground_server.ts"])
+    ? await startServer(Deno.execPath(), ["run", "-A", "--no-check", "bench/harness/playground_server.ts"])
     : await startServer(goPath, ["serve", "--delay", `${options["delay-ms"]}ms`], {
       BENCH_VALUE_BYTES: `${valueBytes}`,
     });

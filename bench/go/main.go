@@ -3,7 +3,7 @@
 // The Go half of the benchmark: `serve` is a cluster of one region that answers constant data, so
 // that the client's cost is what remains; `load` puts client-go under the same loads that
 // `bench/raw_bench.ts` puts the TypeScript client under, and `buffer` its write buffer under that of
-// `bench/txn_buffer_bench.ts`. `contention` runs the plans of `bench/contention_bench.ts`.
+// `bench/micro/txn_buffer_bench.ts`. `contention` runs the plans of `bench/contention_bench.ts`.
 package main
 
 import (

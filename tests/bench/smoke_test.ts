@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { GOALS, labelOf } from "../../bench/table.ts";
+import { GOALS, labelOf } from "../../bench/harness/table.ts";
 import { execute } from "../../tools/gate/execute.ts";
 
 async function summaryRows(...options: string[]): Promise<string[][]> {

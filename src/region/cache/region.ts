@@ -439,7 +439,7 @@ const RARE_DEFAULTS: RareFields = {
 };
 
 // Overhead per cached region, per peer and per key array: the mean across engines, measured by
-// bench/region_cache_bench.ts.
+// bench/micro/region_cache_bench.ts.
 const REGION_BYTES = 270;
 const PEER_BYTES = 16;
 const ARRAY_BYTES = 200;

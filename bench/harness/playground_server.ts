@@ -2,8 +2,8 @@
 // A playground on ports, filled with the keys of the benchmark, for `run.ts --playground`.
 
 import process from "node:process";
-import { connect } from "../mod.ts";
-import { Playground } from "../src/playground/mod.ts";
+import { connect } from "../../mod.ts";
+import { Playground } from "../../src/playground/mod.ts";
 import { benchKeys, VALUE } from "./load.ts";
 
 const cluster = await Playground.start({ stores: 3, ports: {} });

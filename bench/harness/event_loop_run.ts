@@ -3,10 +3,10 @@
 // another checkout.
 
 import { join } from "node:path";
-import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../tools/runtimes.ts";
-import { BenchProcess } from "./bench_process.ts";
+import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
+import { BenchProcess } from "./process.ts";
 import { aligned } from "./table.ts";
-import type { DelayResult } from "./turns_bench.ts";
+import type { DelayResult } from "../workloads/event_loop_bench.ts";
 
 export interface TurnsOptions {
   readonly pd: string;
@@ -56,7 +56,7 @@ async function subjectsOf(runtime: RuntimeName, { pd, against }: TurnsOptions): 
   return [undefined, against].flatMap((folder, index): Subject[] => {
     if (index > 0 && folder === undefined) return [];
     const library = folder === undefined ? "mod.ts" : join(folder, "mod.ts");
-    const args = [...flags, "bench/turns_bench.ts", "--pd", pd, "--library", library];
+    const args = [...flags, "bench/workloads/event_loop_bench.ts", "--pd", pd, "--library", library];
     const process = new BenchProcess(`${runtime} with ${library}`, binary, args);
     return [{ runtime, process, isReference: folder !== undefined }];
   });

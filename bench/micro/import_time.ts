@@ -1,16 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 // Import CPU time in a new Node process, and install size, compared with other database clients.
 //
-//   deno run -A bench/import_time.ts [--runs 21]
+//   deno run -A bench/micro/import_time.ts [--runs 21]
 
 import { mkdir, mkdtemp, readdir, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { pack } from "../tools/pack/pack.ts";
-import { runtimeBinary, VERSIONS } from "../tools/runtimes.ts";
-import { aligned, median } from "./table.ts";
+import { pack } from "../../tools/pack/pack.ts";
+import { runtimeBinary, VERSIONS } from "../../tools/runtimes.ts";
+import { aligned, median } from "../harness/table.ts";
 
 /** The entry points to import, by package. */
 const ENTRIES = {

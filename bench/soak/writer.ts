@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // A writer of the soak test. It owns its keys exclusively, so it can check every result.
 
-import { type Client, type ErrorKind, TikvError } from "../mod.ts";
-import type { SeededRandom } from "../src/testing/mod.ts";
+import { type Client, type ErrorKind, TikvError } from "../../mod.ts";
+import type { SeededRandom } from "../../src/testing/mod.ts";
 
 /** Error kinds that are acceptable during faults. */
 const EXPECTED: ReadonlySet<ErrorKind> = new Set<ErrorKind>([

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Repeats connect, get and close, and fails if file descriptors or the heap grow. Runs in every runtime:
 //
-//   deno run -A --v8-flags=--expose-gc bench/connect_cycles.ts
-//   bun bench/connect_cycles.ts
-//   node --expose-gc bench/connect_cycles.ts
+//   deno run -A --v8-flags=--expose-gc bench/soak/connect_cycles.ts
+//   bun bench/soak/connect_cycles.ts
+//   node --expose-gc bench/soak/connect_cycles.ts
 //
 // `--cycles N` (10 000), `--pd host:port` for a cluster that runs already.
 
@@ -11,9 +11,9 @@ import { type ChildProcess, spawn } from "node:child_process";
 import process from "node:process";
 import { createInterface } from "node:readline";
 import { parseArgs } from "node:util";
-import { connect } from "../mod.ts";
-import { goProgram } from "../tools/native_programs.ts";
-import { runtimeName } from "./load.ts";
+import { connect } from "../../mod.ts";
+import { goProgram } from "../../tools/native_programs.ts";
+import { runtimeName } from "../harness/load.ts";
 import { growthOf, type Resources, resources } from "./resources.ts";
 
 const REPORTS = 10;

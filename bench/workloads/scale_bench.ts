@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Client CPU and memory with 200 stores and a million regions. Runs in every runtime:
 //
-//   deno run -A --v8-flags=--expose-gc bench/scale_bench.ts
-//   bun bench/scale_bench.ts
-//   node --expose-gc bench/scale_bench.ts
+//   deno run -A --v8-flags=--expose-gc bench/workloads/scale_bench.ts
+//   bun bench/workloads/scale_bench.ts
+//   node --expose-gc bench/workloads/scale_bench.ts
 //
 // `--stores N` (200), `--regions N` (1 000 000), `--cache-mib N` for a larger region cache than usual.
 
@@ -12,9 +12,9 @@ import process from "node:process";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { type Client, connect } from "../mod.ts";
-import { SeededRandom } from "../src/testing/seeded_random.ts";
-import { runtimeName } from "./load.ts";
+import { type Client, connect } from "../../mod.ts";
+import { SeededRandom } from "../../src/testing/seeded_random.ts";
+import { runtimeName } from "../harness/load.ts";
 import { regionKey } from "./scale_keys.ts";
 
 const CALLERS = 64;

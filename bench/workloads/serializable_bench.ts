@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // Throughput and abort rate of serializable transactions beside snapshot isolation, in alternating rounds:
 //
-//   deno run -A bench/serializable_bench.ts [--pd HOST:PORT] [--callers 8] [--rounds 3] [--seconds 2]
+//   deno run -A bench/workloads/serializable_bench.ts [--pd HOST:PORT] [--callers 8] [--rounds 3] [--seconds 2]
 //
 // Without --pd it runs on a playground in the same process.
 
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { connect, TikvError, type Transaction, type TransactionIsolation } from "../mod.ts";
-import { Playground } from "../src/playground/mod.ts";
+import { connect, TikvError, type Transaction, type TransactionIsolation } from "../../mod.ts";
+import { Playground } from "../../src/playground/mod.ts";
 
 const { values: options } = parseArgs({
   args: process.argv.slice(2),

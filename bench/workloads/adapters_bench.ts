@@ -10,15 +10,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { connect } from "../mod.ts";
-import { defineSessionStore } from "../src/adapters/express_session.ts";
-import { createKeyvStore } from "../src/adapters/keyv.ts";
-import { defineLevel } from "../src/adapters/level.ts";
-import { defineRateLimiter } from "../src/adapters/rate_limiter.ts";
-import { createUnstorageDriver } from "../src/adapters/unstorage.ts";
-import { openKv } from "../src/kv/mod.ts";
-import { serveKv } from "../src/kv_connect/mod.ts";
-import { CACHE_DIR, installPackages } from "../tools/runtimes.ts";
+import { connect } from "../../mod.ts";
+import { defineSessionStore } from "../../src/adapters/express_session.ts";
+import { createKeyvStore } from "../../src/adapters/keyv.ts";
+import { defineLevel } from "../../src/adapters/level.ts";
+import { defineRateLimiter } from "../../src/adapters/rate_limiter.ts";
+import { createUnstorageDriver } from "../../src/adapters/unstorage.ts";
+import { openKv } from "../../src/kv/mod.ts";
+import { serveKv } from "../../src/kv_connect/mod.ts";
+import { CACHE_DIR, installPackages } from "../../tools/runtimes.ts";
 
 const PACKAGES = {
   "@keyv/redis": "5.1.6",

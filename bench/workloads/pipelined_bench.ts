@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 // Peak memory of one very large pipelined transaction. Runs in every runtime:
 //
-//   deno run -A bench/pipelined_bench.ts --pd HOST:PORT --keys 10000000
-//   bun bench/pipelined_bench.ts --pd HOST:PORT
-//   node bench/pipelined_bench.ts --pd HOST:PORT
+//   deno run -A bench/workloads/pipelined_bench.ts --pd HOST:PORT --keys 10000000
+//   bun bench/workloads/pipelined_bench.ts --pd HOST:PORT
+//   node bench/workloads/pipelined_bench.ts --pd HOST:PORT
 
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { connect } from "../mod.ts";
-import { runtimeName } from "./load.ts";
+import { connect } from "../../mod.ts";
+import { runtimeName } from "../harness/load.ts";
 
 const { values: options } = parseArgs({
   args: process.argv.slice(2),

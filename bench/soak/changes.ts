@@ -2,13 +2,13 @@
 // Change feed soak test in virtual time: follows many regions under constant writes, and reports delivery
 // latency and heap growth.
 //
-//   deno run -A --v8-flags=--expose-gc bench/changes.ts --seconds 60 --regions 100 --rate 10000
+//   deno run -A --v8-flags=--expose-gc bench/soak/changes.ts --seconds 60 --regions 100 --rate 10000
 
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { connect, physicalMsOf } from "../mod.ts";
-import { Playground } from "../src/playground/mod.ts";
-import { ManualClock, SeededRandom } from "../src/testing/mod.ts";
+import { connect, physicalMsOf } from "../../mod.ts";
+import { Playground } from "../../src/playground/mod.ts";
+import { ManualClock, SeededRandom } from "../../src/testing/mod.ts";
 
 const { values } = parseArgs({
   options: {

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// The cost of a playground's data directory: `bench/playground_reopen.ts [KEYS]`, in any runtime.
+// The cost of a playground's data directory: `bench/micro/playground_reopen.ts [KEYS]`, in any runtime.
 
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync, statSync } from "node:fs";
@@ -7,8 +7,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { fileURLToPath } from "node:url";
-import { connect } from "../mod.ts";
-import { Playground } from "../src/playground/mod.ts";
+import { connect } from "../../mod.ts";
+import { Playground } from "../../src/playground/mod.ts";
 
 async function cpuSeconds(work: () => Promise<unknown>): Promise<number> {
   const before = process.cpuUsage();

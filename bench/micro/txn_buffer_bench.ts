@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 // Insert, read and iteration rates of the write buffer, and its overhead per entry. Runs in every runtime:
 //
-//   deno run -A --v8-flags=--expose-gc bench/txn_buffer_bench.ts
-//   bun bench/txn_buffer_bench.ts
-//   node --expose-gc bench/txn_buffer_bench.ts
+//   deno run -A --v8-flags=--expose-gc bench/micro/txn_buffer_bench.ts
+//   bun bench/micro/txn_buffer_bench.ts
+//   node --expose-gc bench/micro/txn_buffer_bench.ts
 //
 // `--keys N` (1 000 000), `--order random|ascending|descending` (all in turn), `--rounds N` (3).
 
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { SeededRandom } from "../src/testing/seeded_random.ts";
-import { WriteBuffer } from "../src/txn/buffer/buffer.ts";
-import { runtimeName } from "./load.ts";
+import { SeededRandom } from "../../src/testing/seeded_random.ts";
+import { WriteBuffer } from "../../src/txn/buffer/buffer.ts";
+import { runtimeName } from "../harness/load.ts";
 
 /** Keys like those of a table: a shared prefix, then a number. */
 const PREFIX = new TextEncoder().encode("t00000042_r");

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // `deno task bench --pipelined`: the memory of one very large transaction in three runtimes.
 
-import { runtimeBinary, type RuntimeName } from "../tools/runtimes.ts";
-import { startServer } from "./bench_process.ts";
+import { runtimeBinary, type RuntimeName } from "../../tools/runtimes.ts";
+import { startServer } from "./process.ts";
 import { aligned } from "./table.ts";
 
 /** The output of `pipelined_bench.ts`. */
@@ -31,7 +31,14 @@ export async function runPipelined(
   try {
     for (const runtime of runtimes) {
       const { success, stdout } = await new Deno.Command(await runtimeBinary(runtime), {
-        args: [...FLAGS[runtime] ?? [], "bench/pipelined_bench.ts", "--pd", server.address, "--keys", keys],
+        args: [
+          ...FLAGS[runtime] ?? [],
+          "bench/workloads/pipelined_bench.ts",
+          "--pd",
+          server.address,
+          "--keys",
+          keys,
+        ],
         env: { NO_COLOR: "1", DENO_NO_UPDATE_CHECK: "1" },
         stderr: "inherit",
       }).output();

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // `deno task bench --buffer`: the write buffer of a transaction in three runtimes, next to client-go's.
 
-import { runtimeBinary, type RuntimeName } from "../tools/runtimes.ts";
-import { startServer } from "./bench_process.ts";
+import { runtimeBinary, type RuntimeName } from "../../tools/runtimes.ts";
+import { startServer } from "./process.ts";
 import { aligned } from "./table.ts";
 
 interface BufferResult {
@@ -34,7 +34,7 @@ export async function runBuffers(go: string, runtimes: readonly RuntimeName[]): 
     await server.close();
   }
   for (const runtime of runtimes) {
-    const args = [...FLAGS[runtime] ?? [], "bench/txn_buffer_bench.ts"];
+    const args = [...FLAGS[runtime] ?? [], "bench/micro/txn_buffer_bench.ts"];
     results.push(...await resultsOf(await runtimeBinary(runtime), args));
   }
   console.log(tableOf(results));

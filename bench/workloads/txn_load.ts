@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Transaction and snapshot workloads. `bench/go/txn_load.go` is the Go equivalent.
 
-import type { BeginOptions, Client, Timestamp } from "../mod.ts";
-import { BATCH_GET_KEYS, type Call, KEY_COUNT, SCAN_ROWS, VALUE } from "./load.ts";
+import type { BeginOptions, Client, Timestamp } from "../../mod.ts";
+import { BATCH_GET_KEYS, type Call, KEY_COUNT, SCAN_ROWS, VALUE } from "../harness/load.ts";
 
 /** Commit options by the suffix of an operation's name, as in "txn1-1pc". */
 const PATHS: Readonly<Record<string, BeginOptions>> = {

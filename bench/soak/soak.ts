@@ -3,17 +3,17 @@
 // restarts, address changes and dropped connections. Exits with 1 on a wrong result, or if memory, file
 // descriptors or listeners grow.
 //
-//   deno run -A --v8-flags=--expose-gc bench/soak.ts --seconds 600 --seed 1   (also bun and node --expose-gc)
+//   deno run -A --v8-flags=--expose-gc bench/soak/soak.ts --seconds 600 --seed 1   (also bun and node --expose-gc)
 
 import { getEventListeners } from "node:events";
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { connect } from "../mod.ts";
-import { fault, Playground } from "../src/playground/mod.ts";
-import { SeededRandom } from "../src/testing/mod.ts";
-import { runtimeName } from "./load.ts";
+import { connect } from "../../mod.ts";
+import { fault, Playground } from "../../src/playground/mod.ts";
+import { SeededRandom } from "../../src/testing/mod.ts";
+import { runtimeName } from "../harness/load.ts";
 import { growthOf, type Resources, resources } from "./resources.ts";
-import { SoakStats, Writer } from "./soak_writer.ts";
+import { SoakStats, Writer } from "./writer.ts";
 
 const WRITERS = 16;
 const TIMEOUT_MS = 8_000;

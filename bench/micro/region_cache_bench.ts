@@ -1,21 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
 // Bytes per cached region and lookups per second. Runs in every runtime:
 //
-//   deno run -A --v8-flags=--expose-gc bench/region_cache_bench.ts
-//   bun bench/region_cache_bench.ts
-//   node --expose-gc bench/region_cache_bench.ts
+//   deno run -A --v8-flags=--expose-gc bench/micro/region_cache_bench.ts
+//   bun bench/micro/region_cache_bench.ts
+//   node --expose-gc bench/micro/region_cache_bench.ts
 //
 // `--regions N` (100 000), `--peers N` (3).
 
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { systemEnvironment } from "../src/async/time/clock.ts";
-import { peerOf, Region } from "../src/region/cache/region.ts";
-import { RegionCache } from "../src/region/cache/regions.ts";
-import { RegionLoader } from "../src/region/cache/loader.ts";
-import { CachedStore } from "../src/region/cache/store.ts";
-import { SeededRandom } from "../src/testing/seeded_random.ts";
-import { runtimeName } from "./load.ts";
+import { systemEnvironment } from "../../src/async/time/clock.ts";
+import { peerOf, Region } from "../../src/region/cache/region.ts";
+import { RegionCache } from "../../src/region/cache/regions.ts";
+import { RegionLoader } from "../../src/region/cache/loader.ts";
+import { CachedStore } from "../../src/region/cache/store.ts";
+import { SeededRandom } from "../../src/testing/seeded_random.ts";
+import { runtimeName } from "../harness/load.ts";
 
 const KEY_BYTES = 24;
 const STORES = 30;

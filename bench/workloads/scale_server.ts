@@ -3,7 +3,7 @@
 
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { Playground } from "../src/playground/mod.ts";
+import { Playground } from "../../src/playground/mod.ts";
 import { regionKey } from "./scale_keys.ts";
 
 const { values: options } = parseArgs({

@@ -6,7 +6,7 @@ import process from "node:process";
 import { createInterface } from "node:readline";
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
-import type { Client, connect as Connect } from "../mod.ts";
+import type { Client, connect as Connect } from "../../mod.ts";
 
 export interface DelayResult {
   /** The longest delay of a concurrent timer. */

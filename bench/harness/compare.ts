@@ -2,13 +2,13 @@
 // Runs one workload on all clients, in interleaved rounds and in new processes.
 
 import { join } from "node:path";
-import { CACHE_DIR, runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../tools/runtimes.ts";
-import { rustProgram } from "../tools/native_programs.ts";
-import { BenchProcess } from "./bench_process.ts";
+import { CACHE_DIR, runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
+import { rustProgram } from "../../tools/native_programs.ts";
+import { BenchProcess } from "./process.ts";
 import { BARE_OPERATIONS, type Result } from "./load.ts";
 import type { Workload } from "./table.ts";
 import { build } from "rolldown";
-import options from "../tools/pack/bundle.ts";
+import options from "../../tools/pack/bundle.ts";
 
 /** A client program. Its last argument is the address of PD. */
 export interface BenchClient {

@@ -2,16 +2,16 @@
 // The lower bound of the benchmark: one batch stream directly on the transport. It encodes, batches and
 // decodes, and has no region cache, deadlines, retries, validation or result maps.
 
-import { microtask, systemClock } from "../src/async/time/clock.ts";
-import { Deadline } from "../src/async/time/deadline.ts";
-import { Reader } from "../src/bytes/reader.ts";
-import { Writer } from "../src/bytes/writer.ts";
-import { BATCH_COMMANDS_PATH, returnBuffer, sendMessage, takeBuffer } from "../src/rpc/batch/stream.ts";
-import { type BatchItem, BatchResponses, writeBatchRequest } from "../src/rpc/batch/wire.ts";
-import { encodeRegionContext } from "../src/rpc/commands/context.ts";
-import type { Descriptor } from "../src/rpc/commands/descriptor.ts";
-import { createHttp2Transport, type Http2Transport } from "../src/rpc/http2/transport.ts";
-import type { WireStream } from "../src/rpc/transport.ts";
+import { microtask, systemClock } from "../../src/async/time/clock.ts";
+import { Deadline } from "../../src/async/time/deadline.ts";
+import { Reader } from "../../src/bytes/reader.ts";
+import { Writer } from "../../src/bytes/writer.ts";
+import { BATCH_COMMANDS_PATH, returnBuffer, sendMessage, takeBuffer } from "../../src/rpc/batch/stream.ts";
+import { type BatchItem, BatchResponses, writeBatchRequest } from "../../src/rpc/batch/wire.ts";
+import { encodeRegionContext } from "../../src/rpc/commands/context.ts";
+import type { Descriptor } from "../../src/rpc/commands/descriptor.ts";
+import { createHttp2Transport, type Http2Transport } from "../../src/rpc/http2/transport.ts";
+import type { WireStream } from "../../src/rpc/transport.ts";
 
 const MAX_BATCH = 128;
 

@@ -3,24 +3,24 @@
 // options, copy keys, have a deadline and are routed. They have no retries, lock handling, second region,
 // codecs or events.
 
-import { Deadline } from "../src/async/time/deadline.ts";
-import { Operation } from "../src/async/operation/operation.ts";
-import { TimeSlicer } from "../src/async/time/time_slice.ts";
-import { pooledCopy } from "../src/bytes/pool.ts";
-import { EMPTY } from "../src/bytes/concat.ts";
-import { KeyMap } from "../src/bytes/key_map.ts";
-import { ROOT_CODING } from "../src/codec/coding.ts";
-import { checkScanOptions } from "../src/plan/scan_options.ts";
-import type { Session } from "../src/plan/dispatch.ts";
-import type { Region } from "../src/region/cache/region.ts";
-import { type RegionRequest, RegionSender } from "../src/region/send.ts";
-import * as COMMANDS from "../src/rpc/commands/descriptors.ts";
-import { SCAN_RAW_ENTRIES } from "../src/rpc/commands/entry_scans.ts";
-import { checkSnapshotOptions } from "../src/txn/snapshot/snapshot_options.ts";
-import type { SnapshotDependencies } from "../src/txn/snapshot/snapshot_context.ts";
-import { SnapshotReads } from "../src/txn/snapshot/snapshot_reads.ts";
-import type { Versioned } from "../src/txn/snapshot/snapshot_cache.ts";
-import type { Timestamp } from "../src/types.ts";
+import { Deadline } from "../../src/async/time/deadline.ts";
+import { Operation } from "../../src/async/operation/operation.ts";
+import { TimeSlicer } from "../../src/async/time/time_slice.ts";
+import { pooledCopy } from "../../src/bytes/pool.ts";
+import { EMPTY } from "../../src/bytes/concat.ts";
+import { KeyMap } from "../../src/bytes/key_map.ts";
+import { ROOT_CODING } from "../../src/codec/coding.ts";
+import { checkScanOptions } from "../../src/plan/scan_options.ts";
+import type { Session } from "../../src/plan/dispatch.ts";
+import type { Region } from "../../src/region/cache/region.ts";
+import { type RegionRequest, RegionSender } from "../../src/region/send.ts";
+import * as COMMANDS from "../../src/rpc/commands/descriptors.ts";
+import { SCAN_RAW_ENTRIES } from "../../src/rpc/commands/entry_scans.ts";
+import { checkSnapshotOptions } from "../../src/txn/snapshot/snapshot_options.ts";
+import type { SnapshotDependencies } from "../../src/txn/snapshot/snapshot_context.ts";
+import { SnapshotReads } from "../../src/txn/snapshot/snapshot_reads.ts";
+import type { Versioned } from "../../src/txn/snapshot/snapshot_cache.ts";
+import type { Timestamp } from "../../src/types.ts";
 
 /** Reads one page of raw data. */
 export async function flatScan(session: Session, from: Uint8Array, rows: number): Promise<unknown> {

@@ -2,13 +2,13 @@
 // Latency of concurrent reads with a cold region cache, with batched lookups (QueryRegion) and without them,
 // as on PD 8.5. Rounds alternate, each with a new client.
 //
-//   deno run -A bench/cold_regions_bench.ts      (also bun and node)
+//   deno run -A bench/micro/cold_regions_bench.ts      (also bun and node)
 
 import { spawn } from "node:child_process";
 import process from "node:process";
 import { createInterface } from "node:readline";
-import { connect } from "../mod.ts";
-import { fault, Playground } from "../src/playground/mod.ts";
+import { connect } from "../../mod.ts";
+import { fault, Playground } from "../../src/playground/mod.ts";
 
 const READS = 1_000;
 const ROUNDS = 15;

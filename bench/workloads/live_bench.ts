@@ -2,18 +2,18 @@
 // The delay of watches and live queries beside the write that causes it, and the log's throughput beside unordered
 // inserts in alternating rounds:
 //
-//   deno run -A bench/live_bench.ts [--pd HOST:PORT] [--writes 30] [--writers 32] [--rounds 5] [--seconds 2]
+//   deno run -A bench/workloads/live_bench.ts [--pd HOST:PORT] [--writes 30] [--writers 32] [--rounds 5] [--seconds 2]
 //
 // Without --pd it runs on a playground in the same process.
 
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
-import { codec, connect, type Transaction } from "../mod.ts";
-import { openKv } from "../src/kv/mod.ts";
-import { live } from "../src/live/mod.ts";
-import { defineLog } from "../src/log/mod.ts";
-import { Playground } from "../src/playground/mod.ts";
+import { codec, connect, type Transaction } from "../../mod.ts";
+import { openKv } from "../../src/kv/mod.ts";
+import { live } from "../../src/live/mod.ts";
+import { defineLog } from "../../src/log/mod.ts";
+import { Playground } from "../../src/playground/mod.ts";
 
 const { values: options } = parseArgs({
   args: process.argv.slice(2),
