@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// farListener makes a server seem far away: what clients send arrives later, and so does the room that they make
-// for its answers.
+// farListener simulates network latency by delaying all bytes from clients, including their window updates.
 type farListener struct {
 	net.Listener
 	delay time.Duration
@@ -20,7 +19,7 @@ type chunk struct {
 	due   time.Time
 }
 
-// farConn is read through a pipe, which gets each chunk when it is due.
+// farConn is read through a pipe, which receives each chunk after the delay.
 type farConn struct {
 	net.Conn
 	late net.Conn

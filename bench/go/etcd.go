@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// client-go keeps the safe point of garbage collection in PD's etcd, which it asks when it connects.
+// client-go reads the GC safe point from PD's etcd when it connects.
 type etcd struct {
 	etcdserverpb.UnimplementedClusterServer
 	etcdserverpb.UnimplementedKVServer

@@ -47,7 +47,7 @@ type result struct {
 	GCShare      float64 `json:"gcShare"`
 }
 
-// phase is what is measured. A rate of 0 stands for as many calls as the callers can make.
+// phase is one timed run. A rate of 0 means no limit.
 type phase struct {
 	operation string
 	callers   int
@@ -55,7 +55,7 @@ type phase struct {
 	rate      float64
 }
 
-// Every phase is one line on the standard input ("get 256 2 0"): operation, callers, seconds, calls a second.
+// Every phase is one line on the standard input ("get 256 2 0"): operation, callers, seconds, calls per second.
 // The process stays warm between phases, as the TypeScript one does.
 func load(arguments []string) {
 	flags := flag.NewFlagSet("load", flag.ExitOnError)
@@ -109,7 +109,7 @@ func measure(client *subject, keys [][]byte, one phase) result {
 	}
 }
 
-// subject connects in the mode that is asked for.
+// subject connects in the requested data mode.
 type subject struct {
 	pd  string
 	raw *rawkv.Client
@@ -187,7 +187,7 @@ type mix struct {
 	others []string
 }
 
-// mixes are those of YCSB: how many of a hundred calls are the first one, and what the others are.
+// mixes are those of YCSB: the percentage of the first operation, and the operations that make up the rest.
 var mixes = map[string]mix{
 	"ycsb-a": {50, "get", []string{"put"}},
 	"ycsb-b": {95, "get", []string{"put"}},
@@ -221,7 +221,7 @@ func mixed(client *rawkv.Client, keys [][]byte, of mix) (func(turn int) error, e
 	}, nil
 }
 
-// runPhase lets all callers call in a loop until the time is up; returns the count and some latencies.
+// runPhase runs the callers until the deadline, and returns the call count and sampled latencies.
 func runPhase(call func(turn int) error, one phase) (int64, []time.Duration) {
 	var stop atomic.Bool
 	var total atomic.Int64
@@ -282,7 +282,7 @@ func cpuTime() time.Duration {
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
-// What the garbage collector has taken of it.
+// CPU time spent in GC.
 func gcSeconds() float64 {
 	samples := []metrics.Sample{{Name: "/cpu/classes/gc/total:cpu-seconds"}}
 	metrics.Read(samples)

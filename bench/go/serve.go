@@ -46,7 +46,7 @@ func serve(arguments []string) {
 	}
 	server := grpc.NewServer(
 		grpc.InitialWindowSize(16<<20), grpc.InitialConnWindowSize(16<<20), grpc.MaxRecvMsgSize(64<<20),
-		// Clients ping while others have their turn, for which gRPC-Go would send them away.
+		// Clients ping while idle between rounds, which would make gRPC-Go send GOAWAY.
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
 	)
 	pdpb.RegisterPDServer(server, &placementDriver{address: bound})
@@ -118,7 +118,7 @@ func (p *placementDriver) Tso(stream pdpb.PD_TsoServer) error {
 	}
 }
 
-// The last of so many timestamps; clients end the process when time goes back.
+// Returns the last timestamp of a batch. Clients panic if timestamps decrease.
 func (p *placementDriver) nextTimestamp(count uint64) uint64 {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
@@ -142,7 +142,7 @@ func (p *placementDriver) GetClusterConfig(context.Context, *pdpb.GetClusterConf
 	return &pdpb.GetClusterConfigResponse{Header: p.header(), Cluster: &metapb.Cluster{Id: clusterID, MaxPeerCount: 1}}, nil
 }
 
-// Nothing is ever collected.
+// The stub runs no GC.
 func (p *placementDriver) GetGCState(context.Context, *pdpb.GetGCStateRequest) (*pdpb.GetGCStateResponse, error) {
 	return &pdpb.GetGCStateResponse{Header: p.header(), GcState: &pdpb.GCState{}}, nil
 }
@@ -170,7 +170,7 @@ func (p *placementDriver) BatchScanRegions(context.Context, *pdpb.BatchScanRegio
 	return &pdpb.BatchScanRegionsResponse{Header: p.header(), Regions: []*pdpb.Region{{Region: p.region(), Leader: leader()}}}, nil
 }
 
-// Nothing was ever collected.
+// The GC safe point stays at 0.
 func (p *placementDriver) GetGCSafePoint(context.Context, *pdpb.GetGCSafePointRequest) (*pdpb.GetGCSafePointResponse, error) {
 	return &pdpb.GetGCSafePointResponse{Header: p.header()}, nil
 }

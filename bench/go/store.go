@@ -74,7 +74,7 @@ func constantRows() []*kvrpcpb.KvPair {
 
 func firstRows(limit uint32) []*kvrpcpb.KvPair { return rows[:min(int(limit), maxScanRows)] }
 
-// 23 bytes, as in the figures that the goal was set with.
+// 23 bytes, the size that the goals assume.
 func benchKey(i int) []byte { return fmt.Appendf(nil, "bench-key-%013d", i) }
 
 type store struct{ tikvpb.UnimplementedTikvServer }
@@ -180,7 +180,7 @@ func pairsOf(keys [][]byte) []*kvrpcpb.KvPair {
 	return pairs
 }
 
-// What it is asked for is what it does: one phase, async commit, or two phases.
+// Always grants the requested protocol: 1PC, async commit or 2PC.
 func prewrite(request *kvrpcpb.PrewriteRequest) *kvrpcpb.PrewriteResponse {
 	least := max(request.MinCommitTs, request.StartVersion+1)
 	switch {
@@ -227,7 +227,7 @@ func (s *store) RawScan(_ context.Context, request *kvrpcpb.RawScanRequest) (*kv
 	return scan(request), nil
 }
 
-// Large commands come alone.
+// Large commands arrive as unary calls.
 
 func (s *store) RawBatchPut(context.Context, *kvrpcpb.RawBatchPutRequest) (*kvrpcpb.RawBatchPutResponse, error) {
 	return &kvrpcpb.RawBatchPutResponse{}, nil
@@ -245,7 +245,7 @@ func (s *store) KvFlush(context.Context, *kvrpcpb.FlushRequest) (*kvrpcpb.FlushR
 	return &kvrpcpb.FlushResponse{}, nil
 }
 
-// The official Rust client sends every command alone.
+// The official Rust client sends only unary calls.
 
 func (s *store) KvGet(context.Context, *kvrpcpb.GetRequest) (*kvrpcpb.GetResponse, error) {
 	return gotTxnValue.GetGet(), nil

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Formats results as Markdown tables: medians of the rounds, and ratios to client-go.
+// The workloads of `deno task bench`, and their result tables: medians of the rounds, and ratios to client-go.
 
 import type { Measured } from "./compare.ts";
 import type { Result } from "./load.ts";
@@ -136,8 +136,6 @@ export function aligned(rows: readonly (readonly string[])[]): string {
     "\n",
   );
 }
-
-// The workloads that `deno task bench` can run.
 
 /** One row of a result table. */
 export interface Workload {

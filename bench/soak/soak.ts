@@ -75,8 +75,8 @@ async function main(): Promise<number> {
   });
   const seed = Number(values.seed);
   const runMs = Math.min(Number(values.seconds) * 1_000, LONGEST_MS);
-  const tally = new SoakStats();
-  process.on("unhandledRejection", (error) => tally.recordViolation(`unhandled rejection: ${error}`));
+  const stats = new SoakStats();
+  process.on("unhandledRejection", (error) => stats.recordViolation(`unhandled rejection: ${error}`));
   const cluster = await Playground.start({ stores: 3, apiVersion: "v2", pdMembers: 3, ports: {} });
   const client = await connect(cluster.pdAddresses, {
     apiVersion: 2,
@@ -84,7 +84,7 @@ async function main(): Promise<number> {
     timeoutMs: TIMEOUT_MS,
   });
   const { signal } = new AbortController();
-  const context = { client, tally, signal };
+  const context = { client, stats, signal };
   const endsAt = Date.now() + runMs;
   const checkpoints: Resources[] = [];
   const watch = async (): Promise<void> => {
@@ -94,7 +94,7 @@ async function main(): Promise<number> {
       await client.gc({ keepMs: KEPT_MS }, { waitMs: 0 }).catch(() => {});
       const sample = await resources();
       checkpoints.push(sample);
-      console.log(JSON.stringify({ operations: tally.operations, ...sample }));
+      console.log(JSON.stringify({ operations: stats.operations, ...sample }));
     }
   };
   try {
@@ -108,15 +108,15 @@ async function main(): Promise<number> {
       ...writers.map((writer) => writer.run(endsAt)),
     ]);
     const listeners = listenersOf(signal);
-    if (listeners > 0) tally.recordViolation(`${listeners} calls still listen to their signal`);
+    if (listeners > 0) stats.recordViolation(`${listeners} calls still listen to their signal`);
     const growth = growthOf(checkpoints.slice(WARM_CHECKPOINTS));
-    if (growth !== undefined) tally.recordViolation(growth);
-    console.log(JSON.stringify({ runtime: runtimeName(), seed, acts: faults, ...tally }));
+    if (growth !== undefined) stats.recordViolation(growth);
+    console.log(JSON.stringify({ runtime: runtimeName(), seed, acts: faults, ...stats }));
   } finally {
     await client.close();
     await cluster.close();
   }
-  return tally.wrong === 0 ? 0 : 1;
+  return stats.wrong === 0 ? 0 : 1;
 }
 
 process.exitCode = await main();

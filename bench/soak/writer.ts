@@ -37,7 +37,7 @@ export class SoakStats {
 
 export interface SoakContext {
   readonly client: Client;
-  readonly tally: SoakStats;
+  readonly stats: SoakStats;
   /** Passed to every call, like a service's shutdown signal. */
   readonly signal: AbortSignal;
 }
@@ -60,7 +60,7 @@ export class Writer {
   }
 
   async run(endsAt: number): Promise<void> {
-    const { tally, signal } = this.#context;
+    const { stats, signal } = this.#context;
     while (Date.now() < endsAt) {
       const started = Date.now();
       // Some calls are aborted early.
@@ -68,11 +68,11 @@ export class Writer {
       const own = abortsEarly ? AbortSignal.any([signal, AbortSignal.timeout(this.#random.int(10))]) : signal;
       try {
         await this.#step(own);
-        tally.operations++;
+        stats.operations++;
       } catch (error) {
-        tally.recordError(error, abortsEarly);
+        stats.recordError(error, abortsEarly);
       }
-      tally.longestMs = Math.max(tally.longestMs, Date.now() - started);
+      stats.longestMs = Math.max(stats.longestMs, Date.now() - started);
     }
   }
 
@@ -121,7 +121,7 @@ export class Writer {
     possible.add(value);
     const swap = { expect: before ?? null, value };
     const { swapped } = await this.#context.client.raw.atomic().compareAndSwap(key, swap, { signal });
-    if (!swapped) this.#context.tally.recordViolation(`compareAndSwap("${key}") did not find ${before}`);
+    if (!swapped) this.#context.stats.recordViolation(`compareAndSwap("${key}") did not find ${before}`);
     this.#raw.set(key, new Set([value]));
   }
 
@@ -133,7 +133,7 @@ export class Writer {
     }
     for (const [key, possible] of this.#raw) {
       if (key.startsWith(prefix) && !possible.has(seen.get(key))) {
-        this.#context.tally.recordViolation(`scan() has ${seen.get(key)} at "${key}"`);
+        this.#context.stats.recordViolation(`scan() has ${seen.get(key)} at "${key}"`);
       }
     }
   }
@@ -148,7 +148,7 @@ export class Writer {
     await this.#context.client.transaction(async (txn) => {
       const found = textOf(await txn.get(`a/${name}`));
       if (!before.has(found)) {
-        this.#context.tally.recordViolation(`a transaction reads ${found} at "a/${name}"`);
+        this.#context.stats.recordViolation(`a transaction reads ${found} at "a/${name}"`);
       }
       txn.put(`a/${name}`, value);
       txn.put(`z/${name}`, value);
@@ -162,14 +162,14 @@ export class Writer {
     const found = await snapshot.batchGet([`a/${name}`, `z/${name}`], { signal });
     const [first, second] = [textOf(found.get(`a/${name}`)), textOf(found.get(`z/${name}`))];
     if (first !== second) {
-      this.#context.tally.recordViolation(`a snapshot has ${first} and ${second} of "${name}"`);
+      this.#context.stats.recordViolation(`a snapshot has ${first} and ${second} of "${name}"`);
     }
     this.#check(this.#txn, name, found.get(`a/${name}`));
   }
 
   #check(model: Map<string, Values>, key: string, found: Uint8Array | undefined): void {
     const value = textOf(found);
-    if (!possibleValues(model, key).has(value)) this.#context.tally.recordViolation(`"${key}" has ${value}`);
+    if (!possibleValues(model, key).has(value)) this.#context.stats.recordViolation(`"${key}" has ${value}`);
   }
 }
 

@@ -87,7 +87,7 @@ async function report(
 await installPackages(join(CACHE_DIR, "interfaces", "bench"), PACKAGES);
 const require = createRequire(join(CACHE_DIR, "interfaces", "bench", "index.js"));
 const folder = await mkdtemp(join(tmpdir(), "tikv-bench-"));
-const tools = join(import.meta.dirname ?? ".", "..", "tools");
+const tools = join(import.meta.dirname ?? ".", "..", "..", "tools");
 const [redis] = await start(
   values.redis,
   ["--port", "36379", "--bind", "127.0.0.1", "--save", ""],

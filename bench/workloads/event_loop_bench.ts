@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // Measures the event loop delay that large calls cause. Reads a call per line of stdin ("batchPut 100000":
-// operation, keys) and prints a result for each. Driven by `turns_run.ts`.
+// operation, keys) and prints a result for each. Driven by `event_loop_run.ts`.
 
 import process from "node:process";
 import { createInterface } from "node:readline";

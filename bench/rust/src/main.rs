@@ -19,7 +19,7 @@ struct Clients {
     pd: String,
     raw: RawClient,
     txn: TransactionClient,
-    /// What snapshots read.
+    /// The timestamp of snapshot reads.
     ts: Timestamp,
     keys: Vec<Vec<u8>>,
     value: Vec<u8>,
@@ -103,7 +103,7 @@ impl Clients {
     }
 }
 
-/// The mixes of YCSB: how many of a hundred calls are the first one, and what the others are.
+/// The YCSB mixes: the percentage of the first operation, and the operations that make up the rest.
 fn mix_of(operation: &str) -> Option<(usize, &str, &[&str])> {
     match operation {
         "ycsb-a" => Some((50, "get", &["put"])),
@@ -115,7 +115,7 @@ fn mix_of(operation: &str) -> Option<(usize, &str, &[&str])> {
     }
 }
 
-/// A `rate` of 0 stands for as many calls as the callers can make.
+/// A `rate` of 0 means no limit.
 struct Phase {
     operation: String,
     callers: usize,
@@ -123,7 +123,7 @@ struct Phase {
     rate: f64,
 }
 
-/// Lets all callers call in a loop until the time is up; returns the count and some latencies.
+/// Runs the callers until the deadline, and returns the call count and sampled latencies.
 async fn run_phase(clients: &Rc<Clients>, phase: &Phase, seconds: f64) -> (usize, Vec<f64>) {
     let &Phase { callers, rate, .. } = phase;
     let interval = Duration::from_secs_f64(if rate > 0.0 { callers as f64 / rate } else { 0.0 });
@@ -180,7 +180,7 @@ fn cpu_micros() -> f64 {
     micros(usage.ru_utime) + micros(usage.ru_stime)
 }
 
-/// Its memory in MiB, where Linux tells it. The peak of `rusage` would be that of the program that started it.
+/// RSS in MiB, on Linux. The peak in `rusage` would be inherited from the parent process.
 fn rss_mb() -> Option<f64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
