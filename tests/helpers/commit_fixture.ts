@@ -72,14 +72,13 @@ export class CommitFixture implements AsyncDisposable {
   #timestamps = 0;
 
   private constructor(
-    world: SnapshotFixture,
+    base: SnapshotFixture,
     sent: SentCommand[],
     { limits, defaults = {} }: CommitFixtureOptions,
   ) {
-    this.base = world;
+    this.base = base;
     this.#sent = sent;
-    const dependencies = world.dependencies;
-    const { oracle } = world.session;
+    const { oracle } = base.session;
     const counting: Oracle = {
       timestamp: async (operation) => {
         this.#timestamps++;
@@ -89,21 +88,21 @@ export class CommitFixture implements AsyncDisposable {
         return oracle.latest;
       },
     };
-    const session = { ...world.session, limits, oracle: counting };
-    this.txns = new Transactions({ ...dependencies, session }, defaults);
+    const session = { ...base.session, limits, oracle: counting };
+    this.txns = new Transactions({ ...base.dependencies, session }, defaults);
   }
 
   /** By default the cluster has two regions, split at "m". */
   static async start(options: CommitFixtureOptions = {}): Promise<CommitFixture> {
     const sent: SentCommand[] = [];
     let now = (): number => 0;
-    const world = await SnapshotFixture.start(
+    const base = await SnapshotFixture.start(
       options.joins?.base ?? { splitKeys: ["m"], ...options.cluster },
       { timeoutMs: 60_000, ...options.client },
       (transport) => tapped(transport, (name, body) => sent.push({ name, body, at: now() })),
     );
-    now = () => world.clock.now();
-    return new CommitFixture(world, sent, options);
+    now = () => base.clock.now();
+    return new CommitFixture(base, sent, options);
   }
 
   get clock(): SnapshotFixture["clock"] {
@@ -187,9 +186,8 @@ export class CommitFixture implements AsyncDisposable {
   }
 
   /** Returns the locked keys without resolving or waiting for them. */
-  async locked(): Promise<string[]> {
-    const keys = await this.base.lockedKeys();
-    return keys;
+  locked(): Promise<string[]> {
+    return this.base.lockedKeys();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -208,7 +206,7 @@ export async function failureOf(promise: Promise<unknown>): Promise<unknown> {
   } catch (error) {
     return error;
   }
-  throw new Error("it did not fail");
+  throw new Error("expected a rejection");
 }
 
 const RECORDED: ReadonlySet<string> = new Set<keyof Bodies>([

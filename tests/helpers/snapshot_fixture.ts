@@ -4,7 +4,7 @@
 import { type KeyError, Op } from "../../gen/kvrpcpb_pb.ts";
 import { Deadline } from "../../src/async/time/deadline.ts";
 import { Operation } from "../../src/async/operation/operation.ts";
-import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
+import { utf8Encode } from "../../src/bytes/utf8.ts";
 import { assemble, type ClientLayers } from "../../src/client/layers.ts";
 import type { ClientOptions } from "../../src/config/client_options.ts";
 import type { ClientEvent } from "../../src/observe/events.ts";
@@ -20,6 +20,7 @@ import { openSnapshot, type Snapshot } from "../../src/txn/snapshot/snapshot.ts"
 import type { SnapshotOptions } from "../../src/txn/snapshot/snapshot_options.ts";
 import type { SnapshotDependencies } from "../../src/txn/snapshot/snapshot_context.ts";
 import type { TxnSession } from "../../src/txn/session.ts";
+import { lockedKeys } from "./txn_fixture.ts";
 import type { Timestamp } from "../../src/types.ts";
 
 /** Describes the locks of an unfinished transaction. */
@@ -191,28 +192,9 @@ export class SnapshotFixture implements AsyncDisposable {
 
   /** Returns the locked keys in key order. */
   async lockedKeys(): Promise<string[]> {
-    const keys: string[] = [];
-    const { regions } = this.session.routing;
-    const operation = this.operation();
-    let start: Uint8Array = new Uint8Array(0);
     // Use a current timestamp: ScanLock advances the store's max_ts, which bounds the commitTs of 1PC and
     // async commit.
-    const maxVersion = await this.ts();
-    do {
-      const region = await this.run(regions.locate(start, operation));
-      const request = this.session.routing.sender.request(COMMANDS.KvScanLock, {
-        maxVersion,
-        startKey: region.start,
-        endKey: region.end,
-        limit: 1_000,
-      });
-      const reply = await this.run(
-        sendToKey(this.session.routing, region.start, { request, operation }),
-      );
-      keys.push(...reply.locks.map(({ key }) => utf8Decode(key)));
-      start = region.end;
-    } while (start.length > 0);
-    return keys;
+    return await lockedKeys(this, this.parts, await this.ts());
   }
 
   /** Returns the request count per method since the last call. */

@@ -46,6 +46,7 @@ export async function startTxnFixture(options: PlaygroundOptions = {}): Promise<
 export async function lockedKeys(
   { clock }: Pick<TxnFixture, "clock">,
   parts: ClientLayers,
+  maxVersion: bigint = 0xffff_ffff_ffff_ffffn,
 ): Promise<string[]> {
   const { session } = parts.txn();
   const { routing, settings } = session;
@@ -57,7 +58,7 @@ export async function lockedKeys(
   do {
     const region = await clock.run(routing.regions.locate(start, operation));
     const request = routing.sender.request(COMMANDS.KvScanLock, {
-      maxVersion: 0xffff_ffff_ffff_ffffn,
+      maxVersion,
       startKey: region.start,
       endKey: region.end,
       limit: 1_000,
