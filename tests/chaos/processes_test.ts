@@ -8,11 +8,11 @@ import { test } from "node:test";
 import { type Client, codec, connect } from "../../mod.ts";
 import { goBinaries } from "../../tools/cluster/binaries.ts";
 import { poll } from "../../tools/cluster/poll.ts";
-import { withCluster } from "../../tools/cluster/local_cluster.ts";
+import { type LocalCluster, withCluster } from "../../tools/cluster/local_cluster.ts";
 import { RUNTIMES } from "../../tools/gate/suite.ts";
-import { during, faultsFor } from "./acts.ts";
 import { ACCOUNTS, ACCOUNTS_PREFIX, type CallRecord, INITIAL_BALANCE, TIMEOUT_MS, TOTAL } from "./report.ts";
 import { Worker } from "./worker.ts";
+import type { Server } from "../../tools/cluster/server.ts";
 
 const { binaries = await goBinaries(), apiVersion = "v2" } = JSON.parse(env["TIKV_CHAOS_SPEC"] || "{}");
 /** API V1 cannot mix raw and transactional keys. */
@@ -115,3 +115,49 @@ test(
     });
   },
 );
+
+// The faults that the chaos test injects into server processes.
+
+/** A signal to some servers, which are resumed or restarted afterwards. */
+export interface Fault {
+  readonly name: string;
+  readonly signal: "SIGKILL" | "SIGTERM" | "SIGSTOP";
+  readonly victims: () => readonly Server[] | Promise<readonly Server[]>;
+  /** Whether store responses can be lost. Only then may a write be undetermined before its timeout. */
+  readonly losesResponses?: boolean;
+}
+
+/**
+ * Returns the faults that a cluster supports. Unistore keeps its data in memory, so it is never restarted.
+ */
+function faultsFor(cluster: LocalCluster): Fault[] {
+  const leader = async (): Promise<Server[]> => [await cluster.leader()];
+  const onStores = (name: string, signal: Fault["signal"], stores: readonly Server[]): Fault => (
+    { name, signal, victims: () => stores, losesResponses: true }
+  );
+  const restarts = [
+    ...cluster.stores.map((store, i) => onStores(`store ${i} is killed`, "SIGKILL", [store])),
+    ...cluster.stores.map((store, i) => onStores(`store ${i} shuts down gracefully`, "SIGTERM", [store])),
+    onStores("all stores are killed", "SIGKILL", cluster.stores),
+  ];
+  return [
+    { name: "the PD leader is killed", signal: "SIGKILL", victims: leader },
+    { name: "the PD leader shuts down gracefully", signal: "SIGTERM", victims: leader },
+    { name: "the PD leader is frozen", signal: "SIGSTOP", victims: leader },
+    { name: "all of PD is killed", signal: "SIGKILL", victims: () => cluster.members },
+    onStores("all stores are frozen", "SIGSTOP", cluster.stores),
+    ...cluster.spec.binaries.engine === "tikv" ? restarts : [],
+  ];
+}
+
+/** Injects a fault for as long as the callback runs. */
+export async function during({ signal, victims }: Fault, callback: () => Promise<void>): Promise<void> {
+  const servers = await victims();
+  await Promise.all(
+    servers.map((server) => signal === "SIGSTOP" ? server.signal(signal) : server.stop(signal)),
+  );
+  await callback();
+  await Promise.all(
+    servers.map((server) => signal === "SIGSTOP" ? server.signal("SIGCONT") : server.start()),
+  );
+}

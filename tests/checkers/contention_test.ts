@@ -13,7 +13,7 @@ import { type Client, connect, TikvError } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
 import { goProgram } from "../../tools/native_programs.ts";
-import { restartStores } from "../contract/process_control.ts";
+import { restartStores } from "../contract/cluster_control.ts";
 import { until } from "../helpers/until.ts";
 
 const go = await goProgram("bench/go");

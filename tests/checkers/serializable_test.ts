@@ -9,8 +9,7 @@ import { test } from "node:test";
 import { connect, type TransactionIsolation } from "../../mod.ts";
 import { SeededRandom } from "../../src/testing/mod.ts";
 import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
-import { clusterControl } from "../contract/cluster_control.ts";
-import { restartStores } from "../contract/process_control.ts";
+import { clusterControl, restartStores } from "../contract/cluster_control.ts";
 import { until } from "../helpers/until.ts";
 import {
   type CheckResult,

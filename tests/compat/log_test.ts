@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { codec } from "../../mod.ts";
 import { hex, parseHex } from "../../src/bytes/hex.ts";
 import { defineLog } from "../../src/log/mod.ts";
-import { inVirtualTime } from "../helpers/virtual_world.ts";
+import { inVirtualTime } from "../helpers/virtual_cluster.ts";
 
 const { stored, entries: [trimmed, ...kept] }: {
   stored: [key: string, value: string][];

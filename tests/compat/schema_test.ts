@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { codec } from "../../mod.ts";
 import { parseHex } from "../../src/bytes/hex.ts";
 import { defineCollection } from "../../src/collection/mod.ts";
-import { withAdapterFixture } from "../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../helpers/virtual_cluster.ts";
 import { schemaOf } from "../helpers/function_schema.ts";
 import { RELEASES, replay } from "./954aacd/replay.ts";
 import { USERS } from "./954aacd/samples.ts";

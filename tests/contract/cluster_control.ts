@@ -9,6 +9,10 @@ import type { PdRegion } from "../../src/pd/mod.ts";
 import { poll } from "../../tools/cluster/poll.ts";
 import { until } from "../helpers/until.ts";
 import type { ClusterControl } from "./backend.ts";
+import assert from "node:assert/strict";
+import type { LocalCluster } from "../../tools/cluster/local_cluster.ts";
+import { freeAddress } from "../../tools/cluster/ports.ts";
+import type { Server } from "../../tools/cluster/server.ts";
 
 export function clusterControl(target: readonly string[], options: ConnectOptions): ClusterControl {
   return {
@@ -94,6 +98,46 @@ function regionOf(client: Client, key: KeyInput): Promise<PdRegion> {
 
 function ignoreTimeouts(error: unknown): void {
   if (!TikvError.is(error) || (error.kind !== "undetermined" && error.kind !== "timeout")) throw error;
+}
+
+// Kills and restarts the TiKV processes of a cluster that `deno task cluster` started.
+
+/** Implements the "stores" capability. */
+export async function processControl(
+  cluster: LocalCluster,
+  options: ConnectOptions,
+): Promise<ClusterControl> {
+  await using client = await connect(cluster.pdAddresses, options);
+  const servers = new Map(
+    (await client.pd.stores()).map(({ id, address }): [bigint, Server | undefined] => [
+      id,
+      cluster.stores.find(({ launch }) => launch.address === address),
+    ]),
+  );
+  const serverOf = (id: bigint): Server => servers.get(id) ?? assert.fail(`Store ${id} has no process`);
+  return {
+    storeIds: () => [...servers.keys()],
+    stopStore: (id) => serverOf(id).stop(),
+    async startStore(id): Promise<void> {
+      await serverOf(id).start();
+      await cluster.ready();
+    },
+    async readdressStore(id): Promise<void> {
+      const server = serverOf(id);
+      const address = await freeAddress();
+      const args = server.launch.args.map((arg) => arg.startsWith("--addr=") ? `--addr=${address}` : arg);
+      await server.stop();
+      await server.start({ ...server.launch, address, args });
+      await cluster.ready();
+    },
+  };
+}
+
+/** Restarts the stores that a test left stopped. */
+export async function restartStores(cluster: LocalCluster): Promise<void> {
+  const stopped = cluster.stores.filter(({ isStopped }) => isStopped);
+  for (const store of stopped) await store.start();
+  if (stopped.length > 0) await cluster.ready();
 }
 
 const SPLIT_LIMIT_MS = 2_000;

@@ -21,8 +21,7 @@ import {
   type ClusterControl,
   omittedEverywhere,
 } from "./backend.ts";
-import { clusterControl } from "./cluster_control.ts";
-import { processControl, restartStores } from "./process_control.ts";
+import { clusterControl, processControl, restartStores } from "./cluster_control.ts";
 import { SERVER_PROFILES } from "./server_profiles.ts";
 import { runSuites } from "./suites.ts";
 

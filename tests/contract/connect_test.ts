@@ -7,7 +7,7 @@ import { createServer, type Server } from "node:net";
 import { test } from "node:test";
 import { connect, type ConnectOptions, TikvError } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
-import { deadPort } from "../helpers/dead_port.ts";
+import { deadPort } from "../helpers/network_faults.ts";
 import { assertNoTimers, countingEnvironment } from "../helpers/leaks.ts";
 import { until } from "../helpers/until.ts";
 

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { tmpdir } from "node:os";
 import { type ChangeEvent, codec } from "../../mod.ts";
-import { changesUpTo, leaveStaleLock, started } from "../helpers/feed_events.ts";
+import { changesUpTo, leaveStaleLock, started } from "../helpers/feeds.ts";
 import { type Backend, contract } from "./backend.ts";
 import { namesOf, splitAt, text, write } from "./txn_fixture.ts";
 

@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
-import { processControl } from "../contract/process_control.ts";
+import { processControl } from "../contract/cluster_control.ts";
 import { RELAY_TOKEN, startRelay } from "../helpers/relay.ts";
 import { startTcpProxy } from "../helpers/network_faults.ts";
 import { until } from "../helpers/until.ts";

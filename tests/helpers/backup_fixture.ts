@@ -6,13 +6,16 @@ import { fileURLToPath } from "node:url";
 import { findBackup, readBackup } from "../../cli/backup/catalog.ts";
 import type { Manifest } from "../../cli/backup/manifest.ts";
 import { windowsOf } from "../../cli/backup/windows.ts";
-import { type Client, connect, type Timestamp } from "../../mod.ts";
+import { type Client, connect, Rpc, type Timestamp } from "../../mod.ts";
 import { hex } from "../../src/bytes/hex.ts";
-import { utf8Decode } from "../../src/bytes/utf8.ts";
+import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
 import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
 import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
 import { poll } from "../../tools/cluster/poll.ts";
 import { type CliResult, temporaryFiles, tikv } from "./command_line.ts";
+import { notEqual } from "node:assert/strict";
+import { readFile, writeFile } from "node:fs/promises";
+import { Op } from "../../gen/kvrpcpb_pb.ts";
 
 /** A running CLI. Disposing of it kills it. */
 export interface CliProcess extends AsyncDisposable {
@@ -139,4 +142,37 @@ export async function startBackupFixture(options: PlaygroundOptions = {}): Promi
 export function assertExit({ code, out, err }: CliResult, expected: number, message: RegExp = /(?:)/): void {
   assert.equal(code, expected, `${out}\n${err}`);
   assert.match(`${out}\n${err}`, message);
+}
+
+/** Allocates startTs and commitTs now, and returns a function that later commits `key=late` with them. */
+export async function delayedCommit(
+  client: Client,
+  name: string,
+): Promise<{ ts: Timestamp; commit(): Promise<void> }> {
+  const key = utf8Encode(name);
+  const [startVersion, ts] = [await client.pd.timestamp(), await client.pd.timestamp()];
+  const commit = async (): Promise<void> => {
+    const mutations = [{ op: Op.Put, key, value: utf8Encode("late") }];
+    await client.plan(Rpc.kvPrewrite, { mutations, primaryLock: key, startVersion, lockTtl: 600_000n })
+      .toKeys([key], () => ({})).retryRegionErrors().run();
+    await client.plan(Rpc.kvCommit, { startVersion, commitVersion: ts, keys: [key] })
+      .toKeys([key], () => ({})).retryRegionErrors().run();
+    notEqual(await (await client.snapshot({ ts })).get(key), undefined);
+  };
+  return { ts, commit };
+}
+
+/** Deletes a prefix with a bare DeleteRange, as another client would, without notifying backups. */
+export async function deleteUnannounced(client: Client, prefix: string): Promise<void> {
+  await client.plan(Rpc.kvDeleteRange, {})
+    .toRegionsOf({ prefix }, ({ start, end }) => ({ startKey: start, endKey: end })).retryRegionErrors()
+    .run();
+}
+
+/** Flips one bit of a file, at a fraction of its length. */
+export async function flipBit(path: string, fraction: number): Promise<void> {
+  const bytes = await readFile(path);
+  const bit = Math.min(Math.floor(fraction * bytes.length * 8), bytes.length * 8 - 1);
+  bytes[bit >> 3] = (bytes[bit >> 3] ?? 0) ^ 1 << (bit & 7);
+  await writeFile(path, bytes);
 }

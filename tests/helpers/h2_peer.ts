@@ -2,7 +2,7 @@
 // A frame-level HTTP/2 server that tests can script, including protocol violations. It does not decode HPACK.
 
 import net from "node:net";
-import { usesConnectNode } from "./connect_node.ts";
+import { usesConnectNode } from "./transports.ts";
 
 /** Frame types of RFC 9113 6. */
 export const FRAME = {

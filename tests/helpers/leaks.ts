@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import assert from "node:assert/strict";
-import type { Environment, Timer } from "../../src/async/time/clock.ts";
-import { systemEnvironment } from "../../src/async/time/clock.ts";
+import { type Environment, systemEnvironment, type Timer } from "../../src/async/time/clock.ts";
+import process from "node:process";
 
 export interface CountingEnvironment extends Environment {
   /** The creation stack of each pending timer. */
@@ -44,4 +44,21 @@ export async function assertNoTimers(environment: CountingEnvironment): Promise<
   }
   const left = environment.pendingTimers();
   assert.equal(left.length, 0, `${left.length} timers are left:\n${left.join("\n")}`);
+}
+
+/** Runs `work` and returns the reasons of any unhandled rejections. */
+export async function unhandledDuring(work: () => Promise<void>): Promise<unknown[]> {
+  const seen: unknown[] = [];
+  const note = (reason: unknown): void => {
+    seen.push(reason);
+  };
+  process.on("unhandledRejection", note);
+  try {
+    await work();
+    // Runtimes report unhandled rejections after the microtask queue drains.
+    for (let turn = 0; turn < 3; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
+  } finally {
+    process.off("unhandledRejection", note);
+  }
+  return seen;
 }

@@ -1,15 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
 // A PD with scripted responses. It does not model Raft, etcd or scheduling.
 
-import type { DescMessage, DescMethod, MessageInitShape } from "@bufbuild/protobuf";
-import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import {
+  create,
+  type DescMessage,
+  type DescMethod,
+  fromBinary,
+  type MessageInitShape,
+  toBinary,
+} from "@bufbuild/protobuf";
 import { Keyspace } from "../../gen/keyspacepb_pb.ts";
 import { ResourceManager } from "../../gen/resource_manager_pb.ts";
 import { MetaStorage } from "../../gen/meta_storagepb_pb.ts";
 import { ErrorType, PD, TsoRequestSchema, TsoResponseSchema } from "../../gen/pdpb_pb.ts";
 import { GRPC } from "../../src/rpc/grpc_status.ts";
-import type { MemoryNetwork } from "../../src/rpc/memory/transport.ts";
+import { MemoryNetwork } from "../../src/rpc/memory/transport.ts";
 import type { Listener, ServerCall, ServerHandlers } from "../../src/rpc/server.ts";
+import type { ClientEvent } from "../../src/observe/events.ts";
+import { Pd } from "../../src/pd/client.ts";
+import type { PdOptions } from "../../src/pd/options.ts";
+import { ManualClock } from "../../src/testing/manual_clock.ts";
+import { SeededRandom } from "../../src/testing/seeded_random.ts";
 
 export interface RecordedCall {
   readonly method: string;
@@ -189,6 +200,40 @@ export class ScriptedPd {
     this.logical += BigInt(count);
     return { timestamp: { physical: BigInt(this.#wallMs()), logical: this.logical } };
   }
+}
+
+export interface PdNetwork {
+  readonly clock: ManualClock;
+  readonly network: MemoryNetwork;
+  readonly cluster: ScriptedPd;
+  readonly events: ClientEvent[];
+  /** Client options that connect to this network. */
+  readonly options: PdOptions;
+}
+
+/** Creates an in-memory network with a scripted PD and a manual clock. */
+export function pdNetwork(options: ScriptedPdOptions = {}): PdNetwork {
+  const clock = new ManualClock();
+  const environment = { clock, random: new SeededRandom(1) };
+  const network = new MemoryNetwork(environment);
+  const events: ClientEvent[] = [];
+  const cluster = new ScriptedPd(network, options);
+  return {
+    clock,
+    network,
+    cluster,
+    events,
+    options: { environment, transport: network.transport(), observe: (event) => void events.push(event) },
+  };
+}
+
+/** Like `pdNetwork()`, with a connected PD client. */
+export async function pdSetup(
+  options: ScriptedPdOptions & { readonly pd?: PdOptions } = {},
+): Promise<PdNetwork & { readonly pd: Pd }> {
+  const setup = pdNetwork(options);
+  const pd = await setup.clock.run(Pd.connect(setup.cluster.addresses, { ...setup.options, ...options.pd }));
+  return { ...setup, pd };
 }
 
 const METHODS: ReadonlyMap<string, DescMethod> = new Map(

@@ -5,7 +5,7 @@
 import { assemble, type ClientLayers } from "../../src/client/layers.ts";
 import { Deadline } from "../../src/async/time/deadline.ts";
 import { Operation } from "../../src/async/operation/operation.ts";
-import { utf8Decode } from "../../src/bytes/utf8.ts";
+import { utf8Decode, utf8Encode } from "../../src/bytes/utf8.ts";
 import { sendToKey } from "../../src/plan/dispatch.ts";
 import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
 import type { ClientOptions } from "../../src/config/client_options.ts";
@@ -13,6 +13,14 @@ import { COMMANDS } from "../../src/rpc/commands/table.ts";
 import { resolveSettings } from "../../src/config/settings.ts";
 import { ManualClock } from "../../src/testing/mod.ts";
 import { Transactions } from "../../src/txn/transactions.ts";
+import type { ClientEvent } from "../../src/observe/events.ts";
+import type { PessimisticLockBody, PrewriteBody } from "../../src/rpc/commands/bodies.ts";
+import type { Transaction } from "../../src/txn/mod.ts";
+import type { TxnIdentity } from "../../src/txn/identity.ts";
+import { Heartbeat } from "../../src/txn/heartbeat.ts";
+import { MinCommitTs } from "../../src/txn/commit/limits.ts";
+import { type HeldLock, PessimisticLocks } from "../../src/txn/pessimistic/pessimistic.ts";
+import type { LockCallOptions, LockedKey } from "../../src/txn/pessimistic/pessimistic_request.ts";
 
 export interface TxnFixture extends AsyncDisposable {
   readonly cluster: Playground;
@@ -68,4 +76,207 @@ export async function lockedKeys(
     start = region.end;
   } while (start.length > 0);
   return keys;
+}
+
+/** One attempt of a request. */
+export interface SentAttempt {
+  readonly method: string;
+  readonly body: unknown;
+}
+
+interface Bodies {
+  readonly KvPessimisticLock: PessimisticLockBody;
+  readonly KVPessimisticRollback: {
+    readonly startVersion: bigint;
+    readonly forUpdateTs: bigint;
+    readonly keys: readonly Uint8Array[];
+  };
+  readonly KvPrewrite: PrewriteBody;
+  readonly KvTxnHeartBeat: {
+    readonly primaryLock: Uint8Array;
+    readonly startVersion: bigint;
+    readonly adviseLockTtl: bigint;
+  };
+}
+
+/** A client that records its store requests and events. */
+export interface RecordingClient {
+  readonly parts: ClientLayers;
+  readonly txns: Transactions;
+  readonly events: ClientEvent[];
+  readonly sent: SentAttempt[];
+  bodies<M extends keyof Bodies>(method: M): Bodies[M][];
+}
+
+export async function openRecording(
+  fixture: TxnFixture,
+  options: ClientOptions = {},
+): Promise<RecordingClient> {
+  const sent: SentAttempt[] = [];
+  const events: ClientEvent[] = [];
+  const opened = await fixture.open({
+    observe: (event) => events.push(event),
+    ...options,
+    interceptors: [(call, next) => {
+      sent.push({ method: call.method, body: call.request });
+      return next(call);
+    }, ...options.interceptors ?? []],
+  });
+  return {
+    ...opened,
+    events,
+    sent,
+    bodies: (method) => sent.filter((one) => one.method === method).map(({ body }) => body as never),
+  };
+}
+
+/** Starts a playground with one recording client. */
+export async function startRecording(
+  options?: PlaygroundOptions,
+): Promise<TxnFixture & { client: RecordingClient }> {
+  const fixture = await startTxnFixture(options);
+  return { ...fixture, client: await openRecording(fixture) };
+}
+
+/** Commits the entries in a separate transaction. */
+export async function seed(
+  { clock }: TxnFixture,
+  { txns }: Pick<RecordingClient, "txns">,
+  entries: Readonly<Record<string, string>>,
+): Promise<void> {
+  await clock.run(txns.run((txn) => {
+    for (const [key, value] of Object.entries(entries)) txn.put(key, value);
+  }));
+  await clock.advance(100);
+}
+
+/** Reads a key in a new transaction. */
+export async function valueOf(
+  { clock }: TxnFixture,
+  { txns }: Pick<RecordingClient, "txns">,
+  key: string,
+): Promise<string | undefined> {
+  return text(await clock.run(txns.run((txn) => txn.get(key))));
+}
+
+export function begin(
+  { clock }: TxnFixture,
+  { txns }: Pick<RecordingClient, "txns">,
+  options: Parameters<Transactions["begin"]>[0] = {},
+): Promise<Transaction> {
+  return clock.run(txns.begin({ mode: "pessimistic", ...options }));
+}
+
+/** Returns the locks in the regions of the given keys as `key@startTs`, one per holder of a shared lock. */
+export async function locksIn(
+  { clock }: TxnFixture,
+  { parts }: Pick<RecordingClient, "parts">,
+  regionsOf: readonly string[] = ["a"],
+): Promise<string[]> {
+  const { session } = parts.txn();
+  const found: string[] = [];
+  for (const key of regionsOf) {
+    const operation = new Operation("test", {
+      deadline: Deadline.after(clock, 10_000),
+      environment: session.settings.environment,
+    });
+    const request = session.routing.sender.request(COMMANDS.KvScanLock, {
+      maxVersion: await clock.run(session.oracle.timestamp(operation)),
+      startKey: new Uint8Array(),
+      endKey: new Uint8Array(),
+      limit: 100,
+    } as never);
+    const reply = await clock.run(
+      sendToKey(session.routing, utf8Encode(key), { request, operation }),
+    );
+    for (const lock of reply.locks) {
+      const all = lock.sharedLockInfos.length > 0 ? lock.sharedLockInfos : [lock];
+      for (const one of all) found.push(`${utf8Decode(lock.key)}@${one.lockVersion}`);
+    }
+  }
+  return found;
+}
+
+export function text(bytes: Uint8Array | undefined): string | undefined {
+  return bytes === undefined ? undefined : utf8Decode(bytes);
+}
+
+export function keysOf({ mutations }: PessimisticLockBody): string[] {
+  return mutations.map(({ key }) => utf8Decode(key));
+}
+
+export interface PessimisticLocksFixture {
+  readonly client: RecordingClient;
+  readonly txn: TxnIdentity;
+  readonly locks: PessimisticLocks;
+  readonly heartbeat: Heartbeat;
+  /** Keys reported through `onHeld`, in order. */
+  readonly held: string[];
+  onHeld: (key: string, lock: HeldLock) => void;
+  operation(timeoutMs?: number): Operation;
+  timestamp(): Promise<bigint>;
+  /** Locks keys. A `!` prefix asserts that the key does not exist. */
+  lock(keys: readonly string[], options?: Partial<LockCallOptions>): Promise<LockedKey[]>;
+  /** Advances the clock by `ms` and returns the primary key of each TxnHeartBeat sent. */
+  heartbeats(ms: number): Promise<(string | undefined)[]>;
+}
+
+export async function openLocks(fixture: TxnFixture): Promise<PessimisticLocksFixture> {
+  const { clock } = fixture;
+  const client = await openRecording(fixture);
+  const { session, locks: resolver } = client.parts.txn();
+  const { environment } = session.settings;
+  const operation = (timeoutMs = 10_000): Operation =>
+    new Operation("test", { deadline: Deadline.after(clock, timeoutMs), environment });
+  const txn: TxnIdentity = {
+    session,
+    locks: resolver,
+    startTs: await clock.run(session.oracle.timestamp(operation())),
+    beganAt: clock.now(),
+    context: undefined,
+    writeContext: undefined,
+    minCommitTs: new MinCommitTs(),
+    outcome: () => Promise.reject(new Error("not in this test")),
+    abandon: () => Promise.reject(new Error("not in this test")),
+  };
+  const heartbeat = new Heartbeat(txn);
+  const held: string[] = [];
+  const opened: PessimisticLocksFixture = {
+    client,
+    txn,
+    heartbeat,
+    held,
+    onHeld: () => {},
+    locks: new PessimisticLocks({
+      txn,
+      heartbeat,
+      onHeld: (key, lock) => {
+        held.push(text(key) as string);
+        opened.onHeld(text(key) as string, lock);
+      },
+    }),
+    operation,
+    timestamp: () => clock.run(session.oracle.timestamp(operation())),
+    lock: async (keys, options = {}) => {
+      const targets = keys.map((key) => ({
+        key: utf8Encode(key.replace("!", "")),
+        shouldNotExist: key.startsWith("!"),
+      }));
+      return await clock.run(opened.locks.lock(targets, {
+        waitMs: 0,
+        returnsValues: false,
+        checksExistence: true,
+        locksOnlyIfExists: false,
+        isShared: false,
+        isFair: true,
+        ...options,
+      }, operation()));
+    },
+    heartbeats: async (ms) => {
+      const before = client.bodies("KvTxnHeartBeat").length;
+      await clock.advance(ms);
+      return client.bodies("KvTxnHeartBeat").slice(before).map(({ primaryLock }) => text(primaryLock));
+    },
+  };
+  return opened;
 }

@@ -15,8 +15,7 @@ import {
 import { listenHttp2, type ListenOptions } from "../../src/server/server.ts";
 import type { Listener, ServerCall, Service } from "../../src/rpc/server.ts";
 import type { Endpoint, WireOptions, WireStatus, WireStream } from "../../src/rpc/transport.ts";
-import { usesConnectNode } from "./connect_node.ts";
-import { socketDialer, usesEdgeTransport } from "./transports.ts";
+import { socketDialer, usesConnectNode, usesEdgeTransport } from "./transports.ts";
 
 const keeper = usesConnectNode ? await loadSessionKeeper() : undefined;
 

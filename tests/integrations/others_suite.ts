@@ -15,7 +15,7 @@ import { defineRateLimiter } from "../../src/adapters/rate_limiter.ts";
 import { createNextCacheHandler } from "../../src/adapters/next_cache.ts";
 import { createUnstorageDriver } from "../../src/adapters/unstorage.ts";
 import { fault } from "../../src/playground/mod.ts";
-import { withAdapterFixture } from "../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../helpers/virtual_cluster.ts";
 import { until } from "../helpers/until.ts";
 import { lacks, openCluster } from "./cluster.ts";
 import type { Untyped } from "./differential.ts";

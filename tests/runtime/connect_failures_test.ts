@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { connect, type ConnectOptions, TikvError } from "../../mod.ts";
 import { Pd } from "../../src/pd/mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
-import { deadPort } from "../helpers/dead_port.ts";
+import { deadPort } from "../helpers/network_faults.ts";
 import { until } from "../helpers/until.ts";
 
 /** Accepts connections and never responds. */

@@ -9,7 +9,7 @@ import { Pd } from "../../src/pd/mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import type { RpcError } from "../../src/rpc/grpc_status.ts";
 import type { TlsOptions } from "../../src/rpc/http2/tls.ts";
-import { startBrokenTlsServer } from "../helpers/broken_tls_server.ts";
+import { startBrokenTlsServer } from "../helpers/network_faults.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 import { usesEdgeTransport } from "../helpers/transports.ts";
 import { failureOf, within, withTransport } from "../helpers/wire.ts";

@@ -17,11 +17,10 @@ import { parseAddress } from "../../src/rpc/http2/address.ts";
 import { tlsSourceOf } from "../../src/rpc/http2/tls.ts";
 import { listenRelay, type Relay, type RelayOptions } from "../../src/server/relay.ts";
 import { type FramePart, OPCODE, WebSocketReader } from "../../src/server/websocket.ts";
-import { startBrokenTlsServer } from "../helpers/broken_tls_server.ts";
+import { startBrokenTlsServer, startTcpProxy } from "../helpers/network_faults.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 import { temporaryFiles, tikv } from "../helpers/command_line.ts";
 import { RELAY_TOKEN, startRelay } from "../helpers/relay.ts";
-import { startTcpProxy } from "../helpers/network_faults.ts";
 import { until } from "../helpers/until.ts";
 import { failureOf, within } from "../helpers/wire.ts";
 

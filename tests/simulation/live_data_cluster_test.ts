@@ -9,8 +9,7 @@ import { setTimeout } from "node:timers/promises";
 import { type Client, connect, type Interceptor, TikvError } from "../../mod.ts";
 import { SeededRandom } from "../../src/testing/mod.ts";
 import { LocalCluster } from "../../tools/cluster/local_cluster.ts";
-import { clusterControl } from "../contract/cluster_control.ts";
-import { restartStores } from "../contract/process_control.ts";
+import { clusterControl, restartStores } from "../contract/cluster_control.ts";
 import { LiveWorkload } from "./live_workload.ts";
 import { LogWorkload, WINDOW_MS } from "./log_workload.ts";
 

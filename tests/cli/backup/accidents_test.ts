@@ -17,10 +17,12 @@ import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import { LocalCluster } from "../../../tools/cluster/local_cluster.ts";
 import { poll } from "../../../tools/cluster/poll.ts";
 import type { RuntimeName } from "../../../tools/runtimes.ts";
-import { delayedCommit, deleteUnannounced, flipBit } from "../../helpers/backup_accidents.ts";
 import {
   assertExit,
   type CliProcess,
+  delayedCommit,
+  deleteUnannounced,
+  flipBit,
   readManifest,
   startCli,
   stateOf,

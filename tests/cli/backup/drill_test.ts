@@ -13,8 +13,7 @@ import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 import { LocalCluster } from "../../../tools/cluster/local_cluster.ts";
 import { poll } from "../../../tools/cluster/poll.ts";
 import type { ClusterControl } from "../../contract/backend.ts";
-import { clusterControl } from "../../contract/cluster_control.ts";
-import { processControl } from "../../contract/process_control.ts";
+import { clusterControl, processControl } from "../../contract/cluster_control.ts";
 import {
   type CliProcess,
   readManifest,

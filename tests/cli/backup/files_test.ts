@@ -11,9 +11,9 @@ import { readBackup } from "../../../cli/backup/catalog.ts";
 import { faultsOf } from "../../../cli/backup/files.ts";
 import { filesOf } from "../../../cli/backup/manifest.ts";
 import { TAIL } from "../../../cli/backup/names.ts";
-import { flipBit } from "../../helpers/backup_accidents.ts";
 import {
   assertExit,
+  flipBit,
   readManifest,
   startBackupFixture,
   startCli,

@@ -9,10 +9,12 @@ import { showTimestamp } from "../../../cli/args/duration.ts";
 import { connect, type Timestamp } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
-import { delayedCommit, deleteUnannounced, flipBit } from "../../helpers/backup_accidents.ts";
 import {
   assertExit,
   type BackupFixture,
+  delayedCommit,
+  deleteUnannounced,
+  flipBit,
   readManifest,
   startBackupFixture,
   startCli,

@@ -9,7 +9,7 @@ import { fault, type PlaygroundOptions } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
 import { bytes, text, unary } from "../../helpers/gen_client.ts";
-import { inVirtualTime, type VirtualTimeFixture } from "../../helpers/virtual_world.ts";
+import { inVirtualTime, type VirtualTimeFixture } from "../../helpers/virtual_cluster.ts";
 
 const NOW = { waitMs: 0 };
 const ANNOUNCEMENT = "/tidb/store/gcworker/saved_safe_point";

@@ -19,7 +19,7 @@ import { fault, Playground, type PlaygroundOptions } from "../../../src/playgrou
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
 import { leaveLock } from "../../helpers/orphan_locks.ts";
-import { inVirtualTime } from "../../helpers/virtual_world.ts";
+import { inVirtualTime } from "../../helpers/virtual_cluster.ts";
 
 const NOW = { waitMs: 0 };
 

@@ -16,8 +16,7 @@ import { SeededRandom } from "../../../src/testing/seeded_random.ts";
 // Preloaded, because a dynamic import takes real time, during which virtual time must not pass.
 import "../../../src/changes/feed_streams.ts";
 import "../../../src/changes/reader.ts";
-import { changesUpTo, leaveStaleLock, started } from "../../helpers/feed_events.ts";
-import { openFeed } from "../../helpers/feeds.ts";
+import { changesUpTo, leaveStaleLock, openFeed, started } from "../../helpers/feeds.ts";
 
 interface Fixture {
   readonly cluster: Playground;

@@ -6,7 +6,7 @@ import { type Client, codec, type Reader } from "../../../mod.ts";
 import { defineCollection } from "../../../src/collection/mod.ts";
 import { live, type LiveResult } from "../../../src/live/mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
-import { inVirtualTime } from "../../helpers/virtual_world.ts";
+import { inVirtualTime } from "../../helpers/virtual_cluster.ts";
 
 const ALL = { prefix: "k/" };
 const text = (reader: Reader) => reader.sub("k/", { key: codec.utf8, value: codec.utf8 });

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { codec, type Entry, type Interceptor, type Timestamp } from "../../../mod.ts";
 import { defineLog } from "../../../src/log/mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
-import { inVirtualTime } from "../../helpers/virtual_world.ts";
+import { inVirtualTime } from "../../helpers/virtual_cluster.ts";
 
 const log = defineLog({ prefix: "log/", value: codec.utf8 });
 const valuesOf = (entries: readonly { value: string }[]): string[] => entries.map(({ value }) => value);

@@ -6,7 +6,7 @@ import { codec } from "../../../mod.ts";
 import { utf8Decode } from "../../../src/bytes/utf8.ts";
 import { openKv } from "../../../src/kv/mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
-import { inVirtualTime } from "../../helpers/virtual_world.ts";
+import { inVirtualTime } from "../../helpers/virtual_cluster.ts";
 
 test("watch() reports each commit immediately, even while another commit in its region is stuck", () =>
   inVirtualTime({}, async ({ client, cluster, clock, sleep }) => {

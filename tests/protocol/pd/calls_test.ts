@@ -9,8 +9,7 @@ import { Operation } from "../../../src/async/operation/operation.ts";
 import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { createConnectTransport } from "../../../src/rpc/connect_transport.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
-import { pdSetup } from "../../helpers/pd_setup.ts";
-import type { ScriptedResponse } from "../../helpers/scripted_pd.ts";
+import { pdSetup, type ScriptedResponse } from "../../helpers/scripted_pd.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 
 const TWO = ["pd-1:2379", "pd-2:2379"];

@@ -4,8 +4,7 @@ import assert from "node:assert/strict";
 import test from "node:test";
 import { Pd } from "../../../src/pd/client.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
-import { pdNetwork, pdSetup } from "../../helpers/pd_setup.ts";
-import { ScriptedPd } from "../../helpers/scripted_pd.ts";
+import { pdNetwork, pdSetup, ScriptedPd } from "../../helpers/scripted_pd.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 
 const THREE = ["pd-1:2379", "pd-2:2379", "pd-3:2379"];

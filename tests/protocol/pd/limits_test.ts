@@ -7,7 +7,7 @@ import { v1Codec } from "../../../src/codec/keyspace.ts";
 import type { Pd } from "../../../src/pd/client.ts";
 import type { MetaSource } from "../../../src/region/cache/meta.ts";
 import type { CallOptions, Timestamp } from "../../../src/types.ts";
-import { pdSetup } from "../../helpers/pd_setup.ts";
+import { pdSetup } from "../../helpers/scripted_pd.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 
 type Call = (pd: Pd, options: CallOptions) => Promise<unknown>;

@@ -10,7 +10,7 @@ import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { v1Codec, v2Codec } from "../../../src/codec/keyspace.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
-import { pdSetup } from "../../helpers/pd_setup.ts";
+import { pdSetup } from "../../helpers/scripted_pd.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
 
 const key = utf8Encode;

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../mod.ts";
 import { ManualClock, Playground } from "../../../src/playground/mod.ts";
-import { pdSetup } from "../../helpers/pd_setup.ts";
+import { pdSetup } from "../../helpers/scripted_pd.ts";
 
 test("[PD-003] connect() accepts tsoBatchWaitMs", async () => {
   const clock = new ManualClock();

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
 import { rejectsKind } from "../../helpers/error_kind.ts";
-import { type PdNetwork, pdNetwork, pdSetup } from "../../helpers/pd_setup.ts";
+import { type PdNetwork, pdNetwork, pdSetup } from "../../helpers/scripted_pd.ts";
 import { Pd } from "../../../src/pd/client.ts";
 
 async function connectTo(version: string): Promise<Pick<PdNetwork, "clock" | "cluster"> & { pd: Pd }> {

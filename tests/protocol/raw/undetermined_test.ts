@@ -9,8 +9,7 @@ import * as codec from "../../../src/codec/mod.ts";
 import { UndeterminedError } from "../../../src/errors.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import type { CallOptions } from "../../../src/types.ts";
-import { abortReasons } from "../../helpers/abort_reasons.ts";
-import { hasKind, rejectsKind } from "../../helpers/error_kind.ts";
+import { abortReasons, hasKind, rejectsKind } from "../../helpers/error_kind.ts";
 import { startVirtualCluster, type VirtualCluster } from "../../helpers/virtual_cluster.ts";
 
 async function read({ clock, client }: VirtualCluster, key: string): Promise<string | undefined> {

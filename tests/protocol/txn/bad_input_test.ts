@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type BeginOptions, codec, type ErrorKind, TikvError, type Transaction } from "../../../mod.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
-import { unhandledDuring } from "../../helpers/unhandled.ts";
+import { unhandledDuring } from "../../helpers/leaks.ts";
 import { startClientFixture } from "./client_fixture.ts";
 
 type Step = (txn: Transaction) => void | Promise<unknown>;

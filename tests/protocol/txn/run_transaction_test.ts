@@ -14,7 +14,7 @@ import {
 } from "../../../mod.ts";
 import { defineCollection } from "../../../src/collection/mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
-import { unhandledDuring } from "../../helpers/unhandled.ts";
+import { unhandledDuring } from "../../helpers/leaks.ts";
 import { startClientFixture } from "./client_fixture.ts";
 import { hasKind } from "../../helpers/error_kind.ts";
 

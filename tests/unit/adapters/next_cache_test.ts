@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { connect } from "../../../mod.ts";
 import { createNextCacheHandler, type NextCacheEntry } from "../../../src/adapters/next_cache.ts";
 import { Playground } from "../../../src/playground/mod.ts";
-import { withAdapterFixture } from "../../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../../helpers/virtual_cluster.ts";
 
 function entry(text: string, fields: Partial<NextCacheEntry> = {}): Promise<NextCacheEntry> {
   const value = new Response(text).body ?? new ReadableStream();

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, connect, TikvError } from "../../../mod.ts";
 import { createUnstorageDriver, type UnstorageDriver } from "../../../src/adapters/unstorage.ts";
-import { withAdapterFixture } from "../../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../../helpers/virtual_cluster.ts";
 
 function open(client: Client): UnstorageDriver {
   return createUnstorageDriver(client, { sweepEveryMs: 0 });

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
 import { compareBytes, equalBytes, startsWith } from "../../../src/bytes/compare.ts";
-import { keys } from "../../helpers/arbitrary_keys.ts";
+import { keys } from "../../helpers/arbitraries.ts";
 
 const b = (...bytes: number[]) => Uint8Array.from(bytes);
 

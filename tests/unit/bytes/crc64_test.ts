@@ -6,7 +6,7 @@ import * as fc from "fast-check";
 import { concatBytes, EMPTY } from "../../../src/bytes/concat.ts";
 import { crc64 } from "../../../src/bytes/crc64.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
-import { keys } from "../../helpers/arbitrary_keys.ts";
+import { keys } from "../../helpers/arbitraries.ts";
 
 // Computed with Go's hash/crc64 (ECMA table). The third is the standard check value of CRC-64/XZ.
 const GOLDEN: readonly (readonly [bytes: Uint8Array, checksum: bigint])[] = [

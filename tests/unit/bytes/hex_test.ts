@@ -7,7 +7,7 @@ import { escapeBytes, parseEscaped } from "../../../src/bytes/escaped.ts";
 import { hex, parseHex } from "../../../src/bytes/hex.ts";
 import { shortKey } from "../../../src/bytes/redact.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
-import { keys } from "../../helpers/arbitrary_keys.ts";
+import { keys } from "../../helpers/arbitraries.ts";
 
 const ALL = Uint8Array.from({ length: 256 }, (_, byte) => byte);
 

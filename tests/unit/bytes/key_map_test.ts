@@ -7,7 +7,7 @@ import { hex } from "../../../src/bytes/hex.ts";
 import { KeyMap, KeySet, type ReadonlyKeyMap, TypedKeyMap } from "../../../src/bytes/key_map.ts";
 import { toBytes, utf8Encode } from "../../../src/bytes/utf8.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
-import { keys, texts } from "../../helpers/arbitrary_keys.ts";
+import { keys, texts } from "../../helpers/arbitraries.ts";
 
 const b = (...bytes: number[]) => Uint8Array.from(bytes);
 

@@ -21,7 +21,7 @@ import {
   underPrefix,
 } from "../../../src/bytes/key_range.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
-import { keys } from "../../helpers/arbitrary_keys.ts";
+import { keys } from "../../helpers/arbitraries.ts";
 
 const b = (...bytes: number[]) => Uint8Array.from(bytes);
 

@@ -7,7 +7,7 @@ import { compareBytes } from "../../../src/bytes/compare.ts";
 import { concatBytes } from "../../../src/bytes/concat.ts";
 import { hex, parseHex } from "../../../src/bytes/hex.ts";
 import { decodeBytes, encodeBytes } from "../../../src/bytes/memcomparable.ts";
-import { keys } from "../../helpers/arbitrary_keys.ts";
+import { keys } from "../../helpers/arbitraries.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 
 const GOLDEN: readonly (readonly [key: string, encoded: string])[] = [

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import * as fc from "fast-check";
 import { nameOf, toBytes, utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
-import { texts } from "../../helpers/arbitrary_keys.ts";
+import { texts } from "../../helpers/arbitraries.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 
 test("utf8Encode() and utf8Decode() round-trip", () => {

@@ -7,7 +7,7 @@ import * as fc from "fast-check";
 import { equalBytes } from "../../../src/bytes/compare.ts";
 import { hex } from "../../../src/bytes/hex.ts";
 import { varintSize, Writer } from "../../../src/bytes/writer.ts";
-import { keys, texts } from "../../helpers/arbitrary_keys.ts";
+import { keys, texts } from "../../helpers/arbitraries.ts";
 
 /** The same write applied to `Writer` and to the reference `BinaryWriter`. */
 type Step = { readonly ours: (w: Writer) => unknown; readonly theirs: (w: BinaryWriter) => unknown };

@@ -16,7 +16,7 @@ import {
   v1TtlCodec,
   v2Codec,
 } from "../../../src/codec/keyspace.ts";
-import { keys } from "../../helpers/arbitrary_keys.ts";
+import { keys } from "../../helpers/arbitraries.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 
 const b = parseHex;

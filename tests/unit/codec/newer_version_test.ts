@@ -7,7 +7,7 @@ import type { SchemaCodec } from "../../../src/codec/mod.ts";
 import { defineCollection } from "../../../src/collection/mod.ts";
 import { defineExpiring } from "../../../src/expiry/mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
-import { withAdapterFixture } from "../../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../../helpers/virtual_cluster.ts";
 import { FIRST_SCHEMA, SECOND_SCHEMA, UPGRADES, type User } from "../../helpers/user_releases.ts";
 
 const FIRST = { key: codec.utf8, value: codec.json(FIRST_SCHEMA) };

@@ -8,7 +8,7 @@ import { hex, parseHex } from "../../../src/bytes/hex.ts";
 import { contains } from "../../../src/bytes/key_range.ts";
 import type { KeyCodec } from "../../../src/codec/codec.ts";
 import { boolean, bytes, float64, int64, uint64, utf8 } from "../../../src/codec/scalars.ts";
-import { keys, texts } from "../../helpers/arbitrary_keys.ts";
+import { keys, texts } from "../../helpers/arbitraries.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 
 const uint64s = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n });

@@ -7,7 +7,7 @@ import { compareBytes } from "../../../src/bytes/compare.ts";
 import { hex, parseHex } from "../../../src/bytes/hex.ts";
 import { contains } from "../../../src/bytes/key_range.ts";
 import { tuple, type TupleItem } from "../../../src/codec/tuple.ts";
-import { keys, texts } from "../../helpers/arbitrary_keys.ts";
+import { keys, texts } from "../../helpers/arbitraries.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 
 const any = tuple<readonly TupleItem[]>();

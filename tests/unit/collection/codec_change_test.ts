@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, type Codec, codec, type Transaction } from "../../../mod.ts";
 import { defineCollection, type TransactionRunner, UniqueIndexError } from "../../../src/collection/mod.ts";
-import { withAdapterFixture } from "../../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../../helpers/virtual_cluster.ts";
 import { schemaOf } from "../../helpers/function_schema.ts";
 import {
   entriesOf,

@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { codec } from "../../../mod.ts";
 import type * as collection from "../../../src/collection/mod.ts";
-import { withAdapterFixture } from "../../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../../helpers/virtual_cluster.ts";
 
 const ROOT = resolve(import.meta.dirname ?? ".", "../../..");
 

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { type Client, codec } from "../../../mod.ts";
 import { Reservations } from "../../../src/collection/reservations.ts";
 import { defineCollection, type TransactionRunner } from "../../../src/collection/mod.ts";
-import { withAdapterFixture } from "../../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../../helpers/virtual_cluster.ts";
 import { schemaOf } from "../../helpers/function_schema.ts";
 import {
   FIRST_SCHEMA,

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { type Client, codec, connect } from "../../../mod.ts";
 import { contains } from "../../../src/bytes/key_range.ts";
 import { defineExpiring } from "../../../src/expiry/mod.ts";
-import { withAdapterFixture } from "../../helpers/adapter_world.ts";
+import { withAdapterFixture } from "../../helpers/virtual_cluster.ts";
 
 const OPTIONS = { prefix: "c/", key: codec.utf8, value: codec.utf8 };
 

@@ -13,9 +13,8 @@ import { ManualClock } from "../../../src/testing/mod.ts";
 import { createLocks, type Locks } from "../../../src/txn/locks/client_locks.ts";
 import type { Timestamp } from "../../../src/types.ts";
 import { text } from "../../helpers/fake_store.ts";
-import { begin, openRecording } from "../../helpers/lock_world.ts";
+import { begin, openRecording, startTxnFixture } from "../../helpers/txn_fixture.ts";
 import { SnapshotFixture } from "../../helpers/snapshot_fixture.ts";
-import { startTxnFixture } from "../../helpers/txn_fixture.ts";
 
 function locksOf(fixture: SnapshotFixture): Locks {
   return createLocks(fixture.dependencies, {});

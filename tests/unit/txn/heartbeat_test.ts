@@ -8,15 +8,15 @@ import { LockWaitTimeoutError, TxnAbortedError } from "../../../src/errors.ts";
 import {
   begin,
   locksIn,
+  openLocks,
   openRecording,
   type RecordingClient,
   seed,
   startRecording,
+  startTxnFixture,
   text,
   valueOf,
-} from "../../helpers/lock_world.ts";
-import { openLocks } from "../../helpers/fair_world.ts";
-import { startTxnFixture } from "../../helpers/txn_fixture.ts";
+} from "../../helpers/txn_fixture.ts";
 
 function beats(client: RecordingClient): [string | undefined, bigint][] {
   return client.bodies("KvTxnHeartBeat").map((

@@ -3,9 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SpanRecorder } from "../../../cli/commands/trace/span_recorder.ts";
-import { begin, openRecording, seed } from "../../helpers/lock_world.ts";
+import { begin, openRecording, seed, startTxnFixture } from "../../helpers/txn_fixture.ts";
 import { flattenSpans, spanNames } from "../../helpers/span_tree.ts";
-import { startTxnFixture } from "../../helpers/txn_fixture.ts";
 
 test("[OBS-050] [CFG-028] [OBS-075] a transaction's calls, store RPCs and TSO requests nest under its span", async () => {
   await using fixture = await startTxnFixture();

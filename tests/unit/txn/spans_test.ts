@@ -3,8 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { SpanLike, SpanValue, TracerLike } from "../../../src/observe/tracer.ts";
-import { begin, openRecording, seed } from "../../helpers/lock_world.ts";
-import { startTxnFixture } from "../../helpers/txn_fixture.ts";
+import { begin, openRecording, seed, startTxnFixture } from "../../helpers/txn_fixture.ts";
 
 interface Span {
   readonly name: string;

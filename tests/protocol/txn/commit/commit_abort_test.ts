@@ -7,7 +7,7 @@ import { TikvError, UndeterminedError } from "../../../../src/errors.ts";
 import { fault } from "../../../../src/playground/mod.ts";
 import type { BeginOptions } from "../../../../src/txn/transaction/options.ts";
 import type { Transaction } from "../../../../src/txn/transaction/api.ts";
-import { abortReasons } from "../../../helpers/abort_reasons.ts";
+import { abortReasons } from "../../../helpers/error_kind.ts";
 import { CommitFixture, failureOf } from "../../../helpers/commit_fixture.ts";
 
 type Commit = NonNullable<BeginOptions["commit"]>;

@@ -8,8 +8,12 @@ import { test } from "node:test";
 import { fault } from "../../../../src/playground/mod.ts";
 import type { TransactionOptions, Transactions } from "../../../../src/txn/transactions.ts";
 import type { Transaction } from "../../../../src/txn/mod.ts";
-import { locksIn, type RecordingClient } from "../../../helpers/lock_world.ts";
-import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_fixture.ts";
+import {
+  locksIn,
+  type RecordingClient,
+  startTxnFixture,
+  type TxnFixture,
+} from "../../../helpers/txn_fixture.ts";
 
 const TEXT = new TextDecoder();
 const KEYS = ["a", "b", "m", "z"];

@@ -4,8 +4,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Transaction } from "../../../../src/txn/mod.ts";
-import { begin, openRecording, seed, startRecording, text, valueOf } from "../../../helpers/lock_world.ts";
-import { type TxnFixture } from "../../../helpers/txn_fixture.ts";
+import {
+  begin,
+  openRecording,
+  seed,
+  startRecording,
+  text,
+  type TxnFixture,
+  valueOf,
+} from "../../../helpers/txn_fixture.ts";
 
 const READS = {
   get: async (txn, key) => text(await txn.get(key)),

@@ -12,10 +12,10 @@ import {
   openRecording,
   seed,
   startRecording,
+  startTxnFixture,
   text,
   valueOf,
-} from "../../../helpers/lock_world.ts";
-import { startTxnFixture } from "../../../helpers/txn_fixture.ts";
+} from "../../../helpers/txn_fixture.ts";
 
 test("[TXN-110] [TXN-111] lock() locks immediately in pessimistic mode and at commit in optimistic mode", async () => {
   await using fixture = await startRecording();

@@ -5,9 +5,18 @@ import { test } from "node:test";
 import { PessimisticLockWakeUpMode } from "../../../../gen/kvrpcpb_pb.ts";
 import { utf8Decode, utf8Encode } from "../../../../src/bytes/utf8.ts";
 import { KeyExistsError, LockWaitTimeoutError, WriteConflictError } from "../../../../src/errors.ts";
-import { openLocks, type PessimisticLocksFixture } from "../../../helpers/fair_world.ts";
-import { begin, keysOf, locksIn, openRecording, seed, text } from "../../../helpers/lock_world.ts";
-import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_fixture.ts";
+import {
+  begin,
+  keysOf,
+  locksIn,
+  openLocks,
+  openRecording,
+  type PessimisticLocksFixture,
+  seed,
+  startTxnFixture,
+  text,
+  type TxnFixture,
+} from "../../../helpers/txn_fixture.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 /** Returns the keys of each PessimisticLock request since the last call. */

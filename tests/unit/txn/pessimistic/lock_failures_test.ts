@@ -12,10 +12,10 @@ import {
   openRecording,
   seed,
   startRecording,
+  startTxnFixture,
   text,
   valueOf,
-} from "../../../helpers/lock_world.ts";
-import { startTxnFixture } from "../../../helpers/txn_fixture.ts";
+} from "../../../helpers/txn_fixture.ts";
 
 const REGIONS = ["a", "n", "z"];
 

@@ -5,9 +5,17 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KeyExistsError, LockWaitTimeoutError, TikvError, TimeoutError } from "../../../../src/errors.ts";
 import { fault } from "../../../../src/playground/mod.ts";
-import { openLocks } from "../../../helpers/fair_world.ts";
-import { begin, keysOf, locksIn, seed, startRecording, text, valueOf } from "../../../helpers/lock_world.ts";
-import { startTxnFixture } from "../../../helpers/txn_fixture.ts";
+import {
+  begin,
+  keysOf,
+  locksIn,
+  openLocks,
+  seed,
+  startRecording,
+  startTxnFixture,
+  text,
+  valueOf,
+} from "../../../helpers/txn_fixture.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 test("[TXN-113] a lock call queued behind another honors its own timeout and signal", async () => {

@@ -13,10 +13,11 @@ import {
   type RecordingClient,
   seed,
   startRecording,
+  startTxnFixture,
   text,
+  type TxnFixture,
   valueOf,
-} from "../../../helpers/lock_world.ts";
-import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_fixture.ts";
+} from "../../../helpers/txn_fixture.ts";
 
 /** Returns the promise's error, if any, and the time it took to settle. */
 async function settle(

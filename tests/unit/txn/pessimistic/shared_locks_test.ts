@@ -13,9 +13,9 @@ import {
   seed,
   startRecording,
   text,
+  type TxnFixture,
   valueOf,
-} from "../../../helpers/lock_world.ts";
-import { type TxnFixture } from "../../../helpers/txn_fixture.ts";
+} from "../../../helpers/txn_fixture.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 const SHARED = { shared: true };

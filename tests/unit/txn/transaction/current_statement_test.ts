@@ -19,10 +19,11 @@ import {
   type RecordingClient,
   seed,
   startRecording,
+  startTxnFixture,
   text,
+  type TxnFixture,
   valueOf,
-} from "../../../helpers/lock_world.ts";
-import { startTxnFixture, type TxnFixture } from "../../../helpers/txn_fixture.ts";
+} from "../../../helpers/txn_fixture.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 const CURRENT = { current: true };

@@ -11,9 +11,9 @@ import {
   openRecording,
   seed,
   startRecording,
+  startTxnFixture,
   valueOf,
-} from "../../../helpers/lock_world.ts";
-import { startTxnFixture } from "../../../helpers/txn_fixture.ts";
+} from "../../../helpers/txn_fixture.ts";
 import { hasKind } from "../../../helpers/error_kind.ts";
 
 test("[TXN-119] an optimistic rollback sends no request", async () => {
