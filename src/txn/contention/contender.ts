@@ -142,12 +142,10 @@ export class Contender implements AttemptHooks {
     const { permit, tasks, lease, locks, core } = this.#reservation;
     lease?.cancel();
     this.#reservation = undefined;
-    // A waiter for pessimistic locks gains nothing from starting before they are released.
-    if (
-      core?.state.name === "committed" && core.state.commitTs !== undefined && tasks.length > 0 &&
-      locks.length === 0
-    ) {
-      permit.handOver(core.txn.startTs, core.state.commitTs);
+    // A successor that needs pessimistic locks gains nothing from starting before these are released.
+    if (core?.state.name === "committed" && tasks.length > 0 && locks.length === 0) {
+      const { commitTs } = core.state;
+      if (commitTs !== undefined) permit.handOver(core.txn.startTs, commitTs);
     }
     void Promise.all(tasks).then(permit.release);
   }
@@ -173,8 +171,8 @@ export class Contender implements AttemptHooks {
       }
       return true;
     }
-    // A prewrite polls a lock with backoff, which would stall the whole queue. The retry waits in TiKV instead.
-    // A serializable attempt keeps polling, because its retry may have to lock everything that it reads.
+    // A prewrite polls a lock with backoff, which would stall the whole queue, so fail and let the retry wait in
+    // TiKV. A serializable attempt keeps polling, because its retry may have to lock its whole read set.
     if (reserved !== undefined && !data.commitsLocked && !settings.isSerializable) return true;
     if (this.#queue.isIdle) return false;
     const keys = [...footprintOf(data).keys];
