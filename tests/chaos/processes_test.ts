@@ -116,10 +116,8 @@ test(
   },
 );
 
-// The faults that the chaos test injects into server processes.
-
 /** A signal to some servers, which are resumed or restarted afterwards. */
-export interface Fault {
+interface Fault {
   readonly name: string;
   readonly signal: "SIGKILL" | "SIGTERM" | "SIGSTOP";
   readonly victims: () => readonly Server[] | Promise<readonly Server[]>;
@@ -151,7 +149,7 @@ function faultsFor(cluster: LocalCluster): Fault[] {
 }
 
 /** Injects a fault for as long as the callback runs. */
-export async function during({ signal, victims }: Fault, callback: () => Promise<void>): Promise<void> {
+async function during({ signal, victims }: Fault, callback: () => Promise<void>): Promise<void> {
   const servers = await victims();
   await Promise.all(
     servers.map((server) => signal === "SIGSTOP" ? server.signal(signal) : server.stop(signal)),

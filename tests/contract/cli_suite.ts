@@ -71,7 +71,7 @@ function keysAndDumps(backend: Backend): void {
 
   cliContract(
     backend,
-    "count",
+    "count counts the keys of a prefix or range",
     [backend.mode === "txn" ? "txn-checksum" : "checksum"],
     async ({ at, prefix }) => {
       for (const key of ["a", "b", "c"]) await tikvOk(...at, "put", prefix + key, "1");
@@ -237,40 +237,35 @@ function exportTests(backend: Backend): void {
     },
   );
 
-  cliContract(
-    backend,
-    "export and import survive a killed store",
-    ["stores", "split"],
-    async (fixture) => {
-      const { at, prefix } = fixture;
-      const path = fixture.file("a.tikv");
-      await splitAt(fixture, "m");
-      await write(fixture, DATA);
-      // A prewrite lock keeps the export in the second region until the store is down.
-      const [prewritten, killed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-      const writer = await fixture.connect({
-        interceptors: [async (call, next) => {
-          if (call.method === "KvCommit") {
-            prewritten.resolve();
-            await killed.promise;
-          }
-          return await next(call);
-        }],
-      });
-      const writing = writer.transaction((txn) => txn.put(`${prefix}phone`, DATA.phone), { commit: "async" });
-      await prewritten.promise;
-      const exporting = tikv(...at, "txn", "export", path, "--prefix", prefix);
-      await until(() => existsSync(path), "the export starts", WAIT_MS);
-      await withoutLeader(fixture, "phone", async () => {
-        killed.resolve();
-        const [{ code, err }] = await Promise.all([exporting, writing]);
-        assert.equal(code, 0, err);
-        await tikvOk(...at, "delete", "--prefix", prefix, "--yes");
-        await tikvOk(...at, "txn", "import", path);
-      });
-      assert.deepEqual(await scanAll(fixture), DATA);
-    },
-  );
+  cliContract(backend, "export and import survive a killed store", ["stores", "split"], async (fixture) => {
+    const { at, prefix } = fixture;
+    const path = fixture.file("a.tikv");
+    await splitAt(fixture, "m");
+    await write(fixture, DATA);
+    // A prewrite lock keeps the export in the second region until the store is down.
+    const [prewritten, killed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const writer = await fixture.connect({
+      interceptors: [async (call, next) => {
+        if (call.method === "KvCommit") {
+          prewritten.resolve();
+          await killed.promise;
+        }
+        return await next(call);
+      }],
+    });
+    const writing = writer.transaction((txn) => txn.put(`${prefix}phone`, DATA.phone), { commit: "async" });
+    await prewritten.promise;
+    const exporting = tikv(...at, "txn", "export", path, "--prefix", prefix);
+    await until(() => existsSync(path), "the export starts", WAIT_MS);
+    await withoutLeader(fixture, "phone", async () => {
+      killed.resolve();
+      const [{ code, err }] = await Promise.all([exporting, writing]);
+      assert.equal(code, 0, err);
+      await tikvOk(...at, "delete", "--prefix", prefix, "--yes");
+      await tikvOk(...at, "txn", "import", path);
+    });
+    assert.deepEqual(await scanAll(fixture), DATA);
+  });
 }
 
 function copyTests(backend: Backend): void {

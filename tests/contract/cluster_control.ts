@@ -100,9 +100,7 @@ function ignoreTimeouts(error: unknown): void {
   if (!TikvError.is(error) || (error.kind !== "undetermined" && error.kind !== "timeout")) throw error;
 }
 
-// Kills and restarts the TiKV processes of a cluster that `deno task cluster` started.
-
-/** Implements the "stores" capability. */
+/** Kills and restarts the stores of a cluster that `deno task cluster` started. */
 export async function processControl(
   cluster: LocalCluster,
   options: ConnectOptions,

@@ -15,6 +15,7 @@ import { defineExpiring } from "../../src/expiry/mod.ts";
 import { physicalMsOf } from "../../src/types.ts";
 import { until } from "../helpers/until.ts";
 import { type Backend, contract, type Fixture } from "./backend.ts";
+import { recordingClient } from "./txn_fixture.ts";
 
 const LETTERS = [..."abcdefgh"];
 const RANGES: readonly RangeInput[] = [
@@ -36,20 +37,6 @@ async function assertCounts(view: Pick<Reader, "count" | "scanKeys">, all: numbe
       JSON.stringify(range),
     );
   }
-}
-
-/** A client that records the methods of its store requests. */
-async function recordingClient(
-  { connect }: Fixture,
-): Promise<{ client: Fixture["client"]; methods: string[] }> {
-  const methods: string[] = [];
-  const client = await connect({
-    interceptors: [(call, next) => {
-      methods.push(call.method);
-      return next(call);
-    }],
-  });
-  return { client, methods };
 }
 
 /** Returns two clients that have cached only the left of two regions that have since merged. */

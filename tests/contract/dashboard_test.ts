@@ -69,9 +69,7 @@ test("every dashboard query matches a series that the client exports", async () 
   for (const query of queries) assertHasSeries(series, query);
 });
 
-// A workload, including faults, that exercises the client's metrics.
-
-export interface Observed extends AsyncDisposable {
+interface Observed extends AsyncDisposable {
   readonly cluster: Playground;
   readonly client: Client;
 }
@@ -99,7 +97,7 @@ async function startObserved(observe: Observer, options: ConnectOptions = {}): P
 }
 
 /** Runs reads and writes of every kind, some of which conflict. */
-export async function runWorkload(client: Client, round: number): Promise<void> {
+async function runWorkload(client: Client, round: number): Promise<void> {
   const keys = Array.from({ length: 9 }, (_, index) => `k${index}`);
   await Promise.all(keys.map((key) => client.raw.put(key, `${round}`)));
   await client.raw.batchGet(keys);
@@ -148,6 +146,6 @@ async function loseStore({ cluster, client }: Observed, isDetected: () => boolea
   await until(async () => {
     await client.raw.get("k1", { timeoutMs: 500 }).catch(() => {});
     return isDetected();
-  }, "notice that a store is gone");
+  }, "the client detects the store failure");
   await cluster.startStore(storeId);
 }

@@ -24,7 +24,7 @@ export interface DirectFixture extends AsyncDisposable {
   /** Encodes a test key as stored, which is the form that errors report. */
   readonly stored: (text: string) => Uint8Array;
   /** Builds a valid context for a region's leader. */
-  readonly contextAt: (place: RegionLocation) => Context;
+  readonly contextAt: (location: RegionLocation) => Context;
   /** A valid context for the left region's leader. */
   readonly context: Context;
   /** A follower of the left region. */
@@ -67,41 +67,41 @@ export async function directFixture(
     retryLimit: 10n,
   });
   // After a split, PD may still return a stale leader or epoch, so poll until both regions serve reads.
-  const contextAt = (place: RegionLocation): Context => {
-    const context = contextOf(place);
+  const contextAt = (location: RegionLocation): Context => {
+    const context = contextOf(location);
     if (isV2) Object.assign(context, { apiVersion: 2, keyspace: { case: "keyspaceId", value: keyspaceId } });
     return context;
   };
-  let place = await calls.locate(stored(LEFT_KEY));
+  let left = await calls.locate(stored(LEFT_KEY));
   let right = await calls.locate(stored(RIGHT_KEY));
   await until(async () => {
-    place = await calls.locate(stored(LEFT_KEY));
+    left = await calls.locate(stored(LEFT_KEY));
     right = await calls.locate(stored(RIGHT_KEY));
-    const ready = await Promise.all([[place, LEFT_KEY] as const, [right, RIGHT_KEY] as const].map(
+    const ready = await Promise.all([[left, LEFT_KEY] as const, [right, RIGHT_KEY] as const].map(
       async ([{ leader, addressOf }, text], index) => {
         const name = mode === "raw" ? "RawGet" : "KvGet";
-        const context = contextAt(index === 0 ? place : right);
+        const context = contextAt(index === 0 ? left : right);
         const request = { context, key: key(text), version: 1n };
         const reply = await calls.unary(addressOf(leader.storeId), methodOf(name), request as never);
         return (reply as { regionError?: unknown }).regionError === undefined;
       },
     ));
-    return place.region.id !== right.region.id && ready.every(Boolean);
+    return left.region.id !== right.region.id && ready.every(Boolean);
   }, "both regions serve");
 
   return {
     calls,
     mode,
-    left: place,
+    left,
     right,
     key,
     stored,
     contextAt,
-    context: contextAt(place),
-    follower: place.region.peers.find((peer) => peer.id !== place.leader.id),
+    context: contextAt(left),
+    follower: left.region.peers.find((peer) => peer.id !== left.leader.id),
     unary: ({ name }, body) =>
-      calls.unary(place.addressOf(place.leader.storeId), methodOf(name), body as never),
-    send: async ({ name, batchCase }, body, { address = place.addressOf(place.leader.storeId), check }) => {
+      calls.unary(left.addressOf(left.leader.storeId), methodOf(name), body as never),
+    send: async ({ name, batchCase }, body, { address = left.addressOf(left.leader.storeId), check }) => {
       await checkResponse(
         () => calls.unary(address, methodOf(name), body as never),
         (reply) => check(reply, `${name} as a unary call`),

@@ -6,7 +6,7 @@ import { utf8Encode } from "../../src/bytes/utf8.ts";
 import type { Capability } from "./backend.ts";
 
 /** A request and its expected response, as summarized by the suite. */
-export type Step = readonly [method: string, body: (run: Run) => object, answer: string];
+export type Step = readonly [method: string, body: (run: Run) => object, expected: string];
 
 /** A sequence of requests to one region. */
 export interface History {

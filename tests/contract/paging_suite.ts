@@ -96,24 +96,19 @@ export function pagingSuite(backend: Backend): void {
     });
   });
 
-  contract(
-    backend,
-    "a corrupt cursor, or one from another scan, is rejected",
-    {},
-    async (fixture) => {
-      await eachReader(fixture, isRaw, async (numbers) => {
-        const { cursor = "" } = await numbers.scanKeys({}, { limit: 2 }).toPage();
-        const other = { name: "RangeError", message: /with another range or direction/ };
-        assert.throws(() => numbers.scanKeys({}, { cursor, reverse: true }), other);
-        assert.throws(() => numbers.scanKeys({ start: 1n }, { cursor }), other);
-        const damaged = { name: "RangeError", message: /damaged/ };
-        for (const text of ["", "x", "&%", cursor.slice(1), `${cursor}A`, cursor.replace(/.$/, "!")]) {
-          assert.throws(() => numbers.scanKeys({}, { cursor: text }), damaged, text);
-        }
-        assert.throws(() => numbers.scanKeys({}, { cursor: 3 as never }), TypeError);
-        assert.throws(() => numbers.scanKeys({}, { cursor, after: 1n }), TypeError);
-        await assert.rejects(numbers.scanKeys({}, { cursor }).toPage(), TypeError);
-      });
-    },
-  );
+  contract(backend, "a corrupt cursor, or one from another scan, is rejected", {}, async (fixture) => {
+    await eachReader(fixture, isRaw, async (numbers) => {
+      const { cursor = "" } = await numbers.scanKeys({}, { limit: 2 }).toPage();
+      const other = { name: "RangeError", message: /with another range or direction/ };
+      assert.throws(() => numbers.scanKeys({}, { cursor, reverse: true }), other);
+      assert.throws(() => numbers.scanKeys({ start: 1n }, { cursor }), other);
+      const damaged = { name: "RangeError", message: /damaged/ };
+      for (const text of ["", "x", "&%", cursor.slice(1), `${cursor}A`, cursor.replace(/.$/, "!")]) {
+        assert.throws(() => numbers.scanKeys({}, { cursor: text }), damaged, text);
+      }
+      assert.throws(() => numbers.scanKeys({}, { cursor: 3 as never }), TypeError);
+      assert.throws(() => numbers.scanKeys({}, { cursor, after: 1n }), TypeError);
+      await assert.rejects(numbers.scanKeys({}, { cursor }).toPage(), TypeError);
+    });
+  });
 }

@@ -195,54 +195,49 @@ export function rawChangeSuite(backend: Backend): void {
     },
   );
 
-  contract(
-    backend,
-    "load() closes a stalled source on failure or abort",
-    {},
-    async ({ client, prefix }) => {
-      const view = client.raw.sub(prefix, TEXTS);
-      let ends = 0;
-      const endless = (first: readonly [string, string][]): AsyncIterable<readonly [string, string]> => ({
-        [Symbol.asyncIterator]: () => {
-          const rest = first[Symbol.iterator]();
-          return {
-            next: () => {
-              const { done, value } = rest.next();
-              return done === true ? new Promise(() => {}) : Promise.resolve({ done: false, value });
-            },
-            return: () => {
-              ends++;
-              return Promise.resolve({ done: true, value: undefined });
-            },
-          };
-        },
-      });
-      const abort = new AbortController();
-      const reason = new Error("enough");
-      const loading = view.load(endless([["a", "1"], ["b", "2"]]), {
-        signal: abort.signal,
-        onProgress: ({ entries }) => entries === 2 && abort.abort(reason),
-      });
-      await assert.rejects(loading, (error) => error === reason);
-      assert.equal(ends, 1);
-      assert.equal(await view.get("b"), "2");
-      const tooLarge = view.load(endless([["x", "x".repeat(9_000_000)]]));
-      await rejectsKind(tooLarge, "too-large");
-      assert.equal(ends, 2);
-      const own = new Error("full");
-      const failing = view.load(endless([["a", "1"]]), {
-        onProgress: () => {
-          throw own;
-        },
-      });
-      await assert.rejects(failing, (error) => error === own);
-      assert.equal(ends, 3);
-      await assert.rejects(view.load("abc" as never), TypeError);
-      const closed = view.load(endless([["a", "1"]]), {
-        onProgress: () => void client.close({ timeoutMs: 100 }),
-      });
-      await rejectsKind(closed, "closed");
-      assert.equal(ends, 4);
-    },
-  );
+  contract(backend, "load() closes a stalled source on failure or abort", {}, async ({ client, prefix }) => {
+    const view = client.raw.sub(prefix, TEXTS);
+    let ends = 0;
+    const endless = (first: readonly [string, string][]): AsyncIterable<readonly [string, string]> => ({
+      [Symbol.asyncIterator]: () => {
+        const rest = first[Symbol.iterator]();
+        return {
+          next: () => {
+            const { done, value } = rest.next();
+            return done === true ? new Promise(() => {}) : Promise.resolve({ done: false, value });
+          },
+          return: () => {
+            ends++;
+            return Promise.resolve({ done: true, value: undefined });
+          },
+        };
+      },
+    });
+    const abort = new AbortController();
+    const reason = new Error("enough");
+    const loading = view.load(endless([["a", "1"], ["b", "2"]]), {
+      signal: abort.signal,
+      onProgress: ({ entries }) => entries === 2 && abort.abort(reason),
+    });
+    await assert.rejects(loading, (error) => error === reason);
+    assert.equal(ends, 1);
+    assert.equal(await view.get("b"), "2");
+    const tooLarge = view.load(endless([["x", "x".repeat(9_000_000)]]));
+    await rejectsKind(tooLarge, "too-large");
+    assert.equal(ends, 2);
+    const own = new Error("full");
+    const failing = view.load(endless([["a", "1"]]), {
+      onProgress: () => {
+        throw own;
+      },
+    });
+    await assert.rejects(failing, (error) => error === own);
+    assert.equal(ends, 3);
+    await assert.rejects(view.load("abc" as never), TypeError);
+    const closed = view.load(endless([["a", "1"]]), {
+      onProgress: () => void client.close({ timeoutMs: 100 }),
+    });
+    await rejectsKind(closed, "closed");
+    assert.equal(ends, 4);
+  });
 }

@@ -52,17 +52,12 @@ export function rawFaultsSuite(backend: Backend): void {
     await pending;
   });
 
-  contract(
-    backend,
-    "[RAW-003] connect() enforces expectClusterId",
-    {},
-    async ({ client, connect }) => {
-      const same = await connect({ expectClusterId: client.clusterId });
-      assert.equal(same.clusterId, client.clusterId);
-      assert.equal(client.pd.clusterId, client.clusterId);
-      await rejectsKind(connect({ expectClusterId: client.clusterId + 1n }), "cluster-mismatch");
-    },
-  );
+  contract(backend, "[RAW-003] connect() enforces expectClusterId", {}, async ({ client, connect }) => {
+    const same = await connect({ expectClusterId: client.clusterId });
+    assert.equal(same.clusterId, client.clusterId);
+    assert.equal(client.pd.clusterId, client.clusterId);
+    await rejectsKind(connect({ expectClusterId: client.clusterId + 1n }), "cluster-mismatch");
+  });
 
   contract(
     backend,
@@ -285,21 +280,16 @@ export function rawFaultsSuite(backend: Backend): void {
     },
   );
 
-  contract(
-    backend,
-    "[RAW-024] health() reports a stopped store",
-    { needs: ["stores"] },
-    async (fixture) => {
-      const { client, control } = fixture;
-      const [id] = control.storeIds();
-      assert.ok(id !== undefined);
-      await control.stopStore(id);
-      const health = await client.health();
-      const down = health.stores.filter((store) => store.liveness !== "reachable");
-      assert.deepEqual(down.map((store) => store.id), [id]);
-      await control.startStore(id);
-    },
-  );
+  contract(backend, "[RAW-024] health() reports a stopped store", { needs: ["stores"] }, async (fixture) => {
+    const { client, control } = fixture;
+    const [id] = control.storeIds();
+    assert.ok(id !== undefined);
+    await control.stopStore(id);
+    const health = await client.health();
+    const down = health.stores.filter((store) => store.liveness !== "reachable");
+    assert.deepEqual(down.map((store) => store.id), [id]);
+    await control.startStore(id);
+  });
 
   contract(
     backend,

@@ -120,18 +120,13 @@ export function rawSuite(backend: Backend): void {
     },
   );
 
-  contract(
-    backend,
-    "[RAW-009] delete() removes a key and is idempotent",
-    {},
-    async ({ client, prefix }) => {
-      const raw = client.raw.sub(prefix);
-      await raw.put("k", "v");
-      await raw.delete("k");
-      await raw.delete("k");
-      assert.equal(await raw.get("k"), undefined);
-    },
-  );
+  contract(backend, "[RAW-009] delete() removes a key and is idempotent", {}, async ({ client, prefix }) => {
+    const raw = client.raw.sub(prefix);
+    await raw.put("k", "v");
+    await raw.delete("k");
+    await raw.delete("k");
+    assert.equal(await raw.get("k"), undefined);
+  });
 
   contract(
     backend,
@@ -194,21 +189,16 @@ export function rawSuite(backend: Backend): void {
     },
   );
 
-  contract(
-    backend,
-    "[RAW-019] an entry expires after its TTL",
-    { needs: ["ttl"] },
-    async (fixture) => {
-      const raw = fixture.client.raw.sub(fixture.prefix);
-      await raw.batchPut([{ key: "short", value: "v", ttlSeconds: 1 }, ["long", "v"]]);
-      await until(async () => await raw.get("short") === undefined, "the key expires", 10_000);
-      assert.equal(await raw.ttl("short"), undefined);
-      assert.deepEqual(texts((await raw.batchGet(["short", "long"])).keys()), ["long"]);
-      assert.deepEqual(texts(await raw.scanKeys({}).toArray()), ["long"]);
-      const swap = await raw.atomic().compareAndSwap("short", { expect: null, value: "again" });
-      assert.deepEqual(swap, { swapped: true, previous: undefined });
-    },
-  );
+  contract(backend, "[RAW-019] an entry expires after its TTL", { needs: ["ttl"] }, async (fixture) => {
+    const raw = fixture.client.raw.sub(fixture.prefix);
+    await raw.batchPut([{ key: "short", value: "v", ttlSeconds: 1 }, ["long", "v"]]);
+    await until(async () => await raw.get("short") === undefined, "the key expires", 10_000);
+    assert.equal(await raw.ttl("short"), undefined);
+    assert.deepEqual(texts((await raw.batchGet(["short", "long"])).keys()), ["long"]);
+    assert.deepEqual(texts(await raw.scanKeys({}).toArray()), ["long"]);
+    const swap = await raw.atomic().compareAndSwap("short", { expect: null, value: "again" });
+    assert.deepEqual(swap, { swapped: true, previous: undefined });
+  });
 
   contract(backend, "[RAW-019] a TTL on stores without TTL support is rejected with a hint", {
     needs: ["no-ttl"],

@@ -85,21 +85,16 @@ export function scanSuite(backend: Backend): void {
     assert.deepEqual(seen, names);
   });
 
-  contract(
-    backend,
-    "[RAW-012] a scan has no implicit limit",
-    {},
-    async ({ client, prefix }) => {
-      const raw = client.raw.sub(prefix);
-      const names = namesOf(12_000);
-      await fill(client, prefix, names);
-      let count = 0;
-      for await (const { key } of raw.scan({})) assert.equal(TEXT.decode(key), names[count++]);
-      assert.equal(count, 12_000);
-      assert.equal((await raw.scanKeys({}, { limit: 11_000 }).toArray()).length, 11_000);
-      assert.equal((await raw.scanKeys({}, { limit: 1 }).toArray()).length, 1);
-    },
-  );
+  contract(backend, "[RAW-012] a scan has no implicit limit", {}, async ({ client, prefix }) => {
+    const raw = client.raw.sub(prefix);
+    const names = namesOf(12_000);
+    await fill(client, prefix, names);
+    let count = 0;
+    for await (const { key } of raw.scan({})) assert.equal(TEXT.decode(key), names[count++]);
+    assert.equal(count, 12_000);
+    assert.equal((await raw.scanKeys({}, { limit: 11_000 }).toArray()).length, 11_000);
+    assert.equal((await raw.scanKeys({}, { limit: 1 }).toArray()).length, 1);
+  });
 
   contract(backend, "[RAW-012] scan pages shrink to fit maxResponseBytes", {
     client: { maxResponseBytes: 2_000_000 },
@@ -113,22 +108,17 @@ export function scanSuite(backend: Backend): void {
     assert.ok(found.every((entry) => entry.value.length === value.length));
   });
 
-  contract(
-    backend,
-    "[RAW-012] breaking out of a scan leaks nothing",
-    {},
-    async ({ client, prefix }) => {
-      const raw = client.raw.sub(prefix);
-      await fill(client, prefix, namesOf(100));
-      for await (const { key } of raw.scan({}, { batchSize: 3 })) {
-        if (TEXT.decode(key) === "k00004") break;
-      }
-      const pages = raw.scanKeys({}, { batchSize: 3 }).pages();
-      await pages.next();
-      await pages.return();
-      assert.equal((await pages.next()).done, true);
-    },
-  );
+  contract(backend, "[RAW-012] breaking out of a scan leaks nothing", {}, async ({ client, prefix }) => {
+    const raw = client.raw.sub(prefix);
+    await fill(client, prefix, namesOf(100));
+    for await (const { key } of raw.scan({}, { batchSize: 3 })) {
+      if (TEXT.decode(key) === "k00004") break;
+    }
+    const pages = raw.scanKeys({}, { batchSize: 3 }).pages();
+    await pages.next();
+    await pages.return();
+    assert.equal((await pages.next()).done, true);
+  });
 
   contract(backend, "[RAW-014] scanKeys() returns only keys", {}, async ({ client, prefix }) => {
     await fill(client, prefix, ["a", "b"]);

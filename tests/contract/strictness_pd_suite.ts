@@ -343,37 +343,27 @@ export function strictnessPdSuite(backend: Backend): void {
     });
   });
 
-  contract(
-    backend,
-    "PD fails a TSO stream with a wrong cluster ID or a zero count",
-    {},
-    async (fixture) => {
-      await withCalls(fixture, async (calls) => {
-        for (const clusterId of wrongIds(calls)) {
-          const isExpected = hasCode(GRPC.FAILED_PRECONDITION, /mismatch cluster id/, "Tso");
-          await assert.rejects(
-            calls.first(calls.pdAddress, pd.tso, { header: { clusterId }, count: 1 }),
-            isExpected,
-          );
-        }
-        const header = { clusterId: calls.clusterId };
-        const isExpected = hasCode(GRPC.UNKNOWN, /tso count should be positive/, "Tso");
-        await assert.rejects(calls.first(calls.pdAddress, pd.tso, { header, count: 0 }), isExpected);
-        assert.equal((await calls.first(calls.pdAddress, pd.tso, { header, count: 3 })).count, 3);
-      });
-    },
-  );
+  contract(backend, "PD fails a TSO stream with a wrong cluster ID or a zero count", {}, async (fixture) => {
+    await withCalls(fixture, async (calls) => {
+      for (const clusterId of wrongIds(calls)) {
+        const isExpected = hasCode(GRPC.FAILED_PRECONDITION, /mismatch cluster id/, "Tso");
+        await assert.rejects(
+          calls.first(calls.pdAddress, pd.tso, { header: { clusterId }, count: 1 }),
+          isExpected,
+        );
+      }
+      const header = { clusterId: calls.clusterId };
+      const isExpected = hasCode(GRPC.UNKNOWN, /tso count should be positive/, "Tso");
+      await assert.rejects(calls.first(calls.pdAddress, pd.tso, { header, count: 0 }), isExpected);
+      assert.equal((await calls.first(calls.pdAddress, pd.tso, { header, count: 3 })).count, 3);
+    });
+  });
 
-  contract(
-    backend,
-    "AllocID echoes the requested count",
-    { needs: NEW },
-    async (fixture) => {
-      await withCalls(fixture, async (calls) => {
-        const header = { clusterId: calls.clusterId };
-        assert.equal((await calls.unary(calls.pdAddress, pd.allocID, { header })).count, 0);
-        assert.equal((await calls.unary(calls.pdAddress, pd.allocID, { header, count: 3 })).count, 3);
-      });
-    },
-  );
+  contract(backend, "AllocID echoes the requested count", { needs: NEW }, async (fixture) => {
+    await withCalls(fixture, async (calls) => {
+      const header = { clusterId: calls.clusterId };
+      assert.equal((await calls.unary(calls.pdAddress, pd.allocID, { header })).count, 0);
+      assert.equal((await calls.unary(calls.pdAddress, pd.allocID, { header, count: 3 })).count, 3);
+    });
+  });
 }

@@ -8,7 +8,7 @@ import { expirySuite } from "./expiry_suite.ts";
 import { feedSafetySuite, rawFeedSuite } from "./feed_safety_suite.ts";
 import { gcVersionsSuite } from "./gc_versions_suite.ts";
 import { kvSuite } from "./kv_suite.ts";
-import { movementSuite } from "./topology_suite.ts";
+import { topologySuite } from "./topology_suite.ts";
 import { pagingSuite } from "./paging_suite.ts";
 import { pdSuite } from "./pd_suite.ts";
 import { planSuite } from "./plan_suite.ts";
@@ -53,7 +53,7 @@ const RAW_SUITES: readonly ((backend: Backend) => void)[] = [
   rawCountSuite,
   rawSizeLimitsSuite,
   pagingSuite,
-  movementSuite,
+  topologySuite,
   rawFaultsSuite,
   planSuite,
   rawCliSuite,

@@ -30,7 +30,7 @@ async function runWorkload(raw: Raw, names: readonly string[]): Promise<void> {
   assert.equal((await raw.batchGet(names)).size, 0);
 }
 
-export function movementSuite(backend: Backend): void {
+export function topologySuite(backend: Backend): void {
   contract(
     backend,
     "[RAW-021] [REG-007] [REG-008] [REG-009] [REG-014] [REG-016] [REG-057] [REG-070] [BO-009] raw operations succeed after splits, merges and leader transfers",

@@ -54,18 +54,18 @@ export function txnFaultsSuite(backend: Backend): void {
       async (fixture) => {
         await splitAt(fixture, "m", "y");
         const cases = [
-          { commit: "2pc", before: { KvPrewrite: 1 }, fate: OLD },
-          { commit: "2pc", before: { KvPrewrite: 2 }, fate: OLD },
-          { commit: "2pc", before: { KvCommit: 0 }, fate: OLD },
+          { commit: "2pc", before: { KvPrewrite: 1 }, outcome: OLD },
+          { commit: "2pc", before: { KvPrewrite: 2 }, outcome: OLD },
+          { commit: "2pc", before: { KvCommit: 0 }, outcome: OLD },
           // The primary is committed, so the transaction is.
-          { commit: "2pc", before: { KvCommit: 1 }, fate: NEW },
-          { commit: "2pc", before: { KvCommit: 2 }, fate: NEW },
-          { commit: "async", before: { KvPrewrite: 1 }, fate: OLD },
-          { commit: "async", before: { KvPrewrite: 2 }, fate: OLD },
-          { commit: "async", before: { KvCommit: 0 }, fate: NEW },
-          { commit: "async", before: { KvCommit: 1 }, fate: NEW },
+          { commit: "2pc", before: { KvCommit: 1 }, outcome: NEW },
+          { commit: "2pc", before: { KvCommit: 2 }, outcome: NEW },
+          { commit: "async", before: { KvPrewrite: 1 }, outcome: OLD },
+          { commit: "async", before: { KvPrewrite: 2 }, outcome: OLD },
+          { commit: "async", before: { KvCommit: 0 }, outcome: NEW },
+          { commit: "async", before: { KvCommit: 1 }, outcome: NEW },
         ] as const;
-        for (const { commit, before, fate: outcome } of cases) {
+        for (const { commit, before, outcome } of cases) {
           await write(fixture, OLD);
           await untilUnlocked(fixture);
           await crash(fixture, { before }, rewrite(fixture, commit));

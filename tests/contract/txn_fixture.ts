@@ -235,3 +235,17 @@ export async function advanceSafePoint(
 
 /** PD's null keyspace ID, which selects the GC state shared by all keyspaces. */
 const NO_KEYSPACE = 0xffff_ffff;
+
+/** Connects a client that records the methods of its store requests. */
+export async function recordingClient(
+  { connect }: Fixture,
+): Promise<{ client: Client; methods: string[] }> {
+  const methods: string[] = [];
+  const client = await connect({
+    interceptors: [(call, next) => {
+      methods.push(call.method);
+      return next(call);
+    }],
+  });
+  return { client, methods };
+}

@@ -239,26 +239,21 @@ export function txnLocksSuite(backend: Backend): void {
     },
   );
 
-  contract(
-    backend,
-    "[TXN-115] onlyIfExists does not lock a missing key",
-    {},
-    async (fixture) => {
-      await write(fixture, { there: "1" });
-      const { txn, view } = await lockingTxn(fixture);
-      assert.equal(await view.getForUpdate("absent", { onlyIfExists: true }), undefined);
-      assert.deepEqual(await lockedKeys(fixture), []);
-      assert.equal(text(await view.getForUpdate("there", { onlyIfExists: true })), "1");
-      const many = await view.batchGetForUpdate(["other", "there"], { onlyIfExists: true });
-      assert.deepEqual(entriesOf(many), { there: "1" });
-      assert.deepEqual(await lockedKeys(fixture), ["there"]);
-      view.put("there", "2");
-      view.put("absent", "2");
-      await txn.commit();
-      assert.deepEqual(await scanAll(fixture), { absent: "2", there: "2" });
-      await untilUnlocked(fixture);
-    },
-  );
+  contract(backend, "[TXN-115] onlyIfExists does not lock a missing key", {}, async (fixture) => {
+    await write(fixture, { there: "1" });
+    const { txn, view } = await lockingTxn(fixture);
+    assert.equal(await view.getForUpdate("absent", { onlyIfExists: true }), undefined);
+    assert.deepEqual(await lockedKeys(fixture), []);
+    assert.equal(text(await view.getForUpdate("there", { onlyIfExists: true })), "1");
+    const many = await view.batchGetForUpdate(["other", "there"], { onlyIfExists: true });
+    assert.deepEqual(entriesOf(many), { there: "1" });
+    assert.deepEqual(await lockedKeys(fixture), ["there"]);
+    view.put("there", "2");
+    view.put("absent", "2");
+    await txn.commit();
+    assert.deepEqual(await scanAll(fixture), { absent: "2", there: "2" });
+    await untilUnlocked(fixture);
+  });
 
   contract(
     backend,
@@ -417,35 +412,30 @@ export function txnLocksSuite(backend: Backend): void {
     },
   );
 
-  contract(
-    backend,
-    "[TXN-123] heartbeats keep locks alive beyond their initial TTL",
-    {},
-    async (fixture) => {
-      let heartbeats = 0;
-      const client = await fixture.connect({
-        // Speed up the client's timers, so that heartbeats arrive before the 600 ms TTL expires.
-        environment: fasterEnvironment(fixture.cluster.options.environment, 40),
-        interceptors: [(call, next) => {
-          if (call.method === "KvTxnHeartBeat") heartbeats++;
-          if (call.method !== "KvPessimisticLock") return next(call);
-          return next({ ...call, request: { ...call.request as object, lockTtl: 600n } });
-        }],
-      });
-      const { txn, view } = await lockingTxn({ ...fixture, client });
-      await view.lock(["a", "b"]);
-      const other = await lockingTxn(fixture);
-      await until(() => heartbeats >= 3, "heartbeats are sent", 5_000);
-      const expiry = txn.startTs + (700n << 18n);
-      await until(async () => await client.pd.timestamp() > expiry, "the locks' initial TTL has expired");
-      await rejectsKind(other.view.lock(["b"], { waitMs: 0 }), "lock-wait-timeout");
-      view.put("b", "1");
-      await txn.commit();
-      await other.txn.rollback();
-      assert.deepEqual(await scanAll(fixture), { b: "1" });
-      await untilUnlocked(fixture);
-    },
-  );
+  contract(backend, "[TXN-123] heartbeats keep locks alive beyond their initial TTL", {}, async (fixture) => {
+    let heartbeats = 0;
+    const client = await fixture.connect({
+      // Speed up the client's timers, so that heartbeats arrive before the 600 ms TTL expires.
+      environment: fasterEnvironment(fixture.cluster.options.environment, 40),
+      interceptors: [(call, next) => {
+        if (call.method === "KvTxnHeartBeat") heartbeats++;
+        if (call.method !== "KvPessimisticLock") return next(call);
+        return next({ ...call, request: { ...call.request as object, lockTtl: 600n } });
+      }],
+    });
+    const { txn, view } = await lockingTxn({ ...fixture, client });
+    await view.lock(["a", "b"]);
+    const other = await lockingTxn(fixture);
+    await until(() => heartbeats >= 3, "heartbeats are sent", 5_000);
+    const expiry = txn.startTs + (700n << 18n);
+    await until(async () => await client.pd.timestamp() > expiry, "the locks' initial TTL has expired");
+    await rejectsKind(other.view.lock(["b"], { waitMs: 0 }), "lock-wait-timeout");
+    view.put("b", "1");
+    await txn.commit();
+    await other.txn.rollback();
+    assert.deepEqual(await scanAll(fixture), { b: "1" });
+    await untilUnlocked(fixture);
+  });
 
   contract(
     backend,

@@ -6,6 +6,7 @@ import { type Backend, contract } from "./backend.ts";
 import {
   crash,
   lockedKeys,
+  recordingClient,
   resolveAllLocks,
   scanAll,
   snapshotNow,
@@ -145,13 +146,7 @@ export function txnOptionsSuite(backend: Backend): void {
       await crash(fixture, { before: { KvCommit: 0 }, ttlMs: 60_000 }, async (client) => {
         await client.transaction((txn) => txn.sub(fixture.prefix).put("a", "2"), { commit: "2pc" });
       });
-      const methods: string[] = [];
-      const client = await fixture.connect({
-        interceptors: [(call, next) => {
-          methods.push(call.method);
-          return next(call);
-        }],
-      });
+      const { client, methods } = await recordingClient(fixture);
       const txn = await client.begin({ onLock: "conflict" });
       txn.sub(fixture.prefix).put("a", "3");
       await rejectsKind(txn.commit(), "write-conflict");

@@ -125,28 +125,23 @@ export function txnStatementsSuite(backend: Backend): void {
     },
   );
 
-  contract(
-    backend,
-    "[TXN-125] a lazy insert is checked at commit",
-    {},
-    async (fixture) => {
-      await write(fixture, { old: "1" });
-      const insert = async (key: string): Promise<void> => {
-        const txn = await fixture.client.begin({ mode: "pessimistic" });
-        const view = txn.sub(fixture.prefix);
-        await view.lock(["own"]);
-        view.insert(key, "2", { lazy: true });
-        assert.deepEqual(await lockedKeys(fixture), ["own"]);
-        if (key === "late") await write(fixture, { late: "1" });
-        await txn.commit();
-      };
-      await insert("new");
-      await rejectsKind(insert("old"), "key-exists");
-      await resolveAllLocks(fixture);
-      await rejectsKind(insert("late"), "write-conflict");
-      await resolveAllLocks(fixture);
-      assert.deepEqual(await scanAll(fixture), { late: "1", new: "2", old: "1" });
-      await untilUnlocked(fixture);
-    },
-  );
+  contract(backend, "[TXN-125] a lazy insert is checked at commit", {}, async (fixture) => {
+    await write(fixture, { old: "1" });
+    const insert = async (key: string): Promise<void> => {
+      const txn = await fixture.client.begin({ mode: "pessimistic" });
+      const view = txn.sub(fixture.prefix);
+      await view.lock(["own"]);
+      view.insert(key, "2", { lazy: true });
+      assert.deepEqual(await lockedKeys(fixture), ["own"]);
+      if (key === "late") await write(fixture, { late: "1" });
+      await txn.commit();
+    };
+    await insert("new");
+    await rejectsKind(insert("old"), "key-exists");
+    await resolveAllLocks(fixture);
+    await rejectsKind(insert("late"), "write-conflict");
+    await resolveAllLocks(fixture);
+    assert.deepEqual(await scanAll(fixture), { late: "1", new: "2", old: "1" });
+    await untilUnlocked(fixture);
+  });
 }

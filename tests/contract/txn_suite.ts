@@ -170,32 +170,27 @@ export function txnSuite(backend: Backend): void {
     },
   );
 
-  contract(
-    backend,
-    "[TXN-140] a snapshot is unaffected by later commits",
-    {},
-    async (fixture) => {
-      await write(fixture, { a: "1", b: "1" });
-      const old = await snapshotNow(fixture);
-      await using reader = await fixture.client.begin();
-      await write(fixture, { a: "2", c: "2" });
-      await fixture.client.transaction((txn) => txn.sub(fixture.prefix).delete("b"));
-      const was = { a: "1", b: "1" };
-      assert.deepEqual(entriesOf(await old.scan({}).toArray()), was);
-      assert.deepEqual(entriesOf(await old.batchGet(["a", "b", "c"])), was);
-      assert.equal(text(await old.get("a")), "1");
-      assert.deepEqual(entriesOf(await reader.sub(fixture.prefix).scan({}).toArray()), was);
-      const again = (await fixture.client.snapshot({ ts: old.ts })).sub(fixture.prefix);
-      assert.deepEqual(entriesOf(await again.scan({}, { batchSize: 1 }).toArray()), was);
-      const later = await snapshotNow(fixture);
-      assert.deepEqual(entriesOf(await later.at(reader.startTs).scan({}).toArray()), was);
-      assert.deepEqual(entriesOf(await later.scan({}).toArray()), { a: "2", c: "2" });
-      const latest = (await fixture.client.snapshot({ ts: "latest" })).sub(fixture.prefix);
-      assert.equal(text(await latest.get("a")), "2");
-      await write(fixture, { a: "3" });
-      assert.equal(text(await latest.get("a")), "3");
-    },
-  );
+  contract(backend, "[TXN-140] a snapshot is unaffected by later commits", {}, async (fixture) => {
+    await write(fixture, { a: "1", b: "1" });
+    const old = await snapshotNow(fixture);
+    await using reader = await fixture.client.begin();
+    await write(fixture, { a: "2", c: "2" });
+    await fixture.client.transaction((txn) => txn.sub(fixture.prefix).delete("b"));
+    const was = { a: "1", b: "1" };
+    assert.deepEqual(entriesOf(await old.scan({}).toArray()), was);
+    assert.deepEqual(entriesOf(await old.batchGet(["a", "b", "c"])), was);
+    assert.equal(text(await old.get("a")), "1");
+    assert.deepEqual(entriesOf(await reader.sub(fixture.prefix).scan({}).toArray()), was);
+    const again = (await fixture.client.snapshot({ ts: old.ts })).sub(fixture.prefix);
+    assert.deepEqual(entriesOf(await again.scan({}, { batchSize: 1 }).toArray()), was);
+    const later = await snapshotNow(fixture);
+    assert.deepEqual(entriesOf(await later.at(reader.startTs).scan({}).toArray()), was);
+    assert.deepEqual(entriesOf(await later.scan({}).toArray()), { a: "2", c: "2" });
+    const latest = (await fixture.client.snapshot({ ts: "latest" })).sub(fixture.prefix);
+    assert.equal(text(await latest.get("a")), "2");
+    await write(fixture, { a: "3" });
+    assert.equal(text(await latest.get("a")), "3");
+  });
 
   contract(
     backend,

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Generates protobuf messages from their descriptors, so new fields are covered automatically.
+// fast-check generators. Messages are built from their descriptors, so new fields are covered automatically.
 
 import { create, type DescField, type DescMessage, type Message, ScalarType } from "@bufbuild/protobuf";
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";

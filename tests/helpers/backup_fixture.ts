@@ -13,7 +13,6 @@ import { Playground, type PlaygroundOptions } from "../../src/playground/mod.ts"
 import { runtimeBinary, type RuntimeName, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
 import { poll } from "../../tools/cluster/poll.ts";
 import { type CliResult, temporaryFiles, tikv } from "./command_line.ts";
-import { notEqual } from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import { Op } from "../../gen/kvrpcpb_pb.ts";
 
@@ -157,7 +156,7 @@ export async function delayedCommit(
       .toKeys([key], () => ({})).retryRegionErrors().run();
     await client.plan(Rpc.kvCommit, { startVersion, commitVersion: ts, keys: [key] })
       .toKeys([key], () => ({})).retryRegionErrors().run();
-    notEqual(await (await client.snapshot({ ts })).get(key), undefined);
+    assert.notEqual(await (await client.snapshot({ ts })).get(key), undefined);
   };
   return { ts, commit };
 }

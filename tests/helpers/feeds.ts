@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// A raw EventFeedV2 stream that bypasses the client.
+// Change feed helpers, including a raw EventFeedV2 stream that bypasses the client.
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import {

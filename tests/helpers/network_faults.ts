@@ -2,7 +2,6 @@
 
 import net from "node:net";
 import { once } from "node:events";
-import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import tls from "node:tls";
 import { createAuthority } from "./certificates.ts";
 import { listenAndHold } from "../../src/server/held_ports.ts";
@@ -103,9 +102,9 @@ export interface BrokenTlsServer extends AsyncDisposable {
 /** The server supports a single connection. */
 export async function startBrokenTlsServer(): Promise<BrokenTlsServer> {
   const authority = createAuthority();
-  const sockets: Socket[] = [];
-  const tracked = (socket: Socket): Socket => (sockets.push(socket), socket.on("error", () => {}));
-  const portOf = (server: Server): number => (server.address() as AddressInfo).port;
+  const sockets: net.Socket[] = [];
+  const tracked = (socket: net.Socket): net.Socket => (sockets.push(socket), socket.on("error", () => {}));
+  const portOf = (server: net.Server): number => (server.address() as net.AddressInfo).port;
   let requests = 0;
   const secure = tls.createServer(authority.issue({ ips: ["127.0.0.1"] }), (socket) => {
     tracked(socket).once("data", () => {
@@ -114,8 +113,8 @@ export async function startBrokenTlsServer(): Promise<BrokenTlsServer> {
     });
   });
   // A TLS socket cannot write plain bytes, so a proxy does.
-  const proxy = createServer((socket) => {
-    tracked(socket).pipe(tracked(connect(portOf(secure), "127.0.0.1"))).pipe(socket);
+  const proxy = net.createServer((socket) => {
+    tracked(socket).pipe(tracked(net.connect(portOf(secure), "127.0.0.1"))).pipe(socket);
   });
   for (const server of [secure, proxy]) await once(server.listen(0, "127.0.0.1"), "listening");
   return {

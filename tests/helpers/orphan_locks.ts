@@ -16,7 +16,7 @@ export async function leaveLock(
   const client = await connect(cluster, {
     dataMode: "txn",
     interceptors: [async (call, next) => {
-      if (isCommitted) throw new Error("The client has vanished");
+      if (isCommitted) throw new Error("The client has crashed");
       const reply = await next(call);
       isCommitted ||= call.method === "KvCommit";
       return reply;

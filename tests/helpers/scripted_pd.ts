@@ -175,7 +175,7 @@ export class ScriptedPd {
         const fields = "errorType" in response
           ? {
             header: {
-              error: { type: ErrorType[response.errorType as keyof typeof ErrorType], message: "refused" },
+              error: { type: ErrorType[response.errorType as keyof typeof ErrorType], message: "rejected" },
             },
           }
           : { header: { clusterId: this.clusterId }, count, ...response };

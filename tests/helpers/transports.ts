@@ -6,7 +6,6 @@ import process from "node:process";
 import tls from "node:tls";
 import type { Dialer } from "../../src/rpc/edge/mod.ts";
 import { tlsConnectOptions } from "../../src/rpc/http2/tls.ts";
-import { env } from "node:process";
 
 /** Whether the HTTP/2 transport tests and the cluster contract tests use `@tikv/client/edge`. */
 export const usesEdgeTransport: boolean = process.env["TIKV_TRANSPORT"] === "edge";
@@ -39,4 +38,4 @@ export const socketDialer: Dialer = async (_address, { host, port, protocol, tls
 };
 
 /** Whether the HTTP/2 transport tests use the session manager of `@connectrpc/connect-node`. */
-export const usesConnectNode: boolean = env["TIKV_TRANSPORT"] === "connect-node";
+export const usesConnectNode: boolean = process.env["TIKV_TRANSPORT"] === "connect-node";

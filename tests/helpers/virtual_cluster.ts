@@ -2,6 +2,7 @@
 
 import { type Client, connect, type ConnectOptions } from "../../mod.ts";
 import { ManualClock, Playground, type PlaygroundOptions } from "../../src/playground/mod.ts";
+// Preload modules that the client imports lazily: virtual time must not advance during an import.
 import "../../src/changes/feed_streams.ts";
 import "../../src/changes/reader.ts";
 
