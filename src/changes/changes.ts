@@ -40,7 +40,7 @@ export interface ChangeEvent<K = Uint8Array, V = Uint8Array> {
   readonly startTs: Timestamp | undefined;
   /** The transaction's changes within the range, in key order. */
   readonly changes: readonly Change<K, V>[];
-  /** Pass it as `since` to resume after this event. Save it once the event is processed. */
+  /** Pass it as the `cursor` option to resume after this event. Save it once the event is processed. */
   readonly cursor: string;
 }
 

@@ -56,7 +56,7 @@ test("the guest book lists posted entries, newest first and escaped", async () =
   const args = ["serve", "-A", "--no-check", "--host=127.0.0.1", "--port=0", "guest-book.ts"];
   const server = spawn(Deno.execPath(), args, {
     cwd: folder,
-    env: { ...Deno.env.toObject(), NO_COLOR: "1", PD_ADDRESS: `http://${cluster.pdAddresses[0]}` },
+    env: { ...Deno.env.toObject(), NO_COLOR: "1", TIKV_PD_ADDRS: `http://${cluster.pdAddresses[0]}` },
     stdio: ["ignore", "pipe", "pipe"],
     timeout: 60_000,
   });

@@ -17,7 +17,7 @@ async function withProgram(
   await using cluster = await Playground.start({ dataMode: "txn", ports: {}, feedIntervalMs: 50 });
   await using client = await connect(cluster, { dataMode: "txn" });
   await using recipe = await openRecipe(PAGE);
-  const env = { PD_ADDRESS: `http://${cluster.pdAddresses[0]}`, PORT: "0" };
+  const env = { TIKV_PD_ADDRS: `http://${cluster.pdAddresses[0]}`, PORT: "0" };
   await work(client, () => recipe.run(file, { env }), cluster);
 }
 

@@ -30,7 +30,7 @@ test("the HTTP service cancels the write of an aborted request, and drains reque
   await using cluster = await Playground.start({ ports: {} });
   await using client = await connect(cluster);
   await using recipe = await openRecipe("docs/recipes/http-service.md");
-  const env = { PD_ADDRESS: `http://${cluster.pdAddresses[0]}`, PORT: "0" };
+  const env = { TIKV_PD_ADDRS: `http://${cluster.pdAddresses[0]}`, PORT: "0" };
   const service = recipe.run("server.ts", { env });
   const port = Number((await service.waitFor(/port: (\d+)/))[1]);
 

@@ -29,7 +29,7 @@ test("the serverless handler serves concurrent invocations", async () => {
     "process.exit();",
   ];
   await writeFile(join(recipe.path, "platform.ts"), platform.join("\n"));
-  const run = recipe.run("platform.ts", { env: { PD_ADDRESS: `http://${cluster.pdAddresses[0]}` } });
+  const run = recipe.run("platform.ts", { env: { TIKV_PD_ADDRS: `http://${cluster.pdAddresses[0]}` } });
   assert.equal(await run.ended, 0, run.output());
   assert.match(run.output(), /^200,404$/m);
 });
@@ -37,7 +37,7 @@ test("the serverless handler serves concurrent invocations", async () => {
 test("each worker thread uses a separate client", async () => {
   await using cluster = await Playground.start({ ports: {} });
   await using recipe = await openRecipe("docs/recipes/serverless-and-threads.md");
-  const run = recipe.run("threads.ts", { env: { PD_ADDRESS: `http://${cluster.pdAddresses[0]}` } });
+  const run = recipe.run("threads.ts", { env: { TIKV_PD_ADDRS: `http://${cluster.pdAddresses[0]}` } });
   assert.equal(await run.ended, 0, run.output());
   const counted = run.output().match(/counted \d/g) ?? [];
   assert.deepEqual(counted.sort(), ["counted 1", "counted 2"]);

@@ -22,8 +22,10 @@ export const CONTENTS: readonly Chapter[] = [
     files: docs("guides", [
       "data",
       "scans",
+      "raw",
       "transactions",
       "isolation",
+      "timestamps",
       "collections",
       "schemas",
       "expiry",
