@@ -73,7 +73,6 @@ export const CONTENTS: readonly Chapter[] = [
   {
     title: "Administration",
     files: docs("administration", [
-      "operations",
       "command-line",
       "garbage-collection",
       "ranges",
@@ -93,7 +92,6 @@ export const CONTENTS: readonly Chapter[] = [
       "transactions-reference",
       "compatibility",
       "server-requirements",
-      "runtimes",
       "stability",
       "structured-values",
       "low-level",
