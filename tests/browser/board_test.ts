@@ -14,7 +14,7 @@ import { until } from "../helpers/until.ts";
 import { type Page, startChromium } from "./chromium.ts";
 
 const SERVER = join(import.meta.dirname ?? ".", "..", "..", "examples", "shared-board", "server.ts");
-const PATIENCE_MS = 120_000;
+const TIMEOUT_MS = 120_000;
 
 test("shared board: each of two pages shows the other's note as text, and the outbox delivers both in order", async () => {
   await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
@@ -29,7 +29,7 @@ test("shared board: each of two pages shows the other's note as text, and the ou
     await until(
       () => /Listening.*\n/.test(output) || server.exitCode !== null,
       "the server starts",
-      PATIENCE_MS,
+      TIMEOUT_MS,
     );
     const url = /Listening on (\S+)/.exec(output)?.[1] ?? assert.fail(output);
     await using browser = await startChromium();
@@ -40,7 +40,7 @@ test("shared board: each of two pages shows the other's note as text, and the ou
         await until(
           async () => isDeepStrictEqual(await page(read), texts),
           `a page shows ${texts}`,
-          PATIENCE_MS,
+          TIMEOUT_MS,
         );
       }
     };
@@ -58,7 +58,7 @@ test("shared board: each of two pages shows the other's note as text, and the ou
     await allShow("li", ["<b>bold</b>", "Grüße"]);
     const notified = (): unknown[] =>
       [...output.matchAll(/^notify \w{24} (.*)\n/gm)].map(([, text = ""]) => JSON.parse(text));
-    await until(() => notified().length >= 2, "the outbox is delivered", PATIENCE_MS);
+    await until(() => notified().length >= 2, "the outbox is delivered", TIMEOUT_MS);
     assert.deepEqual(notified(), ["Grüße", "<b>bold</b>"]);
     const blank = await fetch(`${url}notes`, { method: "POST", body: " " });
     assert.deepEqual([blank.status, await blank.text()], [400, "Expected 1 to 200 characters"]);

@@ -26,7 +26,7 @@ test("parseArguments() preserves positional arguments verbatim", () => {
 });
 
 test("parseArguments() rejects ambiguous or malformed options and suggests a fix", () => {
-  const cases: readonly (readonly [args: readonly string[], says: RegExp])[] = [
+  const cases: readonly (readonly [args: readonly string[], pattern: RegExp])[] = [
     [["put", "k", "--verbose"], /unknown option "--verbose": to use it as a value, write -- in front/],
     [["put", "k", "-v"], /unknown option "-v": to use it as a value/],
     [["put", "k", "--yess"], /unknown option "--yess", did you mean "--yes"\?/],
@@ -35,17 +35,17 @@ test("parseArguments() rejects ambiguous or malformed options and suggests a fix
     [["get", "--yes=no"], /--yes takes no value, got "no"/],
     [["put", "p\ufffdche"], /"p\ufffdche" was not typed in UTF-8/],
   ];
-  for (const [args, says] of cases) {
+  for (const [args, pattern] of cases) {
     assert.throws(() => parseArguments(args, TYPES), (error) => {
       assert.ok(error instanceof UsageError);
-      assert.match(error.message, says);
+      assert.match(error.message, pattern);
       return true;
     });
   }
 });
 
 test("parseCommandLine() rejects missing or extra arguments and unsupported options", () => {
-  const cases: readonly (readonly [args: readonly string[], says: RegExp])[] = [
+  const cases: readonly (readonly [args: readonly string[], pattern: RegExp])[] = [
     [
       ["put", "greeting", "hello", "world"],
       /^put takes .* got "greeting" "hello" "world": quote a value/,
@@ -55,7 +55,7 @@ test("parseCommandLine() rejects missing or extra arguments and unsupported opti
     [["load", "a.csv", "--prefix", "user/"], /^load does not take --prefix/],
     [["put", "k"], /^put needs KEY VALUE/],
   ];
-  for (const [args, says] of cases) assert.throws(() => parseCommandLine(args), { message: says });
+  for (const [args, pattern] of cases) assert.throws(() => parseCommandLine(args), { message: pattern });
   // Read-only commands ignore unsupported options.
   assert.deepEqual(parseCommandLine(["get", "a", "--limit", "5"]).ignored, ["limit"]);
 });

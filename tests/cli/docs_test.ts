@@ -2,22 +2,21 @@
 // Runs the shell examples of docs/administration/command-line.md.
 
 import assert from "node:assert/strict";
-import { mkdtemp, readFile, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { type Client, connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { leaveLock } from "../helpers/orphan_locks.ts";
 import { shell } from "../helpers/shell.ts";
+import { temporaryFiles } from "../helpers/command_line.ts";
 
-interface Stage {
+interface Fixture {
   readonly cluster: Playground;
   readonly client: Client;
 }
 
 /** The sections to run, each with its setup. */
-const SECTIONS: Readonly<Record<string, (stage: Stage) => Promise<unknown>>> = {
+const SECTIONS: Readonly<Record<string, (fixture: Fixture) => Promise<unknown>>> = {
   "Dumps": ({ client }) => client.transaction((txn) => txn.put("user/1", "Ada")),
   "Exports": ({ client }) => client.transaction((txn) => txn.put("order/1", "open")),
   "Changes": ({ client }) => client.transaction((txn) => txn.put("order/1", "open")),
@@ -43,13 +42,9 @@ for (const [title, prepare] of Object.entries(SECTIONS)) {
     assert.notEqual(script, "");
     await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
     await using client = await connect(cluster, { dataMode: "txn" });
-    const folder = await mkdtemp(join(tmpdir(), "tikv-docs-"));
-    try {
-      await prepare({ cluster, client });
-      const { out, err } = await shell(cluster, "deno", `set -e; ${script}\necho done`, folder);
-      assert.match(out, /done\n$/, err);
-    } finally {
-      await rm(folder, { recursive: true, force: true });
-    }
+    await using file = await temporaryFiles();
+    await prepare({ cluster, client });
+    const { out, err } = await shell(cluster, "deno", `set -e; ${script}\necho done`, file(""));
+    assert.match(out, /done\n$/, err);
   });
 }

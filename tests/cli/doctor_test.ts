@@ -1,16 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import assert from "node:assert/strict";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { writeFile } from "node:fs/promises";
 import { createServer as createWebServer } from "node:http";
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { main } from "../../tools/tikv.ts";
 import { createAuthority } from "../helpers/certificates.ts";
+import { temporaryFiles } from "../helpers/command_line.ts";
 
 interface Diagnosis {
   readonly code: number;
@@ -150,55 +149,51 @@ test("doctor distinguishes a leaderless region from a store that is down", async
 });
 
 test("doctor distinguishes the causes of TLS failures", async () => {
-  const folder = await mkdtemp(join(tmpdir(), "tikv-doctor-"));
-  const file = async (name: string, content: string): Promise<string> => {
-    await writeFile(join(folder, name), content);
-    return join(folder, name);
+  await using file = await temporaryFiles();
+  const write = async (name: string, content: string): Promise<string> => {
+    await writeFile(file(name), content);
+    return file(name);
   };
   const [own, foreign] = [createAuthority(), createAuthority("Another CA")];
   const identity = own.issue({ ips: ["127.0.0.1"] });
   const stranger = foreign.issue({ ips: ["127.0.0.1"] });
-  const trust = ["--tls-ca", await file("ca.pem", own.cert)];
+  const trust = ["--tls-ca", await write("ca.pem", own.cert)];
   const strange = [
-    ...["--tls-cert", await file("cert.pem", stranger.cert)],
-    ...["--tls-key", await file("key.pem", stranger.key)],
+    ...["--tls-cert", await write("cert.pem", stranger.cert)],
+    ...["--tls-key", await write("key.pem", stranger.key)],
   ];
   const given = ["PD as given"];
-  try {
-    await using plain = await Playground.start({ ports: {} });
-    await using secure = await Playground.start({ ports: { tls: identity } });
-    await using strict = await Playground.start({ ports: { tls: { ...identity, ca: own.cert } } });
-    const other = own.issue({ dnsNames: ["tikv.example"] });
-    await using named = await Playground.start({ ports: { tls: other } });
-    const [noTls = "", tls = "", mutual = "", otherName = ""] = [plain, secure, strict, named].map((
-      cluster,
-    ) => cluster.pdAddresses[0]);
-    assert.equal((await diagnose(tls, ...trust)).code, 0);
-    assertAdvice(await diagnose(tls), given, /^the servers use TLS: pass --tls-ca/);
-    assertAdvice(
-      await diagnose(noTls, ...trust),
-      given,
-      /^there is no TLS on this port: omit --tls-ca/,
-    );
-    assertAdvice(
-      await diagnose(tls, "--tls-ca", await file("other.pem", foreign.cert)),
-      given,
-      /^--tls-ca has to be the authority that issued the server's certificate/,
-    );
-    assertAdvice(await diagnose(otherName, ...trust), given, /^compare the name in the certificate/);
-    assertAdvice(
-      await diagnose(mutual, ...trust),
-      given,
-      /^the servers require a client certificate/,
-    );
-    assertAdvice(
-      await diagnose(mutual, ...trust, ...strange),
-      given,
-      /^the servers may have rejected the certificate of --tls-cert/,
-    );
-  } finally {
-    await rm(folder, { recursive: true, force: true });
-  }
+  await using plain = await Playground.start({ ports: {} });
+  await using secure = await Playground.start({ ports: { tls: identity } });
+  await using strict = await Playground.start({ ports: { tls: { ...identity, ca: own.cert } } });
+  const other = own.issue({ dnsNames: ["tikv.example"] });
+  await using named = await Playground.start({ ports: { tls: other } });
+  const [noTls = "", tls = "", mutual = "", otherName = ""] = [plain, secure, strict, named].map((
+    cluster,
+  ) => cluster.pdAddresses[0]);
+  assert.equal((await diagnose(tls, ...trust)).code, 0);
+  assertAdvice(await diagnose(tls), given, /^the servers use TLS: pass --tls-ca/);
+  assertAdvice(
+    await diagnose(noTls, ...trust),
+    given,
+    /^there is no TLS on this port: omit --tls-ca/,
+  );
+  assertAdvice(
+    await diagnose(tls, "--tls-ca", await write("other.pem", foreign.cert)),
+    given,
+    /^--tls-ca has to be the authority that issued the server's certificate/,
+  );
+  assertAdvice(await diagnose(otherName, ...trust), given, /^compare the name in the certificate/);
+  assertAdvice(
+    await diagnose(mutual, ...trust),
+    given,
+    /^the servers require a client certificate/,
+  );
+  assertAdvice(
+    await diagnose(mutual, ...trust, ...strange),
+    given,
+    /^the servers may have rejected the certificate of --tls-cert/,
+  );
 });
 
 test("doctor finds a raw region boundary next to transactional data", async () => {

@@ -16,7 +16,7 @@ async function* pieces<T>(...list: readonly T[]): AsyncGenerator<T, void, undefi
 }
 
 /** Yields chunks of `size`, so that chunk boundaries fall inside tokens. */
-function cutUp<T extends { slice(from: number, to: number): T; readonly length: number }>(
+function chunked<T extends { slice(from: number, to: number): T; readonly length: number }>(
   whole: T,
   size: number,
 ): AsyncGenerator<T, void, undefined> {
@@ -36,7 +36,7 @@ async function all<T>(generator: AsyncIterable<readonly T[]>): Promise<T[]> {
 
 async function read(bytes: Uint8Array, encoding?: string): Promise<string> {
   const texts: string[] = [];
-  for await (const text of decodeText(cutUp(bytes, 7), encoding)) texts.push(text);
+  for await (const text of decodeText(chunked(bytes, 7), encoding)) texts.push(text);
   return texts.join("");
 }
 
@@ -79,8 +79,8 @@ test("decodeText() reads a legacy code page only with an explicit encoding", asy
 
 test("decodeText() reports a ZIP archive and truncated gzip data", async () => {
   await assert.rejects(read(Uint8Array.of(0x50, 0x4b, 3, 4, 20, 0)), /a ZIP archive or an Excel workbook/);
-  const cutOff = gzipSync(new TextEncoder().encode(TEXT)).subarray(0, 40);
-  await assert.rejects(read(cutOff), /its gzip data is corrupt or truncated/);
+  const truncated = gzipSync(new TextEncoder().encode(TEXT)).subarray(0, 40);
+  await assert.rejects(read(truncated), /its gzip data is corrupt or truncated/);
 });
 
 async function rows(text: string, form: Partial<CsvDialect> = {}): Promise<(readonly string[])[]> {
@@ -100,16 +100,16 @@ test("csvParser() handles quotes, escaped quotes, quoted newlines and all line e
 });
 
 test("csvParser() reports the line and column of malformed quoting", async () => {
-  const cases: readonly (readonly [text: string, place: string, says: RegExp])[] = [
+  const cases: readonly (readonly [text: string, position: string, pattern: RegExp])[] = [
     ['a,b\n1,"x\n2,3\n', "2:3", /^this quote is never closed/],
     ['a,b\n1,"x"y\n', "2:6", /^found "y" after the closing quote; expected a separator/],
     ['a,b\n1,"x\n2,"y"\n', "3:4", /^found "y" after the closing quote of a string that began 1 lines above/],
     ['a,b\r\n1,5" pipe\r\n', "2:4", /^found a quote within a string/],
   ];
-  for (const [text, place, says] of cases) {
+  for (const [text, position, pattern] of cases) {
     const error = await rows(text).then(() => undefined, (cause: InputError) => cause);
-    assert.equal(`${error?.position?.line}:${error?.position?.column}`, place, text);
-    assert.match(error?.message ?? "", says);
+    assert.equal(`${error?.position?.line}:${error?.position?.column}`, position, text);
+    assert.match(error?.message ?? "", pattern);
   }
 });
 
@@ -127,7 +127,7 @@ test("jsonParser() reads JSON Lines, multi-line objects and arrays", async () =>
 
 test("jsonParser() reports the line, column and cause of a syntax error", async () => {
   const good = '{"key":"a","value":"b"}';
-  const cases: readonly (readonly [text: string, place: string, says: RegExp])[] = [
+  const cases: readonly (readonly [text: string, position: string, pattern: RegExp])[] = [
     [
       `${good},\n${good}`,
       "1:24",
@@ -147,10 +147,10 @@ test("jsonParser() reports the line, column and cause of a syntax error", async 
     ['{"key":"a","value":NaN}', "1:20", /^found "NaN", expected a value/],
     ['{"key":"C:\\temp","value":"\\d"}', "1:27", /^found "\\d", expected "\\\\" for a backslash/],
   ];
-  for (const [text, place, says] of cases) {
+  for (const [text, position, pattern] of cases) {
     const error = await objects(text).then(() => undefined, (cause: InputError) => cause);
-    assert.match(error?.message ?? "", says, text);
-    assert.equal(`${error?.position?.line}:${error?.position?.column}`, place, text);
+    assert.match(error?.message ?? "", pattern, text);
+    assert.equal(`${error?.position?.line}:${error?.position?.column}`, position, text);
   }
 });
 
@@ -182,11 +182,11 @@ test("findJsonError() finds an error exactly when JSON.parse() throws", () => {
 test("recordsOf() yields the same records and positions for every chunk size", async () => {
   const csv = 'id,text\r\n1,"a ""b""\r\n, c"\r\n\r\n2,d\r3,""\n4,e';
   const json = '[{"key":"a\\"","value":"}"},\r\n {"key":"b"}\r]\r\n';
-  async function check<T>(text: string, cutter: () => RecordParser<T>): Promise<void> {
-    const whole = await all(recordsOf(pieces(text), cutter()));
+  async function check<T>(text: string, parser: () => RecordParser<T>): Promise<void> {
+    const whole = await all(recordsOf(pieces(text), parser()));
     assert.notEqual(whole.length, 0);
     for (let size = 1; size < text.length; size++) {
-      assert.deepEqual(await all(recordsOf(cutUp(text, size), cutter())), whole, `pieces of ${size}`);
+      assert.deepEqual(await all(recordsOf(chunked(text, size), parser())), whole, `pieces of ${size}`);
     }
   }
   await check(csv, () => csvParser({ separator: "," }));

@@ -8,11 +8,11 @@ import { InputError } from "../../cli/formats/input.ts";
 import { entriesOfServer } from "../../cli/commands/import_kv.ts";
 
 test("entriesOfServer() rejects a server that does not implement KV Connect", async () => {
-  const answers = ["<html>", "{}", '{"endpoints":[]}'];
-  const server = createServer((_, response) => response.end(answers.pop()));
+  const bodies = ["<html>", "{}", '{"endpoints":[]}'];
+  const server = createServer((_, response) => response.end(bodies.pop()));
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  while (answers.length > 0) {
+  while (bodies.length > 0) {
     await assert.rejects(entriesOfServer(url, "a-long-secret").next(), (error) => {
       assert.ok(error instanceof InputError);
       assert.match(error.message, /not as a KV Connect server/);

@@ -1,147 +1,120 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import assert from "node:assert/strict";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
-import { type Client, connect } from "../../mod.ts";
+import type { Client } from "../../mod.ts";
 import { hex } from "../../src/bytes/hex.ts";
-import { fault, Playground } from "../../src/playground/mod.ts";
-import { main } from "../../tools/tikv.ts";
+import { utf8Decode } from "../../src/bytes/utf8.ts";
+import { fault, type Playground } from "../../src/playground/mod.ts";
+import { type CliResult, temporaryFiles } from "../helpers/command_line.ts";
+import { type CliFixture, startCliFixture } from "./fixture.ts";
 
 const GOLDEN = join(dirname(fileURLToPath(import.meta.url)), "golden");
 
-interface Ran {
-  readonly code: number;
-  readonly out: string;
-  readonly err: string;
-}
-
-class Stage implements AsyncDisposable {
+/** An API V2 cluster and a temporary directory for the files to load. */
+class Fixture implements AsyncDisposable {
   readonly cluster: Playground;
   readonly client: Client;
-  readonly folder: string;
+  readonly tikv: CliFixture["run"];
+  readonly #file: (name: string) => string;
+  readonly #stack = new AsyncDisposableStack();
 
-  private constructor(cluster: Playground, client: Client, folder: string) {
-    this.cluster = cluster;
-    this.client = client;
-    this.folder = folder;
+  private constructor(cli: CliFixture, file: ((name: string) => string) & AsyncDisposable) {
+    ({ cluster: this.cluster, client: this.client, run: this.tikv } = this.#stack.use(cli));
+    this.#file = this.#stack.use(file);
   }
 
-  static async open(): Promise<Stage> {
-    const cluster = await Playground.start({ stores: 1, apiVersion: "v2", ports: {} });
-    const client = await connect(cluster, { apiVersion: 2 });
-    return new Stage(cluster, client, await mkdtemp(join(tmpdir(), "tikv-load-")));
-  }
-
-  async tikv(...args: readonly string[]): Promise<Ran> {
-    const { error } = console;
-    const out: string[] = [];
-    const err: string[] = [];
-    console.error = (...parts: unknown[]): void => void err.push(parts.join(" "));
-    const print = (text: string): Promise<void> => Promise.resolve(void out.push(text));
-    try {
-      const pd = this.cluster.pdAddresses.join(",");
-      const code = await main(["--pd", pd, "--api-version", "v2", ...args], print);
-      return { code, out: out.join("\n"), err: err.join("\n") };
-    } finally {
-      console.error = error;
-    }
+  static async open(): Promise<Fixture> {
+    return new Fixture(await startCliFixture({ stores: 1, apiVersion: "v2" }), await temporaryFiles());
   }
 
   /** Writes `content` to a file and runs `tikv load` on it. */
-  async load(name: string, content: string | Uint8Array, ...args: readonly string[]): Promise<Ran> {
-    const path = join(this.folder, name);
-    await writeFile(path, content);
-    const ran = await this.tikv("load", path, ...args);
-    return { ...ran, err: ran.err.replaceAll(`${this.folder}/`, "") };
+  async load(name: string, content: string | Uint8Array, ...args: readonly string[]): Promise<CliResult> {
+    await writeFile(this.#file(name), content);
+    const result = await this.tikv("load", this.#file(name), ...args);
+    return { ...result, err: result.err.replaceAll(this.#file("/"), "") };
   }
 
   /** All raw entries, decoded as UTF-8. */
   async stored(): Promise<Record<string, string>> {
-    const found: Record<string, string> = {};
-    const utf8 = new TextDecoder("utf-8", { fatal: true });
-    for await (const { key, value } of this.client.raw.scan({})) found[utf8.decode(key)] = utf8.decode(value);
-    return found;
+    const entries = await this.client.raw.scan({}).toArray();
+    return Object.fromEntries(entries.map(({ key, value }) => [utf8Decode(key), utf8Decode(value)]));
   }
 
-  async storedHex(): Promise<string[]> {
-    const found: string[] = [];
-    for await (const { key, value } of this.client.raw.scan({})) found.push(`${hex(key)} ${hex(value)}`);
-    return found;
+  storedHex(): Promise<string[]> {
+    return Array.fromAsync(this.client.raw.scan({}), ({ key, value }) => `${hex(key)} ${hex(value)}`);
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.client.close();
-    await this.cluster.close();
-    await rm(this.folder, { recursive: true, force: true });
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#stack.disposeAsync();
   }
 }
 
 test("a format 1 dump loads byte for byte and round-trips in every encoding", async () => {
   const want = (await readFile(join(GOLDEN, "dump_format_1.hex"), "utf8")).trimEnd().split("\n");
-  await using stage = await Stage.open();
+  await using fixture = await Fixture.open();
   const golden = await readFile(join(GOLDEN, "dump_format_1.jsonl"));
-  const { code, out, err } = await stage.load("dump.jsonl", golden);
+  const { code, out, err } = await fixture.load("dump.jsonl", golden);
   assert.deepEqual([code, out], [0, "14 rows loaded"]);
   assert.match(err, /^\(read as an older dump.*\)$/);
-  assert.deepEqual(await stage.storedHex(), want);
+  assert.deepEqual(await fixture.storedHex(), want);
   for (const encodings of [[], ["--keys", "utf8", "--values", "utf8"], ["--values", "hex"]]) {
-    const dumped = await stage.tikv("dump", ...encodings);
-    await using other = await Stage.open();
+    const dumped = await fixture.tikv("dump", ...encodings);
+    await using other = await Fixture.open();
     assert.deepEqual(await other.load("dump.jsonl", dumped.out), { code: 0, out: "14 rows loaded", err: "" });
     assert.deepEqual(await other.storedHex(), want);
   }
 });
 
 test("load stores the strings of third-party JSON Lines verbatim", async () => {
-  await using stage = await Stage.open();
+  await using fixture = await Fixture.open();
   const rows = {
     "C:\\temp\\x41": "\\\\nas\\share",
     "json": '{"re":"\\\\d+","says":"\\"hi\\""}',
     "pêche": "one\ntwo",
   };
   const lines = Object.entries(rows).map(([key, value]) => JSON.stringify({ key, value }));
-  assert.deepEqual(await stage.load("rows.jsonl", lines.join("\n")), {
+  assert.deepEqual(await fixture.load("rows.jsonl", lines.join("\n")), {
     code: 0,
     out: "3 rows loaded",
     err: "",
   });
-  assert.deepEqual(await stage.stored(), rows);
+  assert.deepEqual(await fixture.stored(), rows);
 });
 
 test("load reports how it interpreted ambiguous backslashes, and --values overrides it", async () => {
-  await using stage = await Stage.open();
+  await using fixture = await Fixture.open();
   const line = JSON.stringify({ key: "re", value: "\\\\d+" });
-  const guessed = await stage.load("rows.jsonl", line);
+  const guessed = await fixture.load("rows.jsonl", line);
   assert.match(guessed.err, /read as an older dump, in which the two backslashes on line 1 are one/);
-  assert.deepEqual(await stage.stored(), { re: "\\d+" });
-  assert.deepEqual(await stage.load("rows.jsonl", line, "--values", "utf8", "--format", "json"), {
+  assert.deepEqual(await fixture.stored(), { re: "\\d+" });
+  assert.deepEqual(await fixture.load("rows.jsonl", line, "--values", "utf8", "--format", "json"), {
     code: 0,
     out: "1 rows loaded",
     err: "",
   });
-  assert.deepEqual(await stage.stored(), { re: "\\\\d+" });
+  assert.deepEqual(await fixture.stored(), { re: "\\\\d+" });
   const both = `${JSON.stringify({ key: "a", value: "C:\\temp" })}\n${
     JSON.stringify({ key: "b", value: "\\x00" })
   }`;
-  const refused = await stage.load("rows.jsonl", both);
-  assert.equal(refused.code, 2);
+  const rejected = await fixture.load("rows.jsonl", both);
+  assert.equal(rejected.code, 2);
   assert.match(
-    refused.err,
+    rejected.err,
     /line 1, column 1: ambiguous escapes: a literal backslash here, and on line 2 a byte escape/,
   );
 });
 
 test("load writes nothing if any row is invalid", async () => {
-  await using stage = await Stage.open();
+  await using fixture = await Fixture.open();
   const good = Array.from({ length: 3_000 }, (_, at) => JSON.stringify({ key: `k${at}`, value: "v" })).join(
     "\n",
   );
-  const cases: readonly (readonly [name: string, content: string | Uint8Array, says: RegExp])[] = [
+  const cases: readonly (readonly [name: string, content: string | Uint8Array, pattern: RegExp])[] = [
     [
       "a.jsonl",
       `${good}\n{"key":"x"}`,
@@ -181,30 +154,30 @@ test("load writes nothing if any row is invalid", async () => {
       /line 3001, column 1: the key and its value have 9000001 bytes, expected at most 8388608/,
     ],
   ];
-  for (const [name, content, says] of cases) {
-    const ran = await stage.load(name, content);
+  for (const [name, content, pattern] of cases) {
+    const ran = await fixture.load(name, content);
     assert.equal(ran.code, 2, ran.err);
-    assert.match(ran.err, says);
+    assert.match(ran.err, pattern);
     assert.match(ran.err, /; nothing is written$/);
-    assert.deepEqual(await stage.stored(), {});
+    assert.deepEqual(await fixture.stored(), {});
   }
 });
 
 test("the key size limit applies to decoded bytes, not to the escaped key in a dump", async () => {
-  await using stage = await Stage.open();
+  await using fixture = await Fixture.open();
   const key = new Uint8Array(8_000);
-  await stage.client.raw.put(key, "v");
-  const dumped = await stage.tikv("dump");
-  await stage.client.raw.deleteRange({});
+  await fixture.client.raw.put(key, "v");
+  const dumped = await fixture.tikv("dump");
+  await fixture.client.raw.deleteRange({});
   for (const text of [dumped.out, JSON.stringify({ key: "\\x00".repeat(key.length), value: "v" })]) {
-    assert.equal((await stage.load("dump.jsonl", text)).out, "1 rows loaded");
-    assert.deepEqual(await stage.client.raw.scanKeys({}).toArray(), [key]);
-    await stage.client.raw.deleteRange({});
+    assert.equal((await fixture.load("dump.jsonl", text)).out, "1 rows loaded");
+    assert.deepEqual(await fixture.client.raw.scanKeys({}).toArray(), [key]);
+    await fixture.client.raw.deleteRange({});
   }
 });
 
 test("load supports named columns, key templates and whole rows as values", async () => {
-  await using stage = await Stage.open();
+  await using fixture = await Fixture.open();
   const csv = 'id;name;city\n1;Ada;"London; GB"\n';
   const cases: readonly (readonly [name: string, content: string, args: readonly string[], want: object])[] =
     [
@@ -222,20 +195,20 @@ test("load supports named columns, key templates and whole rows as values", asyn
     ];
   for (const [name, content, args, want] of cases) {
     assert.deepEqual(
-      await stage.load(name, content, ...args),
+      await fixture.load(name, content, ...args),
       { code: 0, out: "1 rows loaded", err: "" },
       name,
     );
-    assert.deepEqual(await stage.stored(), want);
-    await stage.client.raw.deleteRange({});
+    assert.deepEqual(await fixture.stored(), want);
+    await fixture.client.raw.deleteRange({});
   }
-  assert.equal((await stage.load("people.csv.gz", gzipSync(csv), "--key-column", "id")).code, 0);
-  assert.deepEqual(Object.keys(await stage.stored()), ["1"]);
+  assert.equal((await fixture.load("people.csv.gz", gzipSync(csv), "--key-column", "id")).code, 0);
+  assert.deepEqual(Object.keys(await fixture.stored()), ["1"]);
 });
 
 test("load --dry-run previews entries without connecting to a cluster", async () => {
-  await using stage = await Stage.open();
-  const ran = await stage.load("a.csv", "key,value\na,1\nb,2\n", "--dry-run", "--pd", "127.0.0.1:1");
+  await using fixture = await Fixture.open();
+  const ran = await fixture.load("a.csv", "key,value\na,1\nb,2\n", "--dry-run", "--pd", "127.0.0.1:1");
   assert.deepEqual(ran, {
     code: 0,
     out: "key  value\n───  ─────\na    1\nb    2\n2 rows can be loaded; nothing is written",
@@ -244,91 +217,73 @@ test("load --dry-run previews entries without connecting to a cluster", async ()
 });
 
 test("load --txn writes transactional data and rejects empty values", async () => {
-  await using stage = await Stage.open();
-  assert.equal((await stage.load("a.csv", "key,value\na,1\n", "--txn")).code, 0);
-  assert.deepEqual(await stage.stored(), {});
-  assert.equal((await stage.tikv("get", "a", "--txn")).out, "1");
+  await using fixture = await Fixture.open();
+  assert.equal((await fixture.load("a.csv", "key,value\na,1\n", "--txn")).code, 0);
+  assert.deepEqual(await fixture.stored(), {});
+  assert.equal((await fixture.tikv("get", "a", "--txn")).out, "1");
   assert.match(
-    (await stage.load("a.csv", "key,value\na,\n", "--txn")).err,
+    (await fixture.load("a.csv", "key,value\na,\n", "--txn")).err,
     /line 2, column 1: the value is empty/,
   );
 });
 
 test("a failed load reports its progress, and --skip-rows resumes it", async () => {
-  await using stage = await Stage.open();
+  await using fixture = await Fixture.open();
   const content = Array.from({ length: 2_500 }, (_, at) => JSON.stringify({ key: `k${at}`, value: "v" }))
     .join("\n");
-  const refusal = stage.cluster.faults.add({ key: "k2100" }, fault.requestError("no more"));
-  const failed = await stage.load("a.jsonl", content);
+  const rule = fixture.cluster.faults.add({ key: "k2100" }, fault.requestError("no more"));
+  const failed = await fixture.load("a.jsonl", content);
   assert.equal(failed.code, 3);
   assert.match(
     failed.err,
     /2048 rows are written, up to line 2048; resume with --skip-rows 2048/,
   );
-  refusal.remove();
-  assert.equal((await stage.load("a.jsonl", content, "--skip-rows", "2048")).out, "452 rows loaded");
-  assert.equal(Object.keys(await stage.stored()).length, 2_500);
+  rule.remove();
+  assert.equal((await fixture.load("a.jsonl", content, "--skip-rows", "2048")).out, "452 rows loaded");
+  assert.equal(Object.keys(await fixture.stored()).length, 2_500);
 });
 
 test("get prints text verbatim and escapes other bytes with a notice", async () => {
-  await using stage = await Stage.open();
-  await stage.client.raw.batchPut([["text", "pêche\n\\d"], ["bell", "\x07"], [
+  await using fixture = await Fixture.open();
+  await fixture.client.raw.batchPut([["text", "pêche\n\\d"], ["bell", "\x07"], [
     "bytes",
     Uint8Array.of(0xff, 0x5c),
   ]]);
-  assert.deepEqual(await stage.tikv("get", "text"), { code: 0, out: "pêche\n\\d", err: "" });
-  const bell = await stage.tikv("get", "bell");
+  assert.deepEqual(await fixture.tikv("get", "text"), { code: 0, out: "pêche\n\\d", err: "" });
+  const bell = await fixture.tikv("get", "bell");
   assert.equal(bell.out, "\\x07");
   assert.match(bell.err, /not plain text: \\xNN stands for a byte/);
   assert.equal(
-    (await stage.tikv("get", "text", "bytes", "--json")).out,
+    (await fixture.tikv("get", "text", "bytes", "--json")).out,
     '{"key":"text","value":"pêche\\n\\\\d"}\n{"key":"bytes","value":"\\\\xff\\\\\\\\","valueEncoding":"escaped"}',
   );
 });
 
 test("deleting a range with transactional data requires --txn", async () => {
-  await using cluster = await Playground.start({ stores: 1, ports: {} });
-  await using client = await connect(cluster);
+  await using fixture = await startCliFixture({ stores: 1 });
+  const { client, run } = fixture;
   await client.transaction((txn) => txn.put("a", "1"));
-  const err: string[] = [];
-  const { error } = console;
-  console.error = (text: string): void => void err.push(text);
-  try {
-    const args = ["--pd", cluster.pdAddresses.join(","), "delete", "--prefix", "", "--yes"];
-    assert.equal(await main(args), 2);
-    assert.match(err.join("\n"), /nothing is deleted: the range has transactional data: pass --txn/);
-    assert.equal(await main([...args, "--txn"]), 0);
-    assert.equal(await (await client.snapshot()).has("a"), false);
-  } finally {
-    console.error = error;
-  }
+  const { code, err } = await run("delete", "--prefix", "", "--yes");
+  assert.equal(code, 2);
+  assert.match(err, /nothing is deleted: the range has transactional data: pass --txn/);
+  assert.equal((await run("delete", "--prefix", "", "--yes", "--txn")).code, 0);
+  assert.equal(await (await client.snapshot()).has("a"), false);
 });
 
 test("dump and scan suggest --txn if the range has only transactional data", async () => {
   for (const apiVersion of ["v1", "v2"] as const) {
-    await using cluster = await Playground.start({ stores: 1, apiVersion, ports: {} });
-    await using client = await connect(cluster);
+    await using fixture = await startCliFixture({ stores: 1, apiVersion });
+    const { client, run } = fixture;
     await client.transaction((txn) => txn.put("a", "1"));
-    const err: string[] = [];
-    const { error } = console;
-    console.error = (text: string): void => void err.push(text);
-    try {
-      const out: string[] = [];
-      const run = (...args: string[]): Promise<number> =>
-        main(
-          ["--pd", cluster.pdAddresses.join(","), "--api-version", apiVersion, ...args],
-          (text) => Promise.resolve(void out.push(text)),
-        );
-      assert.equal(await run("dump"), 2);
-      assert.match(err.join("\n"), /nothing is dumped, but the range has transactional data: pass --txn/);
-      assert.equal(await run("dump", "--prefix", "b"), 0);
-      assert.deepEqual(out, []);
-      assert.equal(await run("scan"), 0);
-      assert.match(err.at(-1) ?? "", /nothing found, but the range has transactional data/);
-      assert.equal(await run("dump", "--txn"), 0);
-      assert.equal(out.at(-1), '{"key":"a","value":"1"}');
-    } finally {
-      console.error = error;
-    }
+    const dump = await run("dump");
+    assert.deepEqual([dump.code, dump.out], [2, ""]);
+    assert.match(dump.err, /nothing is dumped, but the range has transactional data: pass --txn/);
+    const outside = await run("dump", "--prefix", "b");
+    assert.deepEqual([outside.code, outside.out], [0, ""]);
+    const scan = await run("scan");
+    assert.equal(scan.code, 0);
+    assert.match(scan.err, /nothing found, but the range has transactional data/);
+    const txnDump = await run("dump", "--txn");
+    assert.deepEqual([txnDump.code, txnDump.out], [0, '{"key":"a","value":"1"}']);
   }
 });

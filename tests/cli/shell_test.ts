@@ -2,13 +2,11 @@
 // Runs the CLI as a subprocess of a shell in each runtime, to test pipes and exit codes.
 
 import assert from "node:assert/strict";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
 import { type Client, connect } from "../../mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { RUNTIMES, shell } from "../helpers/shell.ts";
+import { temporaryFiles } from "../helpers/command_line.ts";
 
 async function stored(client: Client): Promise<Record<string, string>> {
   const found: Record<string, string> = {};
@@ -91,23 +89,19 @@ for (const runtime of RUNTIMES) {
       for (let at = 0; at < 10_000; at++) txn.put(`row/${at}`, value);
     });
     const { checksum } = await client.ranges.checksum({});
-    const folder = await mkdtemp(join(tmpdir(), "tikv-full-"));
-    try {
-      // A file size limit simulates a full disk.
-      const full = "trap '' XFSZ; ulimit -f 1000";
-      const { out, err } = await shell(
-        cluster,
-        runtime,
-        `(${full}; tikv txn export all.csv); echo $?; tikv txn export all.csv --resume`,
-        folder,
-      );
-      assert.match(out, new RegExp(`^3\n10000 entries of .* checksum ${checksum}\n$`), err);
-      assert.match(
-        err,
-        /^tikv: the export failed: \d+ entries are in "all.csv"; .*--resume.*\ntikv: .*EFBIG|large/,
-      );
-    } finally {
-      await rm(folder, { recursive: true, force: true });
-    }
+    await using file = await temporaryFiles();
+    // A file size limit simulates a full disk.
+    const full = "trap '' XFSZ; ulimit -f 1000";
+    const { out, err } = await shell(
+      cluster,
+      runtime,
+      `(${full}; tikv txn export all.csv); echo $?; tikv txn export all.csv --resume`,
+      file(""),
+    );
+    assert.match(out, new RegExp(`^3\n10000 entries of .* checksum ${checksum}\n$`), err);
+    assert.match(
+      err,
+      /^tikv: the export failed: \d+ entries are in "all.csv"; .*--resume.*\ntikv: .*EFBIG|large/,
+    );
   });
 }

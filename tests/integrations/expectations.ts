@@ -5,22 +5,22 @@ import assert from "node:assert/strict";
 import { afterEach, beforeEach, test } from "node:test";
 
 interface Expectation {
-  toBe(wanted: unknown): void;
-  toEqual(wanted: unknown): void;
+  toBe(expected: unknown): void;
+  toEqual(expected: unknown): void;
   toBeTruthy(): void;
   toBeFalsy(): void;
   toBeUndefined(): void;
   toBeNull(): void;
 }
 
-function expect(seen: unknown): Expectation {
+function expect(actual: unknown): Expectation {
   return {
-    toBe: (wanted) => assert.equal(seen, wanted),
-    toEqual: (wanted) => assert.deepEqual(seen, wanted),
-    toBeTruthy: () => assert.ok(seen),
-    toBeFalsy: () => assert.ok(!seen),
-    toBeUndefined: () => assert.equal(seen, undefined),
-    toBeNull: () => assert.equal(seen, null),
+    toBe: (expected) => assert.equal(actual, expected),
+    toEqual: (expected) => assert.deepEqual(actual, expected),
+    toBeTruthy: () => assert.ok(actual),
+    toBeFalsy: () => assert.ok(!actual),
+    toBeUndefined: () => assert.equal(actual, undefined),
+    toBeNull: () => assert.equal(actual, null),
   };
 }
 
@@ -29,14 +29,14 @@ interface Context {
 }
 
 async function run(body: (context: Context) => unknown): Promise<void> {
-  let seen = 0;
-  let wanted: number | undefined;
+  let actual = 0;
+  let expected: number | undefined;
   const counting = (value: unknown): Expectation => {
-    seen++;
+    actual++;
     return expect(value);
   };
-  await body({ expect: Object.assign(counting, { assertions: (count: number) => void (wanted = count) }) });
-  if (wanted !== undefined) assert.equal(seen, wanted, "not as many expectations as the suite has said");
+  await body({ expect: Object.assign(counting, { assertions: (count: number) => void (expected = count) }) });
+  if (expected !== undefined) assert.equal(actual, expected, "wrong number of assertions");
 }
 
 export const framework = {

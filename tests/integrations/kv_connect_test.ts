@@ -3,15 +3,13 @@
 
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../mod.ts";
 import { KvU64, openKv } from "../../src/kv/mod.ts";
 import { serveKv } from "../../src/kv_connect/mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
-import { tikv } from "../helpers/command_line.ts";
+import { temporaryFiles, tikv } from "../helpers/command_line.ts";
 import { CACHE_DIR, installPackages, runtimeBinary, SCRIPT_ARGUMENTS } from "../../tools/runtimes.ts";
 
 const HERE = import.meta.dirname ?? ".";
@@ -113,39 +111,35 @@ test("tikv serve-kv reports a missing or invalid setting by its variable name", 
 test("tikv import-kv imports from a Deno KV file and from a KV Connect server", async () => {
   await using cluster = await Playground.start({ dataMode: "txn", ports: {} });
   await using client = await connect(cluster);
-  const folder = await mkdtemp(join(tmpdir(), "tikv-kv-"));
-  try {
-    const file = join(folder, "shop.db");
-    const script = `const kv = await Deno.openKv(${JSON.stringify(file)});
+  await using path = await temporaryFiles();
+  const file = path("shop.db");
+  const script = `const kv = await Deno.openKv(${JSON.stringify(file)});
       for (let i = 0; i < 600; i++) await kv.set(["n", i], { i, text: "\\u20ac" });
       await kv.atomic().sum(["sum"], 7n).set(["short"], 1, { expireIn: 3_600_000 }).commit();
       kv.close(); console.log("done");`;
-    assert.equal(await firstLine(start(Deno.execPath(), ["eval", "--unstable-kv", script])), "done");
-    const tikv = join(HERE, "..", "..", "tools", "tikv.ts");
-    const run = (...args: readonly string[]): Promise<string> =>
-      firstLine(
-        start(Deno.execPath(), [
-          "run",
-          "-A",
-          "--quiet",
-          "--no-check",
-          tikv,
-          `--pd=${cluster.pdAddresses[0]}`,
-          ...args,
-        ]),
-      );
-    assert.equal(await run("import-kv", file), "602 entries");
-    await using server = await serveKv(client, { port: 0, accessToken: ENV.DENO_KV_ACCESS_TOKEN });
-    assert.equal(await run("import-kv", server.url, "--prefix", "copy/"), "602 entries");
-    for (const prefix of ["kv/", "copy/"]) {
-      using kv = openKv(client, { prefix, sweepEveryMs: 0 });
-      assert.deepEqual((await kv.get(["n", 599])).value, { i: 599, text: "\u20ac" });
-      assert.deepEqual((await kv.get(["sum"])).value, new KvU64(7n));
-    }
-    await assert.rejects(run("import-kv", file), /without output/);
-  } finally {
-    await rm(folder, { recursive: true, force: true });
+  assert.equal(await firstLine(start(Deno.execPath(), ["eval", "--unstable-kv", script])), "done");
+  const tikv = join(HERE, "..", "..", "tools", "tikv.ts");
+  const run = (...args: readonly string[]): Promise<string> =>
+    firstLine(
+      start(Deno.execPath(), [
+        "run",
+        "-A",
+        "--quiet",
+        "--no-check",
+        tikv,
+        `--pd=${cluster.pdAddresses[0]}`,
+        ...args,
+      ]),
+    );
+  assert.equal(await run("import-kv", file), "602 entries");
+  await using server = await serveKv(client, { port: 0, accessToken: ENV.DENO_KV_ACCESS_TOKEN });
+  assert.equal(await run("import-kv", server.url, "--prefix", "copy/"), "602 entries");
+  for (const prefix of ["kv/", "copy/"]) {
+    using kv = openKv(client, { prefix, sweepEveryMs: 0 });
+    assert.deepEqual((await kv.get(["n", 599])).value, { i: 599, text: "\u20ac" });
+    assert.deepEqual((await kv.get(["sum"])).value, new KvU64(7n));
   }
+  await assert.rejects(run("import-kv", file), /without output/);
 });
 
 test("a server in Deno survives clients that disconnect mid-request", async () => {
@@ -193,9 +187,9 @@ test("a closing server in Node finishes its in-flight responses", async () => {
       const client = Deno.createHttpClient({ http1: false, http2: true });
       await Promise.all(Array.from({ length: 8 }, async () => {
         for (;;) {
-          const answer = await fetch(url, { method: "POST", body: "a", client }).catch(() => {});
-          if (answer?.status !== 200) return void await answer?.body?.cancel();
-          await answer.text().catch(() => cut++);
+          const response = await fetch(url, { method: "POST", body: "a", client }).catch(() => {});
+          if (response?.status !== 200) return void await response?.body?.cancel();
+          await response.text().catch(() => cut++);
         }
       }));
       client.close();

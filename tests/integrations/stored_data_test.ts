@@ -10,8 +10,10 @@ import { BINARY, HOUR_MS, SESSION } from "../compat/954aacd/samples.ts";
 
 for (const release of RELEASES) {
   test(`${release}: the adapters read their entries and keep their TTLs`, async () => {
-    await using world = await replay({}, release);
-    const { keyv5, unprefixed, keyv6, storage, level, sessions, limiter } = await openAdapters(world.client);
+    await using fixture = await replay({}, release);
+    const { keyv5, unprefixed, keyv6, storage, level, sessions, limiter } = await openAdapters(
+      fixture.client,
+    );
     const session = promisify(sessions.get.bind(sessions));
     for (const keyv of [keyv5, unprefixed, keyv6]) assert.deepEqual(await keyv.get("page"), { title: "thé" });
     assert.deepEqual(await storage.getKeys(), ["raw", "users:ada"]);
@@ -21,7 +23,7 @@ for (const release of RELEASES) {
     assert.deepEqual(await session("sid"), SESSION);
     assert.equal((await limiter.consume("ada")).consumedPoints, 4);
 
-    world.cluster.jumpTso(2 * HOUR_MS);
+    fixture.cluster.jumpTso(2 * HOUR_MS);
     assert.deepEqual([await storage.getKeys(), await session("sid"), await limiter.get("ada")], [
       ["raw"],
       null,

@@ -1,24 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import assert from "node:assert/strict";
-import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { mkdir, writeFile } from "node:fs/promises";
 import { test } from "node:test";
 import { breakingChanges, protoBreakingChanges } from "../../tools/api/changes.ts";
+import { temporaryFiles } from "../helpers/command_line.ts";
 
 /** Returns the breaking changes between two API reports. */
 async function changes(released: string, current: string): Promise<string[]> {
-  const folder = await mkdtemp(join(tmpdir(), "api-"));
-  try {
-    for (const [name, text] of Object.entries({ released, current })) {
-      await mkdir(join(folder, name));
-      await writeFile(join(folder, name, "client.d.ts"), text);
-    }
-    return breakingChanges(join(folder, "released"), join(folder, "current"), ["client.d.ts"]);
-  } finally {
-    await rm(folder, { recursive: true });
+  await using file = await temporaryFiles();
+  for (const [name, text] of Object.entries({ released, current })) {
+    await mkdir(file(name));
+    await writeFile(file(`${name}/client.d.ts`), text);
   }
+  return breakingChanges(file("released"), file("current"), ["client.d.ts"]);
 }
 
 test("breakingChanges() lists each incompatible change by its API path", async () => {

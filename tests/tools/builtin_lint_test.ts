@@ -2,10 +2,10 @@
 // Checks that the built-in lint rules required by the style guide are enabled. Deno only.
 
 import assert from "node:assert/strict";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
+import { temporaryFiles } from "../helpers/command_line.ts";
 
 const CASES: readonly (readonly [rule: string, source: string])[] = [
   ["no-slow-types", "export function f() { return [Math.max(1, 2)]; }\n"],
@@ -18,27 +18,23 @@ const CASES: readonly (readonly [rule: string, source: string])[] = [
 
 for (const [rule, source] of CASES) {
   test(`deno.json enables the lint rule ${rule}`, async () => {
-    const folder = await mkdtemp(join(tmpdir(), "tikv-lint-"));
-    try {
-      const { lint } = JSON.parse(
-        await readFile(join(import.meta.dirname ?? ".", "../../deno.json"), "utf8"),
-      );
-      const manifest = { name: "@a/b", version: "1.0.0", exports: "./mod.ts", lint: { rules: lint.rules } };
-      await writeFile(join(folder, "deno.json"), JSON.stringify(manifest));
-      await writeFile(join(folder, "a.ts"), "export type A = number;\n");
-      await writeFile(join(folder, "mod.ts"), source);
-      const command = new Deno.Command(Deno.execPath(), {
-        args: ["lint", "--json"],
-        cwd: folder,
-        stdin: "null",
-      });
-      const { stdout } = await command.output();
-      const { diagnostics } = JSON.parse(new TextDecoder().decode(stdout)) as {
-        diagnostics: { code: string }[];
-      };
-      assert.ok(diagnostics.some(({ code }) => code === rule), JSON.stringify(diagnostics));
-    } finally {
-      await rm(folder, { recursive: true, force: true });
-    }
+    await using file = await temporaryFiles();
+    const { lint } = JSON.parse(
+      await readFile(join(import.meta.dirname ?? ".", "../../deno.json"), "utf8"),
+    );
+    const manifest = { name: "@a/b", version: "1.0.0", exports: "./mod.ts", lint: { rules: lint.rules } };
+    await writeFile(file("deno.json"), JSON.stringify(manifest));
+    await writeFile(file("a.ts"), "export type A = number;\n");
+    await writeFile(file("mod.ts"), source);
+    const command = new Deno.Command(Deno.execPath(), {
+      args: ["lint", "--json"],
+      cwd: file(""),
+      stdin: "null",
+    });
+    const { stdout } = await command.output();
+    const { diagnostics } = JSON.parse(new TextDecoder().decode(stdout)) as {
+      diagnostics: { code: string }[];
+    };
+    assert.ok(diagnostics.some(({ code }) => code === rule), JSON.stringify(diagnostics));
   });
 }

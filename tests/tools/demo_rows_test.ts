@@ -1,20 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import assert from "node:assert/strict";
-import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { LoadError, rowsOf } from "../../tools/demo/rows.ts";
-
-async function withFolder(work: (folder: string) => Promise<void>): Promise<void> {
-  const folder = await mkdtemp(join(tmpdir(), "tikv-demo-"));
-  try {
-    await work(folder);
-  } finally {
-    await rm(folder, { recursive: true, force: true });
-  }
-}
+import { temporaryFiles } from "../helpers/command_line.ts";
 
 async function rows(path: string): Promise<string[]> {
   const decoder = new TextDecoder("utf-8", { fatal: true });
@@ -26,47 +17,44 @@ function utf16(text: string): Uint8Array {
 }
 
 test("the demo keeps multi-line CSV records intact for any extension case, line ending and encoding", async () => {
-  await withFolder(async (folder) => {
-    const records = ["id;text", '1;"two\nlines, é"', "2;b"];
-    for (const name of ["people.csv", "people.CSV", "people.Tsv"]) {
-      const path = join(folder, name);
-      for (const lineEnd of ["\n", "\r\n", "\r"]) {
-        const text = records.join(lineEnd) + lineEnd;
-        await writeFile(path, text);
-        assert.deepEqual(await rows(path), records);
-        await writeFile(path, utf16(text));
-        assert.deepEqual(await rows(path), records);
-      }
+  await using file = await temporaryFiles();
+  const records = ["id;text", '1;"two\nlines, é"', "2;b"];
+  for (const name of ["people.csv", "people.CSV", "people.Tsv"]) {
+    const path = file(name);
+    for (const lineEnd of ["\n", "\r\n", "\r"]) {
+      const text = records.join(lineEnd) + lineEnd;
+      await writeFile(path, text);
+      assert.deepEqual(await rows(path), records);
+      await writeFile(path, utf16(text));
+      assert.deepEqual(await rows(path), records);
     }
-  });
+  }
 });
 
 test("the demo loads every line of a folder's text files and skips binary files", async () => {
-  await withFolder(async (folder) => {
-    await mkdir(join(folder, "sub"));
-    await writeFile(join(folder, "sub", "a.txt"), "one\0\r\n\r\ntwo\rthree");
-    await writeFile(join(folder, "sub", "b.txt"), Uint8Array.of(0xe9, 0x0a));
-    await writeFile(join(folder, "picture.png"), Uint8Array.of(0x89, 0x50, 0x4e, 0x47, 0, 0, 0xff));
-    assert.deepEqual(await rows(folder), ["one\0", "", "two", "three", "é"]);
-    assert.deepEqual((await rowsOf(folder)).map(({ key }) => key)[0], `${join("sub", "a.txt")}:0000001`);
-  });
+  await using file = await temporaryFiles();
+  await mkdir(file("sub"));
+  await writeFile(file("sub/a.txt"), "one\0\r\n\r\ntwo\rthree");
+  await writeFile(file("sub/b.txt"), Uint8Array.of(0xe9, 0x0a));
+  await writeFile(file("picture.png"), Uint8Array.of(0x89, 0x50, 0x4e, 0x47, 0, 0, 0xff));
+  assert.deepEqual(await rows(file("")), ["one\0", "", "two", "three", "é"]);
+  assert.deepEqual((await rowsOf(file(""))).map(({ key }) => key)[0], `${join("sub", "a.txt")}:0000001`);
 });
 
 test("the demo reports the position and cause of an error in a file", async () => {
-  await withFolder(async (folder) => {
-    const cases: readonly (readonly [name: string, content: string | Uint8Array, says: RegExp])[] = [
-      ["a.jsonl", '{"a":1}\n{"a":1,}\n', /a\.jsonl", line 2, column 8: found "}" after a trailing comma/],
-      ["a.csv", 'a,b\n1,"x\n', /a\.csv", line 2, column 3: this quote is never closed/],
-      ["a.bin", Uint8Array.of(0x89, 0x50, 0, 0, 0xff), /a\.bin": it is neither text nor a table/],
-      ["a.txt", "", /it has no line of text/],
-    ];
-    for (const [name, content, says] of cases) {
-      await writeFile(join(folder, name), content);
-      await assert.rejects(rowsOf(join(folder, name)), (error) => {
-        assert.ok(error instanceof LoadError);
-        assert.match(error.message, says);
-        return true;
-      });
-    }
-  });
+  await using file = await temporaryFiles();
+  const cases: readonly (readonly [name: string, content: string | Uint8Array, pattern: RegExp])[] = [
+    ["a.jsonl", '{"a":1}\n{"a":1,}\n', /a\.jsonl", line 2, column 8: found "}" after a trailing comma/],
+    ["a.csv", 'a,b\n1,"x\n', /a\.csv", line 2, column 3: this quote is never closed/],
+    ["a.bin", Uint8Array.of(0x89, 0x50, 0, 0, 0xff), /a\.bin": it is neither text nor a table/],
+    ["a.txt", "", /it has no line of text/],
+  ];
+  for (const [name, content, pattern] of cases) {
+    await writeFile(file(name), content);
+    await assert.rejects(rowsOf(file(name)), (error) => {
+      assert.ok(error instanceof LoadError);
+      assert.match(error.message, pattern);
+      return true;
+    });
+  }
 });

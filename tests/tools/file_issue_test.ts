@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import assert from "node:assert/strict";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { delimiter, join } from "node:path";
+import { readFile, writeFile } from "node:fs/promises";
+import { delimiter } from "node:path";
 import { test } from "node:test";
 import { issueFromLog } from "../../tools/simulate/file_issue.ts";
+import { temporaryFiles } from "../helpers/command_line.ts";
 
 const LOG = `seed 6: trace 1f, 20 requests
 \x1b[31mseed 7 FAILS: Error: "a" has 12 and \`13\`\x1b[0m
@@ -28,34 +28,30 @@ test("issueFromLog() quotes the first failed seed in a code fence", () => {
 });
 
 test("a known failure gets a comment, and a new one gets an issue", async () => {
-  const folder = await mkdtemp(join(tmpdir(), "tikv-finding-"));
-  try {
-    const calls = join(folder, "calls");
-    await writeFile(join(folder, "log"), LOG);
-    const script = '#!/bin/sh\n[ "$2" = list ] && cat "$KNOWN" || printf "%s\\n" "$@" >> "$CALLS"\n';
-    await writeFile(join(folder, "gh"), script, { mode: 0o755 });
-    const file = async (known: object[]): Promise<string[]> => {
-      await writeFile(join(folder, "known"), JSON.stringify(known));
-      await writeFile(calls, "");
-      const { success } = await new Deno.Command(Deno.execPath(), {
-        args: ["run", "-A", "--no-check", "tools/simulate/file_issue.ts", join(folder, "log")],
-        env: {
-          PATH: `${folder}${delimiter}${Deno.env.get("PATH")}`,
-          KNOWN: join(folder, "known"),
-          CALLS: calls,
-        },
-      }).output();
-      assert.ok(success);
-      return (await readFile(calls, "utf8")).split("\n");
-    };
-    assert.deepEqual((await file([{ number: 3, title: "x" }])).slice(0, 4), [
-      "issue",
-      "create",
-      "--title",
-      TITLE,
-    ]);
-    assert.deepEqual((await file([{ number: 4, title: TITLE }])).slice(0, 3), ["issue", "comment", "4"]);
-  } finally {
-    await rm(folder, { recursive: true });
-  }
+  await using file = await temporaryFiles();
+  const calls = file("calls");
+  await writeFile(file("log"), LOG);
+  const script = '#!/bin/sh\n[ "$2" = list ] && cat "$KNOWN" || printf "%s\\n" "$@" >> "$CALLS"\n';
+  await writeFile(file("gh"), script, { mode: 0o755 });
+  const report = async (known: object[]): Promise<string[]> => {
+    await writeFile(file("known"), JSON.stringify(known));
+    await writeFile(calls, "");
+    const { success } = await new Deno.Command(Deno.execPath(), {
+      args: ["run", "-A", "--no-check", "tools/simulate/file_issue.ts", file("log")],
+      env: {
+        PATH: `${file("")}${delimiter}${Deno.env.get("PATH")}`,
+        KNOWN: file("known"),
+        CALLS: calls,
+      },
+    }).output();
+    assert.ok(success);
+    return (await readFile(calls, "utf8")).split("\n");
+  };
+  assert.deepEqual((await report([{ number: 3, title: "x" }])).slice(0, 4), [
+    "issue",
+    "create",
+    "--title",
+    TITLE,
+  ]);
+  assert.deepEqual((await report([{ number: 4, title: TITLE }])).slice(0, 3), ["issue", "comment", "4"]);
 });

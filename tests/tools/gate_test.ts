@@ -2,9 +2,7 @@
 // Negative controls: each gate check fails on the fault it targets.
 
 import assert from "node:assert/strict";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { readFile, writeFile } from "node:fs/promises";
 import { test } from "node:test";
 import { syncFolder } from "../../tools/api/main.ts";
 import { execute } from "../../tools/gate/execute.ts";
@@ -13,15 +11,11 @@ import { ALL_STEPS, QUICK_STEPS } from "../../tools/gate/steps.ts";
 import { runSuite, RUNTIMES, testFiles } from "../../tools/gate/suite.ts";
 import type { RuntimeName } from "../../tools/runtimes.ts";
 import { sharding } from "../helpers/shard.ts";
-
-async function tempFolder(): Promise<AsyncDisposable & { path: string }> {
-  const path = await mkdtemp(join(tmpdir(), "tikv-gate-"));
-  return { path, [Symbol.asyncDispose]: () => rm(path, { recursive: true }) };
-}
+import { temporaryFiles } from "../helpers/command_line.ts";
 
 async function runCode(runtime: RuntimeName, code: string): Promise<Outcome & { output: string }> {
-  await using folder = await tempFolder();
-  const file = join(folder.path, "control.mjs");
+  await using path = await temporaryFiles();
+  const file = path("control.mjs");
   await writeFile(file, `import { test } from "node:test"; import net from "node:net"; ${code}`);
   let output = "";
   const outcome = await runSuite({ name: "control", runtime, files: [file] }, (text) => output += text);
@@ -92,13 +86,13 @@ test("shards cover each test exactly once", () => {
 });
 
 test("checking the API report finds drift without rewriting the report", async () => {
-  await using folder = await tempFolder();
+  await using path = await temporaryFiles();
   const report = new Map([["a.d.ts", "a"], ["b.d.ts", "b"]]);
-  await syncFolder(folder.path, report, { check: false });
-  assert.deepEqual(await syncFolder(folder.path, report, { check: true }), []);
+  await syncFolder(path(""), report, { check: false });
+  assert.deepEqual(await syncFolder(path(""), report, { check: true }), []);
   const drifted = new Map([["a.d.ts", "a, new"], ["c.d.ts", "c"]]);
-  await assert.rejects(syncFolder(folder.path, drifted, { check: true }), /a\.d\.ts, b\.d\.ts, c\.d\.ts/);
-  assert.equal(await readFile(join(folder.path, "a.d.ts"), "utf8"), "a");
+  await assert.rejects(syncFolder(path(""), drifted, { check: true }), /a\.d\.ts, b\.d\.ts, c\.d\.ts/);
+  assert.equal(await readFile(path("a.d.ts"), "utf8"), "a");
 });
 
 for (const runtime of RUNTIMES) {

@@ -1,14 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import assert from "node:assert/strict";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { readFile, writeFile } from "node:fs/promises";
 import { test } from "node:test";
 import { resolveSettings } from "../../src/config/settings.ts";
 import { eventsPage } from "../../tools/reference/events_page.ts";
 import { referencePages } from "../../tools/reference/generate.ts";
 import { optionsPage } from "../../tools/reference/options_page.ts";
+import { temporaryFiles } from "../helpers/command_line.ts";
 
 test("the generated reference pages match the source", { timeout: 600_000 }, async () => {
   for (const [path, text] of referencePages()) {
@@ -28,21 +27,17 @@ test("the documented client defaults match resolveSettings()", async () => {
 });
 
 test("optionsPage() lists reachable options and omits internal ones", async () => {
-  const folder = await mkdtemp(join(tmpdir(), "reference-"));
-  try {
-    await writeFile(join(folder, "mod.ts"), SOURCE);
-    assert.deepEqual(optionsPage([join(folder, "mod.ts")]).split("\n\n").slice(2), [
-      "## Base",
-      "- **`name`** (required): `string`",
-      "## RunOptions",
-      "Includes [`Base`](#base).",
-      "- **`limit`**: `number`",
-      "  Limit of `Job.run`.",
-      "  Default: `3` (as in TiDB)",
-    ]);
-  } finally {
-    await rm(folder, { recursive: true });
-  }
+  await using file = await temporaryFiles();
+  await writeFile(file("mod.ts"), SOURCE);
+  assert.deepEqual(optionsPage([file("mod.ts")]).split("\n\n").slice(2), [
+    "## Base",
+    "- **`name`** (required): `string`",
+    "## RunOptions",
+    "Includes [`Base`](#base).",
+    "- **`limit`**: `number`",
+    "  Limit of `Job.run`.",
+    "  Default: `3` (as in TiDB)",
+  ]);
 });
 
 test("eventsPage() lists events alphabetically with their fields, and omits internal and deprecated ones", () => {

@@ -103,7 +103,7 @@ function sourceOf(dataDir: string): Source {
 }
 
 class Drill implements AsyncDisposable {
-  readonly outcomes = { exact: 0, refused: 0 };
+  readonly outcomes = { exact: 0, rejected: 0 };
   readonly #random = new SeededRandom(Number(SEED));
   readonly #model = new Model();
   readonly #source: Source;
@@ -266,7 +266,7 @@ class Drill implements AsyncDisposable {
     if (ran.code !== 0) {
       assertExit(ran, 2, CAUSE);
       assert.deepEqual(actual, []);
-      this.outcomes.refused++;
+      this.outcomes.rejected++;
       return undefined;
     }
     const ts = BigInt(JSON.parse(ran.out).timestamp);
@@ -385,8 +385,8 @@ test(
     await using file = await temporaryFiles();
     await using drill = new Drill(file);
     await drill.run(Number(ROUNDS));
-    const { exact, refused } = drill.outcomes;
-    t.diagnostic(`${exact} exact restores, ${refused} refused`);
-    assert.ok(exact > 20 && refused > 0);
+    const { exact, rejected } = drill.outcomes;
+    t.diagnostic(`${exact} exact restores, ${rejected} rejected`);
+    assert.ok(exact > 20 && rejected > 0);
   },
 );

@@ -28,13 +28,13 @@ const [ROUNDS, SAMPLES_PER_PHASE] = FOLDER === undefined ? [1, 2] : [2, 5];
 const ACCOUNTS = 40;
 const TIMEOUT_MS = 120_000;
 
-interface Stage {
+interface Fixture {
   readonly addresses: readonly string[];
   readonly apiVersion: "v1" | "v1ttl" | "v2";
   readonly control: ClusterControl;
 }
 
-async function stageOf(stack: AsyncDisposableStack): Promise<Stage> {
+async function startFixture(stack: AsyncDisposableStack): Promise<Fixture> {
   if (FOLDER !== undefined) {
     const cluster = new LocalCluster(FOLDER);
     const { pdAddresses: addresses, spec: { apiVersion } } = cluster;
@@ -96,7 +96,7 @@ test(`restores equal the source at random timestamps (seed ${SEED})`, { timeout:
   await using stack = new AsyncDisposableStack();
   const random = new SeededRandom(Number(SEED));
   const directory = stack.use(await temporaryFiles())("backup");
-  const { addresses, apiVersion, control } = await stageOf(stack);
+  const { addresses, apiVersion, control } = await startFixture(stack);
   const at = ["--pd", addresses.join(), "--api-version", apiVersion, "--timeout-ms", String(TIMEOUT_MS)];
   const client = stack.use(await connect(addresses, { apiVersion, dataMode: "txn", timeoutMs: TIMEOUT_MS }));
   await client.transaction((txn) => {

@@ -26,11 +26,11 @@ import { until } from "../../helpers/until.ts";
 const FIXTURES = fileURLToPath(new URL("../../compat/", import.meta.url));
 
 test("a missing or damaged file is reported before anything is written", async () => {
-  await using w = await startBackupFixture();
-  const { directory } = w;
+  await using fx = await startBackupFixture();
+  const { directory } = fx;
   for (const key of ["a/1", "a/2", "a/3"]) {
-    await w.write({ [key]: "value" });
-    assertExit(await w.backup(), 0);
+    await fx.write({ [key]: "value" });
+    assertExit(await fx.backup(), 0);
   }
   const { snapshots, logs } = await readManifest(directory);
   const [part = "", log = "", last = "", tail = ""] = [snapshots[0]?.parts[0], ...logs].map((file) =>
@@ -51,11 +51,11 @@ test("a missing or damaged file is reported before anything is written", async (
   for (const [damage, message] of cases) {
     await damage();
     assertExit(await tikv("backup", "verify", directory), 1, message);
-    assertExit(await w.restore("latest", "--to-prefix", "b/"), 2, message);
-    assertExit(await w.backup(), 2, message);
+    assertExit(await fx.restore("latest", "--to-prefix", "b/"), 2, message);
+    assertExit(await fx.backup(), 2, message);
     await repair();
   }
-  assert.deepEqual(await stateOf(w.client, "b/"), []);
+  assert.deepEqual(await stateOf(fx.client, "b/"), []);
 
   // A torn tail, CRLF, a BOM and UTF-16 do not count as corruption.
   const manifestPath = join(directory, "manifest.json");
@@ -69,33 +69,33 @@ test("a missing or damaged file is reported before anything is written", async (
 
   // The changes of a damaged tail are fetched again.
   await flipBit(tail, 0.5);
-  assertExit(await w.restore("latest", "--to-prefix", "b/"), 2, /tail.* is damaged[^]*pass --until \d+/);
-  await w.write({ "a/4": "value" });
-  assertExit(await w.backup(), 0, /fetching those changes again/);
+  assertExit(await fx.restore("latest", "--to-prefix", "b/"), 2, /tail.* is damaged[^]*pass --until \d+/);
+  await fx.write({ "a/4": "value" });
+  assertExit(await fx.backup(), 0, /fetching those changes again/);
   assertExit(await tikv("backup", "verify", directory), 0);
 
   await rm(log);
   assertExit(await tikv("backup", "status", directory), 1, /is missing/);
-  assertExit(await w.backup("--snapshot"), 0);
-  assertExit(await w.restore("latest", "--to-prefix", "c/"), 0, /^4 entries/);
+  assertExit(await fx.backup("--snapshot"), 0);
+  assertExit(await fx.restore("latest", "--to-prefix", "c/"), 0, /^4 entries/);
 });
 
 test("a corrupt log makes only the span from its checkpoint to the next snapshot unrestorable", async () => {
-  await using w = await startBackupFixture();
-  const { directory, client } = w;
-  await using cli = await startCli([...w.at, "backup", directory, "--prefix", "a/"]);
+  await using fx = await startBackupFixture();
+  const { directory, client } = fx;
+  await using cli = await startCli([...fx.at, "backup", directory, "--prefix", "a/"]);
   await untilRestorable(directory, await client.pd.timestamp(), cli);
-  const early = await w.write({ "a/1": "1" });
+  const early = await fx.write({ "a/1": "1" });
   await untilRestorable(directory, early, cli);
-  const late = await w.write({ "a/2": "2" });
+  const late = await fx.write({ "a/2": "2" });
   await untilRestorable(directory, late, cli);
   await cli.kill("SIGTERM");
   const { name, toTs } = (await readManifest(directory)).logs[0] ?? assert.fail();
-  assertExit(await w.backup("--snapshot"), 0);
+  assertExit(await fx.backup("--snapshot"), 0);
   await flipBit(join(directory, name), 1);
-  assertExit(await w.restore(early, "--to-prefix", "b/"), 0, /^1 entries/);
-  assertExit(await w.restore(toTs, "--to-prefix", "c/"), 2, /is damaged[^]*pass --until \d+/);
-  assertExit(await w.restore("latest", "--to-prefix", "c/"), 0, /^2 entries/);
+  assertExit(await fx.restore(early, "--to-prefix", "b/"), 0, /^1 entries/);
+  assertExit(await fx.restore(toTs, "--to-prefix", "c/"), 2, /is damaged[^]*pass --until \d+/);
+  assertExit(await fx.restore("latest", "--to-prefix", "c/"), 0, /^2 entries/);
   assertExit(await tikv("backup", "verify", directory), 1, /restorable: .*, and /);
 });
 
@@ -144,25 +144,25 @@ test("format 1 files stay restorable after the upgraded manifest is lost", async
 });
 
 test("a copy that mixes files from different runs is a valid older backup", async () => {
-  await using w = await startBackupFixture();
-  const { directory } = w;
-  const stages: string[] = [];
+  await using fx = await startBackupFixture();
+  const { directory } = fx;
+  const copies: string[] = [];
   for (const [at, args] of [[], [], ["--snapshot"]].entries()) {
-    await w.write({ [`a/${at}`]: "1" });
-    assertExit(await w.backup(...args), 0);
-    await cp(directory, stages[at] = `${directory}.${at}`, { recursive: true });
+    await fx.write({ [`a/${at}`]: "1" });
+    assertExit(await fx.backup(...args), 0);
+    await cp(directory, copies[at] = `${directory}.${at}`, { recursive: true });
   }
   const copy = `${directory}.copy`;
-  for (const [at, listed] of stages.entries()) {
-    for (const manifest of stages) {
-      for (const tail of stages) {
+  for (const [at, listed] of copies.entries()) {
+    for (const manifest of copies) {
+      for (const tail of copies) {
         await rm(copy, { recursive: true, force: true });
         await cp(listed, copy, { recursive: true });
         await cp(join(manifest, "manifest.json"), join(copy, "manifest.json"));
         await cp(join(tail, TAIL), join(copy, TAIL));
         await tikvOk("backup", "verify", copy);
         const out = await tikvOk(
-          ...w.at,
+          ...fx.at,
           "restore",
           copy,
           "--until",
@@ -178,52 +178,52 @@ test("a copy that mixes files from different runs is a valid older backup", asyn
 });
 
 test("idle runs add no files, and sealed files never change", async () => {
-  await using w = await startBackupFixture();
+  await using fx = await startBackupFixture();
   const contents = async (): Promise<unknown> => {
-    const names = (await readdir(w.directory)).filter((name) => name !== TAIL && name !== "manifest.json")
+    const names = (await readdir(fx.directory)).filter((name) => name !== TAIL && name !== "manifest.json")
       .sort();
-    return await Promise.all(names.map(async (name) => [name, await readFile(join(w.directory, name))]));
+    return await Promise.all(names.map(async (name) => [name, await readFile(join(fx.directory, name))]));
   };
-  assertExit(await w.backup(), 0);
-  await w.write({ "a/1": "compressible ".repeat(10_000) });
-  assertExit(await w.backup(), 0);
+  assertExit(await fx.backup(), 0);
+  await fx.write({ "a/1": "compressible ".repeat(10_000) });
+  assertExit(await fx.backup(), 0);
   const before = await contents();
-  assertExit(await w.backup(), 0);
-  const ts = await w.client.pd.timestamp();
-  assertExit(await w.backup(), 0);
+  assertExit(await fx.backup(), 0);
+  const ts = await fx.client.pd.timestamp();
+  assertExit(await fx.backup(), 0);
   assert.deepEqual(await contents(), before);
-  assertExit(await w.restore(ts, "--to-prefix", "b/"), 0, /^1 entries/);
-  assert.ok(filesOf(await readManifest(w.directory)).every(({ bytes }) => bytes < 2_000));
+  assertExit(await fx.restore(ts, "--to-prefix", "b/"), 0, /^1 entries/);
+  assert.ok(filesOf(await readManifest(fx.directory)).every(({ bytes }) => bytes < 2_000));
 });
 
 test("retention keeps the last intact snapshot, and frees space on a full disk", async () => {
-  await using w = await startBackupFixture();
-  const { directory } = w;
+  await using fx = await startBackupFixture();
+  const { directory } = fx;
   for (const key of ["a/1", "a/2", "a/3"]) {
-    await w.write({ [key]: "value" });
-    assertExit(await w.backup("--snapshot"), 0);
+    await fx.write({ [key]: "value" });
+    assertExit(await fx.backup("--snapshot"), 0);
   }
   const [first, second, third] = (await readManifest(directory)).snapshots;
   await flipBit(join(directory, third?.parts[0]?.name ?? ""), 1);
-  await using full = await startCli([...w.at, "backup", directory, "--once", "--retain", "0s"], {
+  await using full = await startCli([...fx.at, "backup", directory, "--once", "--retain", "0s"], {
     maxFileBlocks: 0,
   });
   assert.equal(await full.exited, 3, full.output);
   const names = await readdir(directory);
   assert.deepEqual([first, second].map((file) => names.includes(file?.parts[0]?.name ?? "")), [false, true]);
   assertExit(await tikv("backup", "prune", directory, "--retain", "0s"), 0, /the previous snapshot is kept/);
-  assertExit(await w.restore("latest", "--to-prefix", "b/", "--skip-damaged"), 0, /^3 entries/);
-  assertExit(await w.backup("--retain", "0s"), 0);
+  assertExit(await fx.restore("latest", "--to-prefix", "b/", "--skip-damaged"), 0, /^3 entries/);
+  assertExit(await fx.backup("--retain", "0s"), 0);
   assertExit(await tikv("backup", "verify", directory), 0);
   assert.equal((await readManifest(directory)).snapshots.length, 1);
 });
 
 test("a snapshot whose list of parts is lost or damaged does not replace its predecessor", async () => {
-  await using w = await startBackupFixture();
-  const { directory } = w;
+  await using fx = await startBackupFixture();
+  const { directory } = fx;
   for (const key of ["a/1", "a/2"]) {
-    await w.write({ [key]: "value" });
-    assertExit(await w.backup("--snapshot"), 0);
+    await fx.write({ [key]: "value" });
+    assertExit(await fx.backup("--snapshot"), 0);
   }
   const path = join(directory, (await readManifest(directory)).snapshots[1]?.name ?? "");
   for (const damage of [() => flipBit(path, 0.5), () => rm(path)]) {
@@ -233,26 +233,26 @@ test("a snapshot whose list of parts is lost or damaged does not replace its pre
       0,
       /the previous snapshot is kept/,
     );
-    assertExit(await w.backup(), 2, /Pass --snapshot/);
+    assertExit(await fx.backup(), 2, /Pass --snapshot/);
   }
   await cp(directory, `${directory}.copy`, { recursive: true });
   assertExit(await tikv("backup", "verify", `${directory}.copy`), 0);
 });
 
 test("a running backup replaces a lost snapshot, and fails when its tail is deleted", async () => {
-  await using w = await startBackupFixture();
-  const { directory } = w;
+  await using fx = await startBackupFixture();
+  const { directory } = fx;
   await mkdir(directory);
-  await using cli = await startCli([...w.at, "backup", directory, "--prefix", "a/"]);
-  await untilRestorable(directory, await w.write({ "a/1": "1" }), cli);
+  await using cli = await startCli([...fx.at, "backup", directory, "--prefix", "a/"]);
+  await untilRestorable(directory, await fx.write({ "a/1": "1" }), cli);
   await rm(join(directory, (await readManifest(directory)).snapshots[0]?.parts[0]?.name ?? ""));
   assertExit(await tikv("backup", "list", directory), 0, /Nothing is restorable[^]*is missing/);
   await until(async () => (await readManifest(directory)).snapshots.length > 1, "a new snapshot", 120_000);
-  await untilRestorable(directory, await w.write({ "a/2": "2" }), cli);
+  await untilRestorable(directory, await fx.write({ "a/2": "2" }), cli);
   await rm(join(directory, TAIL));
   assert.equal(await cli.exited, 3);
   assert.match(cli.output, /tail.* was deleted or modified/);
   assertExit(await tikv("backup", "status", directory), 1, /tail.* is missing or truncated/);
-  assertExit(await w.backup(), 0);
-  assertExit(await w.restore("latest", "--to-prefix", "b/"), 0, /^2 entries/);
+  assertExit(await fx.backup(), 0);
+  assertExit(await fx.restore("latest", "--to-prefix", "b/"), 0, /^2 entries/);
 });

@@ -24,120 +24,120 @@ import {
 import { temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
 
-async function restored(w: BackupFixture, ts: Timestamp | "latest", ...args: string[]): Promise<string[]> {
-  assertExit(await w.restore(ts, "--to-prefix", "b/", "--replace", ...args), 0);
-  return await stateOf(w.client, "b/");
+async function restored(fx: BackupFixture, ts: Timestamp | "latest", ...args: string[]): Promise<string[]> {
+  assertExit(await fx.restore(ts, "--to-prefix", "b/", "--replace", ...args), 0);
+  return await stateOf(fx.client, "b/");
 }
 
-async function assertGap(w: BackupFixture, ts: Timestamp, cause: RegExp): Promise<void> {
-  assertExit(await w.restore(ts, "--to-prefix", "gap/"), 2, RegExp(`is in a gap[^]*${cause.source}`));
-  for (const command of ["list", "verify"]) assertExit(await tikv("backup", command, w.directory), 0, cause);
+async function assertGap(fx: BackupFixture, ts: Timestamp, cause: RegExp): Promise<void> {
+  assertExit(await fx.restore(ts, "--to-prefix", "gap/"), 2, RegExp(`is in a gap[^]*${cause.source}`));
+  for (const command of ["list", "verify"]) assertExit(await tikv("backup", command, fx.directory), 0, cause);
 }
 
 for (const version of [undefined, "8.5"] as const) {
   test(`a range deletion is rejected until a stopped backup has logged the range's commits on PD ${version ?? 9}`, async () => {
-    await using w = await startBackupFixture({ version });
-    await w.write({ "a/x/1": "1", "a/x/2": "1", "a/y": "1" });
-    assertExit(await w.backup(), 0);
-    const ts = await w.write({ "a/x/1": "2", "a/x/2": undefined, "a/y": "2" });
-    const before = await stateOf(w.client, "a/");
-    const { ranges } = w.client;
+    await using fx = await startBackupFixture({ version });
+    await fx.write({ "a/x/1": "1", "a/x/2": "1", "a/y": "1" });
+    assertExit(await fx.backup(), 0);
+    const ts = await fx.write({ "a/x/1": "2", "a/x/2": undefined, "a/y": "2" });
+    const before = await stateOf(fx.client, "a/");
+    const { ranges } = fx.client;
     await Promise.all(
       [ranges.delete({ prefix: "a/x/" }), ranges.unsafeDestroy({ prefix: "a/x/" })].map((deletion) =>
         assert.rejects(deletion, { kind: "misuse", message: /has not logged/ })
       ),
     );
     await ranges.delete({ prefix: "other/" });
-    assertExit(await w.backup(), 0);
+    assertExit(await fx.backup(), 0);
 
     // Unread commits outside the range do not matter, and stay restorable.
-    const lastTs = await w.write({ "a/z": "3" });
+    const lastTs = await fx.write({ "a/z": "3" });
     await ranges.delete({ prefix: "a/x/" });
-    const gapTs = await w.client.pd.timestamp();
-    assertExit(await w.backup(), 0, /a range deletion/);
-    assert.deepEqual(await restored(w, ts), before);
-    assert.deepEqual(await restored(w, lastTs), [...before, "z=33"]);
-    assert.deepEqual(await restored(w, "latest"), ["y=32", "z=33"]);
-    await assertGap(w, gapTs, /a range deletion bypassed it \(prefix "a\/x\/"\)/);
+    const gapTs = await fx.client.pd.timestamp();
+    assertExit(await fx.backup(), 0, /a range deletion/);
+    assert.deepEqual(await restored(fx, ts), before);
+    assert.deepEqual(await restored(fx, lastTs), [...before, "z=33"]);
+    assert.deepEqual(await restored(fx, "latest"), ["y=32", "z=33"]);
+    await assertGap(fx, gapTs, /a range deletion bypassed it \(prefix "a\/x\/"\)/);
   });
 }
 
 test("a range deletion waits for a running backup, and ignoreBackups records a gap", async () => {
-  await using w = await startBackupFixture();
-  await using cli = await startCli([...w.at, "backup", w.directory, "--prefix", "a/"]);
-  await untilRestorable(w.directory, await w.client.pd.timestamp(), cli);
-  const ts = await w.write({ "a/x": "1" });
-  await w.client.ranges.unsafeDestroy({ prefix: "a/x" });
-  await untilRestorable(w.directory, await w.client.pd.timestamp(), cli);
+  await using fx = await startBackupFixture();
+  await using cli = await startCli([...fx.at, "backup", fx.directory, "--prefix", "a/"]);
+  await untilRestorable(fx.directory, await fx.client.pd.timestamp(), cli);
+  const ts = await fx.write({ "a/x": "1" });
+  await fx.client.ranges.unsafeDestroy({ prefix: "a/x" });
+  await untilRestorable(fx.directory, await fx.client.pd.timestamp(), cli);
   await cli.kill("SIGTERM");
-  assert.deepEqual([await restored(w, ts), await restored(w, "latest")], [["x=31"], []]);
+  assert.deepEqual([await restored(fx, ts), await restored(fx, "latest")], [["x=31"], []]);
 
-  const erasedTs = await w.write({ "a/x": "2", "a/y": "2" });
-  await w.client.ranges.delete({ prefix: "a/x" }, { ignoreBackups: true });
-  assertExit(await w.backup(), 0);
-  await assertGap(w, erasedTs, /a range deletion/);
-  assert.deepEqual(await restored(w, erasedTs - 1n as Timestamp), []);
+  const erasedTs = await fx.write({ "a/x": "2", "a/y": "2" });
+  await fx.client.ranges.delete({ prefix: "a/x" }, { ignoreBackups: true });
+  assertExit(await fx.backup(), 0);
+  await assertGap(fx, erasedTs, /a range deletion/);
+  assert.deepEqual(await restored(fx, erasedTs - 1n as Timestamp), []);
 });
 
 test("a snapshot that differs from the replayed log creates a gap, even without the manifest", async () => {
-  await using w = await startBackupFixture();
-  await w.write({ "a/gone": "1" });
-  assertExit(await w.backup(), 0);
-  const ts = await w.write({ "a/keep": "2" });
-  await deleteUnannounced(w.client, "a/gone");
-  assertExit(await w.backup("--snapshot-every", "1s"), 0, /1 missing \(first: a\/gone\)/);
-  await rm(join(w.directory, "manifest.json"));
-  await assertGap(w, ts, /a snapshot differed/);
-  assert.deepEqual(await restored(w, ts, "--ignore-gaps"), ["gone=31", "keep=32"]);
-  assert.deepEqual(await restored(w, "latest"), ["keep=32"]);
-  assertExit(await w.backup("--snapshot"), 0);
-  const { ts: checkedTs = 0n } = (await readManifest(w.directory)).snapshots.at(-1) ?? {};
+  await using fx = await startBackupFixture();
+  await fx.write({ "a/gone": "1" });
+  assertExit(await fx.backup(), 0);
+  const ts = await fx.write({ "a/keep": "2" });
+  await deleteUnannounced(fx.client, "a/gone");
+  assertExit(await fx.backup("--snapshot-every", "1s"), 0, /1 missing \(first: a\/gone\)/);
+  await rm(join(fx.directory, "manifest.json"));
+  await assertGap(fx, ts, /a snapshot differed/);
+  assert.deepEqual(await restored(fx, ts, "--ignore-gaps"), ["gone=31", "keep=32"]);
+  assert.deepEqual(await restored(fx, "latest"), ["keep=32"]);
+  assertExit(await fx.backup("--snapshot"), 0);
+  const { ts: checkedTs = 0n } = (await readManifest(fx.directory)).snapshots.at(-1) ?? {};
   assertExit(
-    await tikv("backup", "list", w.directory),
+    await tikv("backup", "list", fx.directory),
     0,
     RegExp(`matched the log: ${showTimestamp(checkedTs)}`),
   );
 });
 
 test("restore, list and verify report timestamps not yet confirmed by a later snapshot", async () => {
-  await using w = await startBackupFixture();
+  await using fx = await startBackupFixture();
   const isConfirmed = async (ts: Timestamp): Promise<boolean> => {
-    const ran = await w.restore(ts, "--to-prefix", "b/", "--dry-run", "--json");
+    const ran = await fx.restore(ts, "--to-prefix", "b/", "--dry-run", "--json");
     const { isConfirmed } = JSON.parse(ran.out);
     assert.equal(/no later snapshot has confirmed/.test(ran.err), !isConfirmed);
     return isConfirmed;
   };
-  assertExit(await w.backup(), 0);
-  const early = await w.write({ "a/gone": "1" });
-  assertExit(await w.backup(), 0);
+  assertExit(await fx.backup(), 0);
+  const early = await fx.write({ "a/gone": "1" });
+  assertExit(await fx.backup(), 0);
   assert.equal(await isConfirmed(early), false);
-  assertExit(await w.backup("--snapshot"), 0);
-  await deleteUnannounced(w.client, "a/gone");
-  const late = await w.write({ "a/keep": "2" });
-  assertExit(await w.backup(), 0);
+  assertExit(await fx.backup("--snapshot"), 0);
+  await deleteUnannounced(fx.client, "a/gone");
+  const late = await fx.write({ "a/keep": "2" });
+  assertExit(await fx.backup(), 0);
   assert.deepEqual([await isConfirmed(early), await isConfirmed(late)], [true, false]);
-  const { snapshots, checkpointTs } = await readManifest(w.directory);
+  const { snapshots, checkpointTs } = await readManifest(fx.directory);
   const unconfirmed = [{ fromTs: `${(snapshots[1]?.ts ?? 0n) + 1n}`, toTs: `${checkpointTs}` }];
   for (const command of ["list", "verify"]) {
-    assertExit(await tikv("backup", command, w.directory), 0, /Not confirmed by a later snapshot: .* to /);
+    assertExit(await tikv("backup", command, fx.directory), 0, /Not confirmed by a later snapshot: .* to /);
     assert.deepEqual(
-      JSON.parse(await tikvOk("backup", command, w.directory, "--json")).unconfirmed,
+      JSON.parse(await tikvOk("backup", command, fx.directory, "--json")).unconfirmed,
       unconfirmed,
     );
   }
 });
 
 test("an out-of-order commit is recorded, and the running backup continues from a new snapshot", async () => {
-  await using w = await startBackupFixture();
-  await using cli = await startCli([...w.at, "backup", w.directory, "--prefix", "a/"]);
-  await untilRestorable(w.directory, await w.client.pd.timestamp(), cli);
-  const late = await delayedCommit(w.client, "a/late");
-  await untilRestorable(w.directory, late.ts, cli);
+  await using fx = await startBackupFixture();
+  await using cli = await startCli([...fx.at, "backup", fx.directory, "--prefix", "a/"]);
+  await untilRestorable(fx.directory, await fx.client.pd.timestamp(), cli);
+  const late = await delayedCommit(fx.client, "a/late");
+  await untilRestorable(fx.directory, late.ts, cli);
   await late.commit();
-  await until(async () => (await readManifest(w.directory)).snapshots.length > 1, "a new snapshot", 120_000);
+  await until(async () => (await readManifest(fx.directory)).snapshots.length > 1, "a new snapshot", 120_000);
   await cli.kill();
-  await assertGap(w, late.ts, /out-of-order change/);
-  assert.deepEqual([await restored(w, late.ts - 1n as Timestamp), await restored(w, "latest")], [[], [
+  await assertGap(fx, late.ts, /out-of-order change/);
+  assert.deepEqual([await restored(fx, late.ts - 1n as Timestamp), await restored(fx, "latest")], [[], [
     "late=6c617465",
   ]]);
 });
@@ -161,58 +161,62 @@ test("reverting the source to a disk copy ends the restore window", async () => 
 });
 
 test("resuming an older copy of the directory detects a range deletion from PD's record", async () => {
-  await using w = await startBackupFixture();
-  assertExit(await w.backup(), 0);
-  await cp(w.directory, `${w.directory}.old`, { recursive: true });
-  const ts = await w.write({ "a/x": "1" });
-  assertExit(await w.backup(), 0);
-  await w.client.ranges.delete({ prefix: "a/x" });
+  await using fx = await startBackupFixture();
+  assertExit(await fx.backup(), 0);
+  await cp(fx.directory, `${fx.directory}.old`, { recursive: true });
+  const ts = await fx.write({ "a/x": "1" });
+  assertExit(await fx.backup(), 0);
+  await fx.client.ranges.delete({ prefix: "a/x" });
   // Retention drops the gap from the original, along with the preceding snapshot.
-  assertExit(await w.backup("--retain", "0s"), 0);
-  assertExit(await w.backup(), 0);
-  await rm(w.directory, { recursive: true });
-  await cp(`${w.directory}.old`, w.directory, { recursive: true });
-  assertExit(await w.backup(), 0);
-  await assertGap(w, ts, /PD has a record/);
+  assertExit(await fx.backup("--retain", "0s"), 0);
+  assertExit(await fx.backup(), 0);
+  await rm(fx.directory, { recursive: true });
+  await cp(`${fx.directory}.old`, fx.directory, { recursive: true });
+  assertExit(await fx.backup(), 0);
+  await assertGap(fx, ts, /PD has a record/);
 });
 
 test("a snapshot taken during a range deletion is not restorable", async () => {
-  await using w = await startBackupFixture();
-  await w.write({ "a/x": "1" });
-  const rule = w.cluster.faults.add({ method: "KvDeleteRange" }, fault.grpcStatus(GRPC.UNAVAILABLE));
-  const deletion = w.client.ranges.delete({ prefix: "a/x" });
-  assertExit(await w.backup().finally(() => rule.remove()), 0);
+  await using fx = await startBackupFixture();
+  await fx.write({ "a/x": "1" });
+  const rule = fx.cluster.faults.add({ method: "KvDeleteRange" }, fault.grpcStatus(GRPC.UNAVAILABLE));
+  const deletion = fx.client.ranges.delete({ prefix: "a/x" });
+  assertExit(await fx.backup().finally(() => rule.remove()), 0);
   await deletion;
-  assertExit(await w.backup(), 0);
-  await assertGap(w, (await readManifest(w.directory)).snapshots[0]?.ts ?? assert.fail(), /a range deletion/);
+  assertExit(await fx.backup(), 0);
+  await assertGap(
+    fx,
+    (await readManifest(fx.directory)).snapshots[0]?.ts ?? assert.fail(),
+    /a range deletion/,
+  );
 });
 
 test("failed or stalled runs do not renew the GC barrier, and --deadline stops a stalled run", async () => {
-  await using w = await startBackupFixture();
+  await using fx = await startBackupFixture();
   const barriers = async (): Promise<number[]> =>
-    (await w.client.pd.safePoints.state()).barriers.map(({ ttlMs }) => ttlMs);
-  await w.write({ "a/1": "1" });
-  assertExit(await w.backup("--hold-gc", "1h"), 0);
-  const rule = w.cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.UNAVAILABLE));
-  assertExit(await w.backup("--hold-gc", "9h", "--deadline", "2s"), 3, /deadline of 2 s/);
+    (await fx.client.pd.safePoints.state()).barriers.map(({ ttlMs }) => ttlMs);
+  await fx.write({ "a/1": "1" });
+  assertExit(await fx.backup("--hold-gc", "1h"), 0);
+  const rule = fx.cluster.faults.add({ method: "EventFeedV2" }, fault.grpcStatus(GRPC.UNAVAILABLE));
+  assertExit(await fx.backup("--hold-gc", "9h", "--deadline", "2s"), 3, /deadline of 2 s/);
   rule.remove();
-  const { name = "" } = (await readManifest(w.directory)).snapshots[0]?.parts[0] ?? {};
-  await flipBit(join(w.directory, name), 0.9);
-  assertExit(await w.backup("--hold-gc", "9h"), 2, /is damaged[^]*Pass --snapshot/);
+  const { name = "" } = (await readManifest(fx.directory)).snapshots[0]?.parts[0] ?? {};
+  await flipBit(join(fx.directory, name), 0.9);
+  assertExit(await fx.backup("--hold-gc", "9h"), 2, /is damaged[^]*Pass --snapshot/);
   assert.deepEqual((await barriers()).map((ttlMs) => ttlMs <= 3_600_000), [true]);
 });
 
 test("the GC barrier of a running backup expires while its feed is stalled", async () => {
-  await using w = await startBackupFixture({ stores: 1 });
-  await using cli = await startCli([...w.at, "backup", w.directory, "--prefix", "a/", "--hold-gc", "2s"]);
-  await untilRestorable(w.directory, await w.write({ "a/1": "1" }), cli);
-  await w.cluster.stopStore((await w.client.pd.stores())[0]?.id ?? assert.fail());
+  await using fx = await startBackupFixture({ stores: 1 });
+  await using cli = await startCli([...fx.at, "backup", fx.directory, "--prefix", "a/", "--hold-gc", "2s"]);
+  await untilRestorable(fx.directory, await fx.write({ "a/1": "1" }), cli);
+  await fx.cluster.stopStore((await fx.client.pd.stores())[0]?.id ?? assert.fail());
   await until(
-    async () => (await w.client.pd.safePoints.state()).barriers.every(({ ttlMs }) => ttlMs === 0),
+    async () => (await fx.client.pd.safePoints.state()).barriers.every(({ ttlMs }) => ttlMs === 0),
     "the barrier lapses",
     120_000,
   );
   assert.ok(cli.isRunning, cli.output);
-  assertExit(await tikv("backup", "status", w.directory, "--max-lag", "1s"), 1, /^lag: [\d.]+ s[^]*exceeds/);
-  assertExit(await tikv("backup", "status", w.directory, "--max-lag", "1h", "--json"), 0, /"lagSeconds":\d/);
+  assertExit(await tikv("backup", "status", fx.directory, "--max-lag", "1s"), 1, /^lag: [\d.]+ s[^]*exceeds/);
+  assertExit(await tikv("backup", "status", fx.directory, "--max-lag", "1h", "--json"), 0, /"lagSeconds":\d/);
 });

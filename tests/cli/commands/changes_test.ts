@@ -1,15 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import assert from "node:assert/strict";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { readFile, writeFile } from "node:fs/promises";
 import { test } from "node:test";
 import { type Client, connect } from "../../../mod.ts";
 import { encodeBytes } from "../../../src/bytes/memcomparable.ts";
 import { utf8Decode, utf8Encode } from "../../../src/bytes/utf8.ts";
 import { Playground } from "../../../src/playground/mod.ts";
-import { interruptLater, tikv } from "../../helpers/command_line.ts";
+import { interruptLater, temporaryFiles, tikv } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
 
 const QUICK = { mode: "txn", ports: {}, feedIntervalMs: 20 } as const;
@@ -68,57 +66,53 @@ test("tikv copy syncs another cluster, follows changes and resumes after an inte
   await using other = await Playground.start({ ...QUICK, clusterId: 7n });
   await using client = await connect(cluster, { dataMode: "txn" });
   await using copied = await connect(other, { dataMode: "txn" });
-  const folder = await mkdtemp(join(tmpdir(), "tikv-copy-"));
-  try {
-    await put(client, { "a/1": "1", "a/2": "1", "a/4": "1" });
-    await put(copied, { "a/9": "old" });
-    const state = join(folder, "state.json");
-    const to = ["--to", `http://${other.pdAddresses[0]}`, "--prefix", "a/", "--state", state];
-    const copy = ["--pd", cluster.pdAddresses.join(), "copy", ...to];
-    const refused = await tikv(...copy, "--once");
-    assert.equal(refused.code, 2);
-    assert.match(refused.err, /a\/9/);
-    const done = await tikv(...copy, "--once", "--replace");
-    assert.equal(done.code, 0, done.err);
-    assert.match(done.out, /^equal at .*: 3 entries/);
-    assert.deepEqual(await contentOf(copied), ["a/1=1", "a/2=1", "a/4=1"]);
+  await using file = await temporaryFiles();
+  await put(client, { "a/1": "1", "a/2": "1", "a/4": "1" });
+  await put(copied, { "a/9": "old" });
+  const state = file("state.json");
+  const to = ["--to", `http://${other.pdAddresses[0]}`, "--prefix", "a/", "--state", state];
+  const copy = ["--pd", cluster.pdAddresses.join(), "copy", ...to];
+  const rejected = await tikv(...copy, "--once");
+  assert.equal(rejected.code, 2);
+  assert.match(rejected.err, /a\/9/);
+  const done = await tikv(...copy, "--once", "--replace");
+  assert.equal(done.code, 0, done.err);
+  assert.match(done.out, /^equal at .*: 3 entries/);
+  assert.deepEqual(await contentOf(copied), ["a/1=1", "a/2=1", "a/4=1"]);
 
-    await put(client, { "a/2": undefined, "a/5": "1" });
-    const following = tikv(...copy);
-    await until(async () => (await contentOf(copied)).join() === "a/1=1,a/4=1,a/5=1", "the changes", 30_000);
-    await put(client, { "a/1": "2" });
-    await until(async () => (await contentOf(copied)).includes("a/1=2"), "one more", 30_000);
-    interrupt();
-    const stopped = await following;
-    assert.equal(stopped.code, 130, stopped.err);
-    assert.match(stopped.err, /rerun the command to resume/);
-    assert.match(await readFile(state, "utf8"), /"cursor":"1-/);
+  await put(client, { "a/2": undefined, "a/5": "1" });
+  const following = tikv(...copy);
+  await until(async () => (await contentOf(copied)).join() === "a/1=1,a/4=1,a/5=1", "the changes", 30_000);
+  await put(client, { "a/1": "2" });
+  await until(async () => (await contentOf(copied)).includes("a/1=2"), "one more", 30_000);
+  interrupt();
+  const stopped = await following;
+  assert.equal(stopped.code, 130, stopped.err);
+  assert.match(stopped.err, /rerun the command to resume/);
+  assert.match(await readFile(state, "utf8"), /"cursor":"1-/);
 
-    // Even if interrupted before its first event, the copy holds a GC barrier at its cursor.
-    await client.gc({ keepMs: 0 }, { waitMs: 0 });
-    cluster.setFeedFaults({ freezes: 1, scanMs: 600_000 });
-    const short = tikv(...copy);
-    await until(async () => (await client.pd.safePoints.state()).barriers.length === 2, "the reader", 30_000);
-    interrupt();
-    assert.match((await short).err, /rerun the command to resume within 1 h/);
-    cluster.setFeedFaults({});
+  // Even if interrupted before its first event, the copy holds a GC barrier at its cursor.
+  await client.gc({ keepMs: 0 }, { waitMs: 0 });
+  cluster.setFeedFaults({ freezes: 1, scanMs: 600_000 });
+  const short = tikv(...copy);
+  await until(async () => (await client.pd.safePoints.state()).barriers.length === 2, "the reader", 30_000);
+  interrupt();
+  assert.match((await short).err, /rerun the command to resume within 1 h/);
+  cluster.setFeedFaults({});
 
-    await put(client, { "a/6": "1" });
-    assert.equal((await tikv(...copy, "--once", "--json", "--keep", "0s")).code, 0);
-    assert.deepEqual(await contentOf(copied), await contentOf(client));
-    const wrong = await tikv("--pd", cluster.pdAddresses.join(), "copy", ...to.with(3, "b/"));
-    assert.match(wrong.err, /belongs to a copy of/);
+  await put(client, { "a/6": "1" });
+  assert.equal((await tikv(...copy, "--once", "--json", "--keep", "0s")).code, 0);
+  assert.deepEqual(await contentOf(copied), await contentOf(client));
+  const wrong = await tikv("--pd", cluster.pdAddresses.join(), "copy", ...to.with(3, "b/"));
+  assert.match(wrong.err, /belongs to a copy of/);
 
-    await put(client, { "a/7": "1" });
-    const isCollected = async (): Promise<boolean> =>
-      (await client.gc({ keepMs: 0 }, { waitMs: 0 })).blocker === undefined;
-    await until(isCollected, "garbage collection", 30_000);
-    const late = await tikv(...copy, "--once");
-    assert.notEqual(late.code, 0);
-    assert.match(late.err, /start over with --replace/);
-  } finally {
-    await rm(folder, { recursive: true, force: true });
-  }
+  await put(client, { "a/7": "1" });
+  const isCollected = async (): Promise<boolean> =>
+    (await client.gc({ keepMs: 0 }, { waitMs: 0 })).blocker === undefined;
+  await until(isCollected, "garbage collection", 30_000);
+  const late = await tikv(...copy, "--once");
+  assert.notEqual(late.code, 0);
+  assert.match(late.err, /start over with --replace/);
 });
 
 test("tikv copy --replace deletes nothing if the range does not support a change feed", async () => {
@@ -127,9 +121,9 @@ test("tikv copy --replace deletes nothing if the range does not support a change
   await using copied = await connect(other, { dataMode: "txn" });
   await put(copied, { "a/9": "old" });
   const addresses = [cluster, other].map(({ pdAddresses }) => pdAddresses.join());
-  const refused = await tikv("--pd", addresses[0] ?? "", "copy", "--to", addresses[1] ?? "", "--replace");
-  assert.equal(refused.code, 3);
-  assert.match(refused.err, /begin with "r"/);
+  const rejected = await tikv("--pd", addresses[0] ?? "", "copy", "--to", addresses[1] ?? "", "--replace");
+  assert.equal(rejected.code, 3);
+  assert.match(rejected.err, /begin with "r"/);
   assert.deepEqual(await contentOf(copied), ["a/9=old"]);
 });
 
@@ -138,9 +132,9 @@ test("tikv copy explains how to specify the target keyspace", async () => {
   await using other = await Playground.start({ ...QUICK, clusterId: 7n, apiVersion: 2 });
   const addresses = [cluster, other].map(({ pdAddresses }) => pdAddresses.join());
   const to = ["--to", addresses[1] ?? "", "--prefix", "a/"];
-  const refused = await tikv("--pd", addresses[0] ?? "", "copy", ...to);
-  assert.equal(refused.code, 2);
-  assert.match(refused.err, /keyspaceName=NAME/);
+  const rejected = await tikv("--pd", addresses[0] ?? "", "copy", ...to);
+  assert.equal(rejected.code, 2);
+  assert.match(rejected.err, /keyspaceName=NAME/);
 });
 
 test("tikv copy rejects its source as the target, and the state file of another keyspace", async () => {
@@ -151,27 +145,23 @@ test("tikv copy rejects its source as the target, and the state file of another 
   });
   await using one = await connect(cluster, { dataMode: "txn", keyspace: "one" });
   await using two = await connect(cluster, { dataMode: "txn", keyspace: "two" });
-  const folder = await mkdtemp(join(tmpdir(), "tikv-copy-"));
-  try {
-    await put(one, { "a/1": "1", "a/2": "1" });
-    const pd = cluster.pdAddresses.join();
-    const copy = ["--pd", pd, "--keyspace", "one", "copy", "--prefix", "a/", "--once", "--replace", "--to"];
-    for (const to of [`http://${pd}`, `tikv://${pd}?keyspaceName=one`]) {
-      const itself = await tikv(...copy, to);
-      assert.equal(itself.code, 2, itself.out);
-      assert.match(itself.err, /nothing is copied/);
-      assert.deepEqual(await contentOf(one), ["a/1=1", "a/2=1"]);
-    }
-    const state = ["--state", join(folder, "state.json")];
-    const done = await tikv(...copy, `tikv://${pd}?keyspaceName=two`, ...state);
-    assert.equal(done.code, 0, done.err);
-    assert.deepEqual(await contentOf(two), ["a/1=1", "a/2=1"]);
-    const other = await tikv(...copy, `tikv://${pd}?keyspaceName=three`, ...state);
-    assert.equal(other.code, 2, other.out);
-    assert.match(other.err, /belongs to a copy of/);
-  } finally {
-    await rm(folder, { recursive: true, force: true });
+  await using file = await temporaryFiles();
+  await put(one, { "a/1": "1", "a/2": "1" });
+  const pd = cluster.pdAddresses.join();
+  const copy = ["--pd", pd, "--keyspace", "one", "copy", "--prefix", "a/", "--once", "--replace", "--to"];
+  for (const to of [`http://${pd}`, `tikv://${pd}?keyspaceName=one`]) {
+    const itself = await tikv(...copy, to);
+    assert.equal(itself.code, 2, itself.out);
+    assert.match(itself.err, /nothing is copied/);
+    assert.deepEqual(await contentOf(one), ["a/1=1", "a/2=1"]);
   }
+  const state = ["--state", file("state.json")];
+  const done = await tikv(...copy, `tikv://${pd}?keyspaceName=two`, ...state);
+  assert.equal(done.code, 0, done.err);
+  assert.deepEqual(await contentOf(two), ["a/1=1", "a/2=1"]);
+  const other = await tikv(...copy, `tikv://${pd}?keyspaceName=three`, ...state);
+  assert.equal(other.code, 2, other.out);
+  assert.match(other.err, /belongs to a copy of/);
 });
 
 test("tikv copy --replace deletes nothing if its state file is unusable or the source range is raw", async () => {
@@ -179,27 +169,23 @@ test("tikv copy --replace deletes nothing if its state file is unusable or the s
   await using other = await Playground.start({ ...QUICK, clusterId: 7n, apiVersion: 2 });
   await using client = await connect(cluster, { dataMode: "mixed" });
   await using copied = await connect(other);
-  const folder = await mkdtemp(join(tmpdir(), "tikv-copy-"));
-  try {
-    await put(client, { "a/1": "1" });
-    await client.raw.put("a/2", "raw");
-    await put(copied, { "a/1": "old", "a/2": "old" });
-    await writeFile(join(folder, "null"), "null");
-    const at = ["--pd", cluster.pdAddresses.join(), "--keyspace", "DEFAULT"];
-    const copy = [...at, "copy", "--to", other.pdAddresses.join(), "--once", "--replace", "--prefix"];
-    const cases = [
-      [["a/", "--state", join(folder, "missing", "state")], /cannot write the state file/],
-      [["a/", "--state", join(folder, "null")], /is not a state file/],
-      [["a/2"], /only raw data/],
-    ] as const;
-    for (const [args, message] of cases) {
-      const { code, err } = await tikv(...copy, ...args);
-      assert.deepEqual(await contentOf(copied), ["a/1=old", "a/2=old"]);
-      assert.match(err, message);
-      assert.equal(code, 2);
-    }
-  } finally {
-    await rm(folder, { recursive: true, force: true });
+  await using file = await temporaryFiles();
+  await put(client, { "a/1": "1" });
+  await client.raw.put("a/2", "raw");
+  await put(copied, { "a/1": "old", "a/2": "old" });
+  await writeFile(file("null"), "null");
+  const at = ["--pd", cluster.pdAddresses.join(), "--keyspace", "DEFAULT"];
+  const copy = [...at, "copy", "--to", other.pdAddresses.join(), "--once", "--replace", "--prefix"];
+  const cases = [
+    [["a/", "--state", file("missing/state")], /cannot write the state file/],
+    [["a/", "--state", file("null")], /is not a state file/],
+    [["a/2"], /only raw data/],
+  ] as const;
+  for (const [args, message] of cases) {
+    const { code, err } = await tikv(...copy, ...args);
+    assert.deepEqual(await contentOf(copied), ["a/1=old", "a/2=old"]);
+    assert.match(err, message);
+    assert.equal(code, 2);
   }
 });
 

@@ -92,12 +92,12 @@ test("a long-running command logs each cause of a connection failure once, and t
   const { id, address } = cluster.stores()[0] ?? assert.fail();
   await cluster.stopStore(id);
   const read = client.raw.get("k");
-  const refusals = (): string[] => errors.lines.filter((line) => line.includes("ECONNREFUSED"));
-  await until(() => refusals().length > 0, "the failure is logged");
+  const failures = (): string[] => errors.lines.filter((line) => line.includes("ECONNREFUSED"));
+  await until(() => failures().length > 0, "the failure is logged");
   await client.raw.get("k", { timeoutMs: 300 }).catch(() => {});
   await cluster.startStore(id);
   await read;
-  assert.deepEqual(refusals(), [
+  assert.deepEqual(failures(), [
     `tikv: warning: the connection to ${address} failed: connection refused (ECONNREFUSED)`,
   ]);
   assert.match(errors.lines.join("\n"), new RegExp(`^tikv: connected to ${address} again after`, "m"));

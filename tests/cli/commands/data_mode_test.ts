@@ -4,29 +4,21 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import process from "node:process";
 import { test } from "node:test";
-import { type Client, connect } from "../../../mod.ts";
 import { encodeBytes } from "../../../src/bytes/memcomparable.ts";
 import { Playground } from "../../../src/playground/mod.ts";
 import { temporaryFiles, tikv, tikvOk } from "../../helpers/command_line.ts";
+import { type CliFixture, startCliFixture } from "../fixture.ts";
 
-async function clusterWith(
-  data: { raw?: string; txn?: string },
-  apiVersion: 1 | 2 = 1,
-): Promise<{ client: Client; at: string[] } & AsyncDisposable> {
-  const cluster = await Playground.start({ ports: {}, apiVersion });
-  const client = await connect(cluster, { dataMode: "mixed", apiVersion });
+async function clusterWith(data: { raw?: string; txn?: string }, apiVersion: 1 | 2 = 1): Promise<CliFixture> {
+  const fixture = await startCliFixture({ apiVersion }, { dataMode: "mixed", apiVersion });
   const { raw, txn } = data;
-  if (txn !== undefined) await client.transaction((one) => one.put(txn, "1"));
-  if (raw !== undefined) await client.raw.put(raw, "1");
-  return {
-    client,
-    at: ["--pd", cluster.pdAddresses.join(), "--api-version", String(apiVersion)],
-    [Symbol.asyncDispose]: () => client.close().then(() => cluster.close()),
-  };
+  if (txn !== undefined) await fixture.client.transaction((one) => one.put(txn, "1"));
+  if (raw !== undefined) await fixture.client.raw.put(raw, "1");
+  return fixture;
 }
 
 test("rejects a raw write that can crash a store if the cluster has transactional data", async () => {
-  await using world = await clusterWith({ txn: "counter/visits" });
+  await using fixture = await clusterWith({ txn: "counter/visits" });
   await using file = await temporaryFiles();
   const rows = Array.from({ length: 2_000 }, (_, at) => `long-key/${at},1\n`).join("");
   await writeFile(file("a.csv"), `key,value\n${rows}user/1,1\n`);
@@ -40,12 +32,12 @@ test("rejects a raw write that can crash a store if the cluster has transactiona
       ["delete", "--keys", "hex", `6100000000000000f8${"ff".repeat(8)}`],
     ]
   ) {
-    const { code, err } = await tikv(...world.at, ...command);
+    const { code, err } = await fixture.run(...command);
     assert.equal(code, 2, command.join(" "));
     assert.match(err, /refused: this API V1 cluster has transactional data.*--allow-mixed/);
   }
-  assert.equal(await world.client.raw.count({}), 0);
-  assert.deepEqual(await tikv(...world.at, "put", "user/1", "ada", "--allow-mixed"), {
+  assert.equal(await fixture.client.raw.count({}), 0);
+  assert.deepEqual(await fixture.run("put", "user/1", "ada", "--allow-mixed"), {
     code: 0,
     out: "",
     err: "",
@@ -53,19 +45,19 @@ test("rejects a raw write that can crash a store if the cluster has transactiona
 });
 
 test("load rejects an MVCC-encoded or short raw key after valid rows", async () => {
-  await using world = await clusterWith({ txn: "counter/visits" });
+  await using fixture = await clusterWith({ txn: "counter/visits" });
   await using file = await temporaryFiles();
   for (const key of [`6100000000000000f8${"ff".repeat(8)}`, "61"]) {
     await writeFile(file("a.csv"), `key,value\n${"62".repeat(8)},1\n${key},1\n`);
-    const { code, err } = await tikv(...world.at, "load", file("a.csv"), "--keys", "hex");
+    const { code, err } = await fixture.run("load", file("a.csv"), "--keys", "hex");
     assert.equal(code, 2, err);
     assert.match(err, /refused: this API V1 cluster has transactional data/);
   }
-  assert.equal(await world.client.raw.count({}), 0);
+  assert.equal(await fixture.client.raw.count({}), 0);
 });
 
 test("rejects a raw value that a store would parse as a lock or write record, even on an empty cluster", async () => {
-  await using world = await clusterWith({});
+  await using fixture = await clusterWith({});
   await using file = await temporaryFiles();
   await writeFile(file("a.csv"), "key,value\nsettings/font,serif\nsettings/theme,Live value\n");
   for (
@@ -75,14 +67,14 @@ test("rejects a raw value that a store would parse as a lock or write record, ev
       ["load", file("a.csv"), "--cf", "write"],
     ]
   ) {
-    const { code, err } = await tikv(...world.at, ...command);
+    const { code, err } = await fixture.run(...command);
     assert.equal(code, 2, command.join(" "));
     assert.match(err, /can crash.*--allow-mixed/);
   }
-  assert.deepEqual(await world.client.raw.columnFamily("write").scanKeys({}).toArray(), []);
-  await tikvOk(...world.at, "put", "settings/font", "serif", "--cf", "write");
-  await tikvOk(...world.at, "put", "settings/theme", "Live value");
-  await tikvOk(...world.at, "put", "settings/theme", "Light", "--cf", "write", "--allow-mixed");
+  assert.deepEqual(await fixture.client.raw.columnFamily("write").scanKeys({}).toArray(), []);
+  await tikvOk(...fixture.at, "put", "settings/font", "serif", "--cf", "write");
+  await tikvOk(...fixture.at, "put", "settings/theme", "Live value");
+  await tikvOk(...fixture.at, "put", "settings/theme", "Light", "--cf", "write", "--allow-mixed");
 });
 
 test("other writes to a cluster with data of the other mode succeed with a warning", async () => {
@@ -113,7 +105,7 @@ test("other writes to a cluster with data of the other mode succeed with a warni
 });
 
 test("change feed commands fail if the cluster has raw data outside their range", async () => {
-  await using world = await clusterWith({ txn: "user/1", raw: "hits" });
+  await using fixture = await clusterWith({ txn: "user/1", raw: "hits" });
   await using target = await Playground.start({ ports: {}, clusterId: 2n });
   await using file = await temporaryFiles();
   const token = process.env.DENO_KV_ACCESS_TOKEN;
@@ -127,7 +119,7 @@ test("change feed commands fail if the cluster has raw data outside their range"
         ["serve-kv", "--port", "0"],
       ]
     ) {
-      const { code, err } = await tikv(...world.at, ...command);
+      const { code, err } = await fixture.run(...command);
       assert.equal(code, 2, command.join(" "));
       assert.match(err, /refused: this API V1 cluster has raw data, such as the key "hits"/);
     }
@@ -138,23 +130,23 @@ test("change feed commands fail if the cluster has raw data outside their range"
 });
 
 test("detects a raw key after thousands of long transactional values", async () => {
-  await using world = await clusterWith({ txn: "a/1" });
+  await using fixture = await clusterWith({ txn: "a/1" });
   // TiKV stores long values under such keys; the playground stores them separately from raw data.
-  await world.client.raw.batchPut(Array.from({ length: 3_000 }, (_, at) => [
+  await fixture.client.raw.batchPut(Array.from({ length: 3_000 }, (_, at) => [
     Uint8Array.of(...encodeBytes(new TextEncoder().encode(`a/${at}`)), ...new Uint8Array(8)),
     "v",
   ]));
-  const changes = [...world.at, "changes", "--prefix", "a/", "--since", "1m", "--limit", "1"];
+  const changes = [...fixture.at, "changes", "--prefix", "a/", "--since", "1m", "--limit", "1"];
   await tikvOk(...changes);
-  await world.client.raw.put("b", "1");
+  await fixture.client.raw.put("b", "1");
   assert.match((await tikv(...changes)).err, /such as the key "b"/);
 });
 
 test("rejects a short raw key while a backup of an empty cluster holds its GC barrier", async () => {
-  await using world = await clusterWith({});
+  await using fixture = await clusterWith({});
   await using file = await temporaryFiles();
-  await tikvOk(...world.at, "backup", file("b"), "--prefix", "user/", "--once");
-  const { code, err } = await tikv(...world.at, "put", "user/2", "bob");
+  await tikvOk(...fixture.at, "backup", file("b"), "--prefix", "user/", "--once");
+  const { code, err } = await fixture.run("put", "user/2", "bob");
   assert.equal(code, 2);
   assert.match(err, /followed by a change feed/);
 });
@@ -170,9 +162,9 @@ test("writes print no warning on a single-mode cluster or on API V2", async () =
 });
 
 test("doctor reports a cluster with both modes, with and without --txn", async () => {
-  await using world = await clusterWith({ txn: "counter/visits", raw: "user/1" });
+  await using fixture = await clusterWith({ txn: "counter/visits", raw: "user/1" });
   for (const flags of [[], ["--txn"]]) {
-    const { code, out } = await tikv(...world.at, "doctor", ...flags);
+    const { code, out } = await fixture.run("doctor", ...flags);
     assert.equal(code, 3);
     assert.match(out, /BAD +data mode +mixed.*"user\/1"/);
   }

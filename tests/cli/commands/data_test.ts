@@ -2,129 +2,100 @@
 
 import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
 import { Playground } from "../../../src/playground/mod.ts";
 import { createAuthority } from "../../helpers/certificates.ts";
-import { type CliResult, tikv } from "../../helpers/command_line.ts";
+import { type CliResult, temporaryFiles, tikv } from "../../helpers/command_line.ts";
+import { startCliFixture } from "../fixture.ts";
 
-async function withCluster(
-  work: (run: (...args: string[]) => Promise<CliResult>) => Promise<void>,
-): Promise<void> {
-  const cluster = await Playground.start({ stores: 2, apiVersion: "v2", ports: {} });
-  try {
-    const pd = cluster.pdAddresses.join(",");
-    await work((...args) => tikv("--pd", pd, "--api-version", "v2", ...args));
-  } finally {
-    await cluster.close();
-  }
-}
+const V2 = { stores: 2, apiVersion: "v2" } as const;
 
 test("tikv put, get, ttl, cas and delete print results and set exit codes", async () => {
-  await withCluster(async (run) => {
-    assert.deepEqual(await run("put", "a", "one", "--ttl", "100"), { code: 0, out: "", err: "" });
-    assert.equal((await run("get", "a")).out, "one");
-    assert.equal(
-      (await run("get", "a", "b", "--json")).out,
-      '{"key":"a","value":"one"}\n{"key":"b","value":null}',
-    );
-    assert.equal((await run("get", "b")).code, 1);
-    assert.match((await run("ttl", "a")).out, /^(100|9\d) s$/);
-    assert.equal((await run("cas", "a", "two", "--expect", "one")).code, 0);
-    assert.equal((await run("cas", "a", "three", "--expect", "one")).code, 1);
-    assert.equal((await run("delete", "a")).code, 0);
-    assert.equal((await run("get", "a")).code, 1);
-  });
+  await using fixture = await startCliFixture(V2);
+  const { run } = fixture;
+  assert.deepEqual(await run("put", "a", "one", "--ttl", "100"), { code: 0, out: "", err: "" });
+  assert.equal((await run("get", "a")).out, "one");
+  assert.equal(
+    (await run("get", "a", "b", "--json")).out,
+    '{"key":"a","value":"one"}\n{"key":"b","value":null}',
+  );
+  assert.equal((await run("get", "b")).code, 1);
+  assert.match((await run("ttl", "a")).out, /^(100|9\d) s$/);
+  assert.equal((await run("cas", "a", "two", "--expect", "one")).code, 0);
+  assert.equal((await run("cas", "a", "three", "--expect", "one")).code, 1);
+  assert.equal((await run("delete", "a")).code, 0);
+  assert.equal((await run("get", "a")).code, 1);
 });
 
 test("tikv prints and parses keys as utf8, hex or escaped", async () => {
-  await withCluster(async (run) => {
-    await run("put", "k\\x00\\xff", "v");
-    assert.equal((await run("scan", "--keys-only")).out, "k\\x00\\xff");
-    assert.equal((await run("scan", "--keys-only", "--keys", "hex")).out, "6b00ff");
-    assert.equal((await run("get", "6b00ff", "--keys", "hex")).out, "v");
-    await run("put", "é", "v", "--keys", "utf8");
-    assert.equal((await run("get", "c3a9", "--keys", "hex")).code, 0);
-  });
+  await using fixture = await startCliFixture(V2);
+  const { run } = fixture;
+  await run("put", "k\\x00\\xff", "v");
+  assert.equal((await run("scan", "--keys-only")).out, "k\\x00\\xff");
+  assert.equal((await run("scan", "--keys-only", "--keys", "hex")).out, "6b00ff");
+  assert.equal((await run("get", "6b00ff", "--keys", "hex")).out, "v");
+  await run("put", "é", "v", "--keys", "utf8");
+  assert.equal((await run("get", "c3a9", "--keys", "hex")).code, 0);
 });
 
 test("tikv dump and load transfer a range between clusters", async () => {
-  const folder = await mkdtemp(join(tmpdir(), "tikv-cli-"));
-  try {
-    const file = join(folder, "dump.jsonl");
-    await withCluster(async (run) => {
-      for (const key of ["a", "b\\x00", "c"]) await run("put", key, `value of ${key}`);
-      const dumped = await run("dump");
-      await writeFile(file, `${dumped.out}\n`);
-    });
-    await withCluster(async (run) => {
-      assert.equal((await run("load", file)).out, "3 rows loaded");
-      assert.equal((await run("get", "b\\x00")).out, "value of b\\x00");
-      await writeFile(file, '{"key":"x"}\n');
-      const refused = await run("load", file);
-      assert.equal(refused.code, 2);
-      assert.match(refused.err, /line 1 is not/);
-    });
-  } finally {
-    await rm(folder, { recursive: true, force: true });
-  }
+  await using file = await temporaryFiles();
+  await using source = await startCliFixture(V2);
+  for (const key of ["a", "b\\x00", "c"]) await source.run("put", key, `value of ${key}`);
+  const dumped = await source.run("dump");
+  await writeFile(file("dump.jsonl"), `${dumped.out}\n`);
+  await using target = await startCliFixture(V2);
+  assert.equal((await target.run("load", file("dump.jsonl"))).out, "3 rows loaded");
+  assert.equal((await target.run("get", "b\\x00")).out, "value of b\\x00");
+  await writeFile(file("dump.jsonl"), '{"key":"x"}\n');
+  const rejected = await target.run("load", file("dump.jsonl"));
+  assert.equal(rejected.code, 2);
+  assert.match(rejected.err, /line 1 is not/);
 });
 
 test("tikv regions, stores and tso print cluster information", async () => {
-  await withCluster(async (run) => {
-    const [region] = (await run("regions", "--json")).out.split("\n").map((line) => JSON.parse(line));
-    assert.deepEqual([region.start, region.end], ["", ""]);
-    assert.equal((await run("stores", "--json")).out.split("\n").length, 2);
-    assert.match((await run("tso")).out, /^\d{18}/);
-  });
+  await using fixture = await startCliFixture(V2);
+  const { run } = fixture;
+  const [region] = (await run("regions", "--json")).out.split("\n").map((line) => JSON.parse(line));
+  assert.deepEqual([region.start, region.end], ["", ""]);
+  assert.equal((await run("stores", "--json")).out.split("\n").length, 2);
+  assert.match((await run("tso")).out, /^\d{18}/);
 });
 
 test("tikv doctor passes a healthy cluster and diagnoses API version and DNS errors", async () => {
-  const cluster = await Playground.start({ stores: 1, apiVersion: "v2", ports: {} });
-  try {
-    const pd = cluster.pdAddresses.join(",");
-    assert.equal((await tikv("--pd", pd, "--api-version", "v2", "doctor")).code, 0);
-    const wrongVersion = await tikv("--pd", pd, "doctor");
-    assert.equal(wrongVersion.code, 3);
-    assert.match(wrongVersion.out, /--api-version does not match/);
-  } finally {
-    await cluster.close();
-  }
+  await using cluster = await Playground.start({ stores: 1, apiVersion: "v2", ports: {} });
+  const pd = cluster.pdAddresses.join(",");
+  assert.equal((await tikv("--pd", pd, "--api-version", "v2", "doctor")).code, 0);
+  const wrongVersion = await tikv("--pd", pd, "doctor");
+  assert.equal(wrongVersion.code, 3);
+  assert.match(wrongVersion.out, /--api-version does not match/);
   const gone = await tikv("--pd", "no-such-host.invalid:2379", "--timeout-ms", "500", "doctor");
   assert.equal(gone.code, 3);
   assert.match(gone.out, /does not resolve from here: give --address-map/);
 });
 
 test("tikv connects over TLS, and doctor reports a certificate name mismatch", async () => {
-  const folder = await mkdtemp(join(tmpdir(), "tikv-cli-tls-"));
+  await using file = await temporaryFiles();
   const authority = createAuthority();
   const good = authority.issue({ ips: ["127.0.0.1"] });
   const other = authority.issue({ dnsNames: ["tikv.example"] });
-  const ca = join(folder, "ca.pem");
+  const ca = file("ca.pem");
   await writeFile(ca, authority.cert);
-  try {
-    for (const [identity, code] of [[good, 0], [other, 3]] as const) {
-      const cluster = await Playground.start({ ports: { tls: { cert: identity.cert, key: identity.key } } });
-      try {
-        const pd = cluster.pdAddresses.join(",");
-        const ran = await tikv("--pd", pd, "--tls-ca", ca, "--timeout-ms", "3000", "doctor");
-        assert.equal(ran.code, code, ran.out + ran.err);
-        if (code !== 0) assert.match(ran.out, /compare the name in the certificate/);
-        const named = await tikv("--pd", pd, "--tls-ca", ca, "--server-name", "tikv.example", "stores");
-        assert.equal(named.code, code === 0 ? 3 : 0, named.err);
-      } finally {
-        await cluster.close();
-      }
-    }
-  } finally {
-    await rm(folder, { recursive: true, force: true });
+  for (const [identity, code] of [[good, 0], [other, 3]] as const) {
+    await using cluster = await Playground.start({
+      ports: { tls: { cert: identity.cert, key: identity.key } },
+    });
+    const pd = cluster.pdAddresses.join(",");
+    const ran = await tikv("--pd", pd, "--tls-ca", ca, "--timeout-ms", "3000", "doctor");
+    assert.equal(ran.code, code, ran.out + ran.err);
+    if (code !== 0) assert.match(ran.out, /compare the name in the certificate/);
+    const named = await tikv("--pd", pd, "--tls-ca", ca, "--server-name", "tikv.example", "stores");
+    assert.equal(named.code, code === 0 ? 3 : 0, named.err);
   }
 });
 
 test("tikv rejects invalid commands and options, with suggestions", async () => {
-  const cases: readonly (readonly [args: readonly string[], says: RegExp])[] = [
+  const cases: readonly (readonly [args: readonly string[], pattern: RegExp])[] = [
     [["--pd", "127.0.0.1:1", "gett", "a"], /unknown command "gett", did you mean "get"\?/],
     [["--pd", "127.0.0.1:1", "get", "a", "--jsn"], /unknown option "--jsn", did you mean "--json"\?/],
     [["--pd", "127.0.0.1:1", "scan", "--limit", "many"], /--limit is "many"/],
@@ -132,21 +103,21 @@ test("tikv rejects invalid commands and options, with suggestions", async () => 
     [["--pd", "127.0.0.1:1", "get", "a", "--api-version", "3"], /--api-version is "3"/],
     [["--pd", "root:pw@127.0.0.1:1", "get", "a"], /no authentication|user|password/i],
   ];
-  for (const [args, says] of cases) {
+  for (const [args, pattern] of cases) {
     const { code, err } = await tikv(...args);
     assert.equal(code, 2, args.join(" "));
-    assert.match(err, says);
+    assert.match(err, pattern);
   }
 });
 
 test("deleting a range requires --yes", async () => {
-  await withCluster(async (run) => {
-    await run("put", "a", "1");
-    assert.equal((await run("delete", "--prefix", "")).code, 2);
-    assert.equal((await run("get", "a")).code, 0);
-    assert.equal((await run("delete", "--prefix", "", "--yes")).code, 0);
-    assert.equal((await run("get", "a")).code, 1);
-  });
+  await using fixture = await startCliFixture(V2);
+  const { run } = fixture;
+  await run("put", "a", "1");
+  assert.equal((await run("delete", "--prefix", "")).code, 2);
+  assert.equal((await run("get", "a")).code, 0);
+  assert.equal((await run("delete", "--prefix", "", "--yes")).code, 0);
+  assert.equal((await run("get", "a")).code, 1);
 });
 
 test("tikv --txn reads and writes transactional data, and --ts reads an older snapshot", async () => {

@@ -1,17 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import assert from "node:assert/strict";
-import { mkdtemp, readFile, rm, truncate, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { readFile, rm, truncate, writeFile } from "node:fs/promises";
 import { test } from "node:test";
 import { type Client, connect, type RangeChecksum } from "../../../mod.ts";
 import { fault, Playground } from "../../../src/playground/mod.ts";
 import { GRPC } from "../../../src/rpc/grpc_status.ts";
-import { type CliResult, interruptLater, tikv } from "../../helpers/command_line.ts";
+import { type CliResult, interruptLater, temporaryFiles, tikv } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
 
-class Stage implements AsyncDisposable {
+class Fixture implements AsyncDisposable {
   readonly cluster: Playground;
   readonly client: Client;
 
@@ -20,9 +18,9 @@ class Stage implements AsyncDisposable {
     this.client = client;
   }
 
-  static async open(apiVersion: "v1" | "v2" = "v1"): Promise<Stage> {
+  static async open(apiVersion: "v1" | "v2" = "v1"): Promise<Fixture> {
     const cluster = await Playground.start({ stores: 3, apiVersion, dataMode: "txn", ports: {} });
-    return new Stage(cluster, await connect(cluster, { dataMode: "txn", timeoutMs: 120_000 }));
+    return new Fixture(cluster, await connect(cluster, { dataMode: "txn", timeoutMs: 120_000 }));
   }
 
   txn(...args: readonly string[]): Promise<CliResult> {
@@ -47,20 +45,11 @@ class Stage implements AsyncDisposable {
   }
 }
 
-async function withFolder(work: (file: (name: string) => string) => Promise<void>): Promise<void> {
-  const folder = await mkdtemp(join(tmpdir(), "tikv-export-"));
-  try {
-    await work((name) => join(folder, name));
-  } finally {
-    await rm(folder, { recursive: true, force: true });
-  }
-}
-
 function rows(count: number, value = "v"): [string, string][] {
   return Array.from({ length: count }, (_, at) => [`row/${String(at).padStart(6, "0")}`, `${value}${at}`]);
 }
 
-const AWKWARD: readonly (string | Uint8Array)[] = [
+const EDGE_CASES: readonly (string | Uint8Array)[] = [
   "=HYPERLINK(1)",
   "@SUM(1)",
   "+1+1",
@@ -81,80 +70,77 @@ const AWKWARD: readonly (string | Uint8Array)[] = [
 ];
 
 test("tikv txn export and import round-trip every byte in each format, and CSV cells are escaped", async () => {
-  await withFolder(async (file) => {
-    await using from = await Stage.open("v2");
-    await from.put(AWKWARD.map((bytes) => [bytes, bytes]));
-    const wanted = await from.checksum();
-    for (const name of ["all.jsonl", "all.csv", "all.tikv"]) {
-      const exported = await from.txn("export", file(name));
-      assert.deepEqual([exported.code, exported.err], [0, ""]);
-      assert.match(exported.out, new RegExp(`^${AWKWARD.length} entries .* checksum ${wanted.checksum}$`));
-      await using to = await Stage.open();
-      const imported = await to.txn("import", file(name));
-      assert.deepEqual([imported.code, imported.err], [0, ""], name);
-      assert.deepEqual(await to.checksum(), wanted, name);
-    }
-    const [head, ...cells] = (await readFile(file("all.csv"), "utf8")).trimEnd().split("\n");
-    assert.deepEqual([head, cells.length], ["key,value", AWKWARD.length]);
-    for (const cell of cells) assert.match(cell, /^"?(?:[^=@+\-"\p{Cc}]|"{2}|[+-][\d.]+,)[^\p{Cc}]*$/u);
-  });
+  await using file = await temporaryFiles();
+  await using from = await Fixture.open("v2");
+  await from.put(EDGE_CASES.map((bytes) => [bytes, bytes]));
+  const expected = await from.checksum();
+  for (const name of ["all.jsonl", "all.csv", "all.tikv"]) {
+    const exported = await from.txn("export", file(name));
+    assert.deepEqual([exported.code, exported.err], [0, ""]);
+    assert.match(exported.out, new RegExp(`^${EDGE_CASES.length} entries .* checksum ${expected.checksum}$`));
+    await using to = await Fixture.open();
+    const imported = await to.txn("import", file(name));
+    assert.deepEqual([imported.code, imported.err], [0, ""], name);
+    assert.deepEqual(await to.checksum(), expected, name);
+  }
+  const [head, ...cells] = (await readFile(file("all.csv"), "utf8")).trimEnd().split("\n");
+  assert.deepEqual([head, cells.length], ["key,value", EDGE_CASES.length]);
+  for (const cell of cells) assert.match(cell, /^"?(?:[^=@+\-"\p{Cc}]|"{2}|[+-][\d.]+,)[^\p{Cc}]*$/u);
 });
 
 test("an interrupted export resumes at its snapshot despite later writes and GC", async () => {
-  await withFolder(async (file) => {
-    await using from = await Stage.open();
+  await using file = await temporaryFiles();
+  await using from = await Fixture.open();
+  await from.put(rows(3_000, "old"));
+  const expected = await from.checksum();
+  for (const name of ["a.jsonl", "a.csv", "a.tikv"]) {
+    const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
+    const stopped = await from.txn("export", file(name), "--timeout-ms", "500");
+    rule.remove();
+    assert.equal(stopped.code, 3);
+    const [, saved = ""] =
+      /failed: (\d+) entries are in .* --resume within the next hour/.exec(stopped.err) ?? [];
+    assert.ok(Number(saved) > 0 && Number(saved) < 3_000, stopped.err);
+    assert.match((await from.txn("import", file(name))).err, /is incomplete.*nothing is written/);
+    assert.match((await from.txn("export", file(name))).err, /pass --resume to continue, or --replace/);
+    // A torn write after the last checkpoint.
+    await writeFile(file(name), "torn", { flag: "a" });
+
+    await from.put(rows(3_000, "new"));
+    const { blocker } = await from.client.gc(await from.client.pd.timestamp(), { waitMs: 0 });
+    assert.match(blocker ?? "", /tikv-export-/);
+    const resumed = await from.txn("export", file(name), "--resume", "--json");
+    assert.equal(resumed.code, 0, resumed.err);
+    const { entries, checksum } = JSON.parse(resumed.out);
+    assert.deepEqual([entries, checksum], [3_000, String(expected.checksum)]);
+    assert.deepEqual((await from.client.pd.safePoints.state()).barriers, []);
+    assert.match((await from.txn("export", file(name), "--resume")).out, /^3000 entries/);
+
+    await using to = await Fixture.open();
+    assert.equal((await to.txn("import", file(name))).code, 0);
+    assert.deepEqual(await to.checksum(), expected);
     await from.put(rows(3_000, "old"));
-    const wanted = await from.checksum();
-    for (const name of ["a.jsonl", "a.csv", "a.tikv"]) {
-      const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
-      const stopped = await from.txn("export", file(name), "--timeout-ms", "500");
-      rule.remove();
-      assert.equal(stopped.code, 3);
-      const [, saved = ""] =
-        /failed: (\d+) entries are in .* --resume within the next hour/.exec(stopped.err) ?? [];
-      assert.ok(Number(saved) > 0 && Number(saved) < 3_000, stopped.err);
-      assert.match((await from.txn("import", file(name))).err, /is incomplete.*nothing is written/);
-      assert.match((await from.txn("export", file(name))).err, /pass --resume to continue, or --replace/);
-      // A torn write after the last checkpoint.
-      await writeFile(file(name), "torn", { flag: "a" });
-
-      await from.put(rows(3_000, "new"));
-      const { blocker } = await from.client.gc(await from.client.pd.timestamp(), { waitMs: 0 });
-      assert.match(blocker ?? "", /tikv-export-/);
-      const resumed = await from.txn("export", file(name), "--resume", "--json");
-      assert.equal(resumed.code, 0, resumed.err);
-      const { entries, checksum } = JSON.parse(resumed.out);
-      assert.deepEqual([entries, checksum], [3_000, String(wanted.checksum)]);
-      assert.deepEqual((await from.client.pd.safePoints.state()).barriers, []);
-      assert.match((await from.txn("export", file(name), "--resume")).out, /^3000 entries/);
-
-      await using to = await Stage.open();
-      assert.equal((await to.txn("import", file(name))).code, 0);
-      assert.deepEqual(await to.checksum(), wanted);
-      await from.put(rows(3_000, "old"));
-    }
-  });
+  }
 });
 
 test("exports of two keyspaces to the same path hold separate GC barriers", async () => {
-  await withFolder(async (file) => {
-    await using from = await Stage.open("v2");
-    await from.cluster.createKeyspace("second");
-    await from.put(rows(3_000));
-    const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
-    assert.match((await from.txn("export", file("a.tikv"), "--timeout-ms", "1500")).err, /--resume/);
-    rule.remove();
-    // Simulates another container with a separate volume.
-    for (const name of ["a.tikv", "a.tikv.info"]) await rm(file(name));
-    assert.equal((await from.txn("export", file("a.tikv"), "--keyspace", "second")).code, 0);
-    assert.equal((await from.client.pd.safePoints.state()).barriers.length, 1);
-  });
+  await using file = await temporaryFiles();
+  await using from = await Fixture.open("v2");
+  await from.cluster.createKeyspace("second");
+  await from.put(rows(3_000));
+  const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
+  assert.match((await from.txn("export", file("a.tikv"), "--timeout-ms", "1500")).err, /--resume/);
+  rule.remove();
+  // Simulates another container with a separate volume.
+  for (const name of ["a.tikv", "a.tikv.info"]) await rm(file(name));
+  assert.equal((await from.txn("export", file("a.tikv"), "--keyspace", "second")).code, 0);
+  assert.equal((await from.client.pd.safePoints.state()).barriers.length, 1);
 });
 
 /** Runs `work` with splits, merges, leader transfers and a store restart between its requests. */
-async function amidTrouble<T>({ cluster }: Stage, method: string, work: () => Promise<T>): Promise<T> {
+async function withFaults<T>({ cluster }: Fixture, method: string, work: () => Promise<T>): Promise<T> {
   const store = cluster.stores()[1]?.id ?? 0n;
-  const troubles = [
+  const faults = [
     () => cluster.split("row/010500"),
     () => cluster.moveLeader("row/012500"),
     () => cluster.stopStore(store),
@@ -165,14 +151,14 @@ async function amidTrouble<T>({ cluster }: Stage, method: string, work: () => Pr
   const calls = (): number => cluster.calls.get(method) ?? 0;
   const slow = cluster.faults.add({ method }, fault.delay(20));
   const working = work();
-  let isOver = false;
-  const end = (): unknown => isOver = true;
+  let isDone = false;
+  const end = (): unknown => isDone = true;
   working.then(end, end);
-  for (const trouble of troubles) {
+  for (const inject of faults) {
     const before = calls();
     // On a fast machine, the work may finish before the last fault.
-    await until(() => Promise.resolve(isOver || calls() > before), `${method} is called again`, 20_000);
-    await trouble();
+    await until(() => Promise.resolve(isDone || calls() > before), `${method} is called again`, 20_000);
+    await inject();
   }
   const done = await working;
   slow.remove();
@@ -180,207 +166,201 @@ async function amidTrouble<T>({ cluster }: Stage, method: string, work: () => Pr
 }
 
 test("export and import lose no data across splits, merges, leader transfers and a store restart", async () => {
-  await withFolder(async (file) => {
-    await using from = await Stage.open();
-    await using to = await Stage.open();
-    await from.put(rows(20_000));
-    const borders = Array.from({ length: 20 }, (_, at) => `row/0${String(at).padStart(2, "0")}000`);
-    for (const { cluster } of [from, to]) for (const key of borders) await cluster.split(key);
-    const wanted = await from.checksum();
-    const exported = await amidTrouble(from, "KvScan", () => from.txn("export", file("a.tikv")));
-    assert.deepEqual([exported.code, exported.err], [0, ""]);
-    const imported = await amidTrouble(to, "KvPrewrite", () => to.txn("import", file("a.tikv")));
-    assert.deepEqual([imported.code, imported.err], [0, ""]);
-    assert.deepEqual(await to.checksum(), wanted);
-  });
+  await using file = await temporaryFiles();
+  await using from = await Fixture.open();
+  await using to = await Fixture.open();
+  await from.put(rows(20_000));
+  const splitKeys = Array.from({ length: 20 }, (_, at) => `row/0${String(at).padStart(2, "0")}000`);
+  for (const { cluster } of [from, to]) for (const key of splitKeys) await cluster.split(key);
+  const expected = await from.checksum();
+  const exported = await withFaults(from, "KvScan", () => from.txn("export", file("a.tikv")));
+  assert.deepEqual([exported.code, exported.err], [0, ""]);
+  const imported = await withFaults(to, "KvPrewrite", () => to.txn("import", file("a.tikv")));
+  assert.deepEqual([imported.code, imported.err], [0, ""]);
+  assert.deepEqual(await to.checksum(), expected);
 });
 
 test("import rejects a corrupt file or a non-empty target before writing", async () => {
-  await withFolder(async (file) => {
-    await using from = await Stage.open();
-    await using to = await Stage.open();
-    await from.put(rows(50));
-    for (const name of ["a.jsonl", "a.csv", "a.tikv"]) {
-      const path = file(name);
-      assert.equal((await from.txn("export", path)).code, 0);
-      const [whole, info] = [await readFile(path), await readFile(`${path}.info`, "utf8")];
-      const refuses = async (says: RegExp, ...options: readonly string[]): Promise<void> => {
-        const { code, err } = await to.txn("import", path, ...options);
-        assert.equal(code, 2, err);
-        assert.match(err, says);
-        assert.equal((await to.checksum()).keys, 0);
-      };
-      await truncate(path, whole.length - 5);
-      await refuses(/has \d+ bytes, expected \d+: the file is truncated or modified; nothing is written/);
-      const changed = Uint8Array.from(whole);
-      changed[whole.lastIndexOf("v")] = 0x77;
-      await writeFile(path, changed);
-      await refuses(/SHA-256 mismatch: it was changed since the export; nothing is written/);
-      await writeFile(path, whole);
-      await writeFile(`${path}.info`, info.replace('"tikvExport": 1', '"tikvExport": 2'));
-      await refuses(/has format version 2, and this program reads version 1/);
-      await writeFile(`${path}.info`, info.slice(0, 100));
-      await refuses(/is damaged/);
-      await rm(`${path}.info`);
-      await refuses(/there is no ".*info", the manifest that verifies it/);
-      await writeFile(`${path}.info`, info);
-    }
+  await using file = await temporaryFiles();
+  await using from = await Fixture.open();
+  await using to = await Fixture.open();
+  await from.put(rows(50));
+  for (const name of ["a.jsonl", "a.csv", "a.tikv"]) {
+    const path = file(name);
+    assert.equal((await from.txn("export", path)).code, 0);
+    const [whole, info] = [await readFile(path), await readFile(`${path}.info`, "utf8")];
+    const assertRejected = async (pattern: RegExp, ...options: readonly string[]): Promise<void> => {
+      const { code, err } = await to.txn("import", path, ...options);
+      assert.equal(code, 2, err);
+      assert.match(err, pattern);
+      assert.equal((await to.checksum()).keys, 0);
+    };
+    await truncate(path, whole.length - 5);
+    await assertRejected(
+      /has \d+ bytes, expected \d+: the file is truncated or modified; nothing is written/,
+    );
+    const changed = Uint8Array.from(whole);
+    changed[whole.lastIndexOf("v")] = 0x77;
+    await writeFile(path, changed);
+    await assertRejected(/SHA-256 mismatch: it was changed since the export; nothing is written/);
+    await writeFile(path, whole);
+    await writeFile(`${path}.info`, info.replace('"tikvExport": 1', '"tikvExport": 2'));
+    await assertRejected(/has format version 2, and this program reads version 1/);
+    await writeFile(`${path}.info`, info.slice(0, 100));
+    await assertRejected(/is damaged/);
+    await rm(`${path}.info`);
+    await assertRejected(/there is no ".*info", the manifest that verifies it/);
+    await writeFile(`${path}.info`, info);
+  }
 
-    assert.equal((await to.txn("import", file("a.csv"))).code, 0);
-    await to.put([["row/000007", "mine"], ["row/x", "mine"]]);
-    const again = await to.txn("import", file("a.csv"));
-    assert.equal(again.code, 2);
-    assert.match(again.err, /^tikv: Nothing is written: there is data .* row\/000000; pass --replace/);
-    const replaced = await to.txn("import", file("a.csv"), "--replace");
-    assert.deepEqual([replaced.code, replaced.err], [0, ""]);
-    assert.equal((await to.checksum()).keys, 51);
-  });
+  assert.equal((await to.txn("import", file("a.csv"))).code, 0);
+  await to.put([["row/000007", "mine"], ["row/x", "mine"]]);
+  const again = await to.txn("import", file("a.csv"));
+  assert.equal(again.code, 2);
+  assert.match(again.err, /^tikv: Nothing is written: there is data .* row\/000000; pass --replace/);
+  const replaced = await to.txn("import", file("a.csv"), "--replace");
+  assert.deepEqual([replaced.code, replaced.err], [0, ""]);
+  assert.equal((await to.checksum()).keys, 51);
 });
 
 test("Ctrl-C stops an export and an import at a resumable position", async () => {
   const stop = interruptLater();
-  await withFolder(async (file) => {
-    await using from = await Stage.open();
-    await using to = await Stage.open();
-    await from.put(rows(20_000));
-    const interrupt = async (
-      { cluster }: Stage,
-      method: string,
-      work: Promise<CliResult>,
-    ): Promise<string> => {
-      const before = cluster.calls.get(method) ?? 0;
-      await until(() => (cluster.calls.get(method) ?? 0) > before + 1, `${method} is called`, 20_000);
-      stop();
-      const { code, err } = await work;
-      assert.equal(code, 130, err);
-      return err;
-    };
-    const slow = from.cluster.faults.add({ method: "KvScan" }, fault.delay(20));
-    const exporting = from.txn("export", file("a.tikv"));
-    assert.match(
-      await interrupt(from, "KvScan", exporting),
-      /^tikv: stopped: \d+ entries are in .* --resume/,
-    );
-    slow.remove();
-    assert.equal((await from.txn("export", file("a.tikv"), "--resume")).code, 0);
+  await using file = await temporaryFiles();
+  await using from = await Fixture.open();
+  await using to = await Fixture.open();
+  await from.put(rows(20_000));
+  const interrupt = async (
+    { cluster }: Fixture,
+    method: string,
+    work: Promise<CliResult>,
+  ): Promise<string> => {
+    const before = cluster.calls.get(method) ?? 0;
+    await until(() => (cluster.calls.get(method) ?? 0) > before + 1, `${method} is called`, 20_000);
+    stop();
+    const { code, err } = await work;
+    assert.equal(code, 130, err);
+    return err;
+  };
+  const slow = from.cluster.faults.add({ method: "KvScan" }, fault.delay(20));
+  const exporting = from.txn("export", file("a.tikv"));
+  assert.match(
+    await interrupt(from, "KvScan", exporting),
+    /^tikv: stopped: \d+ entries are in .* --resume/,
+  );
+  slow.remove();
+  assert.equal((await from.txn("export", file("a.tikv"), "--resume")).code, 0);
 
-    const slower = to.cluster.faults.add({ method: "KvPrewrite" }, fault.delay(20));
-    const stopped = await interrupt(to, "KvPrewrite", to.txn("import", file("a.tikv")));
-    slower.remove();
-    const [, skip = ""] = /^tikv: stopped: .* --skip-rows (\d+)$/.exec(stopped) ?? [];
-    // The message reports the exact number of rows written.
-    assert.equal((await to.checksum()).keys, Number(skip));
-    assert.equal((await to.txn("import", file("a.tikv"), "--skip-rows", skip)).code, 0);
-    assert.deepEqual(await to.checksum(), await from.checksum());
-  });
+  const slower = to.cluster.faults.add({ method: "KvPrewrite" }, fault.delay(20));
+  const stopped = await interrupt(to, "KvPrewrite", to.txn("import", file("a.tikv")));
+  slower.remove();
+  const [, skip = ""] = /^tikv: stopped: .* --skip-rows (\d+)$/.exec(stopped) ?? [];
+  // The message reports the exact number of rows written.
+  assert.equal((await to.checksum()).keys, Number(skip));
+  assert.equal((await to.txn("import", file("a.tikv"), "--skip-rows", skip)).code, 0);
+  assert.deepEqual(await to.checksum(), await from.checksum());
 });
 
 test("--resume rejects an export from another cluster or keyspace", async () => {
-  await withFolder(async (file) => {
-    await using from = await Stage.open();
-    await using other = await Stage.open("v2");
-    await from.put(rows(3_000));
-    const path = file("a.csv");
-    const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
-    await from.txn("export", path, "--timeout-ms", "500");
-    rule.remove();
-    const before = await readFile(path);
-    const refused = await other.txn("export", path, "--resume");
-    assert.equal(refused.code, 2);
-    assert.match(
-      refused.err,
-      /it was exported from cluster \d+, and this is cluster \d+, keyspace "DEFAULT"/,
-    );
-    assert.deepEqual(await readFile(path), before);
-    assert.equal((await from.txn("export", path, "--resume")).code, 0);
+  await using file = await temporaryFiles();
+  await using from = await Fixture.open();
+  await using other = await Fixture.open("v2");
+  await from.put(rows(3_000));
+  const path = file("a.csv");
+  const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
+  await from.txn("export", path, "--timeout-ms", "500");
+  rule.remove();
+  const before = await readFile(path);
+  const rejected = await other.txn("export", path, "--resume");
+  assert.equal(rejected.code, 2);
+  assert.match(
+    rejected.err,
+    /it was exported from cluster \d+, and this is cluster \d+, keyspace "DEFAULT"/,
+  );
+  assert.deepEqual(await readFile(path), before);
+  assert.equal((await from.txn("export", path, "--resume")).code, 0);
 
-    await other.put(rows(3_000));
-    await other.cluster.createKeyspace("second");
-    const stop = other.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
-    await other.txn("export", path, "--replace", "--timeout-ms", "500");
-    stop.remove();
-    const elsewhere = await other.txn("export", path, "--resume", "--keyspace", "second");
-    assert.equal(elsewhere.code, 2);
-    assert.match(elsewhere.err, /keyspace "DEFAULT", and this is cluster \d+, keyspace "second"/);
-  });
+  await other.put(rows(3_000));
+  await other.cluster.createKeyspace("second");
+  const stop = other.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.grpcStatus(GRPC.INTERNAL));
+  await other.txn("export", path, "--replace", "--timeout-ms", "500");
+  stop.remove();
+  const elsewhere = await other.txn("export", path, "--resume", "--keyspace", "second");
+  assert.equal(elsewhere.code, 2);
+  assert.match(elsewhere.err, /keyspace "DEFAULT", and this is cluster \d+, keyspace "second"/);
 });
 
 test("a failed import prints the --skip-rows value to resume with", async () => {
-  await withFolder(async (file) => {
-    await using from = await Stage.open();
-    await using to = await Stage.open();
-    await from.put(rows(20_000));
-    const wanted = await from.checksum();
-    assert.equal((await from.txn("export", file("a.tikv"))).code, 0);
-    // An error that is not retried until the timeout.
-    const refusal = fault.flashbackInProgress();
-    const early = to.cluster.faults.add({ method: "KvPrewrite", key: "row/000000" }, refusal);
-    assert.match((await to.txn("import", file("a.tikv"))).err, /resume with --replace/);
-    early.remove();
-    const rule = to.cluster.faults.add({ method: "KvPrewrite", key: "row/010000" }, refusal);
-    const stopped = await to.txn("import", file("a.tikv"), "--replace");
-    rule.remove();
-    const [, skip = ""] = /of 20000 entries are written.* --skip-rows (\d+)/.exec(stopped.err) ?? [];
-    assert.ok(stopped.code >= 3 && Number(skip) > 0, stopped.err);
-    const resumed = await to.txn("import", file("a.tikv"), "--skip-rows", skip);
-    assert.equal(resumed.code, 0, resumed.err);
-    assert.deepEqual(await to.checksum(), wanted);
-    await to.put([["row/x", "1"], ["row/000000", "other"]]);
-    const wrong = await to.txn("import", file("a.tikv"), "--skip-rows", "19999");
-    assert.equal(wrong.code, 3);
-    assert.match(wrong.err, /All entries are written, but/);
-  });
+  await using file = await temporaryFiles();
+  await using from = await Fixture.open();
+  await using to = await Fixture.open();
+  await from.put(rows(20_000));
+  const expected = await from.checksum();
+  assert.equal((await from.txn("export", file("a.tikv"))).code, 0);
+  // An error that is not retried until the timeout.
+  const fatal = fault.flashbackInProgress();
+  const early = to.cluster.faults.add({ method: "KvPrewrite", key: "row/000000" }, fatal);
+  assert.match((await to.txn("import", file("a.tikv"))).err, /resume with --replace/);
+  early.remove();
+  const rule = to.cluster.faults.add({ method: "KvPrewrite", key: "row/010000" }, fatal);
+  const stopped = await to.txn("import", file("a.tikv"), "--replace");
+  rule.remove();
+  const [, skip = ""] = /of 20000 entries are written.* --skip-rows (\d+)/.exec(stopped.err) ?? [];
+  assert.ok(stopped.code >= 3 && Number(skip) > 0, stopped.err);
+  const resumed = await to.txn("import", file("a.tikv"), "--skip-rows", skip);
+  assert.equal(resumed.code, 0, resumed.err);
+  assert.deepEqual(await to.checksum(), expected);
+  await to.put([["row/x", "1"], ["row/000000", "other"]]);
+  const wrong = await to.txn("import", file("a.tikv"), "--skip-rows", "19999");
+  assert.equal(wrong.code, 3);
+  assert.match(wrong.err, /All entries are written, but/);
 });
 
 test("import verifies by scanning if the stores lack the checksum coprocessor", async () => {
-  await withFolder(async (file) => {
-    await using from = await Stage.open();
-    await using to = await Stage.open();
-    await from.put(rows(300));
-    await from.txn("export", file("a.jsonl"));
-    const rule = to.cluster.faults.add({ method: "Coprocessor" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
-    const imported = await to.txn("import", file("a.jsonl"));
-    assert.deepEqual([imported.code, imported.err], [0, ""]);
-    rule.remove();
-    assert.deepEqual(await to.checksum(), await from.checksum());
-  });
+  await using file = await temporaryFiles();
+  await using from = await Fixture.open();
+  await using to = await Fixture.open();
+  await from.put(rows(300));
+  await from.txn("export", file("a.jsonl"));
+  const rule = to.cluster.faults.add({ method: "Coprocessor" }, fault.grpcStatus(GRPC.UNIMPLEMENTED));
+  const imported = await to.txn("import", file("a.jsonl"));
+  assert.deepEqual([imported.code, imported.err], [0, ""]);
+  rule.remove();
+  assert.deepEqual(await to.checksum(), await from.checksum());
 });
 
 test("tikv txn rejects incomplete or ambiguous arguments", async () => {
-  await withFolder(async (file) => {
-    const cases: readonly (readonly [args: readonly string[], says: RegExp])[] = [
-      [["export"], /txn export needs FILE/],
-      [["dump", "a.csv"], /txn takes export FILE or import FILE/],
-      [["export", "-"], /needs a FILE; for pipes/],
-      [["export", file("a.txt")], /has no known extension/],
-      [["export", file("a.csv"), "--format", "xml"], /--format is "xml"/],
-      [["export", file("a.csv"), "--resume"], /there is no ".*a.csv.info"/],
-      [["export", file("a.csv"), "--resume", "--prefix", "a"], /--resume reuses the original settings/],
-      [["export", file("a.csv"), "--skip-rows", "1"], /does not take --skip-rows/],
-      [["import", file("a.csv")], /there is no such file/],
-      [["import", file("a.csv"), "--prefix", "a"], /does not take --prefix/],
-    ];
-    for (const [args, says] of cases) {
-      const { code, err } = await tikv("--pd", "127.0.0.1:1", "txn", ...args);
-      assert.equal(code, 2, err);
-      assert.match(err, says);
-    }
-  });
+  await using file = await temporaryFiles();
+  const cases: readonly (readonly [args: readonly string[], pattern: RegExp])[] = [
+    [["export"], /txn export needs FILE/],
+    [["dump", "a.csv"], /txn takes export FILE or import FILE/],
+    [["export", "-"], /needs a FILE; for pipes/],
+    [["export", file("a.txt")], /has no known extension/],
+    [["export", file("a.csv"), "--format", "xml"], /--format is "xml"/],
+    [["export", file("a.csv"), "--resume"], /there is no ".*a.csv.info"/],
+    [["export", file("a.csv"), "--resume", "--prefix", "a"], /--resume reuses the original settings/],
+    [["export", file("a.csv"), "--skip-rows", "1"], /does not take --skip-rows/],
+    [["import", file("a.csv")], /there is no such file/],
+    [["import", file("a.csv"), "--prefix", "a"], /does not take --prefix/],
+  ];
+  for (const [args, pattern] of cases) {
+    const { code, err } = await tikv("--pd", "127.0.0.1:1", "txn", ...args);
+    assert.equal(code, 2, err);
+    assert.match(err, pattern);
+  }
 });
 
 test("repeated exports to one file leave one GC barrier, and a complete one leaves none", async () => {
-  await withFolder(async (file) => {
-    await using from = await Stage.open();
-    await from.put(rows(3_000));
-    for (let run = 0; run < 2; run++) {
-      const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.requestError("no more"));
-      assert.equal((await from.txn("export", file("a.tikv"), "--replace")).code, 3);
-      rule.remove();
-      assert.equal((await from.client.pd.safePoints.state()).barriers.length, 1);
-      // Simulates a crash before the first checkpoint.
-      await rm(file("a.tikv.info"));
-    }
-    assert.equal((await from.txn("export", file("a.tikv"), "--replace")).code, 0);
-    assert.deepEqual((await from.client.pd.safePoints.state()).barriers, []);
-  });
+  await using file = await temporaryFiles();
+  await using from = await Fixture.open();
+  await from.put(rows(3_000));
+  for (let run = 0; run < 2; run++) {
+    const rule = from.cluster.faults.add({ method: "KvScan", skip: 2 }, fault.requestError("no more"));
+    assert.equal((await from.txn("export", file("a.tikv"), "--replace")).code, 3);
+    rule.remove();
+    assert.equal((await from.client.pd.safePoints.state()).barriers.length, 1);
+    // Simulates a crash before the first checkpoint.
+    await rm(file("a.tikv.info"));
+  }
+  assert.equal((await from.txn("export", file("a.tikv"), "--replace")).code, 0);
+  assert.deepEqual((await from.client.pd.safePoints.state()).barriers, []);
 });

@@ -2,66 +2,51 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect } from "../../../mod.ts";
-import { Playground } from "../../../src/playground/mod.ts";
-import { type CliResult, tikv } from "../../helpers/command_line.ts";
+import { tikv } from "../../helpers/command_line.ts";
 import { leaveLock } from "../../helpers/orphan_locks.ts";
 import { until } from "../../helpers/until.ts";
+import { type CliFixture, startCliFixture } from "../fixture.ts";
 
-interface Stage {
-  readonly cluster: Playground;
-  readonly client: Client;
-  readonly run: (...args: readonly string[]) => Promise<CliResult>;
-}
-
-async function withStage(work: (stage: Stage) => Promise<void>): Promise<void> {
-  const cluster = await Playground.start({ stores: 2, apiVersion: "v2", dataMode: "txn", ports: {} });
-  const client = await connect(cluster, { dataMode: "txn" });
-  const options = ["--pd", cluster.pdAddresses.join(","), "--api-version", "v2"];
-  try {
-    await work({ cluster, client, run: (...args) => tikv(...options, ...args) });
-  } finally {
-    await client.close();
-    await cluster.close();
-  }
+function start(): Promise<CliFixture> {
+  return startCliFixture({ stores: 2, apiVersion: "v2", dataMode: "txn" }, { dataMode: "txn" });
 }
 
 test("tikv locks lists and explains locks, and resolves only those of finished transactions", async () => {
-  await withStage(async ({ cluster, client, run }) => {
-    await leaveLock(cluster, ["a", "z"]);
-    const living = await client.begin({ mode: "pessimistic" });
-    await living.lock(["seat/\x1b[2J"]);
+  await using fixture = await start();
+  const { cluster, client, run } = fixture;
+  await leaveLock(cluster, ["a", "z"]);
+  const live = await client.begin({ mode: "pessimistic" });
+  await live.lock(["seat/\x1b[2J"]);
 
-    const listed = (await run("locks", "--json")).out.split("\n").map((line) => JSON.parse(line));
-    assert.deepEqual(listed.map(({ key, kind, primary }) => [key, kind, primary]), [
-      ["seat/\\x1b[2J", "pessimistic", "seat/\\x1b[2J"],
-      ["z", "put", "a"],
-    ]);
-    assert.equal(listed[0].startTs, String(living.startTs));
-    const shown = await run("locks", "--prefix", "seat/");
-    assert.match(shown.out, /^seat\/\\x1b\[2J {2}pessimistic /m);
-    const first = await run("locks", "--limit", "1");
-    assert.deepEqual([first.out.split("\n").length, first.err], [3, "(stopped at 1 locks: see --limit)"]);
+  const listed = (await run("locks", "--json")).out.split("\n").map((line) => JSON.parse(line));
+  assert.deepEqual(listed.map(({ key, kind, primary }) => [key, kind, primary]), [
+    ["seat/\\x1b[2J", "pessimistic", "seat/\\x1b[2J"],
+    ["z", "put", "a"],
+  ]);
+  assert.equal(listed[0].startTs, String(live.startTs));
+  const shown = await run("locks", "--prefix", "seat/");
+  assert.match(shown.out, /^seat\/\\x1b\[2J {2}pessimistic /m);
+  const first = await run("locks", "--limit", "1");
+  assert.deepEqual([first.out.split("\n").length, first.err], [3, "(stopped at 1 locks: see --limit)"]);
 
-    const committed = await run("locks", "explain", "z");
-    assert.match(committed.out, /^lock +put: a value is about to be written$/m);
-    assert.match(committed.out, /^primary key +a\nstate +committed at \d+:/m);
-    assert.match((await run("locks", "explain", "seat/\\x1b[2J")).out, /^state +lives:/m);
-    const free = await run("locks", "explain", "a");
-    assert.deepEqual([free.code, free.err], [1, "a: no lock"]);
-    // Listing and explaining do not resolve locks.
-    assert.equal((await run("locks", "--json")).out.split("\n").length, 2);
+  const committed = await run("locks", "explain", "z");
+  assert.match(committed.out, /^lock +put: a value is about to be written$/m);
+  assert.match(committed.out, /^primary key +a\nstate +committed at \d+:/m);
+  assert.match((await run("locks", "explain", "seat/\\x1b[2J")).out, /^state +lives:/m);
+  const free = await run("locks", "explain", "a");
+  assert.deepEqual([free.code, free.err], [1, "a: no lock"]);
+  // Listing and explaining do not resolve locks.
+  assert.equal((await run("locks", "--json")).out.split("\n").length, 2);
 
-    const resolved = await run("locks", "resolve");
-    assert.deepEqual([resolved.code, resolved.out], [
-      1,
-      "1 locks resolved, 1 left: their transactions are still running",
-    ]);
-    assert.equal((await run("locks", "resolve", "--prefix", "z")).out, "0 locks resolved");
-    await living.commit();
-    assert.deepEqual(await run("locks"), { code: 0, out: "", err: "(no locks)" });
-    assert.match((await run("mvcc", "z")).out, /put .* 1$/);
-  });
+  const resolved = await run("locks", "resolve");
+  assert.deepEqual([resolved.code, resolved.out], [
+    1,
+    "1 locks resolved, 1 left: their transactions are still running",
+  ]);
+  assert.equal((await run("locks", "resolve", "--prefix", "z")).out, "0 locks resolved");
+  await live.commit();
+  assert.deepEqual(await run("locks"), { code: 0, out: "", err: "(no locks)" });
+  assert.match((await run("mvcc", "z")).out, /put .* 1$/);
 });
 
 test("tikv locks rejects positional arguments that could be mistaken for a range", async () => {
@@ -73,54 +58,54 @@ test("tikv locks rejects positional arguments that could be mistaken for a range
 });
 
 test("tikv mvcc shows every version of a key, and its lock", async () => {
-  await withStage(async ({ client, run }) => {
-    await client.transaction((txn) => txn.put("k", "=1\x07"));
-    await client.transaction((txn) => txn.delete("k"));
-    const txn = await client.begin({ mode: "pessimistic" });
-    await txn.lock(["k"]);
-    const { out } = await run("mvcc", "k");
-    const kinds = out.split("\n").slice(2).map((row) => row.split(/ {2,}/)[1]);
-    assert.deepEqual(kinds, ["pessimistic (lock)", "delete", "put"]);
-    assert.match(out, / {2}=1\\x07$/);
-    const { versions, lock } = JSON.parse((await run("mvcc", "k", "--json")).out);
-    assert.deepEqual([versions[1].kind, versions[1].value], ["put", "=1\\x07"]);
-    assert.deepEqual([lock.kind, lock.startTs, lock.primary], ["pessimistic", String(txn.startTs), "k"]);
-    await txn.rollback();
-    const nothing = await run("mvcc", "none");
-    assert.deepEqual([nothing.code, nothing.err], [1, "not found"]);
-  });
+  await using fixture = await start();
+  const { client, run } = fixture;
+  await client.transaction((txn) => txn.put("k", "=1\x07"));
+  await client.transaction((txn) => txn.delete("k"));
+  const txn = await client.begin({ mode: "pessimistic" });
+  await txn.lock(["k"]);
+  const { out } = await run("mvcc", "k");
+  const kinds = out.split("\n").slice(2).map((row) => row.split(/ {2,}/)[1]);
+  assert.deepEqual(kinds, ["pessimistic (lock)", "delete", "put"]);
+  assert.match(out, / {2}=1\\x07$/);
+  const { versions, lock } = JSON.parse((await run("mvcc", "k", "--json")).out);
+  assert.deepEqual([versions[1].kind, versions[1].value], ["put", "=1\\x07"]);
+  assert.deepEqual([lock.kind, lock.startTs, lock.primary], ["pessimistic", String(txn.startTs), "k"]);
+  await txn.rollback();
+  const nothing = await run("mvcc", "none");
+  assert.deepEqual([nothing.code, nothing.err], [1, "not found"]);
 });
 
 test("tikv gc shows the safe point and its barriers, and runs GC only with --keep or --ts", async () => {
-  await withStage(async ({ client, run }) => {
-    await client.transaction((txn) => txn.put("k", "old"));
-    await client.transaction((txn) => txn.put("k", "new"));
-    const held = await client.holdHistory({ name: "report" });
-    assert.match((await run("gc")).out, /^report +\d+ /m);
-    assert.equal((await client.pd.safePoints.state()).txnSafePoint, 0n);
+  await using fixture = await start();
+  const { client, run } = fixture;
+  await client.transaction((txn) => txn.put("k", "old"));
+  await client.transaction((txn) => txn.put("k", "new"));
+  const held = await client.holdHistory({ name: "report" });
+  assert.match((await run("gc")).out, /^report +\d+ /m);
+  assert.equal((await client.pd.safePoints.state()).txnSafePoint, 0n);
 
-    const blocked = await run("gc", "--keep", "0s", "--wait-ms", "0");
-    assert.match(blocked.out, /^it could not go further: .*report/m);
-    await held.release();
-    const ts = String(await client.pd.timestamp());
-    const done = JSON.parse((await run("gc", "--ts", ts, "--wait-ms", "0", "--json")).out);
-    assert.equal(done.safePoint, ts);
-    assert.equal(String((await client.pd.safePoints.state()).gcSafePoint), ts);
+  const blocked = await run("gc", "--keep", "0s", "--wait-ms", "0");
+  assert.match(blocked.out, /^it could not go further: .*report/m);
+  await held.release();
+  const ts = String(await client.pd.timestamp());
+  const done = JSON.parse((await run("gc", "--ts", ts, "--wait-ms", "0", "--json")).out);
+  assert.equal(done.safePoint, ts);
+  assert.equal(String((await client.pd.safePoints.state()).gcSafePoint), ts);
 
-    for (const wrong of [["--keep", "24"], ["--keep", "1d", "--ts", ts], ["--limit", "3"], ["--ts", "1"]]) {
-      assert.equal((await run("gc", ...wrong)).code, 2, wrong.join(" "));
-    }
-  });
+  for (const wrong of [["--keep", "24"], ["--keep", "1d", "--ts", ts], ["--limit", "3"], ["--ts", "1"]]) {
+    assert.equal((await run("gc", ...wrong)).code, 2, wrong.join(" "));
+  }
 });
 
 test("tikv gc lists expired and global barriers", async () => {
-  await withStage(async ({ client: { pd }, run }) => {
-    const ts = await pd.timestamp();
-    await pd.safePoints.setBarrier({ name: "crashed", ts, ttlMs: 1 });
-    await pd.safePoints.setBarrier({ name: "backup", ts, ttlMs: Infinity }, { isGlobal: true });
-    await until(async () => (await pd.safePoints.state()).barriers.length === 0, "the barrier has expired");
-    const { out } = await run("gc");
-    assert.match(out, /^crashed .* expired$/m);
-    assert.match(out, /^backup \(global\) /m);
-  });
+  await using fixture = await start();
+  const { client: { pd }, run } = fixture;
+  const ts = await pd.timestamp();
+  await pd.safePoints.setBarrier({ name: "crashed", ts, ttlMs: 1 });
+  await pd.safePoints.setBarrier({ name: "backup", ts, ttlMs: Infinity }, { isGlobal: true });
+  await until(async () => (await pd.safePoints.state()).barriers.length === 0, "the barrier has expired");
+  const { out } = await run("gc");
+  assert.match(out, /^crashed .* expired$/m);
+  assert.match(out, /^backup \(global\) /m);
 });

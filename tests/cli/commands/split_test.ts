@@ -2,70 +2,54 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Client, connect } from "../../../mod.ts";
-import { Playground } from "../../../src/playground/mod.ts";
-import { type CliResult, tikv } from "../../helpers/command_line.ts";
+import type { Client } from "../../../mod.ts";
+import { tikv } from "../../helpers/command_line.ts";
+import { startCliFixture } from "../fixture.ts";
 
-async function withCluster(
-  mode: "raw" | "txn",
-  work: (client: Client, run: (...args: readonly string[]) => Promise<CliResult>) => Promise<void>,
-): Promise<void> {
-  const cluster = await Playground.start({ stores: 3, dataMode: mode, ports: {} });
-  const client = await connect(cluster, { dataMode: mode });
-  try {
-    await work(client, (...args) => tikv("--pd", cluster.pdAddresses.join(","), ...args));
-  } finally {
-    await client.close();
-    await cluster.close();
-  }
-}
-
-async function bordersOf(client: Client): Promise<string[]> {
-  const borders: string[] = [];
-  for await (const { start } of client.pd.regions({})) borders.push(new TextDecoder().decode(start));
-  return borders;
+async function boundariesOf(client: Client): Promise<string[]> {
+  return await Array.fromAsync(client.pd.regions({}), ({ start }) => new TextDecoder().decode(start));
 }
 
 test("tikv split splits regions at the given raw or transactional keys", async () => {
   for (const [mode, ...options] of [["raw"], ["txn", "--txn"]] as const) {
-    await withCluster(mode, async (client, run) => {
-      const done = await run("split", "k", "t", ...options);
-      assert.deepEqual(done, { code: 0, out: "regions begin at 2 keys:\nk\nt", err: "" });
-      assert.deepEqual(await bordersOf(client), ["", "k", "t"]);
-      // Existing boundaries are not an error.
-      assert.equal((await run("split", "m", "t", ...options)).code, 0);
-      assert.deepEqual(await bordersOf(client), ["", "k", "m", "t"]);
-      const scattered = await run("scatter", "--start", "k", ...options, "--json");
-      assert.deepEqual([scattered.code, scattered.out], [0, '{"regions":3,"failed":0}']);
-    });
+    await using fixture = await startCliFixture({ stores: 3, dataMode: mode }, { dataMode: mode });
+    const { client, run } = fixture;
+    const done = await run("split", "k", "t", ...options);
+    assert.deepEqual(done, { code: 0, out: "regions begin at 2 keys:\nk\nt", err: "" });
+    assert.deepEqual(await boundariesOf(client), ["", "k", "t"]);
+    // Existing boundaries are not an error.
+    assert.equal((await run("split", "m", "t", ...options)).code, 0);
+    assert.deepEqual(await boundariesOf(client), ["", "k", "m", "t"]);
+    const scattered = await run("scatter", "--start", "k", ...options, "--json");
+    assert.deepEqual([scattered.code, scattered.out], [0, '{"regions":3,"failed":0}']);
   }
 });
 
 test("tikv split --regions splits a range evenly by its data", async () => {
-  await withCluster("txn", async (client, run) => {
-    await client.transaction((txn) => {
-      for (let at = 10; at < 50; at++) txn.put(`job/${at}`, "waits");
-    });
-    const { out } = await run("split", "--txn", "--prefix", "job/", "--regions", "4");
-    assert.deepEqual(out.split("\n").slice(1), ["job/", "job/20", "job/30", "job/40", "job0"]);
-    assert.deepEqual(await bordersOf(client), ["", ...out.split("\n").slice(1)]);
-    assert.equal(
-      (await run("scatter", "--txn", "--prefix", "job/")).out,
-      "4 regions are spread over the stores",
-    );
+  await using fixture = await startCliFixture({ stores: 3, dataMode: "txn" }, { dataMode: "txn" });
+  const { client, run } = fixture;
+  await client.transaction((txn) => {
+    for (let at = 10; at < 50; at++) txn.put(`job/${at}`, "waits");
   });
+  const { out } = await run("split", "--txn", "--prefix", "job/", "--regions", "4");
+  assert.deepEqual(out.split("\n").slice(1), ["job/", "job/20", "job/30", "job/40", "job0"]);
+  assert.deepEqual(await boundariesOf(client), ["", ...out.split("\n").slice(1)]);
+  assert.equal(
+    (await run("scatter", "--txn", "--prefix", "job/")).out,
+    "4 regions are spread over the stores",
+  );
 });
 
 test("tikv split rejects raw split keys in a range with transactional data", async () => {
-  await withCluster("txn", async (client, run) => {
-    await client.transaction((txn) => txn.put("a", "1"));
-    const { code, err } = await run("split", "m");
-    assert.deepEqual([code, err], [
-      2,
-      "tikv: Nothing is split: the range has transactional data: pass --txn",
-    ]);
-    assert.deepEqual(await bordersOf(client), [""]);
-  });
+  await using fixture = await startCliFixture({ stores: 3, dataMode: "txn" }, { dataMode: "txn" });
+  const { client, run } = fixture;
+  await client.transaction((txn) => txn.put("a", "1"));
+  const { code, err } = await run("split", "m");
+  assert.deepEqual([code, err], [
+    2,
+    "tikv: Nothing is split: the range has transactional data: pass --txn",
+  ]);
+  assert.deepEqual(await boundariesOf(client), [""]);
 });
 
 test("tikv split rejects incomplete or conflicting arguments", async () => {

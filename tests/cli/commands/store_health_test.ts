@@ -39,13 +39,13 @@ test("doctor warns of offline, busy and slow stores", async () => {
 });
 
 test("storeFindings() applies TiKV's disk thresholds and reports each heartbeat condition", () => {
-  const verdicts = (report: Partial<PdStoreReport>, facts: StoreDetails = {}): string =>
+  const findings = (report: Partial<PdStoreReport>, facts: StoreDetails = {}): string =>
     storeFindings({ id: 1n, state: "up", report: { capacityBytes: 0, ...report } } as PdStore, facts)
       .map(({ what, says, answer, isGood, advice }) =>
         `${!isGood ? "BAD" : advice ? "WARN" : "ok"} ${what.endsWith("disk") ? answer : says}`
       ).join();
   const disk = (available: number, capacity: number, reserve?: number): string =>
-    verdicts({ availableBytes: available * GIB, capacityBytes: capacity * GIB }, {
+    findings({ availableBytes: available * GIB, capacityBytes: capacity * GIB }, {
       reserveBytes: reserve === undefined ? undefined : reserve * GIB,
     });
   assert.deepEqual(
@@ -57,11 +57,11 @@ test("storeFindings() applies TiKV's disk thresholds and reports each heartbeat 
     ["WARN probably almost full", "BAD almost full", "ok ok", "BAD full", "BAD almost full"],
   );
   assert.equal(
-    verdicts({ damagedRegionIds: [2n], isPaused: true, isStopping: true }),
+    findings({ damagedRegionIds: [2n], isPaused: true, isStopping: true }),
     "BAD damaged,BAD paused,WARN stopping",
   );
   assert.deepEqual(
-    ["Up", "Disconnected", "Down"].map((stateName) => verdicts({}, { stateName })),
+    ["Up", "Disconnected", "Down"].map((stateName) => findings({}, { stateName })),
     ["", "BAD disconnected", "BAD down"],
   );
 });
@@ -85,11 +85,11 @@ test("reserveBytesOf() reads storage.reserve-space, and returns undefined for an
 });
 
 test("transactional deletes of the CLI are allowed on an almost full disk, and puts are not", async () => {
-  await using world = await CommitFixture.start();
-  const client = { transaction: world.txns.run.bind(world.txns) } as Client;
+  await using fixture = await CommitFixture.start();
+  const client = { transaction: fixture.txns.run.bind(fixture.txns) } as Client;
   const store = storeOf(client, parseCommandLine(["delete", "--txn"]));
   const key = Uint8Array.of(1);
-  await world.run(store.batchPut([[key, key]], {}));
-  await world.run(store.batchDelete([key]));
-  assert.deepEqual(world.contexts("Prewrite").map(({ diskFullOpt }) => diskFullOpt), [0, 1]);
+  await fixture.run(store.batchPut([[key, key]], {}));
+  await fixture.run(store.batchDelete([key]));
+  assert.deepEqual(fixture.contexts("Prewrite").map(({ diskFullOpt }) => diskFullOpt), [0, 1]);
 });

@@ -94,7 +94,7 @@ for (const [name, [content, line, options = BY_ID]] of Object.entries(SUSPECT)) 
   });
 }
 
-const REFUSED: Readonly<Record<string, readonly [content: string, message: RegExp]>> = {
+const REJECTED: Readonly<Record<string, readonly [content: string, message: RegExp]>> = {
   "a repeated header in another order": [between("name,id"), /line 3.*another order/],
   "an aligned psql table": [" id | name \n----+------\n  1 | Ada\n(1 row)\n", /line 2.*aligned/],
   "an aligned mysql table": [
@@ -104,8 +104,8 @@ const REFUSED: Readonly<Record<string, readonly [content: string, message: RegEx
   "an aligned Markdown table": ["| id | name |\n|---|---|\n| 1 | Ada |\n", /line 2.*aligned/],
 };
 
-for (const [name, [content, message]] of Object.entries(REFUSED)) {
-  test(`load refuses ${name}`, async () => {
+for (const [name, [content, message]] of Object.entries(REJECTED)) {
+  test(`load rejects ${name}`, async () => {
     const { code, err, stored } = await load(content, BY_ID);
     assert.deepEqual([code, stored], [2, {}]);
     assert.match(err, message);

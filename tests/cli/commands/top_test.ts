@@ -63,7 +63,7 @@ const REPORT = {
   slowScore: 1,
 };
 
-function seen(...stores: readonly Partial<ClusterSample["stores"][number]>[]): ClusterSample {
+function sampleOf(...stores: readonly Partial<ClusterSample["stores"][number]>[]): ClusterSample {
   const usual = { state: "up", labels: new Map(), version: "", statusAddress: "", peerAddress: "" } as const;
   return {
     clusterId: 7n,
@@ -84,7 +84,7 @@ function seen(...stores: readonly Partial<ClusterSample["stores"][number]>[]): C
 
 test("top sorts stores by load and marks a store without recent heartbeats", () => {
   const frame = frameOf(
-    seen({ silentMs: 90_000 }, {}, { report: { ...REPORT, queries: 9_000, isBusy: true } }, {
+    sampleOf({ silentMs: 90_000 }, {}, { report: { ...REPORT, queries: 9_000, isBusy: true } }, {
       report: undefined,
       state: "offline",
       address: "\x1b[31mred",
@@ -105,7 +105,7 @@ test("top sorts stores by load and marks a store without recent heartbeats", () 
 });
 
 test("top truncates its output to the terminal size", () => {
-  const frame = frameOf(seen({}, {}, {}, {}, {}, {}), { rows: 9, columns: 30 }).split("\n");
+  const frame = frameOf(sampleOf({}, {}, {}, {}, {}, {}), { rows: 9, columns: 30 }).split("\n");
   assert.equal(frame.length, 8);
   assert.ok(frame.every((line) => line.length <= 30));
   assert.equal(frame.at(-1), "… 3 more stores");

@@ -8,7 +8,7 @@ import { openKv } from "../../../src/kv/mod.ts";
 import { MessageQueue } from "../../../src/kv/queue.ts";
 import { encodeV8 } from "../../../src/kv/v8_write.ts";
 import { physicalMsOf } from "../../../src/types.ts";
-import { simulate } from "./scene.ts";
+import { withKv } from "./fixture.ts";
 
 /** Buffers a message in the format of earlier releases, and returns the function that commits it. */
 async function prepareMessage(client: Client, value: string): Promise<() => Promise<unknown>> {
@@ -21,16 +21,16 @@ async function prepareMessage(client: Client, value: string): Promise<() => Prom
 }
 
 test("a local write wakes the watches and listeners of every handle", () =>
-  simulate(async ({ kv, client, pass }) => {
+  withKv(async ({ kv, client, sleep }) => {
     const seen = new Set<unknown>();
     const watching = kv.watch([["a"]]).pipeTo(
       new WritableStream({ write: ([a]) => void seen.add(a?.value) }),
     );
     const listening = kv.listenQueue((value) => void seen.add(value));
-    await pass(8_300);
+    await sleep(8_300);
     using twin = openKv(client, { sweepEveryMs: 0 });
     await twin.atomic().set(["a"], 1).enqueue(2).commit();
-    await pass(20);
+    await sleep(20);
     assert.deepEqual(seen, new Set([null, 1, 2]));
     kv.close();
     await Promise.all([watching, listening]);
@@ -38,14 +38,14 @@ test("a local write wakes the watches and listeners of every handle", () =>
 
 for (const server of ["store", "PD"]) {
   test(`watches and listeners survive and log a ${server} outage`, () =>
-    simulate(async ({ kv, remote, cluster, pass, warnings }) => {
+    withKv(async ({ kv, remote, cluster, sleep, warnings }) => {
       const reader = kv.watch([["a"]]).getReader();
       await reader.read();
       const next = reader.read();
       const message = Promise.withResolvers<unknown>();
       const listening = kv.listenQueue(message.resolve);
       await (server === "PD" ? cluster.stopPd("pd-1") : cluster.stopStore(1n));
-      await pass(20_000);
+      await sleep(20_000);
       await (server === "PD" ? cluster.startPd("pd-1") : cluster.startStore(1n));
       await remote.atomic().set(["a"], 1).enqueue(2).commit();
       assert.deepEqual([(await next).value?.[0]?.value, await message.promise], [1, 2]);
@@ -57,36 +57,36 @@ for (const server of ["store", "PD"]) {
 }
 
 test("an idle listener sends no requests, and still receives late commits and delayed messages", () =>
-  simulate(async ({ kv, remote, client, pass, cost }) => {
+  withKv(async ({ kv, remote, client, sleep, cost }) => {
     const seen: unknown[] = [];
     const listening = kv.listenQueue((value) => void seen.push(value));
     const commit = await prepareMessage(client, "late");
     await remote.enqueue("delayed", { delay: 40_000 });
-    await pass(10_000);
-    assert.deepEqual(await cost(() => pass(10_000)), [0, 0]);
+    await sleep(10_000);
+    assert.deepEqual(await cost(() => sleep(10_000)), [0, 0]);
     await commit();
-    await pass(19_000);
+    await sleep(19_000);
     assert.deepEqual(seen, ["late"]);
-    await pass(2_000);
+    await sleep(2_000);
     assert.deepEqual(seen, ["late", "delayed"]);
     kv.close();
     await listening;
   }));
 
 test("on stores that a feed could crash, polling finds late commits and then skips their tombstones", (t) =>
-  simulate(async ({ kv, client, cluster, pass }) => {
+  withKv(async ({ kv, client, cluster, sleep }) => {
     const seen: unknown[] = [];
     const listening = kv.listenQueue((value) => void seen.push(value));
     const commit = await prepareMessage(client, "late");
-    await pass(3_000);
+    await sleep(3_000);
     await commit();
-    await pass(6_000);
+    await sleep(6_000);
     assert.deepEqual(seen, ["late"]);
     const deliveredMs = physicalMsOf(await client.pd.timestamp());
     cluster.jumpTso(120_000);
-    await pass(500);
+    await sleep(500);
     const { mock } = t.mock.method(MessageQueue.prototype, "poll");
-    await pass(6_000);
+    await sleep(6_000);
     const starts = mock.calls.map((call) => call.arguments[0].fromMs);
     mock.restore();
     assert.ok(starts.length > 0 && Math.min(...starts) > deliveredMs + 15_000);
@@ -95,53 +95,53 @@ test("on stores that a feed could crash, polling finds late commits and then ski
   }, { storeVersion: "8.5.1" }));
 
 test("a message whose listeners never finish follows its backoff schedule", () =>
-  simulate(async ({ kv, client, pass }) => {
+  withKv(async ({ kv, client, sleep }) => {
     await kv.enqueue("poison", { backoffSchedule: [1], keysIfUndelivered: [["dead"]] });
     let deliveries = 0;
     for (let worker = 0; worker < 4; worker++) {
       const own = openKv(client, { sweepEveryMs: 0 });
       const listening = own.listenQueue(() => new Promise(() => deliveries++));
-      await pass(500);
+      await sleep(500);
       own.close();
       await listening;
-      await pass(16_000);
+      await sleep(16_000);
     }
     assert.deepEqual([deliveries, (await kv.get(["dead"])).value], [2, "poison"]);
   }));
 
 test("a slow handler keeps its lease, and its exception is logged", () =>
-  simulate(async ({ kv, pass, warnings }) => {
+  withKv(async ({ kv, sleep, warnings }) => {
     let deliveries = 0;
     const listening = kv.listenQueue(async () => {
       if (++deliveries > 1) return;
-      await pass(25_000);
+      await sleep(25_000);
       throw new Error("failed");
     });
     await kv.enqueue("slow");
-    await pass(24_000);
+    await sleep(24_000);
     assert.equal(deliveries, 1);
-    await pass(2_000);
+    await sleep(2_000);
     assert.deepEqual([deliveries, warnings], [2, ["A KV queue handler threw; retries left: 5"]]);
     kv.close();
     await listening;
   }));
 
 test("a listener whose client closes during a poll uses up no attempt", () =>
-  simulate(async ({ kv, client, remote, pass }) => {
+  withKv(async ({ kv, client, remote, sleep }) => {
     await kv.enqueue("once", { backoffSchedule: [] });
     const closing = kv.listenQueue(() => assert.fail("delivered after close()"));
     kv.close();
     await Promise.all([client.close(), closing]);
     const seen: unknown[] = [];
     const listening = remote.listenQueue((value) => void seen.push(value));
-    await pass(500);
+    await sleep(500);
     remote.close();
     await listening;
     assert.deepEqual(seen, ["once"]);
   }));
 
 test("a listener that closes during a poll uses up no attempt", () =>
-  simulate(async ({ kv, remote }) => {
+  withKv(async ({ kv, remote }) => {
     await kv.enqueue("once", { backoffSchedule: [] });
     const closing = kv.listenQueue(() => assert.fail("delivered after close()"));
     kv.close();
@@ -152,17 +152,17 @@ test("a listener that closes during a poll uses up no attempt", () =>
   }));
 
 test("an idle watch sends no requests, and reports an entry when it expires", () =>
-  simulate(async ({ kv, remote, pass, cost }) => {
+  withKv(async ({ kv, remote, sleep, cost }) => {
     await remote.atomic().set(["a"], 1).set(["b"], 2, { expireIn: 32_000 }).commit();
     const seen: unknown[] = [];
     const watching = kv.watch([["a"], ["b"], ["c"]]).pipeTo(
       new WritableStream({ write: (entries) => void seen.push(entries.map(({ value }) => value)) }),
     );
-    await pass(10_000);
-    assert.deepEqual(await cost(() => pass(21_000)), [0, 0]);
-    await pass(1_100);
+    await sleep(10_000);
+    assert.deepEqual(await cost(() => sleep(21_000)), [0, 0]);
+    await sleep(1_100);
     assert.deepEqual(seen, [[1, 2, null], [1, null, null]]);
-    assert.deepEqual(await cost(() => pass(20_000)), [0, 0]);
+    assert.deepEqual(await cost(() => sleep(20_000)), [0, 0]);
     kv.close();
     await watching;
   }));

@@ -6,14 +6,14 @@ import { test } from "node:test";
 import { type Client, UndeterminedError } from "../../../mod.ts";
 import { KvU64, openKv } from "../../../src/kv/mod.ts";
 import { fault } from "../../../src/playground/mod.ts";
-import { simulate } from "./scene.ts";
+import { withKv } from "./fixture.ts";
 
 function hundred<T>(call: (i: number) => Promise<T>): Promise<T[]> {
   return Promise.all(Array.from({ length: 100 }, (_, i) => call(i)));
 }
 
 test("100 concurrent writes to one key take two transactions", () =>
-  simulate(async ({ kv, client, cost }) => {
+  withKv(async ({ kv, client, cost }) => {
     using twin = openKv(client, { sweepEveryMs: 0 });
     const requests = async (call: (i: number) => Promise<unknown>) => (await cost(() => hundred(call)))[1];
     assert.equal(await requests((i) => (i % 2 ? kv : twin).atomic().sum(["n"], 1n).commit()), 4);
@@ -24,11 +24,11 @@ test("100 concurrent writes to one key take two transactions", () =>
   }));
 
 test("inserts, lists and eventual reads take one store request", () =>
-  simulate(async ({ kv, remote, cost, pass }) => {
+  withKv(async ({ kv, remote, cost, sleep }) => {
     const fill = kv.atomic();
     for (let i = 0; i < 600; i++) fill.set([i], i);
     await fill.commit();
-    await pass(100);
+    await sleep(100);
     const insert = kv.atomic().check({ key: ["a"], versionstamp: null }).set(["a"], 1);
     assert.deepEqual(await cost(() => insert.commit()), [2, 1]);
     assert.deepEqual(await cost(() => Array.fromAsync(kv.list({ prefix: [] }, { limit: 500 }))), [1, 1]);
@@ -39,13 +39,13 @@ test("inserts, lists and eventual reads take one store request", () =>
     await remote.set(["a"], 3);
     assert.equal((await kv.getMany([["a"], [1]]))[0].value, 3);
     await remote.set(["a"], 4);
-    await pass(1_000);
+    await sleep(1_000);
     assert.equal(await eventual(), 4);
   }));
 
 for (const loss of ["dropReply", "dropRequest"] as const) {
   test(`merged writes and inserts apply once when their commit is undetermined (${loss})`, () =>
-    simulate(async ({ kv, cluster }) => {
+    withKv(async ({ kv, cluster }) => {
       const lose = () => cluster.faults.add({ method: "KvPrewrite", times: 4 }, fault[loss]());
       const first = kv.set(["n"], new KvU64(0n)).then(lose);
       const results = await hundred(() => kv.atomic().sum(["n"], 1n).commit());
@@ -59,7 +59,7 @@ for (const loss of ["dropReply", "dropRequest"] as const) {
 }
 
 test("an unresolvable commit is undetermined only for the writes that it contains", () =>
-  simulate(async ({ client }) => {
+  withKv(async ({ client }) => {
     let state = "unknown";
     const transaction: Client["transaction"] = async (body, options) => {
       await client.transaction(body, options);
@@ -76,14 +76,14 @@ test("an unresolvable commit is undetermined only for the writes that it contain
   }));
 
 test("closing the client commits queued writes and rejects new ones", () =>
-  simulate(async ({ kv, client, remote }) => {
+  withKv(async ({ kv, client, remote }) => {
     const writes = hundred(() => kv.atomic().sum(["n"], 1n).commit());
     await Promise.all([writes, client.close(), assert.rejects(kv.delete(["n"]), { kind: "closed" })]);
     assert.deepEqual((await remote.get(["n"])).value, new KvU64(100n));
   }));
 
 test("a limited list skips expired entries in both directions", () =>
-  simulate(async ({ kv }) => {
+  withKv(async ({ kv }) => {
     for (let i = 0; i < 9; i++) await kv.set([i], i, i % 4 === 0 ? {} : { expireIn: 0 });
     const list = (reverse: boolean) =>
       Array.fromAsync(kv.list({ prefix: [] }, { limit: 2, reverse }), ({ value }) => value);

@@ -12,7 +12,7 @@ import { openKv } from "../../../src/kv/mod.ts";
 import { decodeV8 } from "../../../src/kv/v8_read.ts";
 import { encodeV8 } from "../../../src/kv/v8_write.ts";
 import { Playground } from "../../../src/playground/mod.ts";
-import { simulate } from "./scene.ts";
+import { withKv } from "./fixture.ts";
 
 const AES = { name: "AES-GCM", length: 128 };
 
@@ -76,7 +76,7 @@ test("typed arrays written by Node and errors written by earlier releases are re
 });
 
 test("a write is unaffected by later changes to its arguments", () =>
-  simulate(async ({ kv }) => {
+  withKv(async ({ kv }) => {
     const bytes = Buffer.from([1]);
     const operation = kv.atomic().set([bytes], bytes);
     const commit = operation.commit();
@@ -87,7 +87,7 @@ test("a write is unaffected by later changes to its arguments", () =>
   }));
 
 test("current and whole-key cursors resume at the same entry, even if keys repeat the prefix", () =>
-  simulate(async ({ kv }) => {
+  withKv(async ({ kv }) => {
     const keys = [["a"], ["a", new Uint8Array(6).fill(251)], ["a", "a"], ["a", "a", "z"], ["a", "b"], [
       "a",
       "z",

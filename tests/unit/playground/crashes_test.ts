@@ -9,7 +9,7 @@ import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import type { PlaygroundOptions, StoreCrash } from "../../../src/playground/mod.ts";
 import { ManualClock, Playground } from "../../../src/playground/mod.ts";
 import { bytes, contextFor, leaderAddress, openStream, unary } from "../../helpers/gen_client.ts";
-import { at, faults, Op, TxnBench } from "./mvcc/txn_bench.ts";
+import { at, errorsOf, MvccFixture, Op } from "./mvcc/fixture.ts";
 
 const { method } = Tikv;
 
@@ -232,14 +232,14 @@ for (const { rpc, isExact, requestAt } of MAX_TS_REQUESTS) {
 }
 
 test("requests that do not advance max_ts accept any timestamp", async () => {
-  await using bench = await TxnBench.start({ maxTsAction: "panic" });
+  await using db = await MvccFixture.start({ maxTsAction: "panic" });
   const future = at(1_000_000_000);
-  const stale = await bench.call(method.kvGet, "k", { key: bytes("k"), version: future }, {
+  const stale = await db.call(method.kvGet, "k", { key: bytes("k"), version: future }, {
     staleRead: true,
   });
   assert.equal(stale.notFound, true);
-  assert.equal(faults(await bench.prewrite({ k: "1" }, future)), "ok");
-  assert.deepEqual(bench.cluster.crashes, []);
+  assert.equal(errorsOf(await db.prewrite({ k: "1" }, future)), "ok");
+  assert.deepEqual(db.cluster.crashes, []);
 });
 
 test("a store skips the max_ts check while PD is down", async () => {
@@ -255,68 +255,68 @@ test('maxTsAction "error" rejects a future timestamp, and "log" accepts it', asy
   for (
     const [maxTsAction, message] of [["error", /^invalid max_ts update: \d+ exceeds/], ["log", /^$/]] as const
   ) {
-    await using bench = await TxnBench.start({ maxTsAction });
-    const got = await bench.call(method.kvGet, "k", { key: bytes("k"), version });
+    await using db = await MvccFixture.start({ maxTsAction });
+    const got = await db.call(method.kvGet, "k", { key: bytes("k"), version });
     assert.match(got.regionError?.message ?? "", message);
-    assert.deepEqual(bench.cluster.crashes, []);
+    assert.deepEqual(db.cluster.crashes, []);
   }
 });
 
 test("rolling back a lock of a transaction already committed on the key crashes the store", async () => {
-  await using bench = await TxnBench.start();
-  await bench.prewrite({ k: "1" }, at(1));
-  await bench.commit(["k"], at(1), at(2));
+  await using db = await MvccFixture.start();
+  await db.prewrite({ k: "1" }, at(1));
+  await db.commit(["k"], at(1), at(2));
   // A delayed request, or another client with the same startTs.
-  assert.equal(faults(await bench.lock(["k"], at(1), at(3))), "ok");
+  assert.equal(errorsOf(await db.lock(["k"], at(1), at(3))), "ok");
   const rollback = {
-    context: contextFor(bench.cluster.regionOf("k")),
+    context: contextFor(db.cluster.regionOf("k")),
     keys: [bytes("k")],
     startVersion: at(1),
   };
-  assert.equal(await responds(bench.cluster, ["kvBatchRollback", rollback]), false);
-  assert.match(bench.cluster.crashes[0]?.reason ?? "", /^txn record found but not expected/);
+  assert.equal(await responds(db.cluster, ["kvBatchRollback", rollback]), false);
+  assert.match(db.cluster.crashes[0]?.reason ?? "", /^txn record found but not expected/);
 });
 
 test("after a rollback with startTs 0, a locking read of the key crashes the store", async () => {
-  await using bench = await TxnBench.start();
-  const context = contextFor(bench.cluster.regionOf("k"));
+  await using db = await MvccFixture.start();
+  const context = contextFor(db.cluster.regionOf("k"));
   const keys = [bytes("k")];
-  assert.equal(await responds(bench.cluster, ["kvBatchRollback", { context, keys }]), true);
+  assert.equal(await responds(db.cluster, ["kvBatchRollback", { context, keys }]), true);
   const lock = {
     mutations: [{ op: Op.PessimisticLock, key: bytes("k") }],
     startVersion: at(1),
     forUpdateTs: at(1),
     returnValues: true,
   };
-  assert.equal(await responds(bench.cluster, ["kvPessimisticLock", lock]), false);
-  assert.equal(bench.cluster.crashes[0]?.reason, "assertion failed: self.0 > 0");
+  assert.equal(await responds(db.cluster, ["kvPessimisticLock", lock]), false);
+  assert.equal(db.cluster.crashes[0]?.reason, "assertion failed: self.0 > 0");
 });
 
 test("KvBufferBatchGet on a pessimistic lock crashes the store", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(1), at(1));
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(1), at(1));
   const request = { keys: [bytes("k")], version: at(1) };
-  assert.equal(await responds(bench.cluster, ["kvBufferBatchGet", request]), false);
-  assert.match(bench.cluster.crashes[0]?.reason ?? "", /pipelined-dml only supports optimistic/);
+  assert.equal(await responds(db.cluster, ["kvBufferBatchGet", request]), false);
+  assert.match(db.cluster.crashes[0]?.reason ?? "", /pipelined-dml only supports optimistic/);
 });
 
 test("a flashback whose commitTs precedes the latest commit crashes the store", async () => {
-  await using bench = await TxnBench.start();
-  await bench.put({ a: "1", k: "1" }, at(1), at(10));
+  await using db = await MvccFixture.start();
+  await db.put({ a: "1", k: "1" }, at(1), at(10));
   const flashback = { startKey: bytes("a"), endKey: bytes("z"), startTs: at(3), version: at(2) };
-  await bench.call(method.kvPrepareFlashbackToVersion, "k", flashback);
+  await db.call(method.kvPrepareFlashbackToVersion, "k", flashback);
   const finish = { ...flashback, commitTs: at(4) };
-  assert.equal(await responds(bench.cluster, ["kvFlashbackToVersion", finish]), false);
-  assert.match(bench.cluster.crashes[0]?.reason ?? "", /latest_commit_ts <= flashback_commit_ts/);
+  assert.equal(await responds(db.cluster, ["kvFlashbackToVersion", finish]), false);
+  assert.match(db.cluster.crashes[0]?.reason ?? "", /latest_commit_ts <= flashback_commit_ts/);
 });
 
 test("an async commit prewrite with a duplicate key deadlocks and never responds", async () => {
-  await using bench = await TxnBench.start();
+  await using db = await MvccFixture.start();
   const twice = { op: Op.Put, key: bytes("k"), value: bytes("1") };
   let isSettled = false;
-  const call = bench.prewrite({}, at(1), { mutations: [twice, twice], useAsyncCommit: true });
+  const call = db.prewrite({}, at(1), { mutations: [twice, twice], useAsyncCommit: true });
   call.finally(() => isSettled = true).catch(() => {});
-  await bench.clock.advance(3_600_000);
-  assert.deepEqual([isSettled, await bench.locks()], [false, []]);
-  assert.equal(faults(await bench.prewrite({}, at(2), { mutations: [twice, twice] })), "ok");
+  await db.clock.advance(3_600_000);
+  assert.deepEqual([isSettled, await db.locks()], [false, []]);
+  assert.equal(errorsOf(await db.prewrite({}, at(2), { mutations: [twice, twice] })), "ok");
 });

@@ -13,7 +13,7 @@ import { bytes, openStream, text, unary } from "../../helpers/gen_client.ts";
 
 const { method } = PD;
 
-interface Caller extends AsyncDisposable {
+interface Fixture extends AsyncDisposable {
   readonly cluster: Playground;
   readonly clock: ManualClock;
   /** Calls a member with the correct cluster ID in the header. */
@@ -24,7 +24,7 @@ interface Caller extends AsyncDisposable {
   ): Promise<MessageShape<O>>;
 }
 
-async function start(options: PlaygroundOptions = {}): Promise<Caller> {
+async function start(options: PlaygroundOptions = {}): Promise<Fixture> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ stores: 3, pdMembers: 3, dataMode: "raw", clock, ...options });
   const { transport } = cluster.connectOptions();
@@ -43,91 +43,91 @@ async function start(options: PlaygroundOptions = {}): Promise<Caller> {
 }
 
 test("[PD-006] GetMembers needs no cluster ID and returns the same members and leader everywhere", async () => {
-  await using caller = await start();
-  await caller.cluster.movePdLeader("pd-2");
+  await using pd = await start();
+  await pd.cluster.movePdLeader("pd-2");
   for (const member of ["pd-1", "pd-2", "pd-3"]) {
-    const reply = await caller.call(method.getMembers, { header: undefined }, { member });
+    const reply = await pd.call(method.getMembers, { header: undefined }, { member });
     assert.deepEqual(reply.members.map(({ clientUrls }) => clientUrls[0]), [
       "http://pd-1.playground:2379",
       "http://pd-2.playground:2379",
       "http://pd-3.playground:2379",
     ]);
     assert.equal(reply.leader?.name, "pd-2");
-    assert.equal(reply.header?.clusterId, caller.cluster.clusterId);
+    assert.equal(reply.header?.clusterId, pd.cluster.clusterId);
   }
 });
 
 test("[PD-007] a wrong or missing cluster ID is rejected with PD's error", async () => {
-  await using caller = await start();
+  await using pd = await start();
   for (const header of [{ clusterId: 5n }, undefined]) {
-    await assert.rejects(caller.call(method.getRegion, { header }), {
+    await assert.rejects(pd.call(method.getRegion, { header }), {
       code: 9,
       message: new RegExp(
-        `mismatch cluster id, need ${caller.cluster.clusterId} but got ${header?.clusterId ?? 0n}`,
+        `mismatch cluster id, need ${pd.cluster.clusterId} but got ${header?.clusterId ?? 0n}`,
       ),
     });
   }
 });
 
 test("[PD-012] a follower rejects requests unless follower handling or forwarding is requested", async () => {
-  await using caller = await start();
+  await using pd = await start();
   const at = { member: "pd-2" };
-  await assert.rejects(caller.call(method.getRegion, {}, at), {
+  await assert.rejects(pd.call(method.getRegion, {}, at), {
     code: 14,
     message: /not leader and follower/,
   });
-  await assert.rejects(caller.call(method.getStore, { storeId: 1n }, at), {
+  await assert.rejects(pd.call(method.getStore, { storeId: 1n }, at), {
     code: 14,
     message: /not leader$/,
   });
-  const allowed = await caller.call(method.getRegion, {}, {
+  const allowed = await pd.call(method.getRegion, {}, {
     ...at,
     metadata: { "pd-allow-follower-handle": "" },
   });
-  assert.equal(allowed.region?.id, caller.cluster.regionOf("").id);
+  assert.equal(allowed.region?.id, pd.cluster.regionOf("").id);
   const metadata = { "pd-forwarded-host": "http://pd-1.playground:2379" };
-  assert.equal((await caller.call(method.getStore, { storeId: 1n }, { ...at, metadata })).store?.id, 1n);
+  assert.equal((await pd.call(method.getStore, { storeId: 1n }, { ...at, metadata })).store?.id, 1n);
 });
 
 test("stopping the PD leader elects another member, until none is left", async () => {
-  await using caller = await start();
-  await caller.cluster.stopPd("pd-1");
-  assert.equal(caller.cluster.pdLeader, "pd-2");
-  await assert.rejects(caller.call(method.getMembers, {}, { member: "pd-1" }), { origin: "transport" });
-  await caller.cluster.stopPd("pd-2");
-  await caller.cluster.stopPd("pd-3");
-  assert.equal(caller.cluster.pdLeader, undefined);
-  await caller.cluster.startPd("pd-2");
-  assert.equal((await caller.call(method.getMembers)).leader?.name, "pd-2");
+  await using pd = await start();
+  await pd.cluster.stopPd("pd-1");
+  assert.equal(pd.cluster.pdLeader, "pd-2");
+  await assert.rejects(pd.call(method.getMembers, {}, { member: "pd-1" }), { origin: "transport" });
+  await pd.cluster.stopPd("pd-2");
+  await pd.cluster.stopPd("pd-3");
+  assert.equal(pd.cluster.pdLeader, undefined);
+  await pd.cluster.startPd("pd-2");
+  assert.equal((await pd.call(method.getMembers)).leader?.name, "pd-2");
 });
 
 test("[PD-050] GetRegion, GetPrevRegion and GetRegionByID find regions", async () => {
-  await using caller = await start({ splitKeys: ["b", "d"] });
-  const at = await caller.call(method.getRegion, { regionKey: bytes("c") });
+  await using pd = await start({ splitKeys: ["b", "d"] });
+  const at = await pd.call(method.getRegion, { regionKey: bytes("c") });
   assert.deepEqual([text(at.region?.startKey ?? bytes("")), text(at.region?.endKey ?? bytes(""))], [
     "b",
     "d",
   ]);
-  assert.equal(at.leader?.storeId, caller.cluster.regionOf("c").leader?.storeId);
-  const before = await caller.call(method.getPrevRegion, { regionKey: bytes("c") });
-  assert.equal(before.region?.id, caller.cluster.regionOf("a").id);
-  assert.equal((await caller.call(method.getPrevRegion, { regionKey: bytes("a") })).region, undefined);
-  const byId = await caller.call(method.getRegionByID, { regionId: at.region?.id ?? 0n });
+  assert.equal(at.leader?.storeId, pd.cluster.regionOf("c").leader?.storeId);
+  const before = await pd.call(method.getPrevRegion, { regionKey: bytes("c") });
+  assert.equal(before.region?.id, pd.cluster.regionOf("a").id);
+  assert.equal((await pd.call(method.getPrevRegion, { regionKey: bytes("a") })).region, undefined);
+  const byId = await pd.call(method.getRegionByID, { regionId: at.region?.id ?? 0n });
   assert.deepEqual(byId.region, at.region);
-  const missing = await caller.call(method.getRegionByID, { regionId: 999n });
+  const missing = await pd.call(method.getRegionByID, { regionId: 999n });
   assert.deepEqual([missing.region, missing.header?.error], [undefined, undefined]);
 });
 
 test("[PD-052] [PD-053] ScanRegions and BatchScanRegions honor ranges and limits, and return each region once", async () => {
-  await using caller = await start({ splitKeys: ["b", "d", "f"] });
+  await using pd = await start({ splitKeys: ["b", "d", "f"] });
   const names = (list: readonly { region?: { startKey: Uint8Array } | undefined }[]) =>
     list.map(({ region }) => text(region?.startKey ?? bytes("?")));
-  const scan = await caller.call(method.scanRegions, { startKey: bytes("c"), endKey: bytes("f"), limit: 9 });
+  const scan = await pd.call(method.scanRegions, { startKey: bytes("c"), endKey: bytes("f"), limit: 9 });
   assert.deepEqual(names(scan.regions), ["b", "d"]);
   assert.equal(scan.leaders.length, 2);
   const batch = async (ranges: readonly (readonly [string, string])[], limit = 0) => {
     const list = ranges.map(([startKey, endKey]) => ({ startKey: bytes(startKey), endKey: bytes(endKey) }));
-    return names((await caller.call(method.batchScanRegions, { ranges: list, limit })).regions);
+    return names((await pd.call(method.batchScanRegions, { ranges: list, limit })).regions);
   };
   assert.deepEqual(await batch([["a", "b"], ["e", "f"]]), ["", "d"]);
   assert.deepEqual(await batch([["b", "c"], ["c", "cc"], ["cd", ""]]), ["b", "d", "f"]);
@@ -135,11 +135,11 @@ test("[PD-052] [PD-053] ScanRegions and BatchScanRegions honor ranges and limits
 });
 
 test("[PD-051] QueryRegion maps keys to region IDs by position and omits unknown IDs", async () => {
-  await using caller = await start({ splitKeys: ["b"] });
-  const { transport } = caller.cluster.connectOptions();
+  await using pd = await start({ splitKeys: ["b"] });
+  const { transport } = pd.cluster.connectOptions();
   const stream = openStream(transport, "pd-1.playground:2379", method.queryRegion);
-  const [left, right] = caller.cluster.regions().map(({ id }) => id);
-  const header = { clusterId: caller.cluster.clusterId };
+  const [left, right] = pd.cluster.regions().map(({ id }) => id);
+  const header = { clusterId: pd.cluster.clusterId };
   stream.send({ header, keys: ["c", "a"].map(bytes), prevKeys: ["c", "a"].map(bytes), ids: [999n, 0n] });
   const [reply] = await stream.until(1);
   assert.deepEqual(reply?.keyIdMap, [right, left]);
@@ -150,108 +150,108 @@ test("[PD-051] QueryRegion maps keys to region IDs by position and omits unknown
 });
 
 test("PD keeps reporting the last leader of a leaderless region", async () => {
-  await using caller = await start();
-  await caller.cluster.moveLeader("k", 3n);
-  await caller.cluster.dropLeader("k");
-  const { leader } = await caller.call(method.getRegion, { regionKey: bytes("k") });
+  await using pd = await start();
+  await pd.cluster.moveLeader("k", 3n);
+  await pd.cluster.dropLeader("k");
+  const { leader } = await pd.call(method.getRegion, { regionKey: bytes("k") });
   assert.equal(leader?.storeId, 3n);
 });
 
 test("freezePdRegions() makes PD return stale regions", async () => {
-  await using caller = await start();
-  caller.cluster.freezePdRegions(true);
-  await caller.cluster.split("m");
-  const seen = async () => (await caller.call(method.getRegion, { regionKey: bytes("x") })).region?.startKey;
+  await using pd = await start();
+  pd.cluster.freezePdRegions(true);
+  await pd.cluster.split("m");
+  const seen = async () => (await pd.call(method.getRegion, { regionKey: bytes("x") })).region?.startKey;
   assert.deepEqual(await seen(), bytes(""));
-  caller.cluster.freezePdRegions(false);
+  pd.cluster.freezePdRegions(false);
   assert.deepEqual(await seen(), bytes("m"));
 });
 
 test("[PD-057] SplitRegions returns the new regions, and skips existing boundaries", async () => {
-  await using caller = await start();
-  const first = await caller.call(method.splitRegions, { splitKeys: ["b", "d"].map(bytes) });
+  await using pd = await start();
+  const first = await pd.call(method.splitRegions, { splitKeys: ["b", "d"].map(bytes) });
   assert.equal(first.finishedPercentage, 100n);
-  assert.deepEqual(first.regionsId, ["b", "d"].map((key) => caller.cluster.regionOf(key).id));
-  const again = await caller.call(method.splitAndScatterRegions, { splitKeys: ["b", "x"].map(bytes) });
-  assert.deepEqual(again.regionsId, ["x"].map((key) => caller.cluster.regionOf(key).id));
+  assert.deepEqual(first.regionsId, ["b", "d"].map((key) => pd.cluster.regionOf(key).id));
+  const again = await pd.call(method.splitAndScatterRegions, { splitKeys: ["b", "x"].map(bytes) });
+  assert.deepEqual(again.regionsId, ["x"].map((key) => pd.cluster.regionOf(key).id));
   assert.deepEqual([again.splitFinishedPercentage, again.scatterFinishedPercentage], [50n, 100n]);
 });
 
 test("[PD-056] [PD-058] ScatterRegion moves leaders, records an operator and lists failed regions", async () => {
-  await using caller = await start({ splitKeys: ["b", "d"] });
-  const ids = caller.cluster.regions().map(({ id }) => id);
+  await using pd = await start({ splitKeys: ["b", "d"] });
+  const ids = pd.cluster.regions().map(({ id }) => id);
   const [id = 0n] = ids;
-  const before = await caller.call(method.getOperator, { regionId: id });
+  const before = await pd.call(method.getOperator, { regionId: id });
   assert.equal(before.header?.error?.type, ErrorType.REGION_NOT_FOUND);
-  const reply = await caller.call(method.scatterRegion, { regionsId: [...ids, 999n] });
+  const reply = await pd.call(method.scatterRegion, { regionsId: [...ids, 999n] });
   assert.deepEqual([reply.finishedPercentage, reply.failedRegionsId], [75n, [999n]]);
-  assert.equal(text((await caller.call(method.getOperator, { regionId: id })).desc), "scatter-region");
-  const leaders = caller.cluster.regions().map(({ leader }) => leader?.storeId);
+  assert.equal(text((await pd.call(method.getOperator, { regionId: id })).desc), "scatter-region");
+  const leaders = pd.cluster.regions().map(({ leader }) => leader?.storeId);
   assert.equal(new Set(leaders).size, 3);
 });
 
 test("[PD-055] stores are listed with address and state, tombstones optionally; an unknown ID is an error", async () => {
-  await using caller = await start();
-  await caller.cluster.removeStore(2n);
-  const removed = await caller.call(method.getStore, { storeId: 2n });
+  await using pd = await start();
+  await pd.cluster.removeStore(2n);
+  const removed = await pd.call(method.getStore, { storeId: 2n });
   assert.equal(removed.store?.state, StoreState.Tombstone);
   const all = async (excludeTombstoneStores: boolean) =>
-    (await caller.call(method.getAllStores, { excludeTombstoneStores })).stores.map(({ id }) => id);
+    (await pd.call(method.getAllStores, { excludeTombstoneStores })).stores.map(({ id }) => id);
   assert.deepEqual(await all(true), [1n, 3n]);
   assert.deepEqual(await all(false), [1n, 2n, 3n]);
-  const unknown = await caller.call(method.getStore, { storeId: 77n });
+  const unknown = await pd.call(method.getStore, { storeId: 77n });
   assert.equal(unknown.header?.error?.message, "invalid store ID 77, not found");
-  const { store } = await caller.call(method.getStore, { storeId: 1n });
+  const { store } = await pd.call(method.getStore, { storeId: 1n });
   assert.equal(store?.address, "store-1.playground:20160");
 });
 
 test("[PD-032] Tso returns the last timestamp of a batch and advances physical time on logical overflow", async () => {
-  await using caller = await start();
-  const { transport } = caller.cluster.connectOptions();
+  await using pd = await start();
+  const { transport } = pd.cluster.connectOptions();
   const stream = openStream(transport, "pd-1.playground:2379", method.tso);
   const allocate = async (count: number) => {
     const known = stream.replies.length;
-    stream.send({ header: { clusterId: caller.cluster.clusterId }, count });
+    stream.send({ header: { clusterId: pd.cluster.clusterId }, count });
     const reply = (await stream.until(known + 1))[known];
     assert.equal(reply?.count, count);
     return [reply?.timestamp?.physical ?? 0n, reply?.timestamp?.logical ?? 0n] as const;
   };
-  const now = BigInt(caller.clock.wallNow());
+  const now = BigInt(pd.clock.wallNow());
   assert.deepEqual(await allocate(3), [now, 3n]);
   assert.deepEqual(await allocate(1), [now, 4n]);
   assert.deepEqual(await allocate(200_000), [now, 200_004n]);
   assert.deepEqual(await allocate(100_000), [now + 1n, 100_000n]);
-  await caller.clock.advance(5);
+  await pd.clock.advance(5);
   assert.deepEqual(await allocate(1), [now + 5n, 1n]);
-  caller.cluster.jumpTso(1_000);
+  pd.cluster.jumpTso(1_000);
   assert.deepEqual(await allocate(1), [now + 1_005n, 1n]);
-  caller.cluster.jumpTso(-2_000);
+  pd.cluster.jumpTso(-2_000);
   assert.equal((await allocate(1))[0] < now, true);
 });
 
 test("[PD-034] [TST-008] a stalled TSO responds late and in order", async () => {
-  await using caller = await start();
-  const { transport } = caller.cluster.connectOptions();
+  await using pd = await start();
+  const { transport } = pd.cluster.connectOptions();
   const stream = openStream(transport, "pd-1.playground:2379", method.tso);
-  caller.cluster.stallTso(100);
-  const header = { clusterId: caller.cluster.clusterId };
+  pd.cluster.stallTso(100);
+  const header = { clusterId: pd.cluster.clusterId };
   stream.send({ header, count: 1 });
   stream.send({ header, count: 2 });
-  await caller.clock.advance(99);
+  await pd.clock.advance(99);
   assert.equal(stream.replies.length, 0);
-  await caller.clock.advance(1);
+  await pd.clock.advance(1);
   stream.send({ header, count: 3 });
   assert.deepEqual((await stream.until(3)).map(({ count }) => count), [1, 2, 3]);
 });
 
 test('[PD-035] a former leader closes its TSO stream with a "not leader" error', async () => {
-  await using caller = await start();
-  const { transport } = caller.cluster.connectOptions();
-  const header = { clusterId: caller.cluster.clusterId };
+  await using pd = await start();
+  const { transport } = pd.cluster.connectOptions();
+  const header = { clusterId: pd.cluster.clusterId };
   const stream = openStream(transport, "pd-1.playground:2379", method.tso);
   stream.send({ header, count: 1 });
   await stream.until(1);
-  await caller.cluster.movePdLeader();
+  await pd.cluster.movePdLeader();
   stream.send({ header, count: 1 });
   const status = await stream.closed;
   assert.equal(status.code, 2);
@@ -263,15 +263,15 @@ test('[PD-035] a former leader closes its TSO stream with a "not leader" error',
 });
 
 test('[PD-035] forwarding to a former PD leader fails with a "not leader" error', async () => {
-  await using caller = await start();
-  const { transport } = caller.cluster.connectOptions();
-  const header = { clusterId: caller.cluster.clusterId };
+  await using pd = await start();
+  const { transport } = pd.cluster.connectOptions();
+  const header = { clusterId: pd.cluster.clusterId };
   const metadata = { "pd-forwarded-host": "http://pd-1.playground:2379" };
   const at = { member: "pd-3", metadata };
   const stream = openStream(transport, "pd-3.playground:2379", method.tso, metadata);
   stream.send({ header, count: 1 });
   await stream.until(1);
-  await caller.cluster.movePdLeader("pd-2");
+  await pd.cluster.movePdLeader("pd-2");
   // The target was the leader when the stream opened.
   stream.send({ header, count: 1 });
   const ended = await stream.closed;
@@ -280,84 +280,84 @@ test('[PD-035] forwarding to a former PD leader fails with a "not leader" error'
 
   const message =
     /^.*forwarded host "http:\/\/pd-1\.playground:2379" is not a client URL .*is not leader of cluster/;
-  await assert.rejects(caller.call(method.getStore, { storeId: 1n }, at), { code: 3, message });
+  await assert.rejects(pd.call(method.getStore, { storeId: 1n }, at), { code: 3, message });
   const next = openStream(transport, "pd-3.playground:2379", method.tso, metadata);
   next.send({ header, count: 1 });
   const status = await next.closed;
   assert.equal(status.code, 3);
   assert.match(status.message, message);
   // GetMembers is served locally, without forwarding.
-  assert.equal((await caller.call(method.getMembers, {}, at)).leader?.name, "pd-2");
+  assert.equal((await pd.call(method.getMembers, {}, at)).leader?.name, "pd-2");
 });
 
 test("[PD-035] a TSO service without a primary closes the stream with NOT_FOUND", async () => {
-  await using caller = await start();
-  const { transport } = caller.cluster.connectOptions();
-  caller.cluster.faults.add({ method: "Tso", times: 1 }, fault.noTsoPrimary());
+  await using pd = await start();
+  const { transport } = pd.cluster.connectOptions();
+  pd.cluster.faults.add({ method: "Tso", times: 1 }, fault.noTsoPrimary());
   const stream = openStream(transport, "pd-1.playground:2379", method.tso);
-  stream.send({ header: { clusterId: caller.cluster.clusterId }, count: 1 });
+  stream.send({ header: { clusterId: pd.cluster.clusterId }, count: 1 });
   const status = await stream.closed;
   assert.deepEqual([status.code, status.message], [5, "not found tso address"]);
 });
 
 test("movePdLeader() with an election leaves PD without a leader for that time", async () => {
-  await using caller = await start();
-  const moved = caller.cluster.movePdLeader("pd-3", { electionMs: 200 });
-  assert.equal((await caller.call(method.getMembers, {}, { member: "pd-1" })).leader, undefined);
-  await caller.clock.advance(200);
+  await using pd = await start();
+  const moved = pd.cluster.movePdLeader("pd-3", { electionMs: 200 });
+  assert.equal((await pd.call(method.getMembers, {}, { member: "pd-1" })).leader, undefined);
+  await pd.clock.advance(200);
   await moved;
-  assert.equal(caller.cluster.pdLeader, "pd-3");
+  assert.equal(pd.cluster.pdLeader, "pd-3");
 });
 
 test("[PD-079] [TXN-009] [ORA-010] the external timestamp is monotonic and cannot exceed the current TSO", async () => {
-  await using caller = await start();
+  await using pd = await start();
   const set = async (timestamp: bigint) =>
-    (await caller.call(method.setExternalTimestamp, { timestamp })).header?.error;
+    (await pd.call(method.setExternalTimestamp, { timestamp })).header?.error;
   assert.equal(await set(100n), undefined);
   assert.equal((await set(99n))?.type, ErrorType.INVALID_VALUE);
   assert.equal((await set(1n << 62n))?.type, ErrorType.INVALID_VALUE);
-  assert.equal((await caller.call(method.getExternalTimestamp)).timestamp, 100n);
+  assert.equal((await pd.call(method.getExternalTimestamp)).timestamp, 100n);
 });
 
 test("[KS-013] [PD-075] keyspaces load by name, unknown names are ENTRY_NOT_FOUND, and state transitions follow PD", async () => {
-  await using caller = await start({ apiVersion: "v2", keyspaces: ["orders"] });
+  await using pd = await start({ apiVersion: "v2", keyspaces: ["orders"] });
   const keyspaces = KeyspaceService.method;
-  const load = async (name: string) => await caller.call(keyspaces.loadKeyspace, { name });
+  const load = async (name: string) => await pd.call(keyspaces.loadKeyspace, { name });
   assert.deepEqual((await load("DEFAULT")).keyspace?.keyspace, { case: "id", value: 0 });
   assert.deepEqual((await load("orders")).keyspace?.keyspace, { case: "id", value: 1 });
   assert.equal((await load("nope")).header?.error?.type, ErrorType.ENTRY_NOT_FOUND);
   const set = async (id: number, state: KeyspaceState) => {
     const request = { keyspace: { case: "id", value: id }, state };
-    return (await caller.call(keyspaces.updateKeyspaceState, request)).header?.error?.message;
+    return (await pd.call(keyspaces.updateKeyspaceState, request)).header?.error?.message;
   };
   assert.equal(await set(1, KeyspaceState.ARCHIVED), "keyspace 1 cannot go to state 2");
   assert.equal(await set(1, KeyspaceState.DISABLED), undefined);
   assert.equal(await set(1, KeyspaceState.ARCHIVED), undefined);
   assert.match(await set(0, KeyspaceState.DISABLED) ?? "", /protected/);
-  const list = await caller.call(keyspaces.getAllKeyspaces, { startKeyspace: { case: "startId", value: 1 } });
+  const list = await pd.call(keyspaces.getAllKeyspaces, { startKeyspace: { case: "startId", value: 1 } });
   assert.deepEqual(list.keyspaces.map(({ name }) => name), ["orders"]);
 });
 
 test("[KS-005] a keyspace has dedicated regions with encoded boundaries", async () => {
-  await using caller = await start({ apiVersion: "v2", keyspaces: ["orders"] });
-  const { region } = await caller.call(method.getRegion, {
-    regionKey: caller.cluster.encodeKey("k", { keyspace: "orders" }),
+  await using pd = await start({ apiVersion: "v2", keyspaces: ["orders"] });
+  const { region } = await pd.call(method.getRegion, {
+    regionKey: pd.cluster.encodeKey("k", { keyspace: "orders" }),
   });
   const encoded = (first: number, id: number) => Uint8Array.from([first, 0, 0, id, 0, 0, 0, 0, 0xfb]);
   assert.deepEqual([region?.startKey, region?.endKey], [encoded(0x72, 1), encoded(0x72, 2)]);
 });
 
 test("AllocID returns unique IDs from the sequence that regions use", async () => {
-  await using caller = await start();
-  const first = await caller.call(method.allocID, { count: 3 });
-  const second = await caller.call(method.allocID, { count: 1 });
+  await using pd = await start();
+  const first = await pd.call(method.allocID, { count: 3 });
+  const second = await pd.call(method.allocID, { count: 1 });
   assert.equal(second.id, first.id + 1n);
-  assert.equal(caller.cluster.regions().some(({ id }) => id >= first.id - 2n), false);
+  assert.equal(pd.cluster.regions().some(({ id }) => id >= first.id - 2n), false);
 });
 
 test("an unknown method returns UNIMPLEMENTED with its name", async () => {
-  await using caller = await start();
-  await assert.rejects(caller.call(method.putStore), {
+  await using pd = await start();
+  await assert.rejects(pd.call(method.putStore), {
     code: 12,
     message: /unknown method PutStore for service pdpb.PD/,
   });

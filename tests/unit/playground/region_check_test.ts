@@ -8,7 +8,7 @@ import type { Context, RawGetResponse } from "../../../gen/kvrpcpb_pb.ts";
 import { PeerSchema, RegionEpochSchema } from "../../../gen/metapb_pb.ts";
 import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { create } from "@bufbuild/protobuf";
-import { ManualClock, Playground } from "../../../src/playground/mod.ts";
+import { ManualClock, Playground, type Region } from "../../../src/playground/mod.ts";
 import { bytes, contextFor, leaderAddress, unary } from "../../helpers/gen_client.ts";
 
 type Changes = Omit<Partial<Context>, "$typeName">;
@@ -29,6 +29,13 @@ async function read(
   const address = at?.address ?? leaderAddress(cluster, region);
   const request = { context: contextFor(region, changes), key: bytes(at?.key ?? "k") };
   return await unary(transport, address, Tikv.method.rawGet, request);
+}
+
+/** Reads "k" with the context of a region as it was earlier. */
+function readAt(cluster: Playground, region: Region): Promise<RawGetResponse> {
+  const { transport } = cluster.connectOptions();
+  const request = { context: contextFor(region), key: bytes("k") };
+  return unary(transport, leaderAddress(cluster, region), Tikv.method.rawGet, request);
 }
 
 async function regionErrorOf(
@@ -107,14 +114,7 @@ test("a stale epoch returns EpochNotMatch with the region and those split from i
     const before = cluster.regionOf("k");
     await cluster.split("b");
     await cluster.split("d");
-    const { transport } = cluster.connectOptions();
-    const request = { context: contextFor(before), key: bytes("k") };
-    const { regionError } = await unary(
-      transport,
-      leaderAddress(cluster, before),
-      Tikv.method.rawGet,
-      request,
-    );
+    const { regionError } = await readAt(cluster, before);
     const current = regionError?.epochNotMatch?.currentRegions ?? [];
     assert.deepEqual(current.map(({ id }) => id), [
       before.id,
@@ -133,14 +133,7 @@ test("EpochNotMatch includes regions from transitive splits", () =>
     const before = cluster.regionOf("k");
     await cluster.split("f");
     await cluster.split("c");
-    const { transport } = cluster.connectOptions();
-    const request = { context: contextFor(before), key: bytes("k") };
-    const { regionError } = await unary(
-      transport,
-      leaderAddress(cluster, before),
-      Tikv.method.rawGet,
-      request,
-    );
+    const { regionError } = await readAt(cluster, before);
     const current = regionError?.epochNotMatch?.currentRegions ?? [];
     assert.deepEqual(current.map(({ startKey }) => startKey), [bytes("f"), bytes("c"), bytes("")]);
   }));
@@ -150,14 +143,7 @@ test("EpochNotMatch omits splits that precede the request's epoch", () =>
     await cluster.split("b");
     const before = cluster.regionOf("k");
     await cluster.split("d");
-    const { transport } = cluster.connectOptions();
-    const request = { context: contextFor(before), key: bytes("k") };
-    const { regionError } = await unary(
-      transport,
-      leaderAddress(cluster, before),
-      Tikv.method.rawGet,
-      request,
-    );
+    const { regionError } = await readAt(cluster, before);
     const current = regionError?.epochNotMatch?.currentRegions ?? [];
     assert.deepEqual(current.map(({ startKey }) => startKey), [bytes("d"), bytes("b")]);
   }));

@@ -9,7 +9,7 @@ import { PeerSchema } from "../../../gen/metapb_pb.ts";
 import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { type Peer, Playground } from "../../../src/playground/mod.ts";
 import { bytes, contextFor, openStream, text, unary } from "../../helpers/gen_client.ts";
-import { at, faultName, TxnBench } from "./mvcc/txn_bench.ts";
+import { at, errorName, MvccFixture } from "./mvcc/fixture.ts";
 
 const { method } = Tikv;
 const LATEST = 0xffff_ffff_ffff_ffffn;
@@ -17,17 +17,17 @@ const LATEST = 0xffff_ffff_ffff_ffffn;
 type Fields = Omit<Partial<Context>, "$typeName">;
 
 /** A three-replica region with one value, readable at any peer. */
-class Bench {
-  readonly txn: TxnBench;
+class RaftGroup {
+  readonly txn: MvccFixture;
 
-  private constructor(txn: TxnBench) {
+  private constructor(txn: MvccFixture) {
     this.txn = txn;
   }
 
-  static async start(): Promise<Bench> {
-    const txn = await TxnBench.start();
+  static async start(): Promise<RaftGroup> {
+    const txn = await MvccFixture.start();
     await txn.put({ k: "1" }, at(10), at(11));
-    return new Bench(txn);
+    return new RaftGroup(txn);
   }
 
   get followers(): readonly Peer[] {
@@ -92,13 +92,13 @@ test("a TiFlash store has only learners and rejects TiKV requests", async () => 
 
   const { transport } = cluster.connectOptions();
   const address = cluster.stores().find((store) => store.id === id)?.address ?? "";
-  const refused = { code: 12, origin: "peer" };
+  const rejected = { code: 12, origin: "peer" };
   const own = create(PeerSchema, { id: peer?.id ?? 0n, storeId: id });
   const context = contextFor(region, { replicaRead: true, peer: own });
   const read = unary(transport, address, Tikv.method.kvGet, { context, key: bytes("z"), version: 1n });
-  await assert.rejects(read, refused);
+  await assert.rejects(read, rejected);
   const range = { startKey: bytes("a"), endKey: bytes("b") };
-  await assert.rejects(unary(transport, address, Tikv.method.unsafeDestroyRange, range), refused);
+  await assert.rejects(unary(transport, address, Tikv.method.unsafeDestroyRange, range), rejected);
   const batch = openStream(transport, address, Tikv.method.batchCommands);
   batch.send({ requests: [], requestIds: [] });
   assert.equal((await batch.closed).code, 12);
@@ -107,22 +107,22 @@ test("a TiFlash store has only learners and rejects TiKV requests", async () => 
 });
 
 test("[TXN-150] a follower serves only replica reads", async () => {
-  await using bench = await Bench.start();
-  const follower = first(bench.followers);
-  const plain = await bench.get(follower, at(20));
-  assert.equal(plain.regionError?.notLeader?.leader?.id, bench.leader.id);
-  for (const version of [at(20), bench.now() + 5n, LATEST]) {
-    assert.equal(text((await bench.get(follower, version, { replicaRead: true })).value), "1");
+  await using group = await RaftGroup.start();
+  const follower = first(group.followers);
+  const plain = await group.get(follower, at(20));
+  assert.equal(plain.regionError?.notLeader?.leader?.id, group.leader.id);
+  for (const version of [at(20), group.now() + 5n, LATEST]) {
+    assert.equal(text((await group.get(follower, version, { replicaRead: true })).value), "1");
   }
 });
 
 test("[TXN-150] a lagging follower responds once it reaches the read index", async () => {
-  await using bench = await Bench.start();
-  const { clock, cluster } = bench.txn;
-  const follower = first(bench.followers);
+  await using group = await RaftGroup.start();
+  const { clock, cluster } = group.txn;
+  const follower = first(group.followers);
   cluster.lagStore(follower.storeId, 700);
   await clock.advance(1);
-  const reading = bench.get(follower, LATEST, { replicaRead: true, maxExecutionDurationMs: 5_000n });
+  const reading = group.get(follower, LATEST, { replicaRead: true, maxExecutionDurationMs: 5_000n });
   await clock.advance(690);
   assert.equal(await isSettled(reading), false);
   await clock.advance(110);
@@ -130,17 +130,17 @@ test("[TXN-150] a lagging follower responds once it reaches the read index", asy
 });
 
 test("[TXN-150] a read on a stalled follower fails at maxExecutionDurationMs, or waits without one", async () => {
-  await using bench = await Bench.start();
-  const { clock, cluster } = bench.txn;
-  const follower = first(bench.followers);
+  await using group = await RaftGroup.start();
+  const { clock, cluster } = group.txn;
+  const follower = first(group.followers);
   cluster.lagStore(follower.storeId, Infinity);
   await clock.advance(1);
-  const reading = bench.get(follower, LATEST, { replicaRead: true, maxExecutionDurationMs: 1_000n });
+  const reading = group.get(follower, LATEST, { replicaRead: true, maxExecutionDurationMs: 1_000n });
   await clock.advance(999);
   assert.equal(await isSettled(reading), false);
   await clock.advance(1);
   assert.equal((await reading).regionError?.serverIsBusy?.reason, "deadline is exceeded");
-  const unbounded = bench.get(follower, LATEST, { replicaRead: true });
+  const unbounded = group.get(follower, LATEST, { replicaRead: true });
   await clock.advance(1_000);
   cluster.lagStore(follower.storeId, 0);
   await clock.advance(100);
@@ -148,30 +148,30 @@ test("[TXN-150] a read on a stalled follower fails at maxExecutionDurationMs, or
 });
 
 test("[TXN-150] a stalled follower serves a read below its safe-ts immediately", async () => {
-  await using bench = await Bench.start();
-  const { clock, cluster } = bench.txn;
-  const follower = first(bench.followers);
-  const before = bench.now();
+  await using group = await RaftGroup.start();
+  const { clock, cluster } = group.txn;
+  const follower = first(group.followers);
+  const before = group.now();
   await clock.advance(1_000);
   cluster.lagStore(follower.storeId, Infinity);
   await clock.advance(1_000);
-  assert.equal(text((await bench.get(follower, before, { replicaRead: true })).value), "1");
+  assert.equal(text((await group.get(follower, before, { replicaRead: true })).value), "1");
 });
 
 test("[TXN-150] without a leader, a replica read fails and a stale read succeeds", async () => {
-  await using bench = await Bench.start();
-  const { cluster } = bench.txn;
-  const follower = first(bench.followers);
+  await using group = await RaftGroup.start();
+  const { cluster } = group.txn;
+  const follower = first(group.followers);
   await cluster.dropLeader("k");
-  const safeTs = await bench.storeSafeTs(follower);
+  const safeTs = await group.storeSafeTs(follower);
   assert.ok(safeTs > at(11));
-  const refused = await bench.get(follower, LATEST, { replicaRead: true });
-  assert.deepEqual([refused.regionError?.notLeader?.regionId, refused.regionError?.notLeader?.leader], [
+  const rejected = await group.get(follower, LATEST, { replicaRead: true });
+  assert.deepEqual([rejected.regionError?.notLeader?.regionId, rejected.regionError?.notLeader?.leader], [
     cluster.regionOf("k").id,
     undefined,
   ]);
-  assert.equal(text((await bench.get(follower, safeTs, { staleRead: true })).value), "1");
-  const late = await bench.get(follower, safeTs + 1n, { staleRead: true });
+  assert.equal(text((await group.get(follower, safeTs, { staleRead: true })).value), "1");
+  const late = await group.get(follower, safeTs + 1n, { staleRead: true });
   assert.equal(
     late.regionError?.dataIsNotReady?.safeTs,
     safeTs,
@@ -180,12 +180,12 @@ test("[TXN-150] without a leader, a replica read fails and a stale read succeeds
 });
 
 test("[TXN-150] a replica read waits while the leader is down and completes after an election", async () => {
-  await using bench = await Bench.start();
-  const { clock, cluster } = bench.txn;
-  const [follower, other] = bench.followers;
+  await using group = await RaftGroup.start();
+  const { clock, cluster } = group.txn;
+  const [follower, other] = group.followers;
   assert.ok(follower !== undefined && other !== undefined);
-  await cluster.stopStore(bench.leader.storeId, { electsLeaders: false });
-  const reading = bench.get(follower, LATEST, { replicaRead: true, maxExecutionDurationMs: 5_000n });
+  await cluster.stopStore(group.leader.storeId, { electsLeaders: false });
+  const reading = group.get(follower, LATEST, { replicaRead: true, maxExecutionDurationMs: 5_000n });
   await clock.advance(500);
   assert.equal(await isSettled(reading), false);
   await cluster.moveLeader("k", other.storeId);
@@ -194,109 +194,109 @@ test("[TXN-150] a replica read waits while the leader is down and completes afte
 });
 
 test("[TXN-150] a follower with a full disk rejects replica reads", async () => {
-  await using bench = await Bench.start();
-  const follower = first(bench.followers);
-  bench.txn.cluster.fillDisk(follower.storeId);
-  const refused = await bench.get(follower, LATEST, { replicaRead: true });
-  assert.deepEqual(refused.regionError?.diskFull?.storeId, [follower.storeId]);
-  assert.equal(text((await bench.get(bench.leader, LATEST)).value), "1");
+  await using group = await RaftGroup.start();
+  const follower = first(group.followers);
+  group.txn.cluster.fillDisk(follower.storeId);
+  const rejected = await group.get(follower, LATEST, { replicaRead: true });
+  assert.deepEqual(rejected.regionError?.diskFull?.storeId, [follower.storeId]);
+  assert.equal(text((await group.get(group.leader, LATEST)).value), "1");
 });
 
 test("[TXN-151] a stale read above the safe-ts returns DataIsNotReady on a follower, never on the leader", async () => {
-  await using bench = await Bench.start();
-  const follower = first(bench.followers);
-  await bench.txn.prewrite({ z: "1" }, at(15));
-  const refused = await bench.get(follower, at(20), { staleRead: true });
+  await using group = await RaftGroup.start();
+  const follower = first(group.followers);
+  await group.txn.prewrite({ z: "1" }, at(15));
+  const rejected = await group.get(follower, at(20), { staleRead: true });
   assert.deepEqual(
-    [refused.regionError?.dataIsNotReady?.safeTs, refused.regionError?.dataIsNotReady?.peerId],
+    [rejected.regionError?.dataIsNotReady?.safeTs, rejected.regionError?.dataIsNotReady?.peerId],
     [at(15) - 1n, follower.id],
   );
-  assert.equal(text((await bench.get(follower, at(14), { staleRead: true })).value), "1");
+  assert.equal(text((await group.get(follower, at(14), { staleRead: true })).value), "1");
   assert.ok(
-    (await bench.get(follower, LATEST, { staleRead: true })).regionError?.dataIsNotReady !== undefined,
+    (await group.get(follower, LATEST, { staleRead: true })).regionError?.dataIsNotReady !== undefined,
   );
   for (const version of [at(20), LATEST]) {
-    assert.equal(text((await bench.get(bench.leader, version, { staleRead: true })).value), "1");
+    assert.equal(text((await group.get(group.leader, version, { staleRead: true })).value), "1");
   }
 });
 
 test("[TXN-151] [T-56] a stale read can encounter a lock whose startTs is below the safe-ts", async () => {
-  await using bench = await Bench.start();
-  const follower = first(bench.followers);
-  const safeTs = await bench.storeSafeTs(follower);
-  await bench.txn.prewrite({ k: "2" }, at(30));
-  const { error } = await bench.get(follower, safeTs, { staleRead: true });
-  assert.equal(faultName(error), "locked");
+  await using group = await RaftGroup.start();
+  const follower = first(group.followers);
+  const safeTs = await group.storeSafeTs(follower);
+  await group.txn.prewrite({ k: "2" }, at(30));
+  const { error } = await group.get(follower, safeTs, { staleRead: true });
+  assert.equal(errorName(error), "locked");
 });
 
 test("[TXN-151] a later async commit gets a minCommitTs above the followers' safe-ts", async () => {
-  await using bench = await Bench.start();
-  const safeTs = await bench.storeSafeTs(first(bench.followers));
-  const { minCommitTs } = await bench.txn.prewrite({ k: "2" }, at(30), { useAsyncCommit: true });
+  await using group = await RaftGroup.start();
+  const safeTs = await group.storeSafeTs(first(group.followers));
+  const { minCommitTs } = await group.txn.prewrite({ k: "2" }, at(30), { useAsyncCommit: true });
   assert.ok(minCommitTs > safeTs);
 });
 
 test("[TXN-151] a follower's safe-ts trails by its replication lag", async () => {
-  await using bench = await Bench.start();
-  const { clock, cluster } = bench.txn;
-  const follower = first(bench.followers);
-  const then = bench.now();
+  await using group = await RaftGroup.start();
+  const { clock, cluster } = group.txn;
+  const follower = first(group.followers);
+  const then = group.now();
   cluster.lagStore(follower.storeId, 2_000);
   await clock.advance(5_000);
-  const stale = (peer: Peer, ms: number) => bench.get(peer, at(clock.wallNow() - ms), { staleRead: true });
+  const stale = (peer: Peer, ms: number) => group.get(peer, at(clock.wallNow() - ms), { staleRead: true });
   assert.equal(text((await stale(follower, 2_001)).value), "1");
   assert.ok((await stale(follower, 1_999)).regionError?.dataIsNotReady !== undefined);
   assert.equal(
-    text((await stale(bench.followers[1] ?? follower, 1)).value),
+    text((await stale(group.followers[1] ?? follower, 1)).value),
     "1",
     "other followers do not lag",
   );
   cluster.lagStore(follower.storeId, Infinity);
   await clock.advance(5_000);
   assert.ok((await stale(follower, 4_999)).regionError?.dataIsNotReady !== undefined);
-  assert.ok(await bench.storeSafeTs(follower) >= then);
-  assert.ok(await bench.storeSafeTs(follower) < await bench.storeSafeTs(bench.followers[1] ?? follower));
+  assert.ok(await group.storeSafeTs(follower) >= then);
+  assert.ok(await group.storeSafeTs(follower) < await group.storeSafeTs(group.followers[1] ?? follower));
   // A leader has no lag.
   await cluster.moveLeader("k", follower.storeId);
   assert.equal(text((await stale(follower, 0)).value), "1");
 });
 
 test("[TXN-011] [KV-007] GetStoreSafeTS returns the minimum over the store's regions in the range", async () => {
-  await using bench = await Bench.start();
-  const { cluster } = bench.txn;
+  await using group = await RaftGroup.start();
+  const { cluster } = group.txn;
   await cluster.split("m");
-  await bench.txn.prewrite({ z: "1" }, at(15));
-  const { leader } = bench;
-  assert.equal(await bench.storeSafeTs(leader), at(15) - 1n);
+  await group.txn.prewrite({ z: "1" }, at(15));
+  const { leader } = group;
+  assert.equal(await group.storeSafeTs(leader), at(15) - 1n);
   const left = { startKey: bytes(""), endKey: cluster.encodeKey("m") };
-  assert.ok(await bench.storeSafeTs(leader, left) > at(15));
+  assert.ok(await group.storeSafeTs(leader, left) > at(15));
   const right = { startKey: cluster.encodeKey("m"), endKey: bytes("") };
-  assert.equal(await bench.storeSafeTs(leader, right), at(15) - 1n);
+  assert.equal(await group.storeSafeTs(leader, right), at(15) - 1n);
   const empty = await cluster.addStore({ isEmpty: true });
-  assert.equal(await bench.storeSafeTs({ id: 0n, storeId: empty, role: "voter" }), 0n);
+  assert.equal(await group.storeSafeTs({ id: 0n, storeId: empty, role: "voter" }), 0n);
 });
 
 test("[TXN-152] [REG-039] a busy store rejects only reads whose busyThresholdMs is below its estimated wait", async () => {
-  await using bench = await Bench.start();
-  const { leader } = bench;
-  bench.txn.cluster.setBusy(leader.storeId, 300);
-  const refused = await bench.get(leader, at(20), { busyThresholdMs: 299 });
+  await using group = await RaftGroup.start();
+  const { leader } = group;
+  group.txn.cluster.setBusy(leader.storeId, 300);
+  const rejected = await group.get(leader, at(20), { busyThresholdMs: 299 });
   assert.deepEqual(
-    [refused.regionError?.serverIsBusy?.estimatedWaitMs, refused.regionError?.serverIsBusy?.reason],
+    [rejected.regionError?.serverIsBusy?.estimatedWaitMs, rejected.regionError?.serverIsBusy?.reason],
     [300, "estimated wait time exceeds threshold"],
   );
   for (const busyThresholdMs of [0, 300, 301]) {
-    assert.equal(text((await bench.get(leader, at(20), { busyThresholdMs })).value), "1");
+    assert.equal(text((await group.get(leader, at(20), { busyThresholdMs })).value), "1");
   }
   const context = { busyThresholdMs: 1 };
-  assert.equal((await bench.txn.prewrite({ k: "2" }, at(30), {}, context)).regionError, undefined);
-  bench.txn.cluster.setBusy(leader.storeId, 0);
-  assert.equal((await bench.get(leader, at(20), context)).regionError, undefined);
+  assert.equal((await group.txn.prewrite({ k: "2" }, at(30), {}, context)).regionError, undefined);
+  group.txn.cluster.setBusy(leader.storeId, 0);
+  assert.equal((await group.get(leader, at(20), context)).regionError, undefined);
 });
 
 test("[REG-042] GetStore returns the labels set by labelStore()", async () => {
-  await using bench = await Bench.start();
-  const { cluster } = bench.txn;
+  await using group = await RaftGroup.start();
+  const { cluster } = group.txn;
   cluster.labelStore(2n, { zone: "b" });
   const { transport, pd } = cluster.connectOptions();
   const { PD } = await import("../../../gen/pdpb_pb.ts");

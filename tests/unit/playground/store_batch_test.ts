@@ -14,7 +14,7 @@ type BatchStream = OpenStream<
   typeof Tikv.method.batchCommands.output
 >;
 
-interface Bench extends AsyncDisposable {
+interface Fixture extends AsyncDisposable {
   readonly cluster: Playground;
   readonly clock: ManualClock;
   readonly stream: BatchStream;
@@ -28,7 +28,7 @@ interface Bench extends AsyncDisposable {
 type BatchRequest = Extract<Parameters<BatchStream["send"]>[0], { $typeName?: never }>["requests"] extends
   (infer R)[] | undefined ? R : never;
 
-async function start(): Promise<Bench> {
+async function start(): Promise<Fixture> {
   const clock = new ManualClock();
   const cluster = await Playground.start({ clock });
   const region = cluster.regionOf("k");
@@ -63,51 +63,51 @@ function summarize(replies: readonly BatchCommandsResponse[]): string[] {
 }
 
 test("[RPC-014] the commands of a batch get one response message with matching request IDs", async () => {
-  await using bench = await start();
-  bench.send([7n, bench.put("a", "1")], [9n, bench.get("a")]);
-  assert.deepEqual(summarize(await bench.stream.until(1)), ["7:RawPut", "9:RawGet=1"]);
+  await using store = await start();
+  store.send([7n, store.put("a", "1")], [9n, store.get("a")]);
+  assert.deepEqual(summarize(await store.stream.until(1)), ["7:RawPut", "9:RawGet=1"]);
 });
 
 test("[RPC-023] health feedback is attached to the first response, and again after a second", async () => {
-  await using bench = await start();
-  bench.cluster.setSlowScore(1n, 42);
-  for (const id of [1n, 2n]) bench.send([id, bench.get("a")]);
-  await bench.stream.until(2);
-  await bench.clock.advance(1_000);
-  bench.send([3n, bench.get("a")]);
-  const replies = await bench.stream.until(3);
+  await using store = await start();
+  store.cluster.setSlowScore(1n, 42);
+  for (const id of [1n, 2n]) store.send([id, store.get("a")]);
+  await store.stream.until(2);
+  await store.clock.advance(1_000);
+  store.send([3n, store.get("a")]);
+  const replies = await store.stream.until(3);
   assert.deepEqual(replies.map(({ healthFeedback }) => healthFeedback?.slowScore), [42, undefined, 42]);
   assert.deepEqual(replies.map(({ healthFeedback }) => healthFeedback?.feedbackSeqNo), [1n, undefined, 2n]);
 });
 
 test("an unknown command gets an empty response", async () => {
-  await using bench = await start();
-  bench.send([4n, { cmd: { case: undefined } } as BatchRequest], [5n, bench.get("a")]);
-  assert.deepEqual(summarize(await bench.stream.until(1)), ["4:nothing", "5:RawGet="]);
+  await using store = await start();
+  store.send([4n, { cmd: { case: undefined } } as BatchRequest], [5n, store.get("a")]);
+  assert.deepEqual(summarize(await store.stream.until(1)), ["4:nothing", "5:RawGet="]);
 });
 
 test("an Empty command responds after its delayTime", async () => {
-  await using bench = await start();
+  await using store = await start();
   const empty = { cmd: { case: "Empty", value: { testId: 3n, delayTime: 50n } } } as BatchRequest;
-  bench.send([1n, empty], [2n, bench.get("a")]);
-  await bench.stream.until(1);
-  await bench.clock.advance(50);
-  assert.deepEqual(summarize(await bench.stream.until(2)), ["2:RawGet=", "1:Empty"]);
+  store.send([1n, empty], [2n, store.get("a")]);
+  await store.stream.until(1);
+  await store.clock.advance(50);
+  assert.deepEqual(summarize(await store.stream.until(2)), ["2:RawGet=", "1:Empty"]);
 });
 
 test("a wrong cluster ID cancels the stream without a message", async () => {
-  await using bench = await start();
-  const context = contextFor(bench.cluster.regionOf("a"), { clusterId: 3n });
-  bench.send([1n, { cmd: { case: "RawGet", value: { context, key: bytes("a") } } } as BatchRequest]);
-  const status = await bench.stream.closed;
+  await using store = await start();
+  const context = contextFor(store.cluster.regionOf("a"), { clusterId: 3n });
+  store.send([1n, { cmd: { case: "RawGet", value: { context, key: bytes("a") } } } as BatchRequest]);
+  const status = await store.stream.closed;
   assert.deepEqual([status.code, status.message], [1, ""]);
 });
 
 test("a coprocessor DAG request returns an unsupported-type error", async () => {
-  await using bench = await start();
-  const context = contextFor(bench.cluster.regionOf("a"));
-  bench.send([1n, { cmd: { case: "Coprocessor", value: { context, tp: 103n } } } as BatchRequest]);
-  const [reply] = await bench.stream.until(1);
+  await using store = await start();
+  const context = contextFor(store.cluster.regionOf("a"));
+  store.send([1n, { cmd: { case: "Coprocessor", value: { context, tp: 103n } } } as BatchRequest]);
+  const [reply] = await store.stream.until(1);
   const [response] = reply?.responses ?? [];
   assert.match(
     response?.cmd.case === "Coprocessor" ? response.cmd.value.otherError : "",
@@ -116,57 +116,57 @@ test("a coprocessor DAG request returns an unsupported-type error", async () => 
 });
 
 test("after a half-close, the stream ends once the last response is sent", async () => {
-  await using bench = await start();
-  bench.fail("RawGet", fault.delay(10), "slow");
-  bench.send([1n, bench.get("slow")]);
-  bench.stream.wire.end();
-  await bench.clock.advance(10);
-  assert.equal((await bench.stream.closed).code, 0);
-  assert.deepEqual(summarize(bench.stream.replies), ["1:RawGet="]);
+  await using store = await start();
+  store.fail("RawGet", fault.delay(10), "slow");
+  store.send([1n, store.get("slow")]);
+  store.stream.wire.end();
+  await store.clock.advance(10);
+  assert.equal((await store.stream.closed).code, 0);
+  assert.deepEqual(summarize(store.stream.replies), ["1:RawGet="]);
 });
 
 test("a fault affects only the matching command in a batch", async () => {
-  await using bench = await start();
-  const rule = bench.fail("RawGet", fault.serverIsBusy({ estimatedWaitMs: 80 }), "b");
-  bench.send([1n, bench.get("a")], [2n, bench.get("b")], [3n, bench.get("b")]);
-  const [reply] = await bench.stream.until(1);
+  await using store = await start();
+  const rule = store.fail("RawGet", fault.serverIsBusy({ estimatedWaitMs: 80 }), "b");
+  store.send([1n, store.get("a")], [2n, store.get("b")], [3n, store.get("b")]);
+  const [reply] = await store.stream.until(1);
   const errors = reply?.responses.map(({ cmd }) => cmd.case === "RawGet" ? cmd.value.regionError : undefined);
   assert.deepEqual(errors?.map((error) => error?.serverIsBusy?.estimatedWaitMs), [undefined, 80, undefined]);
   assert.deepEqual([rule.hits, rule.isActive], [1, false]);
 });
 
 test("[TST-010] dropRequest() skips execution and the response; dropReply() only the response", async () => {
-  await using bench = await start();
-  bench.fail("RawPut", fault.dropRequest(), "a");
-  bench.fail("RawPut", fault.dropReply(), "b");
-  bench.send([1n, bench.put("a", "1")], [2n, bench.put("b", "2")], [3n, bench.get("a")], [
+  await using store = await start();
+  store.fail("RawPut", fault.dropRequest(), "a");
+  store.fail("RawPut", fault.dropReply(), "b");
+  store.send([1n, store.put("a", "1")], [2n, store.put("b", "2")], [3n, store.get("a")], [
     4n,
-    bench.get("b"),
+    store.get("b"),
   ]);
-  assert.deepEqual(summarize(await bench.stream.until(1)), ["3:RawGet=", "4:RawGet=2"]);
+  assert.deepEqual(summarize(await store.stream.until(1)), ["3:RawGet=", "4:RawGet=2"]);
 });
 
 test("an internal failure in a batch gets no response, whether or not the command executed", async () => {
-  await using bench = await start();
-  bench.fail("RawPut", fault.failInside(), "a");
-  bench.fail("RawPut", fault.failInside({ isExecuted: true }), "b");
+  await using store = await start();
+  store.fail("RawPut", fault.failInside(), "a");
+  store.fail("RawPut", fault.failInside({ isExecuted: true }), "b");
   const gc = { cmd: { case: "GC", value: {} } } as BatchRequest;
-  bench.send([1n, bench.put("a", "1")], [2n, bench.put("b", "2")], [3n, gc], [4n, bench.get("a")], [
+  store.send([1n, store.put("a", "1")], [2n, store.put("b", "2")], [3n, gc], [4n, store.get("a")], [
     5n,
-    bench.get("b"),
+    store.get("b"),
   ]);
-  assert.deepEqual(summarize(await bench.stream.until(1)), ["4:RawGet=", "5:RawGet=2"]);
+  assert.deepEqual(summarize(await store.stream.until(1)), ["4:RawGet=", "5:RawGet=2"]);
   // The stream closes without waiting for them.
-  bench.stream.wire.end();
-  assert.equal((await bench.stream.closed).code, 0);
+  store.stream.wire.end();
+  assert.equal((await store.stream.closed).code, 0);
 });
 
 test("a unary call returns CANCELLED on an internal failure, and KvGC returns UNIMPLEMENTED", async () => {
-  await using bench = await start();
-  const { transport } = bench.cluster.connectOptions();
-  const address = bench.cluster.stores()[0]?.address ?? "";
-  bench.fail("RawPut", fault.failInside());
-  const context = contextFor(bench.cluster.regionOf("a"));
+  await using store = await start();
+  const { transport } = store.cluster.connectOptions();
+  const address = store.cluster.stores()[0]?.address ?? "";
+  store.fail("RawPut", fault.failInside());
+  const context = contextFor(store.cluster.regionOf("a"));
   await assert.rejects(unary(transport, address, Tikv.method.rawPut, { context, key: bytes("a") }), {
     code: 1,
   });
@@ -174,56 +174,56 @@ test("a unary call returns CANCELLED on an internal failure, and KvGC returns UN
 });
 
 test("delay() lets later commands overtake", async () => {
-  await using bench = await start();
-  bench.fail("RawPut", fault.delay(30), "a");
-  bench.send([1n, bench.put("a", "1")], [2n, bench.get("a")]);
-  await bench.stream.until(1);
-  await bench.clock.advance(30);
-  assert.deepEqual(summarize(await bench.stream.until(2)), ["2:RawGet=", "1:RawPut"]);
+  await using store = await start();
+  store.fail("RawPut", fault.delay(30), "a");
+  store.send([1n, store.put("a", "1")], [2n, store.get("a")]);
+  await store.stream.until(1);
+  await store.clock.advance(30);
+  assert.deepEqual(summarize(await store.stream.until(2)), ["2:RawGet=", "1:RawPut"]);
 });
 
 test("duplicate() executes and responds twice", async () => {
-  await using bench = await start();
-  bench.fail("RawGet", fault.duplicate());
-  bench.send([1n, bench.get("a")], [2n, bench.get("a")]);
-  assert.deepEqual(summarize(await bench.stream.until(1)), ["1:RawGet=", "1:RawGet=", "2:RawGet="]);
+  await using store = await start();
+  store.fail("RawGet", fault.duplicate());
+  store.send([1n, store.get("a")], [2n, store.get("a")]);
+  assert.deepEqual(summarize(await store.stream.until(1)), ["1:RawGet=", "1:RawGet=", "2:RawGet="]);
 });
 
 test("unknownId() responds with an unknown request ID", async () => {
-  await using bench = await start();
-  bench.fail("RawGet", fault.unknownId());
-  bench.send([1n, bench.get("a")]);
-  const [reply] = await bench.stream.until(1);
+  await using store = await start();
+  store.fail("RawGet", fault.unknownId());
+  store.send([1n, store.get("a")]);
+  const [reply] = await store.stream.until(1);
   assert.equal((reply?.requestIds[0] ?? 0n) > 1_000n, true);
 });
 
 test("pad() enlarges the response to the given size", async () => {
-  await using bench = await start();
-  bench.fail("RawGet", fault.pad(5_000));
-  bench.send([1n, bench.get("a")]);
-  const [reply] = await bench.stream.until(1);
+  await using store = await start();
+  store.fail("RawGet", fault.pad(5_000));
+  store.send([1n, store.get("a")]);
+  const [reply] = await store.stream.until(1);
   const cmd = reply?.responses[0]?.cmd;
   assert.equal(cmd?.case === "RawGet" && (cmd.value.$unknown?.[0]?.data.length ?? 0) >= 5_000, true);
 });
 
 test("cutStream() drops the connection before or after execution", async () => {
   for (const isExecuted of [false, true]) {
-    await using bench = await start();
-    bench.fail("RawPut", fault.cutStream({ isExecuted }), "a");
-    bench.send([1n, bench.put("a", "1")]);
-    const status = await bench.stream.closed;
+    await using store = await start();
+    store.fail("RawPut", fault.cutStream({ isExecuted }), "a");
+    store.send([1n, store.put("a", "1")]);
+    const status = await store.stream.closed;
     assert.deepEqual([status.code, status.origin], [14, "transport"]);
-    const { transport } = bench.cluster.connectOptions();
-    const again = openStream(transport, bench.cluster.stores()[0]?.address ?? "", Tikv.method.batchCommands);
-    again.send({ requests: [bench.get("a")], requestIds: [1n] });
+    const { transport } = store.cluster.connectOptions();
+    const again = openStream(transport, store.cluster.stores()[0]?.address ?? "", Tikv.method.batchCommands);
+    again.send({ requests: [store.get("a")], requestIds: [1n] });
     assert.deepEqual(summarize(await again.until(1)), [isExecuted ? "1:RawGet=1" : "1:RawGet="]);
   }
 });
 
 test("grpcStatus() ends the stream with that status", async () => {
-  await using bench = await start();
-  bench.fail("RawGet", fault.grpcStatus(8, "enough"));
-  bench.send([1n, bench.get("a")]);
-  const status = await bench.stream.closed;
+  await using store = await start();
+  store.fail("RawGet", fault.grpcStatus(8, "enough"));
+  store.send([1n, store.get("a")]);
+  const status = await store.stream.closed;
   assert.deepEqual([status.code, status.message, status.origin], [8, "enough", "peer"]);
 });

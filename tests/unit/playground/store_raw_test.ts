@@ -10,7 +10,7 @@ import { bytes, contextFor, leaderAddress, text, unary } from "../../helpers/gen
 
 const { method } = Tikv;
 
-interface Caller extends AsyncDisposable {
+interface Fixture extends AsyncDisposable {
   readonly cluster: Playground;
   /** Calls the leader of the region that contains `at`, with a valid Context. */
   call<I extends DescMessage, O extends DescMessage>(
@@ -20,7 +20,7 @@ interface Caller extends AsyncDisposable {
   ): Promise<MessageShape<O>>;
 }
 
-async function start(options: PlaygroundOptions = {}): Promise<Caller> {
+async function start(options: PlaygroundOptions = {}): Promise<Fixture> {
   const cluster = await Playground.start({
     stores: 3,
     dataMode: "raw",
@@ -41,30 +41,30 @@ async function start(options: PlaygroundOptions = {}): Promise<Caller> {
   };
 }
 
-async function filled(options: PlaygroundOptions = {}): Promise<Caller> {
-  const caller = await start(options);
+async function filled(options: PlaygroundOptions = {}): Promise<Fixture> {
+  const store = await start(options);
   for (const key of ["a", "b", "c", "d", "e"]) {
-    await caller.call(method.rawPut, key, { key: bytes(key), value: bytes(`v${key}`) });
+    await store.call(method.rawPut, key, { key: bytes(key), value: bytes(`v${key}`) });
   }
-  await caller.cluster.split("b");
-  await caller.cluster.split("d");
-  return caller;
+  await store.cluster.split("b");
+  await store.cluster.split("d");
+  return store;
 }
 
 const keysOf = (pairs: readonly { readonly key: Uint8Array }[]) => pairs.map(({ key }) => text(key)).join("");
 
 test("[RAW-004] RawGet distinguishes a missing value from an empty one", async () => {
-  await using caller = await start();
-  await caller.call(method.rawPut, "k", { key: bytes("k") });
-  const empty = await caller.call(method.rawGet, "k", { key: bytes("k") });
+  await using store = await start();
+  await store.call(method.rawPut, "k", { key: bytes("k") });
+  const empty = await store.call(method.rawGet, "k", { key: bytes("k") });
   assert.deepEqual([empty.notFound, empty.value.length], [false, 0]);
-  const missing = await caller.call(method.rawGet, "k", { key: bytes("other") });
+  const missing = await store.call(method.rawGet, "k", { key: bytes("other") });
   assert.equal(missing.notFound, true);
 });
 
 test("[RAW-005] RawBatchGet omits missing keys and reports out-of-region keys per pair", async () => {
-  await using caller = await filled();
-  const reply = await caller.call(method.rawBatchGet, "b", { keys: ["b", "x", "c", "nope"].map(bytes) });
+  await using store = await filled();
+  const reply = await store.call(method.rawBatchGet, "b", { keys: ["b", "x", "c", "nope"].map(bytes) });
   assert.equal(reply.regionError, undefined);
   assert.deepEqual(reply.pairs.map(({ key, error }) => [text(key), error !== undefined]), [
     ["b", false],
@@ -75,9 +75,9 @@ test("[RAW-005] RawBatchGet omits missing keys and reports out-of-region keys pe
 });
 
 test("[RAW-012] RawScan stays in its region, [start, end), up to the limit", async () => {
-  await using caller = await filled();
+  await using store = await filled();
   const scan = async (at: string, request: Record<string, unknown>) => {
-    const reply = await caller.call(method.rawScan, at, { limit: 10, ...request });
+    const reply = await store.call(method.rawScan, at, { limit: 10, ...request });
     return reply.regionError === undefined ? keysOf(reply.kvs) : "region error";
   };
   assert.equal(await scan("b", { startKey: bytes("b") }), "bc");
@@ -92,10 +92,10 @@ test("[RAW-012] RawScan stays in its region, [start, end), up to the limit", asy
 });
 
 test("[RAW-013] RawScan in reverse goes down from the exclusive start to the inclusive end", async () => {
-  await using caller = await filled();
+  await using store = await filled();
   const scan = async (at: string, startKey: string, endKey: string) => {
     const request = { reverse: true, limit: 10, startKey: bytes(startKey), endKey: bytes(endKey) };
-    return keysOf((await caller.call(method.rawScan, at, request)).kvs);
+    return keysOf((await store.call(method.rawScan, at, request)).kvs);
   };
   assert.equal(await scan("b", "d", "b"), "cb");
   assert.equal(await scan("b", "c", ""), "b");
@@ -104,31 +104,31 @@ test("[RAW-013] RawScan in reverse goes down from the exclusive start to the inc
 });
 
 test("[RAW-014] RawScan with key_only omits values", async () => {
-  await using caller = await filled();
-  const { kvs } = await caller.call(method.rawScan, "b", { startKey: bytes("b"), limit: 9, keyOnly: true });
+  await using store = await filled();
+  const { kvs } = await store.call(method.rawScan, "b", { startKey: bytes("b"), limit: 9, keyOnly: true });
   assert.deepEqual(kvs.map(({ value }) => value.length), [0, 0]);
 });
 
 test("[RAW-027] RawBatchScan scans each range, and an open end extends to the next range's start", async () => {
-  await using caller = await filled();
-  await caller.cluster.merge("b");
-  await caller.cluster.merge("d");
+  await using store = await filled();
+  await store.cluster.merge("b");
+  await store.cluster.merge("d");
   const scan = (ranges: readonly (readonly [string, string])[], more: Record<string, unknown> = {}) =>
-    caller.call(method.rawBatchScan, "a", {
+    store.call(method.rawBatchScan, "a", {
       eachLimit: 2,
       ranges: ranges.map(([startKey, endKey]) => ({ startKey: bytes(startKey), endKey: bytes(endKey) })),
       ...more,
     });
   assert.equal(keysOf((await scan([["a", ""], ["c", ""]])).kvs), "abcd");
   assert.equal(keysOf((await scan([["c", "a"], ["e", ""]], { reverse: true })).kvs), "badc");
-  const refused = await scan([["c", "a"]]);
-  assert.match(refused.kvs[0]?.error?.abort ?? "", /Invalid KeyRanges/);
+  const rejected = await scan([["c", "a"]]);
+  assert.match(rejected.kvs[0]?.error?.abort ?? "", /Invalid KeyRanges/);
 });
 
 test("[RAW-011] RawDeleteRange rejects a range that extends beyond its region", async () => {
-  await using caller = await filled();
+  await using store = await filled();
   const remove = async (at: string, startKey: string, endKey: string) =>
-    (await caller.call(method.rawDeleteRange, at, { startKey: bytes(startKey), endKey: bytes(endKey) }))
+    (await store.call(method.rawDeleteRange, at, { startKey: bytes(startKey), endKey: bytes(endKey) }))
       .regionError;
   assert.equal(await remove("b", "b", "c"), undefined);
   assert.notEqual((await remove("b", "b", "e"))?.keyNotInRegion, undefined);
@@ -136,18 +136,18 @@ test("[RAW-011] RawDeleteRange rejects a range that extends beyond its region", 
   assert.notEqual((await remove("b", "b", ""))?.keyNotInRegion, undefined);
   assert.equal(await remove("d", "e", ""), undefined);
   const left = await Promise.all(
-    ["a", "b", "c", "d", "e"].map((key) => caller.call(method.rawGet, key, { key: bytes(key) })),
+    ["a", "b", "c", "d", "e"].map((key) => store.call(method.rawGet, key, { key: bytes(key) })),
   );
   assert.deepEqual(left.map(({ notFound }) => notFound), [false, true, false, false, true]);
 });
 
 test("[RAW-008] RawBatchPut takes one TTL for all pairs, or one for each", async () => {
-  await using caller = await start({ apiVersion: "v1ttl" });
+  await using store = await start({ apiVersion: "v1ttl" });
   const pairs = ["a", "b"].map((key) => ({ key: bytes(key), value: bytes("v") }));
-  const put = async (ttls: bigint[]) => (await caller.call(method.rawBatchPut, "a", { pairs, ttls })).error;
+  const put = async (ttls: bigint[]) => (await store.call(method.rawBatchPut, "a", { pairs, ttls })).error;
   const ttls = async () =>
     await Promise.all(
-      ["a", "b"].map(async (key) => (await caller.call(method.rawGetKeyTTL, key, { key: bytes(key) })).ttl),
+      ["a", "b"].map(async (key) => (await store.call(method.rawGetKeyTTL, key, { key: bytes(key) })).ttl),
     );
   assert.equal(await put([]), "");
   assert.deepEqual(await ttls(), [0n, 0n]);
@@ -159,62 +159,62 @@ test("[RAW-008] RawBatchPut takes one TTL for all pairs, or one for each", async
 });
 
 test("[RAW-007] [RAW-019] RawPut rejects a TTL if TTL is not enabled", async () => {
-  await using caller = await start();
-  const put = await caller.call(method.rawPut, "k", { key: bytes("k"), ttl: 5n });
+  await using store = await start();
+  const put = await store.call(method.rawPut, "k", { key: bytes("k"), ttl: 5n });
   assert.equal(put.error, "ttl is not enabled, but get put request with ttl");
 });
 
 test("[RAW-007] RawGetKeyTTL distinguishes a missing key from one without a TTL", async () => {
-  await using caller = await start({ apiVersion: "v1ttl" });
-  await caller.call(method.rawPut, "k", { key: bytes("k") });
-  const forever = await caller.call(method.rawGetKeyTTL, "k", { key: bytes("k") });
+  await using store = await start({ apiVersion: "v1ttl" });
+  await store.call(method.rawPut, "k", { key: bytes("k") });
+  const forever = await store.call(method.rawGetKeyTTL, "k", { key: bytes("k") });
   assert.deepEqual([forever.notFound, forever.ttl], [false, 0n]);
-  assert.equal((await caller.call(method.rawGetKeyTTL, "k", { key: bytes("x") })).notFound, true);
+  assert.equal((await store.call(method.rawGetKeyTTL, "k", { key: bytes("x") })).notFound, true);
 });
 
 test("an oversized key is rejected, except in atomic writes", async () => {
-  await using caller = await start({ limits: { maxKeyBytes: 4 } });
+  await using store = await start({ limits: { maxKeyBytes: 4 } });
   const put = async (key: string, forCas: boolean) =>
-    (await caller.call(method.rawPut, "k", { key: bytes(key), forCas })).error;
+    (await store.call(method.rawPut, "k", { key: bytes(key), forCas })).error;
   assert.equal(await put("1234", false), "");
   assert.equal(await put("12345", false), "max key size exceeded, size: 5, limit: 4");
   assert.equal(await put("12345", true), "");
 });
 
 test("a write above the Raft entry limit returns RaftEntryTooLarge and writes nothing", async () => {
-  await using caller = await start({ limits: { maxEntryBytes: 1_000 } });
+  await using store = await start({ limits: { maxEntryBytes: 1_000 } });
   const value = new Uint8Array(600);
   const pairs = ["a", "b"].map((key) => ({ key: bytes(key), value }));
-  const { regionError } = await caller.call(method.rawBatchPut, "a", { pairs });
-  assert.equal(regionError?.raftEntryTooLarge?.regionId, caller.cluster.regionOf("a").id);
+  const { regionError } = await store.call(method.rawBatchPut, "a", { pairs });
+  assert.equal(regionError?.raftEntryTooLarge?.regionId, store.cluster.regionOf("a").id);
   assert.equal((regionError?.raftEntryTooLarge?.entrySize ?? 0n) > 1_000n, true);
-  assert.equal((await caller.call(method.rawGet, "a", { key: bytes("a") })).notFound, true);
+  assert.equal((await store.call(method.rawGet, "a", { key: bytes("a") })).notFound, true);
   assert.equal(
-    (await caller.call(method.rawBatchPut, "a", { pairs: pairs.slice(1) })).regionError,
+    (await store.call(method.rawBatchPut, "a", { pairs: pairs.slice(1) })).regionError,
     undefined,
   );
 });
 
 test("a batch with a key outside the region writes nothing", async () => {
-  await using caller = await filled();
+  await using store = await filled();
   const pairs = ["b", "e"].map((key) => ({ key: bytes(key), value: bytes("new") }));
-  const { regionError } = await caller.call(method.rawBatchPut, "b", { pairs });
+  const { regionError } = await store.call(method.rawBatchPut, "b", { pairs });
   assert.notEqual(regionError?.keyNotInRegion, undefined);
-  assert.equal(text((await caller.call(method.rawGet, "b", { key: bytes("b") })).value), "vb");
+  assert.equal(text((await store.call(method.rawGet, "b", { key: bytes("b") })).value), "vb");
 });
 
 test("[RAW-010] RawBatchDelete and RawDelete remove keys and ignore missing ones", async () => {
-  await using caller = await filled();
-  await caller.call(method.rawBatchDelete, "b", { keys: ["b", "bb"].map(bytes) });
-  await caller.call(method.rawDelete, "c", { key: bytes("c") });
-  const { kvs } = await caller.call(method.rawScan, "b", { startKey: bytes("b"), limit: 9 });
+  await using store = await filled();
+  await store.call(method.rawBatchDelete, "b", { keys: ["b", "bb"].map(bytes) });
+  await store.call(method.rawDelete, "c", { key: bytes("c") });
+  const { kvs } = await store.call(method.rawScan, "b", { startKey: bytes("b"), limit: 9 });
   assert.equal(keysOf(kvs), "");
 });
 
 test("[RAW-016] RawCompareAndSwap returns the previous value", async () => {
-  await using caller = await start({ apiVersion: "v1ttl" });
+  await using store = await start({ apiVersion: "v1ttl" });
   const swap = (request: Record<string, unknown>) =>
-    caller.call(method.rawCompareAndSwap, "n", { key: bytes("n"), ...request });
+    store.call(method.rawCompareAndSwap, "n", { key: bytes("n"), ...request });
   const first = await swap({ previousNotExist: true, value: bytes("1"), ttl: 9n });
   assert.deepEqual([first.succeed, first.previousNotExist], [true, true]);
   const second = await swap({ previousNotExist: true, value: bytes("2") });
@@ -227,60 +227,60 @@ test("[RAW-016] RawCompareAndSwap returns the previous value", async () => {
   assert.deepEqual([third.succeed, text(third.previousValue)], [true, "1"]);
   const gone = await swap({ previousValue: bytes("2"), delete: true });
   assert.equal(gone.succeed, true);
-  assert.equal((await caller.call(method.rawGet, "n", { key: bytes("n") })).notFound, true);
+  assert.equal((await store.call(method.rawGet, "n", { key: bytes("n") })).notFound, true);
 });
 
 test("[RAW-015] RawChecksum covers only its region", async () => {
-  await using caller = await filled();
-  const reply = await caller.call(method.rawChecksum, "b", { ranges: [{ startKey: bytes("b") }] });
+  await using store = await filled();
+  const reply = await store.call(method.rawChecksum, "b", { ranges: [{ startKey: bytes("b") }] });
   assert.deepEqual([reply.totalKvs, reply.totalBytes], [2n, 6n]);
 });
 
 test("[RAW-027] RawCoprocessor reports that plugins are disabled", async () => {
-  await using caller = await start();
-  const reply = await caller.call(method.rawCoprocessor, "k", { coprName: "x" });
+  await using store = await start();
+  const reply = await store.call(method.rawCoprocessor, "k", { coprName: "x" });
   assert.equal(reply.error, "Coprocessor plugin is disabled!");
 });
 
 test("[RAW-023] in API V2, keys and checksums include the keyspace prefix, and region boundaries are encoded", async () => {
-  await using caller = await start({ apiVersion: "v2", keyspaces: ["orders"] });
+  await using store = await start({ apiVersion: "v2", keyspaces: ["orders"] });
   const key = (name: string) => bytes(`r\0\0\0${name}`);
   for (const name of ["a", "b"]) {
-    await caller.call(method.rawPut, name, { key: key(name), value: bytes("v") });
+    await store.call(method.rawPut, name, { key: key(name), value: bytes("v") });
   }
-  await caller.cluster.split("b");
-  assert.equal((await caller.call(method.rawGet, "b", { key: key("b") })).notFound, false);
-  const wrongRegion = await caller.call(method.rawGet, "a", { key: key("b") });
+  await store.cluster.split("b");
+  assert.equal((await store.call(method.rawGet, "b", { key: key("b") })).notFound, false);
+  const wrongRegion = await store.call(method.rawGet, "a", { key: key("b") });
   assert.notEqual(wrongRegion.regionError?.keyNotInRegion, undefined);
   const ranges = [{ startKey: key(""), endKey: bytes("r\0\0\x01") }];
-  const sum = await caller.call(method.rawChecksum, "a", { ranges });
+  const sum = await store.call(method.rawChecksum, "a", { ranges });
   assert.deepEqual([sum.totalKvs, sum.totalBytes], [1n, 6n]);
-  const scanned = await caller.call(method.rawScan, "a", {
+  const scanned = await store.call(method.rawScan, "a", {
     startKey: key(""),
     endKey: bytes("r\0\0\x01"),
     limit: 9,
   });
   assert.equal(keysOf(scanned.kvs), "r\0\0\0a");
-  assert.match((await caller.call(method.rawPut, "a", { key: bytes("a") })).error, /Key mode mismatched/);
+  assert.match((await store.call(method.rawPut, "a", { key: bytes("a") })).error, /Key mode mismatched/);
 });
 
 test("an unsupported command returns UNIMPLEMENTED with its name", async () => {
-  await using caller = await start();
-  await assert.rejects(caller.call(method.kvGC, "k", {}), { code: 12, message: /KvGC/ });
+  await using store = await start();
+  await assert.rejects(store.call(method.kvGC, "k", {}), { code: 12, message: /KvGC/ });
 });
 
 test("[TST-002] SplitRegion splits at raw or encoded keys and returns all resulting regions", async () => {
-  await using caller = await start();
-  const plain = await caller.call(method.splitRegion, "k", {
+  await using store = await start();
+  const plain = await store.call(method.splitRegion, "k", {
     splitKeys: ["f", "c"].map(bytes),
     isRawKv: true,
   });
   assert.deepEqual(plain.regions.map(({ startKey }) => text(startKey)), ["", "c", "f"]);
   assert.deepEqual([plain.left, plain.right], [undefined, undefined]);
-  const single = await caller.call(method.splitRegion, "x", { splitKeys: [bytes("x")], isRawKv: false });
+  const single = await store.call(method.splitRegion, "x", { splitKeys: [bytes("x")], isRawKv: false });
   assert.deepEqual(single.right?.startKey, Uint8Array.from([...bytes("x"), 0, 0, 0, 0, 0, 0, 0, 0xf8]));
   const split = async (key: string) =>
-    (await caller.call(method.splitRegion, "x", { splitKeys: [bytes(key)], isRawKv: true })).regionError;
+    (await store.call(method.splitRegion, "x", { splitKeys: [bytes(key)], isRawKv: true })).regionError;
   assert.notEqual((await split("a"))?.keyNotInRegion, undefined);
   assert.equal((await split("f"))?.message, "no valid key found for split");
 });

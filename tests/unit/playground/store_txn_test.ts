@@ -8,15 +8,15 @@ import type { BatchCommandsRequest_RequestSchema } from "../../../gen/tikvpb_pb.
 import { Tikv } from "../../../gen/tikvpb_pb.ts";
 import { fault } from "../../../src/playground/mod.ts";
 import { bytes, contextFor, leaderAddress, openStream, text } from "../../helpers/gen_client.ts";
-import { at, faultName, faults, Op, TxnBench } from "./mvcc/txn_bench.ts";
+import { at, errorName, errorsOf, MvccFixture, Op } from "./mvcc/fixture.ts";
 
 const { method } = Tikv;
 
 test("every transactional command rejects a stale epoch and a wrong peer ID", async () => {
-  await using bench = await TxnBench.start();
-  const region = bench.cluster.regionOf("k");
+  await using db = await MvccFixture.start();
+  const region = db.cluster.regionOf("k");
   const stale = contextFor(region);
-  await bench.cluster.split("z");
+  await db.cluster.split("z");
   const requests = {
     kvGet: { key: bytes("k"), version: 1n },
     kvBatchGet: { keys: [bytes("k")], version: 1n },
@@ -43,7 +43,7 @@ test("every transactional command rejects a stale epoch and a wrong peer ID", as
   const follower = region.peers.find(({ id }) => id !== region.leader?.id);
   for (const [name, request] of Object.entries(requests)) {
     const target = method[name as "kvGet"];
-    const old = await bench.call(target, "k", { ...request, context: stale });
+    const old = await db.call(target, "k", { ...request, context: stale });
     assert.ok(old.regionError?.epochNotMatch !== undefined, name);
     const peer = {
       $typeName: "metapb.Peer",
@@ -52,58 +52,58 @@ test("every transactional command rejects a stale epoch and a wrong peer ID", as
       role: 0,
       isWitness: false,
     } as const;
-    const wrong = await bench.call(target, "k", request, { peer });
+    const wrong = await db.call(target, "k", request, { peer });
     assert.ok(wrong.regionError?.mismatchPeerId !== undefined, name);
   }
 });
 
 test("an out-of-region key returns an abort error, per pair in BatchGet", async () => {
-  await using bench = await TxnBench.start();
-  await bench.cluster.split("m");
-  const got = await bench.call(method.kvGet, "a", { key: bytes("z"), version: at(1) });
+  await using db = await MvccFixture.start();
+  await db.cluster.split("m");
+  const got = await db.call(method.kvGet, "a", { key: bytes("z"), version: at(1) });
   const outside =
     /^Error\(Txn\(Error\(Mvcc\(Error\(Kv\(Error\(Other\("\[.*Key 7A\w+ is out of \[region \d+\] \[, 6D\w+\)/;
   assert.deepEqual(got.regionError, undefined);
   assert.match(got.error?.abort ?? "", outside);
-  const written = await bench.call(method.kvPrewrite, "a", {
+  const written = await db.call(method.kvPrewrite, "a", {
     mutations: ["a", "z"].map((key) => ({ op: Op.Put, key: bytes(key) })),
     startVersion: at(1),
   });
   assert.match(written.errors[0]?.abort ?? "", outside);
-  assert.deepEqual(await bench.locks(), []);
-  const batch = await bench.call(method.kvBatchGet, "a", { keys: [bytes("z")], version: at(1) });
-  assert.deepEqual([batch.regionError, faultName(batch.pairs[0]?.error).startsWith("abort")], [
+  assert.deepEqual(await db.locks(), []);
+  const batch = await db.call(method.kvBatchGet, "a", { keys: [bytes("z")], version: at(1) });
+  assert.deepEqual([batch.regionError, errorName(batch.pairs[0]?.error).startsWith("abort")], [
     undefined,
     true,
   ]);
 });
 
 test("a write fails atomically on RaftEntryTooLarge or DiskFull", async () => {
-  await using bench = await TxnBench.start({ limits: { maxEntryBytes: 1_000 } });
-  const large = await bench.prewrite({ k: "v".repeat(2_000) }, at(1));
+  await using db = await MvccFixture.start({ limits: { maxEntryBytes: 1_000 } });
+  const large = await db.prewrite({ k: "v".repeat(2_000) }, at(1));
   assert.ok(large.regionError?.raftEntryTooLarge !== undefined);
-  await bench.prewrite({ j: "1" }, at(1));
-  const storeId = bench.cluster.regionOf("k").leader?.storeId ?? 0n;
-  bench.cluster.fillDisk(storeId);
-  assert.ok((await bench.prewrite({ k: "1" }, at(2))).regionError?.diskFull !== undefined);
-  assert.ok((await bench.commit(["j"], at(1), at(3))).regionError?.diskFull !== undefined);
+  await db.prewrite({ j: "1" }, at(1));
+  const storeId = db.cluster.regionOf("k").leader?.storeId ?? 0n;
+  db.cluster.fillDisk(storeId);
+  assert.ok((await db.prewrite({ k: "1" }, at(2))).regionError?.diskFull !== undefined);
+  assert.ok((await db.commit(["j"], at(1), at(3))).regionError?.diskFull !== undefined);
   // A request that writes nothing is not rejected with DiskFull.
-  assert.equal(faults(await bench.prewrite({ j: "1" }, at(2))), "locked");
+  assert.equal(errorsOf(await db.prewrite({ j: "1" }, at(2))), "locked");
   assert.ok(
-    (await bench.prewrite({ k: "1" }, at(2), {}, { diskFullOpt: 2 })).regionError?.diskFull !== undefined,
+    (await db.prewrite({ k: "1" }, at(2), {}, { diskFullOpt: 2 })).regionError?.diskFull !== undefined,
   );
 });
 
 test("an oversized key is rejected by writes but not by reads", async () => {
-  await using bench = await TxnBench.start({ limits: { maxKeyBytes: 100 } });
+  await using db = await MvccFixture.start({ limits: { maxKeyBytes: 100 } });
   const long = "k".repeat(120);
-  assert.match(faults(await bench.prewrite({ [long]: "1" }, at(1))), /KeyTooLarge/);
-  assert.match(faults(await bench.lock([long], at(1), at(1))), /KeyTooLarge/);
-  assert.equal(await bench.get(long, at(1)), undefined);
+  assert.match(errorsOf(await db.prewrite({ [long]: "1" }, at(1))), /KeyTooLarge/);
+  assert.match(errorsOf(await db.lock([long], at(1), at(1))), /KeyTooLarge/);
+  assert.equal(await db.get(long, at(1)), undefined);
 });
 
 test("API V2 requires the transactional key prefix, and V1TTL rejects transactions", async () => {
-  await using v2 = await TxnBench.start({ apiVersion: "v2" });
+  await using v2 = await MvccFixture.start({ apiVersion: "v2" });
   const region = v2.cluster.regionOf(new Uint8Array([0x78, 0, 0, 0]), { isEncoded: true });
   const request = { version: at(1) };
   const apiVersion = 2;
@@ -117,30 +117,30 @@ test("API V2 requires the transactional key prefix, and V1TTL rejects transactio
   assert.match((await v2.call(method.kvGet, "k", foreign)).error?.abort ?? "", /InvalidKeyMode/);
   const unversioned = { ...own, context: contextFor(v2.cluster.regionOf("k")) };
   assert.match((await v2.call(method.kvGet, "k", unversioned)).error?.abort ?? "", /InvalidKeyMode/);
-  await using ttl = await TxnBench.start({ apiVersion: "v1ttl", dataMode: "raw" });
-  assert.match(faults(await ttl.prewrite({ k: "1" }, at(1))), /ApiVersionNotMatched/);
+  await using ttl = await MvccFixture.start({ apiVersion: "v1ttl", dataMode: "raw" });
+  assert.match(errorsOf(await ttl.prewrite({ k: "1" }, at(1))), /ApiVersionNotMatched/);
 });
 
 test("the store copies request buffers", async () => {
-  await using bench = await TxnBench.start();
+  await using db = await MvccFixture.start();
   const value = bytes("1");
   const primaryLock = bytes("k");
-  await bench.prewrite({}, at(1), { mutations: [{ op: Op.Put, key: bytes("k"), value }], primaryLock });
+  await db.prewrite({}, at(1), { mutations: [{ op: Op.Put, key: bytes("k"), value }], primaryLock });
   value.fill(0);
   primaryLock.fill(0);
-  await bench.commit(["k"], at(1), at(2));
-  assert.equal(await bench.get("k", at(3)), "1");
+  await db.commit(["k"], at(1), at(2));
+  assert.equal(await db.get("k", at(3)), "1");
 });
 
 type BatchRequest = MessageInitShape<typeof BatchCommandsRequest_RequestSchema>;
 
 test("a command waiting for a lock does not block the rest of its batch", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(10));
-  const region = bench.cluster.regionOf("k");
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(10));
+  const region = db.cluster.regionOf("k");
   const context = contextFor(region);
-  const { transport } = bench.cluster.connectOptions();
-  const stream = openStream(transport, leaderAddress(bench.cluster, region), method.batchCommands);
+  const { transport } = db.cluster.connectOptions();
+  const stream = openStream(transport, leaderAddress(db.cluster, region), method.batchCommands);
   const locks = {
     context,
     mutations: [{ op: Op.PessimisticLock, key: bytes("k") }],
@@ -154,34 +154,34 @@ test("a command waiting for a lock does not block the rest of its batch", async 
     { cmd: { case: "CheckTxnStatus", value: { context, primaryKey: bytes("z"), lockTs: at(1) } } },
   ] as unknown as BatchRequest[];
   stream.send({ requests, requestIds: [1n, 2n, 3n] });
-  await bench.clock.advance(0);
+  await db.clock.advance(0);
   const seen = () =>
     stream.replies.flatMap(({ responses, requestIds }) =>
       responses.map(({ cmd }, i) => `${requestIds[i]}:${cmd.case}`)
     );
   assert.deepEqual(seen(), ["2:Get", "3:CheckTxnStatus"]);
-  await bench.clock.advance(100);
+  await db.clock.advance(100);
   assert.deepEqual(seen(), ["2:Get", "3:CheckTxnStatus", "1:PessimisticLock"]);
   stream.wire.end();
 });
 
 test("fault rules match transactional commands by their mutation keys", async () => {
-  await using bench = await TxnBench.start();
-  bench.cluster.faults.add({ method: "KvPrewrite", key: "b", times: 1 }, fault.serverIsBusy());
-  assert.equal((await bench.prewrite({ a: "1" }, at(1))).regionError, undefined);
-  assert.ok((await bench.prewrite({ b: "1" }, at(1))).regionError?.serverIsBusy !== undefined);
-  assert.equal(text((await bench.locks())[0]?.key ?? bytes("")), "a");
+  await using db = await MvccFixture.start();
+  db.cluster.faults.add({ method: "KvPrewrite", key: "b", times: 1 }, fault.serverIsBusy());
+  assert.equal((await db.prewrite({ a: "1" }, at(1))).regionError, undefined);
+  assert.ok((await db.prewrite({ b: "1" }, at(1))).regionError?.serverIsBusy !== undefined);
+  assert.equal(text((await db.locks())[0]?.key ?? bytes("")), "a");
 });
 
 test("BroadcastTxnStatus lets a new leader detect a late prewrite of a committed transaction", async () => {
-  await using bench = await TxnBench.start();
-  await bench.put({ k: "1" }, at(10), at(20));
-  const region = bench.cluster.regionOf("k");
-  await bench.cluster.moveLeader("k");
+  await using db = await MvccFixture.start();
+  await db.put({ k: "1" }, at(10), at(20));
+  const region = db.cluster.regionOf("k");
+  await db.cluster.moveLeader("k");
   const fields = { forUpdateTs: at(10), pessimisticActions: [0] };
-  await bench.call(method.broadcastTxnStatus, "k", { txnStatus: [{ startTs: at(10), commitTs: at(20) }] });
-  const late = await bench.prewrite({ k: "1" }, at(10), { ...fields, useAsyncCommit: true });
-  assert.deepEqual([faults(late), late.minCommitTs], ["ok", at(20)]);
-  assert.deepEqual(await bench.locks(), []);
-  assert.notEqual(bench.cluster.regionOf("k").leader?.storeId, region.leader?.storeId);
+  await db.call(method.broadcastTxnStatus, "k", { txnStatus: [{ startTs: at(10), commitTs: at(20) }] });
+  const late = await db.prewrite({ k: "1" }, at(10), { ...fields, useAsyncCommit: true });
+  assert.deepEqual([errorsOf(late), late.minCommitTs], ["ok", at(20)]);
+  assert.deepEqual(await db.locks(), []);
+  assert.notEqual(db.cluster.regionOf("k").leader?.storeId, region.leader?.storeId);
 });

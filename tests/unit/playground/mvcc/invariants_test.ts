@@ -56,7 +56,7 @@ const PLAN: fc.Arbitrary<Plan> = fc.record({
 });
 
 /** An MVCC engine, a TSO, and clients that follow the protocol until they crash. */
-class World {
+class Model {
   readonly engine: MvccEngine;
   #ts = 1n << 18n;
 
@@ -206,9 +206,9 @@ function encoded(key: string): Uint8Array {
   return encodeBytes(bytes(key));
 }
 
-function play(plans: readonly Plan[]): { readonly world: World; readonly outcomes: readonly Outcome[] } {
-  const world = new World();
-  return { world, outcomes: plans.map((plan) => world.client(plan)) };
+function play(plans: readonly Plan[]): { readonly model: Model; readonly outcomes: readonly Outcome[] } {
+  const model = new Model();
+  return { model, outcomes: plans.map((plan) => model.client(plan)) };
 }
 
 const PLANS = fc.array(PLAN, { minLength: 1, maxLength: 8 });
@@ -216,10 +216,10 @@ const PLANS = fc.array(PLAN, { minLength: 1, maxLength: 8 });
 test("[TXN-165] a transaction is atomic wherever its client crashes", () => {
   fc.assert(
     fc.property(PLANS, fc.nat(100), (plans, back) => {
-      const { world, outcomes } = play(plans);
-      for (const ts of [world.nextTs(), world.nextTs() - BigInt(back)]) {
-        world.readAll(ts);
-        const ends = outcomes.map(({ startTs, keys }) => commitsOf(world, startTs, keys));
+      const { model, outcomes } = play(plans);
+      for (const ts of [model.nextTs(), model.nextTs() - BigInt(back)]) {
+        model.readAll(ts);
+        const ends = outcomes.map(({ startTs, keys }) => commitsOf(model, startTs, keys));
         for (const commits of ends) assert.ok(new Set(commits).size <= 1, `torn: ${commits.join()}`);
       }
     }),
@@ -228,9 +228,9 @@ test("[TXN-165] a transaction is atomic wherever its client crashes", () => {
 });
 
 /** The transaction's commitTs on each key that it no longer locks, or 0 if not committed. */
-function commitsOf(world: World, startTs: bigint, keys: readonly string[]): bigint[] {
+function commitsOf(model: Model, startTs: bigint, keys: readonly string[]): bigint[] {
   return keys.flatMap((key) => {
-    const { cfs } = world.engine;
+    const { cfs } = model.engine;
     const found = cfs.versions(encoded(key)).find(({ write }) =>
       write.kind !== "rollback" && write.startTs === startTs
     );
@@ -243,11 +243,11 @@ function commitsOf(world: World, startTs: bigint, keys: readonly string[]): bigi
 test("[TXN-094] an acknowledged commit is durable and keeps its commitTs", () => {
   fc.assert(
     fc.property(PLANS, (plans) => {
-      const { world, outcomes } = play(plans);
-      world.readAll(world.nextTs());
+      const { model, outcomes } = play(plans);
+      model.readAll(model.nextTs());
       for (const { startTs, keys, commitTs } of outcomes) {
         if (commitTs === undefined) continue;
-        for (const key of keys) assert.deepEqual(commitsOf(world, startTs, [key]), [commitTs]);
+        for (const key of keys) assert.deepEqual(commitsOf(model, startTs, [key]), [commitTs]);
       }
     }),
     MAX_LENGTH,
@@ -257,18 +257,18 @@ test("[TXN-094] an acknowledged commit is durable and keeps its commitTs", () =>
 test("a rolled-back transaction never commits", () => {
   fc.assert(
     fc.property(PLANS, (plans) => {
-      const { world, outcomes } = play(plans);
+      const { model, outcomes } = play(plans);
       for (const { startTs, keys, isRolledBack } of outcomes) {
         if (!isRolledBack) continue;
         for (const key of keys) {
-          const late = world.run(
+          const late = model.run(
             startTs,
-            (txn) => commitKeys(txn, [encoded(key)], world.nextTs(), undefined),
+            (txn) => commitKeys(txn, [encoded(key)], model.nextTs(), undefined),
           );
           assert.ok(late instanceof MvccError);
         }
-        world.readAll(world.nextTs());
-        assert.ok(commitsOf(world, startTs, keys).every((commitTs) => commitTs === 0n));
+        model.readAll(model.nextTs());
+        assert.ok(commitsOf(model, startTs, keys).every((commitTs) => commitTs === 0n));
       }
     }),
     MAX_LENGTH,
@@ -278,13 +278,13 @@ test("a rolled-back transaction never commits", () => {
 test("[TXN-094] snapshot reads are repeatable", () => {
   fc.assert(
     fc.property(PLANS, PLANS, (before, after) => {
-      const world = new World();
-      for (const plan of before) world.client(plan);
-      const ts = world.nextTs();
-      const first = world.readAll(ts);
-      for (const plan of after) world.client(plan);
-      world.readAll(world.nextTs());
-      assert.deepEqual(world.readAll(ts), first);
+      const model = new Model();
+      for (const plan of before) model.client(plan);
+      const ts = model.nextTs();
+      const first = model.readAll(ts);
+      for (const plan of after) model.client(plan);
+      model.readAll(model.nextTs());
+      assert.deepEqual(model.readAll(ts), first);
     }),
     MAX_LENGTH,
   );
@@ -293,11 +293,11 @@ test("[TXN-094] snapshot reads are repeatable", () => {
 test("[TXN-095] 1PC commits all keys atomically and leaves no locks", () => {
   fc.assert(
     fc.property(PLANS, (plans) => {
-      const { world, outcomes } = play(plans.map((plan) => ({ ...plan, path: "1pc" })));
+      const { model, outcomes } = play(plans.map((plan) => ({ ...plan, path: "1pc" })));
       for (const { startTs, keys, commitTs } of outcomes) {
-        assert.deepEqual(new Set(commitsOf(world, startTs, keys)), new Set([commitTs ?? 0n]));
+        assert.deepEqual(new Set(commitsOf(model, startTs, keys)), new Set([commitTs ?? 0n]));
       }
-      assert.equal(world.engine.cfs.locks.size, 0);
+      assert.equal(model.engine.cfs.locks.size, 0);
     }),
     MAX_LENGTH,
   );

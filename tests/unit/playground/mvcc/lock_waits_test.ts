@@ -6,7 +6,7 @@ import type { PessimisticLockResponse } from "../../../../gen/kvrpcpb_pb.ts";
 import { PessimisticLockWakeUpMode } from "../../../../gen/kvrpcpb_pb.ts";
 import { Tikv } from "../../../../gen/tikvpb_pb.ts";
 import { farmFingerprint64 } from "../../../../src/bytes/farm_hash.ts";
-import { at, bytes, faults, Op, text, TxnBench } from "./txn_bench.ts";
+import { at, bytes, errorsOf, MvccFixture, Op, text } from "./fixture.ts";
 
 const { method } = Tikv;
 const FAIR = { wakeUpMode: PessimisticLockWakeUpMode.WakeUpModeForceLock };
@@ -18,130 +18,130 @@ interface Pending {
 }
 
 /** Lets a request reach the store and tracks its completion. */
-async function begin(bench: TxnBench, reply: Promise<PessimisticLockResponse>): Promise<Pending> {
+async function begin(db: MvccFixture, reply: Promise<PessimisticLockResponse>): Promise<Pending> {
   let isDone = false;
   const settled = reply.then((value) => {
     isDone = true;
     return value;
   });
-  await bench.clock.advance(0);
+  await db.clock.advance(0);
   return { reply: settled, isDone: () => isDone };
 }
 
 async function waiting(
-  bench: TxnBench,
+  db: MvccFixture,
   keys: string[],
   startMs: number,
   fields: Record<string, unknown> = {},
 ): Promise<Pending> {
-  return await begin(bench, bench.lock(keys, at(startMs), at(startMs), { ...WAITS, ...fields }));
+  return await begin(db, db.lock(keys, at(startMs), at(startMs), { ...WAITS, ...fields }));
 }
 
 test("[TXN-113] waitTimeout is capped at one second, and 0 means one second", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(10));
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(10));
   for (const [waitTimeout, ms] of [[300n, 300], [5_000n, 1_000], [0n, 1_000]] as const) {
-    const pending = await waiting(bench, ["k"], 20, { waitTimeout });
-    await bench.clock.advance(ms - 1);
+    const pending = await waiting(db, ["k"], 20, { waitTimeout });
+    await db.clock.advance(ms - 1);
     assert.equal(pending.isDone(), false);
-    await bench.clock.advance(1);
+    await db.clock.advance(1);
     const { errors: [error] } = await pending.reply;
     assert.deepEqual([error?.locked?.lockVersion, error?.locked?.durationToLastUpdateMs], [at(10), 0n]);
   }
-  assert.equal(faults(await bench.lock(["k"], at(20), at(20), { waitTimeout: -1n })), "locked");
+  assert.equal(errorsOf(await db.lock(["k"], at(20), at(20), { waitTimeout: -1n })), "locked");
 });
 
 test("[TXN-117] waiters get PessimisticRetry when the lock is released, even if it was reacquired", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(10));
-  const first = await waiting(bench, ["k"], 20);
-  const second = await waiting(bench, ["k"], 30);
-  await bench.clock.advance(100);
-  await bench.rollback(["k"], at(10));
-  assert.equal(faults(await first.reply), "conflict:PessimisticRetry");
-  await bench.lock(["k"], at(20), at(20));
-  await bench.clock.advance(10);
-  await bench.lock(["k"], at(20), at(50));
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(10));
+  const first = await waiting(db, ["k"], 20);
+  const second = await waiting(db, ["k"], 30);
+  await db.clock.advance(100);
+  await db.rollback(["k"], at(10));
+  assert.equal(errorsOf(await first.reply), "conflict:PessimisticRetry");
+  await db.lock(["k"], at(20), at(20));
+  await db.clock.advance(10);
+  await db.lock(["k"], at(20), at(50));
   // The second waiter is woken after the wake-up delay.
-  await bench.clock.advance(10);
-  assert.equal(faults(await second.reply), "conflict:PessimisticRetry");
-  const third = await waiting(bench, ["k"], 40);
-  await bench.rollback(["k"], at(20));
-  assert.equal(faults(await third.reply), "conflict:PessimisticRetry");
+  await db.clock.advance(10);
+  assert.equal(errorsOf(await second.reply), "conflict:PessimisticRetry");
+  const third = await waiting(db, ["k"], 40);
+  await db.rollback(["k"], at(20));
+  assert.equal(errorsOf(await third.reply), "conflict:PessimisticRetry");
 });
 
 test("[TXN-117] a fair waiter that times out reports the time since the lock last changed owner", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(10));
-  const first = await waiting(bench, ["k"], 20, FAIR);
-  const second = await waiting(bench, ["k"], 30, FAIR);
-  await bench.clock.advance(100);
-  await bench.rollback(["k"], at(10));
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(10));
+  const first = await waiting(db, ["k"], 20, FAIR);
+  const second = await waiting(db, ["k"], 30, FAIR);
+  await db.clock.advance(100);
+  await db.rollback(["k"], at(10));
   assert.equal((await first.reply).results.length, 1);
-  await bench.clock.advance(400);
+  await db.clock.advance(400);
   const { errors: [error] } = await second.reply;
   assert.deepEqual([error?.locked?.lockVersion, error?.locked?.durationToLastUpdateMs], [at(20), 400n]);
 });
 
 test("the oldest transaction is woken first, the others 20 ms later", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(10));
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(10));
   const [c, a, b] = [
-    await waiting(bench, ["k"], 40),
-    await waiting(bench, ["k"], 20),
-    await waiting(bench, ["k"], 30),
+    await waiting(db, ["k"], 40),
+    await waiting(db, ["k"], 20),
+    await waiting(db, ["k"], 30),
   ];
-  await bench.prewriteLocked({ k: "1" }, at(10), at(10));
-  await bench.commit(["k"], at(10), at(50));
+  await db.prewriteLocked({ k: "1" }, at(10), at(10));
+  await db.commit(["k"], at(10), at(50));
   const { errors: [error] } = await a.reply;
   assert.deepEqual(
     [error?.conflict?.startTs, error?.conflict?.conflictTs, error?.conflict?.conflictCommitTs],
     [at(20), at(10), at(50)],
   );
-  await bench.clock.advance(19);
+  await db.clock.advance(19);
   assert.deepEqual([b.isDone(), c.isDone()], [false, false]);
-  await bench.clock.advance(1);
-  assert.deepEqual([faults(await b.reply), faults(await c.reply)], [
+  await db.clock.advance(1);
+  assert.deepEqual([errorsOf(await b.reply), errorsOf(await c.reply)], [
     "conflict:PessimisticRetry",
     "conflict:PessimisticRetry",
   ]);
-  assert.equal(bench.clock.pendingTimers, 0);
+  assert.equal(db.clock.pendingTimers, 0);
 });
 
 test("each wake-up extends the delay for the remaining waiters", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(10));
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(10));
   const [, , c] = [
-    await waiting(bench, ["k"], 20),
-    await waiting(bench, ["k"], 30),
-    await waiting(bench, ["k"], 40),
+    await waiting(db, ["k"], 20),
+    await waiting(db, ["k"], 30),
+    await waiting(db, ["k"], 40),
   ];
-  await bench.rollback(["k"], at(10));
-  await bench.clock.advance(15);
-  await bench.lock(["k"], at(11), at(11));
-  await bench.rollback(["k"], at(11));
-  await bench.clock.advance(19);
+  await db.rollback(["k"], at(10));
+  await db.clock.advance(15);
+  await db.lock(["k"], at(11), at(11));
+  await db.rollback(["k"], at(11));
+  await db.clock.advance(19);
   assert.equal(c.isDone(), false);
-  await bench.clock.advance(1);
+  await db.clock.advance(1);
   assert.equal(c.isDone(), true);
 });
 
 test("[TXN-121] a fair waiter acquires the lock on wake-up, and the next one keeps waiting", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(10));
-  const first = await waiting(bench, ["k"], 20, { ...FAIR, returnValues: true });
-  const second = await waiting(bench, ["k"], 30, FAIR);
-  await bench.prewriteLocked({ k: "new" }, at(10), at(10));
-  await bench.commit(["k"], at(10), at(50));
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(10));
+  const first = await waiting(db, ["k"], 20, { ...FAIR, returnValues: true });
+  const second = await waiting(db, ["k"], 30, FAIR);
+  await db.prewriteLocked({ k: "new" }, at(10), at(10));
+  await db.commit(["k"], at(10), at(50));
   const { results: [result] } = await first.reply;
   assert.deepEqual([result?.type, text(result?.value ?? bytes("")), result?.lockedWithConflictTs], [
     1,
     "new",
     at(50),
   ]);
-  await bench.clock.advance(100);
+  await db.clock.advance(100);
   assert.equal(second.isDone(), false);
-  await bench.call(method.kVPessimisticRollback, "k", {
+  await db.call(method.kVPessimisticRollback, "k", {
     startVersion: at(20),
     forUpdateTs: at(50),
     keys: [bytes("k")],
@@ -150,47 +150,47 @@ test("[TXN-121] a fair waiter acquires the lock on wake-up, and the next one kee
 });
 
 test("[TXN-121] a fair waiter gets a failed result and EpochNotMatch after a split", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(10));
-  const pending = await waiting(bench, ["k"], 20, FAIR);
-  await bench.cluster.split("a");
-  await bench.rollback(["k"], at(10));
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(10));
+  const pending = await waiting(db, ["k"], 20, FAIR);
+  await db.cluster.split("a");
+  await db.rollback(["k"], at(10));
   const reply = await pending.reply;
   assert.deepEqual([reply.results[0]?.type, reply.regionError?.epochNotMatch !== undefined], [2, true]);
 });
 
 test("releasing a lock on a new leader does not wake waiters on the old one", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(10));
-  const pending = await waiting(bench, ["k"], 20);
-  await bench.cluster.moveLeader("k");
-  await bench.rollback(["k"], at(10));
-  await bench.clock.advance(499);
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(10));
+  const pending = await waiting(db, ["k"], 20);
+  await db.cluster.moveLeader("k");
+  await db.rollback(["k"], at(10));
+  await db.clock.advance(499);
   assert.equal(pending.isDone(), false);
-  await bench.clock.advance(1);
-  assert.equal(faults(await pending.reply), "locked");
+  await db.clock.advance(1);
+  assert.equal(errorsOf(await pending.reply), "locked");
 });
 
 test("shared lock waiters are woken together", async () => {
-  await using bench = await TxnBench.start();
+  await using db = await MvccFixture.start();
   const share = { op: Op.SharedPessimisticLock, primaryLock: bytes("p") };
-  await bench.lock(["k"], at(10), at(10));
-  const [a, b] = [await waiting(bench, ["k"], 20, share), await waiting(bench, ["k"], 30, share)];
-  await bench.rollback(["k"], at(10));
-  assert.deepEqual([faults(await a.reply), faults(await b.reply)], [
+  await db.lock(["k"], at(10), at(10));
+  const [a, b] = [await waiting(db, ["k"], 20, share), await waiting(db, ["k"], 30, share)];
+  await db.rollback(["k"], at(10));
+  assert.deepEqual([errorsOf(await a.reply), errorsOf(await b.reply)], [
     "conflict:PessimisticRetry",
     "conflict:PessimisticRetry",
   ]);
 });
 
 test("[TXN-120] detects a deadlock across stores and reports the wait chain's keys, hashes and tags", async () => {
-  await using bench = await TxnBench.start();
-  for (const key of ["b", "c"]) await bench.cluster.split(key);
-  for (const [key, ms] of [["a", 10], ["b", 20], ["c", 30]] as const) await bench.lock([key], at(ms), at(ms));
+  await using db = await MvccFixture.start();
+  for (const key of ["b", "c"]) await db.cluster.split(key);
+  for (const [key, ms] of [["a", 10], ["b", 20], ["c", 30]] as const) await db.lock([key], at(ms), at(ms));
   const wait = (key: string, ms: number) =>
     begin(
-      bench,
-      bench.call(method.kvPessimisticLock, key, {
+      db,
+      db.call(method.kvPessimisticLock, key, {
         mutations: [{ op: Op.PessimisticLock, key: bytes(key) }],
         primaryLock: bytes("p"),
         startVersion: at(ms),
@@ -219,100 +219,100 @@ test("[TXN-120] detects a deadlock across stores and reports the wait chain's ke
     [[10, 20, "b", true, "tag10"], [20, 30, "c", true, "tag20"], [30, 10, "a", true, "tag30"]],
   );
   assert.deepEqual([one.isDone(), two.isDone()], [false, false]);
-  await bench.clock.advance(500);
-  assert.deepEqual([faults(await one.reply), faults(await two.reply)], ["locked", "locked"]);
+  await db.clock.advance(500);
+  assert.deepEqual([errorsOf(await one.reply), errorsOf(await two.reply)], ["locked", "locked"]);
 });
 
 test("[TXN-120] isFirstLock skips deadlock detection, and edges are removed when the wait ends", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["a"], at(10), at(10));
-  await bench.lock(["b"], at(20), at(20));
-  const first = await waiting(bench, ["b"], 10);
-  const second = await waiting(bench, ["a"], 20, { isFirstLock: true });
+  await using db = await MvccFixture.start();
+  await db.lock(["a"], at(10), at(10));
+  await db.lock(["b"], at(20), at(20));
+  const first = await waiting(db, ["b"], 10);
+  const second = await waiting(db, ["a"], 20, { isFirstLock: true });
   assert.equal(second.isDone(), false);
-  await bench.clock.advance(500);
-  assert.deepEqual([faults(await first.reply), faults(await second.reply)], ["locked", "locked"]);
-  const alone = await waiting(bench, ["a"], 20);
+  await db.clock.advance(500);
+  assert.deepEqual([errorsOf(await first.reply), errorsOf(await second.reply)], ["locked", "locked"]);
+  const alone = await waiting(db, ["a"], 20);
   assert.equal(alone.isDone(), false);
-  await bench.clock.advance(500);
-  assert.equal(faults(await alone.reply), "locked");
+  await db.clock.advance(500);
+  assert.equal(errorsOf(await alone.reply), "locked");
 });
 
 test("[TXN-120] deadlocks are not detected while the first region has no leader", async () => {
-  await using bench = await TxnBench.start();
-  await bench.cluster.split("a");
-  await bench.lock(["a"], at(10), at(10));
-  await bench.lock(["b"], at(20), at(20));
-  await bench.cluster.dropLeader("");
-  const first = await waiting(bench, ["b"], 10);
-  const second = await waiting(bench, ["a"], 20);
+  await using db = await MvccFixture.start();
+  await db.cluster.split("a");
+  await db.lock(["a"], at(10), at(10));
+  await db.lock(["b"], at(20), at(20));
+  await db.cluster.dropLeader("");
+  const first = await waiting(db, ["b"], 10);
+  const second = await waiting(db, ["a"], 20);
   assert.deepEqual([first.isDone(), second.isDone()], [false, false]);
-  await bench.clock.advance(500);
-  assert.equal(faults(await second.reply), "locked");
+  await db.clock.advance(500);
+  assert.equal(errorsOf(await second.reply), "locked");
 });
 
 test("[TXN-188] GetLockWaitInfo lists a store's waiters", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(10));
-  await waiting(bench, ["k"], 20);
-  const { entries } = await bench.call(method.getLockWaitInfo, "k", {});
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(10));
+  await waiting(db, ["k"], 20);
+  const { entries } = await db.call(method.getLockWaitInfo, "k", {});
   assert.deepEqual(entries.map(({ txn, waitForTxn, key }) => [txn, waitForTxn, text(key)]), [[
     at(20),
     at(10),
     "k",
   ]]);
-  await bench.clock.advance(500);
-  assert.deepEqual((await bench.call(method.getLockWaitInfo, "k", {})).entries, []);
+  await db.clock.advance(500);
+  assert.deepEqual((await db.call(method.getLockWaitInfo, "k", {})).entries, []);
 });
 
 test("closing the cluster cancels lock wait timers", async () => {
-  const bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(10));
-  void bench.lock(["k"], at(20), at(20), WAITS).catch(() => {});
-  await bench.clock.advance(0);
-  await bench.cluster.close();
-  assert.equal(bench.clock.pendingTimers, 0);
+  const db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(10));
+  void db.lock(["k"], at(20), at(20), WAITS).catch(() => {});
+  await db.clock.advance(0);
+  await db.cluster.close();
+  assert.equal(db.clock.pendingTimers, 0);
 });
 
 test("a delayed wake-up skips waiters that arrived after it was scheduled", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(10));
-  const [, b] = [await waiting(bench, ["k"], 20), await waiting(bench, ["k"], 30)];
-  await bench.rollback(["k"], at(10));
-  await bench.lock(["k"], at(11), at(11));
-  const late = await waiting(bench, ["k"], 40);
-  await bench.clock.advance(20);
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(10));
+  const [, b] = [await waiting(db, ["k"], 20), await waiting(db, ["k"], 30)];
+  await db.rollback(["k"], at(10));
+  await db.lock(["k"], at(11), at(11));
+  const late = await waiting(db, ["k"], 40);
+  await db.clock.advance(20);
   assert.deepEqual([b.isDone(), late.isDone()], [true, false]);
-  await bench.clock.advance(480);
-  assert.equal(faults(await late.reply), "locked");
+  await db.clock.advance(480);
+  assert.equal(errorsOf(await late.reply), "locked");
 });
 
 test("a fair waiter in a delayed wake-up acquires the lock, and later waiters keep waiting", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(10));
-  await waiting(bench, ["k"], 20);
-  const fair = await waiting(bench, ["k"], 30, FAIR);
-  const behind = await waiting(bench, ["k"], 40);
-  await bench.rollback(["k"], at(10));
-  await bench.clock.advance(20);
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(10));
+  await waiting(db, ["k"], 20);
+  const fair = await waiting(db, ["k"], 30, FAIR);
+  const behind = await waiting(db, ["k"], 40);
+  await db.rollback(["k"], at(10));
+  await db.clock.advance(20);
   assert.equal((await fair.reply).results[0]?.type, 0);
-  await bench.clock.advance(100);
+  await db.clock.advance(100);
   assert.equal(behind.isDone(), false);
-  await bench.rollback(["k"], at(30));
-  assert.equal(faults(await behind.reply), "conflict:PessimisticRetry");
+  await db.rollback(["k"], at(30));
+  assert.equal(errorsOf(await behind.reply), "conflict:PessimisticRetry");
 });
 
 test("[TXN-120] detects a deadlock after the lock changes owner", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(10));
-  await bench.lock(["other"], at(30), at(30));
-  const next = await waiting(bench, ["k"], 20, FAIR);
-  const last = await waiting(bench, ["k"], 30, FAIR);
-  await bench.rollback(["k"], at(10));
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(10));
+  await db.lock(["other"], at(30), at(30));
+  const next = await waiting(db, ["k"], 20, FAIR);
+  const last = await waiting(db, ["k"], 30, FAIR);
+  await db.rollback(["k"], at(10));
   assert.equal((await next.reply).results[0]?.type, 0);
   assert.equal(last.isDone(), false);
-  const closing = await waiting(bench, ["other"], 20);
-  assert.equal(faults(await closing.reply), "deadlock");
-  await bench.clock.advance(500);
-  assert.equal(faults(await last.reply), "locked");
+  const closing = await waiting(db, ["other"], 20);
+  assert.equal(errorsOf(await closing.reply), "deadlock");
+  await db.clock.advance(500);
+  assert.equal(errorsOf(await last.reply), "locked");
 });

@@ -3,14 +3,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AssertionLevel, PrewriteRequest_PessimisticAction } from "../../../../gen/kvrpcpb_pb.ts";
-import { at, bytes, faultName, faults, Op, text, TxnBench } from "./txn_bench.ts";
+import { at, bytes, errorName, errorsOf, MvccFixture, Op, text } from "./fixture.ts";
 
 const { SKIP_PESSIMISTIC_CHECK, DO_CONSTRAINT_CHECK } = PrewriteRequest_PessimisticAction;
 
 /** The state of `k` before a prewrite with startTs at 30 ms. */
 interface Case {
   readonly name: string;
-  readonly before: (bench: TxnBench) => Promise<unknown>;
+  readonly before: (db: MvccFixture) => Promise<unknown>;
   readonly op?: string | null | Op;
   readonly fields?: Record<string, unknown>;
   readonly expect: string;
@@ -18,64 +18,64 @@ interface Case {
 
 const CASES: readonly Case[] = [
   { name: "no lock or version", before: async () => {}, expect: "ok" },
-  { name: "an older version", before: (b) => b.put({ k: "1" }, at(10), at(20)), expect: "ok" },
+  { name: "an older version", before: (db) => db.put({ k: "1" }, at(10), at(20)), expect: "ok" },
   {
     name: "a version committed after startTs",
-    before: (b) => b.put({ k: "1" }, at(31), at(40)),
+    before: (db) => db.put({ k: "1" }, at(31), at(40)),
     expect: "conflict:Optimistic",
   },
   {
     name: "a Lock record committed after startTs",
-    before: (b) => b.put({ k: Op.Lock }, at(31), at(40)),
+    before: (db) => db.put({ k: Op.Lock }, at(31), at(40)),
     expect: "conflict:Optimistic",
   },
-  { name: "its own rollback", before: (b) => b.rollback(["k"], at(30)), expect: "conflict:SelfRolledBack" },
+  { name: "its own rollback", before: (db) => db.rollback(["k"], at(30)), expect: "conflict:SelfRolledBack" },
   {
     name: "a newer version and skipConstraintCheck",
-    before: (b) => b.put({ k: "1" }, at(31), at(40)),
+    before: (db) => db.put({ k: "1" }, at(31), at(40)),
     fields: { skipConstraintCheck: true },
     expect: "ok",
   },
-  { name: "another transaction's lock", before: (b) => b.prewrite({ k: "1" }, at(20)), expect: "locked" },
+  { name: "another transaction's lock", before: (db) => db.prewrite({ k: "1" }, at(20)), expect: "locked" },
   {
     name: "another transaction's pessimistic lock",
-    before: (b) => b.lock(["k"], at(20), at(20)),
+    before: (db) => db.lock(["k"], at(20), at(20)),
     expect: "locked",
   },
-  { name: "its own lock", before: (b) => b.prewrite({ k: "1" }, at(30)), expect: "ok" },
+  { name: "its own lock", before: (db) => db.prewrite({ k: "1" }, at(30)), expect: "ok" },
   {
     name: "its own pessimistic lock, as an optimistic transaction",
-    before: (b) => b.lock(["k"], at(30), at(30)),
+    before: (db) => db.lock(["k"], at(30), at(30)),
     expect: "abort:LockTypeNotMatch",
   },
   { name: "an insert of a new key", before: async () => {}, op: Op.Insert, expect: "ok" },
   {
     name: "an insert of a key that exists",
-    before: (b) => b.put({ k: "1" }, at(10), at(20)),
+    before: (db) => db.put({ k: "1" }, at(10), at(20)),
     op: Op.Insert,
     expect: "exists",
   },
   {
     name: "an insert of a key that exists below a lock record",
-    before: async (b) => {
-      await b.put({ k: "1" }, at(10), at(11));
-      await b.put({ k: Op.Lock }, at(12), at(13));
+    before: async (db) => {
+      await db.put({ k: "1" }, at(10), at(11));
+      await db.put({ k: Op.Lock }, at(12), at(13));
     },
     op: Op.Insert,
     expect: "exists",
   },
   {
     name: "an insert of a deleted key",
-    before: async (b) => {
-      await b.put({ k: "1" }, at(10), at(11));
-      await b.put({ k: null }, at(12), at(13));
+    before: async (db) => {
+      await db.put({ k: "1" }, at(10), at(11));
+      await db.put({ k: null }, at(12), at(13));
     },
     op: Op.Insert,
     expect: "ok",
   },
   {
     name: "CheckNotExists on an existing key",
-    before: (b) => b.put({ k: "1" }, at(10), at(20)),
+    before: (db) => db.put({ k: "1" }, at(10), at(20)),
     op: Op.CheckNotExists,
     expect: "exists",
   },
@@ -83,16 +83,16 @@ const CASES: readonly Case[] = [
 
 for (const { name, before, op = "2", fields = {}, expect } of CASES) {
   test(`[TXN-076] prewrite with ${name}: ${expect}`, async () => {
-    await using bench = await TxnBench.start();
-    await before(bench);
-    assert.equal(faults(await bench.prewrite({ k: op }, at(30), fields)), expect);
+    await using db = await MvccFixture.start();
+    await before(db);
+    assert.equal(errorsOf(await db.prewrite({ k: op }, at(30), fields)), expect);
   });
 }
 
 test("[TXN-076] a conflict names both transactions, the key, the primary and the reason", async () => {
-  await using bench = await TxnBench.start();
-  await bench.put({ k: "1" }, at(31), at(40));
-  const { errors: [error] } = await bench.prewrite({ k: "2" }, at(30));
+  await using db = await MvccFixture.start();
+  await db.put({ k: "1" }, at(31), at(40));
+  const { errors: [error] } = await db.prewrite({ k: "2" }, at(30));
   const { conflict } = error ?? {};
   assert.deepEqual(
     [
@@ -108,16 +108,16 @@ test("[TXN-076] a conflict names both transactions, the key, the primary and the
 });
 
 test("[TXN-076] KeyIsLocked describes the lock, with a TTL of 0 for pessimistic transactions", async () => {
-  await using bench = await TxnBench.start();
-  await bench.prewrite({ p: "1", k: "1" }, at(20), { lockTtl: 77n, txnSize: 2n, minCommitTs: at(21) });
-  const { errors: [error] } = await bench.prewrite({ k: "2" }, at(30));
+  await using db = await MvccFixture.start();
+  await db.prewrite({ p: "1", k: "1" }, at(20), { lockTtl: 77n, txnSize: 2n, minCommitTs: at(21) });
+  const { errors: [error] } = await db.prewrite({ k: "2" }, at(30));
   const { locked } = error ?? {};
   assert.equal(text(locked?.primaryLock ?? bytes("")), "p");
   assert.deepEqual(
     [locked?.lockVersion, locked?.lockTtl, locked?.txnSize, locked?.lockType, locked?.minCommitTs],
     [at(20), 77n, 2n, Op.Put, at(21)],
   );
-  const pessimistic = await bench.prewrite({ k: "2" }, at(30), {
+  const pessimistic = await db.prewrite({ k: "2" }, at(30), {
     forUpdateTs: at(30),
     pessimisticActions: [SKIP_PESSIMISTIC_CHECK],
   });
@@ -125,121 +125,121 @@ test("[TXN-076] KeyIsLocked describes the lock, with a TTL of 0 for pessimistic 
 });
 
 test("a prewrite blocked by one lock writes none of its keys", async () => {
-  await using bench = await TxnBench.start();
-  await bench.prewrite({ b: "1" }, at(20));
-  assert.equal(faults(await bench.prewrite({ a: "2", b: "2", c: "2" }, at(30))), "locked");
-  assert.deepEqual((await bench.locks()).map(({ key }) => text(key)), ["b"]);
+  await using db = await MvccFixture.start();
+  await db.prewrite({ b: "1" }, at(20));
+  assert.equal(errorsOf(await db.prewrite({ a: "2", b: "2", c: "2" }, at(30))), "locked");
+  assert.deepEqual((await db.locks()).map(({ key }) => text(key)), ["b"]);
 });
 
 test("[TXN-082] CheckNotExists writes no lock", async () => {
-  await using bench = await TxnBench.start();
-  assert.equal(faults(await bench.prewrite({ a: "1", k: Op.CheckNotExists }, at(30))), "ok");
-  assert.deepEqual((await bench.locks()).map(({ key }) => text(key)), ["a"]);
+  await using db = await MvccFixture.start();
+  assert.equal(errorsOf(await db.prewrite({ a: "1", k: Op.CheckNotExists }, at(30))), "ok");
+  assert.deepEqual((await db.locks()).map(({ key }) => text(key)), ["a"]);
 });
 
 test("[TXN-093] [TXN-094] async commit picks minCommitTs above max_ts, and falls back to 2PC above maxCommitTs", async () => {
-  await using bench = await TxnBench.start({ stores: 1 });
-  const now = BigInt(bench.clock.wallNow());
+  await using db = await MvccFixture.start({ stores: 1 });
+  const now = BigInt(db.clock.wallNow());
   const start = now << 18n;
-  await bench.get("x", start + 500n);
+  await db.get("x", start + 500n);
   const fields = { useAsyncCommit: true, secondaries: [bytes("b")] };
-  const first = await bench.prewrite({ a: "1" }, start + 10n, fields);
+  const first = await db.prewrite({ a: "1" }, start + 10n, fields);
   assert.equal(first.minCommitTs, start + 501n);
-  const [lock] = await bench.locks();
+  const [lock] = await db.locks();
   assert.deepEqual([lock?.useAsyncCommit, lock?.minCommitTs, lock?.secondaries.map(text)], [
     true,
     start + 501n,
     ["b"],
   ]);
-  const late = await bench.prewrite({ b: "1" }, start + 10n, {
+  const late = await db.prewrite({ b: "1" }, start + 10n, {
     ...fields,
     secondaries: [],
     maxCommitTs: start + 400n,
   });
-  assert.deepEqual([faults(late), late.minCommitTs], ["ok", 0n]);
-  assert.equal((await bench.locks())[1]?.useAsyncCommit, false);
+  assert.deepEqual([errorsOf(late), late.minCommitTs], ["ok", 0n]);
+  assert.equal((await db.locks())[1]?.useAsyncCommit, false);
 });
 
 test("[TXN-094] a repeated async prewrite returns the same minCommitTs, or 0 for a 2PC lock", async () => {
-  await using bench = await TxnBench.start({ stores: 1 });
+  await using db = await MvccFixture.start({ stores: 1 });
   const fields = { useAsyncCommit: true, secondaries: [] };
-  const start = BigInt(bench.clock.wallNow()) << 18n;
-  const first = await bench.prewrite({ a: "1" }, start, fields);
-  await bench.get("x", first.minCommitTs + 10n);
-  assert.equal((await bench.prewrite({ a: "1" }, start, fields)).minCommitTs, first.minCommitTs);
-  await bench.prewrite({ b: "1" }, start);
-  assert.equal((await bench.prewrite({ b: "1" }, start, fields)).minCommitTs, 0n);
+  const start = BigInt(db.clock.wallNow()) << 18n;
+  const first = await db.prewrite({ a: "1" }, start, fields);
+  await db.get("x", first.minCommitTs + 10n);
+  assert.equal((await db.prewrite({ a: "1" }, start, fields)).minCommitTs, first.minCommitTs);
+  await db.prewrite({ b: "1" }, start);
+  assert.equal((await db.prewrite({ b: "1" }, start, fields)).minCommitTs, 0n);
 });
 
 test("[TXN-095] 1PC commits above max_ts, and falls back to 2PC above maxCommitTs", async () => {
-  await using bench = await TxnBench.start({ stores: 1 });
-  const start = BigInt(bench.clock.wallNow()) << 18n;
-  await bench.get("x", start + 100n);
-  const done = await bench.prewrite({ a: "1", b: "2" }, start, { tryOnePc: true });
-  assert.deepEqual([faults(done), done.onePcCommitTs, done.minCommitTs], ["ok", start + 101n, 0n]);
-  assert.equal(await bench.scan("", { version: start + 101n }), "a=1 b=2");
-  assert.equal(await bench.scan("", { version: start + 100n }), "");
-  const late = await bench.prewrite({ c: "1" }, start, { tryOnePc: true, maxCommitTs: start + 50n });
+  await using db = await MvccFixture.start({ stores: 1 });
+  const start = BigInt(db.clock.wallNow()) << 18n;
+  await db.get("x", start + 100n);
+  const done = await db.prewrite({ a: "1", b: "2" }, start, { tryOnePc: true });
+  assert.deepEqual([errorsOf(done), done.onePcCommitTs, done.minCommitTs], ["ok", start + 101n, 0n]);
+  assert.equal(await db.scan("", { version: start + 101n }), "a=1 b=2");
+  assert.equal(await db.scan("", { version: start + 100n }), "");
+  const late = await db.prewrite({ c: "1" }, start, { tryOnePc: true, maxCommitTs: start + 50n });
   assert.deepEqual([late.onePcCommitTs, late.minCommitTs], [0n, 0n]);
-  assert.deepEqual((await bench.locks()).map(({ key, useAsyncCommit }) => [text(key), useAsyncCommit]), [[
+  assert.deepEqual((await db.locks()).map(({ key, useAsyncCommit }) => [text(key), useAsyncCommit]), [[
     "c",
     false,
   ]]);
 });
 
 test("[TXN-095] 1PC releases pessimistic locks", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(10));
-  const done = await bench.prewriteLocked({ k: "1" }, at(10), at(10), { tryOnePc: true });
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(10));
+  const done = await db.prewriteLocked({ k: "1" }, at(10), at(10), { tryOnePc: true });
   assert.ok(done.onePcCommitTs > at(10));
-  assert.deepEqual(await bench.locks(), []);
+  assert.deepEqual(await db.locks(), []);
 });
 
 test("[TXN-077] [TXN-096] a delayed duplicate prewrite of a committed transaction succeeds and writes nothing", async () => {
-  await using bench = await TxnBench.start();
-  await bench.put({ k: "1" }, at(10), at(20));
-  const again = await bench.prewrite({ k: "1" }, at(10), { useAsyncCommit: true });
-  assert.deepEqual([faults(again), again.minCommitTs], ["ok", at(20)]);
-  const onePc = await bench.prewrite({ k: "1" }, at(10), { tryOnePc: true });
-  assert.deepEqual([faults(onePc), onePc.onePcCommitTs], ["ok", at(20)]);
-  assert.deepEqual(await bench.locks(), []);
+  await using db = await MvccFixture.start();
+  await db.put({ k: "1" }, at(10), at(20));
+  const again = await db.prewrite({ k: "1" }, at(10), { useAsyncCommit: true });
+  assert.deepEqual([errorsOf(again), again.minCommitTs], ["ok", at(20)]);
+  const onePc = await db.prewrite({ k: "1" }, at(10), { tryOnePc: true });
+  assert.deepEqual([errorsOf(onePc), onePc.onePcCommitTs], ["ok", at(20)]);
+  assert.deepEqual(await db.locks(), []);
 });
 
 test("[TXN-077] a retried 1PC prewrite that skips pessimistic checks returns the original commitTs", async () => {
-  await using bench = await TxnBench.start();
+  await using db = await MvccFixture.start();
   const fields = { forUpdateTs: at(10), pessimisticActions: [SKIP_PESSIMISTIC_CHECK], tryOnePc: true };
-  const { onePcCommitTs } = await bench.prewrite({ k: "1" }, at(10), fields);
-  await bench.get("k", onePcCommitTs + 100n);
+  const { onePcCommitTs } = await db.prewrite({ k: "1" }, at(10), fields);
+  await db.get("k", onePcCommitTs + 100n);
   // The transaction status cache detects the duplicate without isRetryRequest.
-  assert.equal((await bench.prewrite({ k: "1" }, at(10), fields)).onePcCommitTs, onePcCommitTs);
-  await bench.put({ k: "2" }, at(10_000_000), at(10_000_001));
-  const retry = await bench.prewrite({ k: "1" }, at(10), fields, { isRetryRequest: true });
+  assert.equal((await db.prewrite({ k: "1" }, at(10), fields)).onePcCommitTs, onePcCommitTs);
+  await db.put({ k: "2" }, at(10_000_000), at(10_000_001));
+  const retry = await db.prewrite({ k: "1" }, at(10), fields, { isRetryRequest: true });
   assert.equal(retry.onePcCommitTs, onePcCommitTs);
-  assert.equal(await bench.get("k", at(20_000_000)), "2");
+  assert.equal(await db.get("k", at(20_000_000)), "2");
 });
 
 test("[TXN-125] a lazy uniqueness check detects a commit after startTs", async () => {
-  await using bench = await TxnBench.start();
-  await bench.put({ k: "1" }, at(31), at(40));
+  await using db = await MvccFixture.start();
+  await db.put({ k: "1" }, at(31), at(40));
   const fields = { forUpdateTs: at(50), pessimisticActions: [DO_CONSTRAINT_CHECK] };
   assert.equal(
-    faults(await bench.prewrite({ k: Op.Insert }, at(30), fields)),
+    errorsOf(await db.prewrite({ k: Op.Insert }, at(30), fields)),
     "conflict:LazyUniquenessCheck",
   );
 });
 
 test("[TXN-122] a pessimistic prewrite requires the transaction's lock with the expected forUpdateTs", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(12));
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(12));
   const constraints = (expectedForUpdateTs: bigint) => ({
     forUpdateTsConstraints: [{ index: 0, expectedForUpdateTs }],
   });
   const lost = "abort:PessimisticLockNotFound";
-  assert.equal(faults(await bench.prewriteLocked({ k: "1" }, at(10), at(12), constraints(at(11)))), lost);
-  assert.equal(faults(await bench.prewriteLocked({ k: "1" }, at(9), at(12))), lost);
+  assert.equal(errorsOf(await db.prewriteLocked({ k: "1" }, at(10), at(12), constraints(at(11)))), lost);
+  assert.equal(errorsOf(await db.prewriteLocked({ k: "1" }, at(9), at(12))), lost);
   assert.match(
-    faults(
-      await bench.prewrite({ k: "1" }, at(10), {
+    errorsOf(
+      await db.prewrite({ k: "1" }, at(10), {
         forUpdateTs: at(12),
         pessimisticActions: [1],
         forUpdateTsConstraints: [{ index: 7, expectedForUpdateTs: 1n }],
@@ -247,29 +247,29 @@ test("[TXN-122] a pessimistic prewrite requires the transaction's lock with the 
     ),
     /^abort/,
   );
-  assert.equal(faults(await bench.prewriteLocked({ k: "1" }, at(10), at(12), constraints(at(12)))), "ok");
+  assert.equal(errorsOf(await db.prewriteLocked({ k: "1" }, at(10), at(12), constraints(at(12)))), "ok");
 });
 
 test("a lost pessimistic lock is amended if the key has no newer write", async () => {
-  await using bench = await TxnBench.start();
-  await bench.put({ old: "0", newer: "0" }, at(5), at(6));
-  await bench.lock(["old", "newer"], at(10), at(10));
-  bench.cluster.losePessimisticLocks("old");
-  assert.deepEqual(await bench.locks(), []);
-  await bench.put({ newer: "1" }, at(11), at(12));
-  assert.equal(faults(await bench.prewriteLocked({ old: "1" }, at(10), at(10))), "ok");
+  await using db = await MvccFixture.start();
+  await db.put({ old: "0", newer: "0" }, at(5), at(6));
+  await db.lock(["old", "newer"], at(10), at(10));
+  db.cluster.losePessimisticLocks("old");
+  assert.deepEqual(await db.locks(), []);
+  await db.put({ newer: "1" }, at(11), at(12));
+  assert.equal(errorsOf(await db.prewriteLocked({ old: "1" }, at(10), at(10))), "ok");
   assert.equal(
-    faults(await bench.prewriteLocked({ newer: "2" }, at(10), at(10))),
+    errorsOf(await db.prewriteLocked({ newer: "2" }, at(10), at(10))),
     "abort:PessimisticLockNotFound",
   );
 });
 
 test("[TXN-086] assertions are skipped at level Off, checked at Fast if versions are read, and always at Strict", async () => {
-  await using bench = await TxnBench.start();
-  await bench.put({ k: "1" }, at(10), at(20));
+  await using db = await MvccFixture.start();
+  await db.put({ k: "1" }, at(10), at(20));
   const asserts = async (key: string, assertion: number, assertionLevel: AssertionLevel, fields = {}) =>
-    faults(
-      await bench.prewrite({}, at(30), {
+    errorsOf(
+      await db.prewrite({}, at(30), {
         mutations: [{ op: Op.Put, key: bytes(key), value: bytes("2"), assertion }],
         primaryLock: bytes(key),
         assertionLevel,
@@ -278,9 +278,9 @@ test("[TXN-086] assertions are skipped at level Off, checked at Fast if versions
     );
   const [exist, notExist] = [1, 2];
   assert.equal(await asserts("k", notExist, AssertionLevel.Off), "ok");
-  await bench.rollback(["k"], at(29));
+  await db.rollback(["k"], at(29));
   const fresh = { startVersion: at(40) };
-  await bench.commit(["k"], at(30), at(31));
+  await db.commit(["k"], at(30), at(31));
   assert.equal(await asserts("k", notExist, AssertionLevel.Fast, fresh), "assertion-failed");
   assert.equal(await asserts("k", exist, AssertionLevel.Strict, fresh), "ok");
   assert.equal(await asserts("no", exist, AssertionLevel.Fast, fresh), "assertion-failed");
@@ -290,9 +290,9 @@ test("[TXN-086] assertions are skipped at level Off, checked at Fast if versions
 });
 
 test("[TXN-086] AssertionFailed reports the existing version", async () => {
-  await using bench = await TxnBench.start();
-  await bench.put({ k: "1" }, at(10), at(20));
-  const { errors: [error] } = await bench.prewrite({}, at(30), {
+  await using db = await MvccFixture.start();
+  await db.put({ k: "1" }, at(10), at(20));
+  const { errors: [error] } = await db.prewrite({}, at(30), {
     mutations: [{ op: Op.Put, key: bytes("k"), value: bytes("2"), assertion: 2 }],
     primaryLock: bytes("k"),
     assertionLevel: AssertionLevel.Strict,
@@ -304,15 +304,15 @@ test("[TXN-086] AssertionFailed reports the existing version", async () => {
     at(20),
     2,
   ]);
-  assert.equal(faultName(error), "assertion-failed");
+  assert.equal(errorName(error), "assertion-failed");
 });
 
 test("[TXN-132] a flush overwrites older generations and ignores a stale one", async () => {
-  await using bench = await TxnBench.start();
+  await using db = await MvccFixture.start();
   const { kvFlush, kvBufferBatchGet } = (await import("../../../../gen/tikvpb_pb.ts")).Tikv.method;
   const flush = async (value: string | null | Op, generation: bigint) =>
-    faults(
-      await bench.call(kvFlush, "k", {
+    errorsOf(
+      await db.call(kvFlush, "k", {
         mutations: [
           typeof value === "string"
             ? { op: Op.Put, key: bytes("k"), value: bytes(value) }
@@ -325,7 +325,7 @@ test("[TXN-132] a flush overwrites older generations and ignores a stale one", a
       }),
     );
   const buffered = async () => {
-    const { pairs } = await bench.call(kvBufferBatchGet, "k", {
+    const { pairs } = await db.call(kvBufferBatchGet, "k", {
       keys: ["k", "z"].map(bytes),
       version: at(10),
     });
@@ -340,36 +340,36 @@ test("[TXN-132] a flush overwrites older generations and ignores a stale one", a
   assert.equal(await flush(null, 3n), "ok");
   assert.equal(await buffered(), "k=");
   assert.equal(await flush(Op.Insert, 4n), "ok");
-  const [lock] = await bench.locks();
+  const [lock] = await db.locks();
   assert.deepEqual([lock?.txnSize, lock?.minCommitTs], [0xffff_ffff_ffff_ffffn, at(10) + 1n]);
 });
 
 test("[TXN-075] a prewrite keeps the pessimistic lock's TTL and timestamps if they are larger", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(20), { lockTtl: 9_000n, minCommitTs: at(21) });
-  await bench.prewriteLocked({ k: "1" }, at(10), at(15), { lockTtl: 5n, minCommitTs: at(16) });
-  const [lock] = await bench.locks();
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(20), { lockTtl: 9_000n, minCommitTs: at(21) });
+  await db.prewriteLocked({ k: "1" }, at(10), at(15), { lockTtl: 5n, minCommitTs: at(16) });
+  const [lock] = await db.locks();
   assert.deepEqual([lock?.lockTtl, lock?.minCommitTs, lock?.lockForUpdateTs], [9_000n, at(21), at(20)]);
 });
 
 test("[TXN-094] an existing 2PC lock makes an async commit prewrite fall back to 2PC", async () => {
-  await using bench = await TxnBench.start();
-  await bench.prewrite({ b: "1" }, at(10));
-  const mixed = await bench.prewrite({ a: "1", b: "1", c: "1" }, at(10), { useAsyncCommit: true });
-  assert.deepEqual([faults(mixed), mixed.minCommitTs], ["ok", 0n]);
-  const kinds = (await bench.locks()).map(({ key, useAsyncCommit }) => `${text(key)}:${useAsyncCommit}`);
+  await using db = await MvccFixture.start();
+  await db.prewrite({ b: "1" }, at(10));
+  const mixed = await db.prewrite({ a: "1", b: "1", c: "1" }, at(10), { useAsyncCommit: true });
+  assert.deepEqual([errorsOf(mixed), mixed.minCommitTs], ["ok", 0n]);
+  const kinds = (await db.locks()).map(({ key, useAsyncCommit }) => `${text(key)}:${useAsyncCommit}`);
   assert.equal(kinds.join(), "a:true,b:false,c:false");
 });
 
 test("[TXN-086] a prewrite of more than 12 keys in an empty range skips per-key checks", async () => {
-  await using bench = await TxnBench.start();
+  await using db = await MvccFixture.start();
   const asserts = (count: number) =>
-    bench.prewrite({}, at(10), {
+    db.prewrite({}, at(10), {
       mutations: Array.from({ length: count }, (_, i) => ({ op: Op.Put, key: bytes(`k${i}`), assertion: 1 })),
       assertionLevel: AssertionLevel.Fast,
     });
-  assert.equal(faults(await asserts(12)), "assertion-failed");
-  assert.equal(faults(await asserts(13)), "ok");
-  await bench.rollback(["k0"], at(10));
-  assert.equal(faults(await asserts(13)), "conflict:SelfRolledBack");
+  assert.equal(errorsOf(await asserts(12)), "assertion-failed");
+  assert.equal(errorsOf(await asserts(13)), "ok");
+  await db.rollback(["k0"], at(10));
+  assert.equal(errorsOf(await asserts(13)), "conflict:SelfRolledBack");
 });

@@ -5,95 +5,95 @@ import { test } from "node:test";
 import { PD } from "../../../../gen/pdpb_pb.ts";
 import { Tikv } from "../../../../gen/tikvpb_pb.ts";
 import { unary } from "../../../helpers/gen_client.ts";
-import { at, bytes, faults, Op, TxnBench } from "./txn_bench.ts";
+import { at, bytes, errorsOf, MvccFixture, Op } from "./fixture.ts";
 
 const { method } = Tikv;
 const LATEST = 0xffff_ffff_ffff_ffffn;
 
-async function advanceGc(bench: TxnBench, target: bigint): Promise<void> {
-  const { transport, pd: [address = ""] } = bench.cluster.connectOptions();
-  const header = { clusterId: bench.cluster.clusterId };
+async function advanceGc(db: MvccFixture, target: bigint): Promise<void> {
+  const { transport, pd: [address = ""] } = db.cluster.connectOptions();
+  const header = { clusterId: db.cluster.clusterId };
   await unary(transport, address, PD.method.advanceTxnSafePoint, { header, target });
   await unary(transport, address, PD.method.advanceGCSafePoint, { header, target });
 }
 
 test("[TXN-183] GC keeps the versions visible at or after the safe point", async () => {
-  await using bench = await TxnBench.start();
+  await using db = await MvccFixture.start();
   const long = "v".repeat(300);
-  await bench.put({ k: long, d: "1" }, at(10), at(11));
-  await bench.put({ k: Op.Lock }, at(12), at(13));
-  await bench.put({ k: "2", d: null }, at(20), at(21));
-  await bench.put({ k: "3" }, at(30), at(31));
-  await bench.rollback(["k"], at(15));
-  await advanceGc(bench, at(25));
-  assert.equal(await bench.writes("k"), "put@30-31 put@20-21");
-  assert.deepEqual((await bench.mvcc("k")).values, []);
-  assert.equal(await bench.writes("d"), "");
-  assert.equal(await bench.get("k", at(25)), "2");
-  await advanceGc(bench, at(40));
-  assert.equal(await bench.writes("k"), "put@30-31");
+  await db.put({ k: long, d: "1" }, at(10), at(11));
+  await db.put({ k: Op.Lock }, at(12), at(13));
+  await db.put({ k: "2", d: null }, at(20), at(21));
+  await db.put({ k: "3" }, at(30), at(31));
+  await db.rollback(["k"], at(15));
+  await advanceGc(db, at(25));
+  assert.equal(await db.writes("k"), "put@30-31 put@20-21");
+  assert.deepEqual((await db.mvcc("k")).values, []);
+  assert.equal(await db.writes("d"), "");
+  assert.equal(await db.get("k", at(25)), "2");
+  await advanceGc(db, at(40));
+  assert.equal(await db.writes("k"), "put@30-31");
 });
 
 test("[TXN-181] DeleteRange removes all versions and locks, unless notifyOnly is set", async () => {
-  await using bench = await TxnBench.start();
-  await bench.put({ a: "1", b: "1", c: "1" }, at(10), at(11));
-  await bench.prewrite({ b: "2" }, at(20));
+  await using db = await MvccFixture.start();
+  await db.put({ a: "1", b: "1", c: "1" }, at(10), at(11));
+  await db.prewrite({ b: "2" }, at(20));
   const remove = (startKey: string, endKey: string, notifyOnly = false) =>
-    bench.call(method.kvDeleteRange, "", { startKey: bytes(startKey), endKey: bytes(endKey), notifyOnly });
+    db.call(method.kvDeleteRange, "", { startKey: bytes(startKey), endKey: bytes(endKey), notifyOnly });
   await remove("a", "c", true);
-  assert.equal((await bench.locks()).length, 1);
+  assert.equal((await db.locks()).length, 1);
   await remove("a", "c");
-  assert.equal(await bench.scan("", { version: at(30) }), "c=1");
-  assert.deepEqual(await bench.locks(), []);
+  assert.equal(await db.scan("", { version: at(30) }), "c=1");
+  assert.deepEqual(await db.locks(), []);
   assert.ok((await remove("c", "a")).regionError !== undefined);
 });
 
 test("[TXN-182] UnsafeDestroyRange ignores region boundaries", async () => {
-  await using bench = await TxnBench.start();
-  await bench.cluster.split("b");
-  await bench.put({ a: "1" }, at(10), at(11));
-  await bench.put({ b: "1", c: "1" }, at(10), at(11));
-  await bench.call(method.unsafeDestroyRange, "a", { startKey: bytes("a"), endKey: bytes("c") });
-  assert.equal(await bench.get("a", at(30)), undefined);
-  assert.equal(await bench.scan("b", { version: at(30) }), "c=1");
+  await using db = await MvccFixture.start();
+  await db.cluster.split("b");
+  await db.put({ a: "1" }, at(10), at(11));
+  await db.put({ b: "1", c: "1" }, at(10), at(11));
+  await db.call(method.unsafeDestroyRange, "a", { startKey: bytes("a"), endKey: bytes("c") });
+  assert.equal(await db.get("a", at(30)), undefined);
+  assert.equal(await db.scan("b", { version: at(30) }), "c=1");
 });
 
 test("[TXN-187] a flashback restores old versions, and blocks writes and newer reads while prepared", async () => {
-  await using bench = await TxnBench.start();
+  await using db = await MvccFixture.start();
   const long = "v".repeat(300);
-  await bench.put({ a: "1", b: long }, at(10), at(11));
-  await bench.put({ a: "2", b: "2", n: "new" }, at(20), at(21));
-  await bench.put({ b: null }, at(22), at(23));
-  await bench.prewrite({ x: "half" }, at(24));
+  await db.put({ a: "1", b: long }, at(10), at(11));
+  await db.put({ a: "2", b: "2", n: "new" }, at(20), at(21));
+  await db.put({ b: null }, at(22), at(23));
+  await db.prewrite({ x: "half" }, at(24));
   const request = { startKey: bytes(""), endKey: bytes(""), version: at(15), startTs: at(30) };
-  const notPrepared = await bench.call(method.kvFlashbackToVersion, "", { ...request, commitTs: at(31) });
+  const notPrepared = await db.call(method.kvFlashbackToVersion, "", { ...request, commitTs: at(31) });
   assert.ok(notPrepared.regionError?.FlashbackNotPrepared !== undefined);
-  const prepared = await bench.call(method.kvPrepareFlashbackToVersion, "", request);
+  const prepared = await db.call(method.kvPrepareFlashbackToVersion, "", request);
   assert.deepEqual([prepared.regionError, prepared.error], [undefined, ""]);
-  await bench.call(method.kvPrepareFlashbackToVersion, "", request);
-  const refused = await bench.call(method.kvGet, "a", { key: bytes("a"), version: at(40) });
-  assert.equal(refused.regionError?.FlashbackInProgress?.flashbackStartTs, at(30));
-  assert.ok((await bench.prewrite({ z: "1" }, at(35))).regionError?.FlashbackInProgress !== undefined);
-  assert.equal(await bench.get("a", at(12)), "1");
-  const done = await bench.call(method.kvFlashbackToVersion, "", { ...request, commitTs: at(31) });
+  await db.call(method.kvPrepareFlashbackToVersion, "", request);
+  const rejected = await db.call(method.kvGet, "a", { key: bytes("a"), version: at(40) });
+  assert.equal(rejected.regionError?.FlashbackInProgress?.flashbackStartTs, at(30));
+  assert.ok((await db.prewrite({ z: "1" }, at(35))).regionError?.FlashbackInProgress !== undefined);
+  assert.equal(await db.get("a", at(12)), "1");
+  const done = await db.call(method.kvFlashbackToVersion, "", { ...request, commitTs: at(31) });
   assert.deepEqual([done.regionError, done.error], [undefined, ""]);
-  assert.equal(await bench.scan("", { version: LATEST }), `a=1 b=${long}`);
-  assert.equal(await bench.scan("", { version: at(29) }), "a=2 n=new");
-  assert.deepEqual(await bench.locks(), []);
-  assert.equal(await bench.writes("x"), "rollback!@24-24");
-  assert.equal(faults(await bench.prewrite({ a: "3" }, at(40))), "ok");
+  assert.equal(await db.scan("", { version: LATEST }), `a=1 b=${long}`);
+  assert.equal(await db.scan("", { version: at(29) }), "a=2 n=new");
+  assert.deepEqual(await db.locks(), []);
+  assert.equal(await db.writes("x"), "rollback!@24-24");
+  assert.equal(errorsOf(await db.prewrite({ a: "3" }, at(40))), "ok");
 });
 
 test("the safe-ts stays below the oldest prewrite lock", async () => {
-  await using bench = await TxnBench.start();
-  const safeTs = async () => (await bench.call(method.getStoreSafeTS, "", {})).safeTs;
-  await bench.prewrite({ k: "1" }, at(50));
-  await bench.lock(["p"], at(20), at(20));
+  await using db = await MvccFixture.start();
+  const safeTs = async () => (await db.call(method.getStoreSafeTS, "", {})).safeTs;
+  await db.prewrite({ k: "1" }, at(50));
+  await db.lock(["p"], at(20), at(20));
   assert.equal(await safeTs(), at(50) - 1n);
-  await bench.rollback(["k"], at(50));
+  await db.rollback(["k"], at(50));
   const free = await safeTs();
   assert.ok(free > at(100));
   // The safe-ts is monotonic: a late prewrite commits above it.
-  await bench.prewrite({ k: "1" }, at(60));
+  await db.prewrite({ k: "1" }, at(60));
   assert.ok(await safeTs() >= free);
 });

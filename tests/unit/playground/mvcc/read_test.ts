@@ -4,25 +4,25 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { IsolationLevel } from "../../../../gen/kvrpcpb_pb.ts";
 import { Tikv } from "../../../../gen/tikvpb_pb.ts";
-import { at, bytes, faultName, Op, text, TxnBench } from "./txn_bench.ts";
+import { at, bytes, errorName, MvccFixture, Op, text } from "./fixture.ts";
 
 const { method } = Tikv;
 const LATEST = 0xffff_ffff_ffff_ffffn;
 
 /** Three versions of `a`, a deleted `b`, and `c` with Lock and Rollback records. */
-async function filled(): Promise<TxnBench> {
-  const bench = await TxnBench.start();
-  await bench.put({ a: "a1", b: "b1", c: "c1" }, at(10), at(11));
-  await bench.put({ a: "a2" }, at(20), at(21));
-  await bench.put({ a: "a3", b: null, c: Op.Lock }, at(30), at(31));
-  await bench.rollback(["c"], at(40));
-  return bench;
+async function filled(): Promise<MvccFixture> {
+  const db = await MvccFixture.start();
+  await db.put({ a: "a1", b: "b1", c: "c1" }, at(10), at(11));
+  await db.put({ a: "a2" }, at(20), at(21));
+  await db.put({ a: "a3", b: null, c: Op.Lock }, at(30), at(31));
+  await db.rollback(["c"], at(40));
+  return db;
 }
 
 test("[TXN-141] a get returns the newest version at or before its timestamp", async () => {
-  await using bench = await filled();
+  await using db = await filled();
   const seen = async (key: string) =>
-    (await Promise.all([at(10), at(11), at(25), at(31), LATEST].map((ts) => bench.get(key, ts)))).join();
+    (await Promise.all([at(10), at(11), at(25), at(31), LATEST].map((ts) => db.get(key, ts)))).join();
   assert.equal(await seen("a"), ",a1,a2,a3,a3");
   assert.equal(await seen("b"), ",b1,b1,,");
   assert.equal(await seen("c"), ",c1,c1,c1,c1");
@@ -30,7 +30,7 @@ test("[TXN-141] a get returns the newest version at or before its timestamp", as
 
 interface LockCase {
   readonly name: string;
-  readonly before: (bench: TxnBench) => Promise<unknown>;
+  readonly before: (db: MvccFixture) => Promise<unknown>;
   readonly version?: bigint;
   readonly context?: Record<string, unknown>;
   readonly expect: string | undefined;
@@ -38,66 +38,66 @@ interface LockCase {
 
 /** Reads of `k` (value "0", committed at 5 ms) while a transaction with startTs at 10 ms locks it. */
 const LOCKS: readonly LockCase[] = [
-  { name: "a put", before: (b) => b.prewrite({ k: "1" }, at(10)), expect: "<locked>" },
-  { name: "a delete", before: (b) => b.prewrite({ k: null }, at(10)), expect: "<locked>" },
-  { name: "an Op.Lock prewrite", before: (b) => b.prewrite({ k: Op.Lock }, at(10)), expect: "0" },
-  { name: "a pessimistic lock", before: (b) => b.lock(["k"], at(10), at(10)), expect: "0" },
+  { name: "a put", before: (db) => db.prewrite({ k: "1" }, at(10)), expect: "<locked>" },
+  { name: "a delete", before: (db) => db.prewrite({ k: null }, at(10)), expect: "<locked>" },
+  { name: "an Op.Lock prewrite", before: (db) => db.prewrite({ k: Op.Lock }, at(10)), expect: "0" },
+  { name: "a pessimistic lock", before: (db) => db.lock(["k"], at(10), at(10)), expect: "0" },
   {
     name: "a put with a later startTs",
-    before: (b) => b.prewrite({ k: "1" }, at(10)),
+    before: (db) => db.prewrite({ k: "1" }, at(10)),
     version: at(9),
     expect: "0",
   },
   {
     name: "a put with a later minCommitTs",
-    before: (b) => b.prewrite({ k: "1" }, at(10), { minCommitTs: at(21) }),
+    before: (db) => db.prewrite({ k: "1" }, at(10), { minCommitTs: at(21) }),
     expect: "0",
   },
   {
     name: "a put, at read committed",
-    before: (b) => b.prewrite({ k: "1" }, at(10)),
+    before: (db) => db.prewrite({ k: "1" }, at(10)),
     context: { isolationLevel: IsolationLevel.RC },
     expect: "0",
   },
   {
     name: "a put, with RCCheckTS",
-    before: (b) => b.prewrite({ k: "1" }, at(10)),
+    before: (db) => db.prewrite({ k: "1" }, at(10)),
     context: { isolationLevel: IsolationLevel.RCCheckTS },
     expect: "<conflict:RcCheckTs>",
   },
   {
     name: "a put in resolvedLocks",
-    before: (b) => b.prewrite({ k: "1" }, at(10)),
+    before: (db) => db.prewrite({ k: "1" }, at(10)),
     context: { resolvedLocks: [at(10)] },
     expect: "0",
   },
   {
     name: "a put in committedLocks",
-    before: (b) => b.prewrite({ k: "1" }, at(10)),
+    before: (db) => db.prewrite({ k: "1" }, at(10)),
     context: { committedLocks: [at(10)] },
     expect: "1",
   },
   {
     name: "a delete in committedLocks",
-    before: (b) => b.prewrite({ k: null }, at(10)),
+    before: (db) => db.prewrite({ k: null }, at(10)),
     context: { committedLocks: [at(10)] },
     expect: undefined,
   },
   {
     name: "a 2PC primary, read at the maximum timestamp",
-    before: (b) => b.prewrite({ k: "1" }, at(10)),
+    before: (db) => db.prewrite({ k: "1" }, at(10)),
     version: LATEST,
     expect: "0",
   },
   {
     name: "a secondary, read at the maximum timestamp",
-    before: (b) => b.prewrite({ p: "1", k: "1" }, at(10)),
+    before: (db) => db.prewrite({ p: "1", k: "1" }, at(10)),
     version: LATEST,
     expect: "<locked>",
   },
   {
     name: "an async primary, read at the maximum timestamp",
-    before: (b) => b.prewrite({ k: "1" }, at(10), { useAsyncCommit: true }),
+    before: (db) => db.prewrite({ k: "1" }, at(10), { useAsyncCommit: true }),
     version: LATEST,
     expect: "<locked>",
   },
@@ -105,31 +105,31 @@ const LOCKS: readonly LockCase[] = [
 
 for (const { name, before, version = at(2_000_000), context = {}, expect } of LOCKS) {
   test(`[TXN-149] get on a key locked by ${name}: ${expect}`, async () => {
-    await using bench = await TxnBench.start();
-    await bench.put({ k: "0" }, at(4), at(5));
-    await before(bench);
+    await using db = await MvccFixture.start();
+    await db.put({ k: "0" }, at(4), at(5));
+    await before(db);
     const at20 = name === "a put with a later minCommitTs" ? at(20) : version;
-    assert.equal(await bench.get("k", at20, context), expect);
+    assert.equal(await db.get("k", at20, context), expect);
   });
 }
 
 test("[TXN-148] an RCCheckTS read conflicts with a newer version", async () => {
-  await using bench = await filled();
+  await using db = await filled();
   const context = { isolationLevel: IsolationLevel.RCCheckTS };
-  assert.equal(await bench.get("a", at(25), context), "<conflict:RcCheckTs>");
-  assert.equal(await bench.get("a", at(31), context), "a3");
+  assert.equal(await db.get("a", at(25), context), "<conflict:RcCheckTs>");
+  assert.equal(await db.get("a", at(31), context), "a3");
 });
 
 test("[TXN-145] needCommitTs returns the commitTs and disables reading through committed locks", async () => {
-  await using bench = await filled();
+  await using db = await filled();
   const get = (needCommitTs: boolean, context = {}) =>
-    bench.call(method.kvGet, "a", { key: bytes("a"), version: at(50), needCommitTs }, context);
+    db.call(method.kvGet, "a", { key: bytes("a"), version: at(50), needCommitTs }, context);
   assert.equal((await get(true)).commitTs, at(31));
   assert.equal((await get(false)).commitTs, 0n);
-  await bench.prewrite({ a: "a4" }, at(45));
+  await db.prewrite({ a: "a4" }, at(45));
   assert.equal(text((await get(false, { committedLocks: [at(45)] })).value), "a4");
-  assert.equal(faultName((await get(true, { committedLocks: [at(45)] })).error), "locked");
-  const batch = await bench.call(method.kvBatchGet, "c", {
+  assert.equal(errorName((await get(true, { committedLocks: [at(45)] })).error), "locked");
+  const batch = await db.call(method.kvBatchGet, "c", {
     keys: [bytes("c")],
     version: at(50),
     needCommitTs: true,
@@ -138,13 +138,13 @@ test("[TXN-145] needCommitTs returns the commitTs and disables reading through c
 });
 
 test("[TXN-142] BatchGet omits missing keys and reports locks per pair", async () => {
-  await using bench = await filled();
-  await bench.prewrite({ d: "d1" }, at(35));
-  const reply = await bench.call(method.kvBatchGet, "a", {
+  await using db = await filled();
+  await db.prewrite({ d: "d1" }, at(35));
+  const reply = await db.call(method.kvBatchGet, "a", {
     keys: ["d", "a", "b", "c"].map(bytes),
     version: at(50),
   });
-  assert.deepEqual(reply.pairs.map(({ key, value, error }) => [text(key), text(value), faultName(error)]), [
+  assert.deepEqual(reply.pairs.map(({ key, value, error }) => [text(key), text(value), errorName(error)]), [
     ["", "", "locked"],
     ["a", "a3", "ok"],
     ["c", "c1", "ok"],
@@ -154,30 +154,30 @@ test("[TXN-142] BatchGet omits missing keys and reports locks per pair", async (
 });
 
 test("[TXN-146] Scan supports both directions, and locked keys count toward the limit", async () => {
-  await using bench = await filled();
-  await bench.put({ d: "d1", e: "e1" }, at(12), at(13));
+  await using db = await filled();
+  await db.put({ d: "d1", e: "e1" }, at(12), at(13));
   const version = at(50);
-  assert.equal(await bench.scan("", { version }), "a=a3 c=c1 d=d1 e=e1");
-  assert.equal(await bench.scan("b", { version, endKey: bytes("e") }), "c=c1 d=d1");
-  assert.equal(await bench.scan("", { version, limit: 2 }), "a=a3 c=c1");
-  assert.equal(await bench.scan("", { version, limit: 0 }), "");
-  assert.equal(await bench.scan("z", { version, reverse: true }), "e=e1 d=d1 c=c1 a=a3");
-  assert.equal(await bench.scan("e", { version, reverse: true, endKey: bytes("c") }), "d=d1 c=c1");
-  assert.equal(await bench.scan("", { version, reverse: true }), "");
-  assert.equal(await bench.scan("", { version, keyOnly: true }), "a= c= d= e=");
-  assert.equal(await bench.scan("", { version, sampleStep: 2 }), "a=a3 d=d1");
-  await bench.prewrite({ b: "b2", d: "d2" }, at(45));
-  assert.equal(await bench.scan("", { version, limit: 3 }), "a=a3 <locked> c=c1");
-  assert.equal(await bench.scan("z", { version, reverse: true, limit: 2 }), "e=e1 <locked>");
-  assert.equal(await bench.scan("", { version }, { committedLocks: [at(45)] }), "a=a3 b=b2 c=c1 d=d2 e=e1");
+  assert.equal(await db.scan("", { version }), "a=a3 c=c1 d=d1 e=e1");
+  assert.equal(await db.scan("b", { version, endKey: bytes("e") }), "c=c1 d=d1");
+  assert.equal(await db.scan("", { version, limit: 2 }), "a=a3 c=c1");
+  assert.equal(await db.scan("", { version, limit: 0 }), "");
+  assert.equal(await db.scan("z", { version, reverse: true }), "e=e1 d=d1 c=c1 a=a3");
+  assert.equal(await db.scan("e", { version, reverse: true, endKey: bytes("c") }), "d=d1 c=c1");
+  assert.equal(await db.scan("", { version, reverse: true }), "");
+  assert.equal(await db.scan("", { version, keyOnly: true }), "a= c= d= e=");
+  assert.equal(await db.scan("", { version, sampleStep: 2 }), "a=a3 d=d1");
+  await db.prewrite({ b: "b2", d: "d2" }, at(45));
+  assert.equal(await db.scan("", { version, limit: 3 }), "a=a3 <locked> c=c1");
+  assert.equal(await db.scan("z", { version, reverse: true, limit: 2 }), "e=e1 <locked>");
+  assert.equal(await db.scan("", { version }, { committedLocks: [at(45)] }), "a=a3 b=b2 c=c1 d=d2 e=e1");
 });
 
 test("[TXN-146] Scan rejects a range outside its region", async () => {
-  await using bench = await filled();
-  await bench.cluster.split("b");
-  await bench.cluster.split("d");
-  assert.equal(await bench.scan("b", { version: at(50) }), "c=c1");
-  const outside = await bench.call(method.kvScan, "b", {
+  await using db = await filled();
+  await db.cluster.split("b");
+  await db.cluster.split("d");
+  assert.equal(await db.scan("b", { version: at(50) }), "c=c1");
+  const outside = await db.call(method.kvScan, "b", {
     startKey: bytes("b"),
     endKey: bytes("e"),
     limit: 9,
@@ -185,17 +185,17 @@ test("[TXN-146] Scan rejects a range outside its region", async () => {
   });
   assert.match(outside.error?.abort ?? "", /InvalidReqRange/);
   assert.match(outside.pairs[0]?.error?.abort ?? "", /InvalidReqRange/);
-  const foreign = await bench.call(method.kvScan, "b", { startKey: bytes("e"), limit: 9, version: at(50) });
+  const foreign = await db.call(method.kvScan, "b", { startKey: bytes("e"), limit: 9, version: at(50) });
   assert.ok(foreign.regionError?.keyNotInRegion !== undefined);
 });
 
 test("[TXN-183] ScanLock returns locks up to maxVersion in key order, up to the limit", async () => {
-  await using bench = await TxnBench.start();
-  await bench.prewrite({ b: "1", a: "1" }, at(10));
-  await bench.lock(["c"], at(20), at(20));
-  await bench.prewrite({ d: "1" }, at(30));
+  await using db = await MvccFixture.start();
+  await db.prewrite({ b: "1", a: "1" }, at(10));
+  await db.lock(["c"], at(20), at(20));
+  await db.prewrite({ d: "1" }, at(30));
   const scan = async (fields: Record<string, unknown>) => {
-    const { locks } = await bench.call(method.kvScanLock, "", { maxVersion: at(20), ...fields });
+    const { locks } = await db.call(method.kvScanLock, "", { maxVersion: at(20), ...fields });
     return locks.map(({ key }) => text(key)).join("");
   };
   assert.equal(await scan({}), "abc");
@@ -206,40 +206,40 @@ test("[TXN-183] ScanLock returns locks up to maxVersion in key order, up to the 
 
 test("[TXN-094] every kind of read advances max_ts, so async commits go above it", async () => {
   for (const read of ["get", "scan", "batchGet", "scanLock", "checkTxnStatus", "lock"] as const) {
-    await using bench = await TxnBench.start({ stores: 1 });
-    await bench.prewrite({ s: "1" }, at(1), { useAsyncCommit: true });
-    const ts = (BigInt(bench.clock.wallNow()) << 18n) + 1_000n;
-    if (read === "get") await bench.get("x", ts);
-    if (read === "scan") await bench.scan("x", { version: ts });
-    if (read === "batchGet") await bench.call(method.kvBatchGet, "x", { keys: [], version: ts });
-    if (read === "scanLock") await bench.locks(ts);
+    await using db = await MvccFixture.start({ stores: 1 });
+    await db.prewrite({ s: "1" }, at(1), { useAsyncCommit: true });
+    const ts = (BigInt(db.clock.wallNow()) << 18n) + 1_000n;
+    if (read === "get") await db.get("x", ts);
+    if (read === "scan") await db.scan("x", { version: ts });
+    if (read === "batchGet") await db.call(method.kvBatchGet, "x", { keys: [], version: ts });
+    if (read === "scanLock") await db.locks(ts);
     if (read === "checkTxnStatus") {
-      await bench.status("x", at(2), { callerStartTs: ts, rollbackIfNotExist: true });
+      await db.status("x", at(2), { callerStartTs: ts, rollbackIfNotExist: true });
     }
-    if (read === "lock") await bench.lock(["x"], at(2), ts, { returnValues: true });
-    const { minCommitTs } = await bench.prewrite({ k: "1" }, at(3), { useAsyncCommit: true });
+    if (read === "lock") await db.lock(["x"], at(2), ts, { returnValues: true });
+    const { minCommitTs } = await db.prewrite({ k: "1" }, at(3), { useAsyncCommit: true });
     assert.equal(minCommitTs, ts + 1n, read);
   }
 });
 
 test("[TXN-150] a follower read advances the leader's max_ts, and a new leader syncs max_ts from PD", async () => {
-  await using bench = await TxnBench.start();
-  const region = bench.cluster.regionOf("k");
-  const oracleTs = (BigInt(bench.clock.wallNow()) << 18n) + 1n;
+  await using db = await MvccFixture.start();
+  const region = db.cluster.regionOf("k");
+  const oracleTs = (BigInt(db.clock.wallNow()) << 18n) + 1n;
   const follower = region.peers.find(({ id }) => id !== region.leader?.id);
   assert.ok(follower !== undefined);
-  const { transport } = bench.cluster.connectOptions();
+  const { transport } = db.cluster.connectOptions();
   const { contextFor, unary } = await import("../../../helpers/gen_client.ts");
-  const address = bench.cluster.stores().find(({ id }) => id === follower.storeId)?.address ?? "";
+  const address = db.cluster.stores().find(({ id }) => id === follower.storeId)?.address ?? "";
   const context = contextFor(region, { replicaRead: true });
   Object.assign(context, {
     peer: { $typeName: "metapb.Peer", id: follower.id, storeId: follower.storeId, role: 0, isWitness: false },
   });
   await unary(transport, address, method.kvGet, { context, key: bytes("k"), version: oracleTs + 99n });
-  const first = await bench.prewrite({ k: "1" }, at(3), { useAsyncCommit: true });
+  const first = await db.prewrite({ k: "1" }, at(3), { useAsyncCommit: true });
   assert.equal(first.minCommitTs, oracleTs + 100n);
   const third = region.peers.find(({ id }) => id !== region.leader?.id && id !== follower.id);
-  await bench.cluster.moveLeader("k", third?.storeId);
-  const second = await bench.prewrite({ l: "1" }, at(3), { useAsyncCommit: true });
+  await db.cluster.moveLeader("k", third?.storeId);
+  const second = await db.prewrite({ l: "1" }, at(3), { useAsyncCommit: true });
   assert.ok(second.minCommitTs > oracleTs);
 });

@@ -4,13 +4,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { CheckTxnStatusResponse } from "../../../../gen/kvrpcpb_pb.ts";
 import { Tikv } from "../../../../gen/tikvpb_pb.ts";
-import { Action, at, bytes, faultName, Op, text, TxnBench } from "./txn_bench.ts";
+import { Action, at, bytes, errorName, MvccFixture, Op, text } from "./fixture.ts";
 
 const { method } = Tikv;
 const LATEST = 0xffff_ffff_ffff_ffffn;
 
 function shown(reply: CheckTxnStatusResponse): string {
-  if (reply.error !== undefined) return faultName(reply.error);
+  if (reply.error !== undefined) return errorName(reply.error);
   if (reply.commitVersion !== 0n) return `committed@${reply.commitVersion >> 18n}`;
   const action = Object.entries(Action).find(([, value]) => value === reply.action)?.[0];
   return reply.lockTtl === 0n ? `${action}` : `alive ${action}`;
@@ -18,7 +18,7 @@ function shown(reply: CheckTxnStatusResponse): string {
 
 interface Case {
   readonly name: string;
-  readonly before: (bench: TxnBench) => Promise<unknown>;
+  readonly before: (db: MvccFixture) => Promise<unknown>;
   readonly fields?: Record<string, unknown>;
   readonly expect: string;
   readonly writes?: string;
@@ -44,108 +44,108 @@ const CASES: readonly Case[] = [
   },
   {
     name: "a committed transaction",
-    before: (b) => b.put({ k: "1" }, at(10), at(20)),
+    before: (db) => db.put({ k: "1" }, at(10), at(20)),
     expect: "committed@20",
     writes: "put@10-20",
   },
   {
     name: "a rolled-back transaction",
-    before: (b) => b.rollback(["k"], at(10)),
+    before: (db) => db.rollback(["k"], at(10)),
     expect: "NoAction",
     writes: "rollback@10-10",
   },
   {
     name: "a live lock",
-    before: (b) => b.prewrite({ k: "1" }, at(10)),
+    before: (db) => db.prewrite({ k: "1" }, at(10)),
     expect: "alive NoAction",
     locks: 1,
   },
   {
     name: "a lock in its last millisecond",
-    before: (b) => b.prewrite({ k: "1" }, at(10)),
+    before: (db) => db.prewrite({ k: "1" }, at(10)),
     fields: { currentTs: at(3010) },
     expect: "alive NoAction",
     locks: 1,
   },
   {
     name: "an expired lock",
-    before: (b) => b.prewrite({ k: "1" }, at(10)),
+    before: (db) => db.prewrite({ k: "1" }, at(10)),
     fields: { currentTs: at(3011) },
     expect: "TTLExpireRollback",
     writes: "rollback!@10-10",
   },
   {
     name: "a lock with the maximum currentTs",
-    before: (b) => b.prewrite({ k: "1" }, at(10)),
+    before: (db) => db.prewrite({ k: "1" }, at(10)),
     fields: { currentTs: LATEST },
     expect: "TTLExpireRollback",
     writes: "rollback!@10-10",
   },
   {
     name: "a lock whose minCommitTs is below callerStartTs",
-    before: (b) => b.prewrite({ k: "1" }, at(10), { minCommitTs: at(11) }),
+    before: (db) => db.prewrite({ k: "1" }, at(10), { minCommitTs: at(11) }),
     fields: { callerStartTs: at(50), currentTs: at(40) },
     expect: "alive MinCommitTSPushed",
     locks: 1,
   },
   {
     name: "a lock without minCommitTs",
-    before: (b) => b.prewrite({ k: "1" }, at(10)),
+    before: (db) => db.prewrite({ k: "1" }, at(10)),
     fields: { callerStartTs: at(50) },
     expect: "alive NoAction",
     locks: 1,
   },
   {
     name: "a lock with the maximum callerStartTs",
-    before: (b) => b.prewrite({ k: "1" }, at(10)),
+    before: (db) => db.prewrite({ k: "1" }, at(10)),
     fields: { callerStartTs: LATEST },
     expect: "alive MinCommitTSPushed",
     locks: 1,
   },
   {
     name: "an expired async commit",
-    before: (b) => b.prewrite({ k: "1" }, at(10), { useAsyncCommit: true }),
+    before: (db) => db.prewrite({ k: "1" }, at(10), { useAsyncCommit: true }),
     fields: { currentTs: LATEST },
     expect: "alive NoAction",
     locks: 1,
   },
   {
     name: "an expired async commit with forceSyncCommit",
-    before: (b) => b.prewrite({ k: "1" }, at(10), { useAsyncCommit: true }),
+    before: (db) => db.prewrite({ k: "1" }, at(10), { useAsyncCommit: true }),
     fields: { currentTs: LATEST, forceSyncCommit: true },
     expect: "TTLExpireRollback",
     writes: "rollback!@10-10",
   },
   {
     name: "a secondary",
-    before: (b) => b.prewrite({ p: "1", k: "1" }, at(10)),
+    before: (db) => db.prewrite({ p: "1", k: "1" }, at(10)),
     expect: "primary-mismatch",
     locks: 2,
   },
   {
     name: "a secondary without verifyIsPrimary",
-    before: (b) => b.prewrite({ p: "1", k: "1" }, at(10)),
+    before: (db) => db.prewrite({ p: "1", k: "1" }, at(10)),
     fields: { verifyIsPrimary: false },
     expect: "alive NoAction",
     locks: 2,
   },
   {
     name: "an expired pessimistic lock",
-    before: (b) => b.lock(["k"], at(10), at(10)),
+    before: (db) => db.lock(["k"], at(10), at(10)),
     fields: { currentTs: LATEST },
     expect: "TTLExpireRollback",
     writes: "rollback!@10-10",
   },
   {
     name: "an expired pessimistic lock with resolvingPessimisticLock",
-    before: (b) => b.lock(["k"], at(10), at(10)),
+    before: (db) => db.lock(["k"], at(10), at(10)),
     fields: { currentTs: LATEST, resolvingPessimisticLock: true },
     expect: "TTLExpirePessimisticRollback",
     writes: "",
   },
   {
     name: "a pessimistic secondary",
-    before: (b) => b.lock(["p", "k"], at(10), at(10)),
+    before: (db) => db.lock(["p", "k"], at(10), at(10)),
     fields: { rollbackIfNotExist: true },
     expect: "LockNotExistRollback",
     writes: "rollback!@10-10",
@@ -153,7 +153,7 @@ const CASES: readonly Case[] = [
   },
   {
     name: "a pessimistic secondary with resolvingPessimisticLock",
-    before: (b) => b.lock(["p", "k"], at(10), at(10)),
+    before: (db) => db.lock(["p", "k"], at(10), at(10)),
     fields: { rollbackIfNotExist: true, resolvingPessimisticLock: true },
     expect: "primary-mismatch",
     locks: 2,
@@ -162,18 +162,18 @@ const CASES: readonly Case[] = [
 
 for (const { name, before, fields = {}, expect, writes, locks = 0 } of CASES) {
   test(`[TXN-160] CheckTxnStatus on ${name}: ${expect}`, async () => {
-    await using bench = await TxnBench.start();
-    await before(bench);
-    assert.equal(shown(await bench.status("k", at(10), fields)), expect);
-    if (writes !== undefined) assert.equal(await bench.writes("k"), writes);
-    assert.equal((await bench.locks()).length, locks);
+    await using db = await MvccFixture.start();
+    await before(db);
+    assert.equal(shown(await db.status("k", at(10), fields)), expect);
+    if (writes !== undefined) assert.equal(await db.writes("k"), writes);
+    assert.equal((await db.locks()).length, locks);
   });
 }
 
 test("[TXN-160] CheckTxnStatus returns a live async commit lock with its secondaries", async () => {
-  await using bench = await TxnBench.start();
-  await bench.prewrite({ k: "1" }, at(10), { useAsyncCommit: true, secondaries: ["a", "b"].map(bytes) });
-  const { lockInfo, lockTtl } = await bench.status("k", at(10));
+  await using db = await MvccFixture.start();
+  await db.prewrite({ k: "1" }, at(10), { useAsyncCommit: true, secondaries: ["a", "b"].map(bytes) });
+  const { lockInfo, lockTtl } = await db.status("k", at(10));
   assert.deepEqual([lockInfo?.secondaries.map(text), lockInfo?.useAsyncCommit, lockTtl], [
     ["a", "b"],
     true,
@@ -182,90 +182,90 @@ test("[TXN-160] CheckTxnStatus returns a live async commit lock with its seconda
 });
 
 test("[TXN-149] after minCommitTs is pushed, the reader bypasses the lock and the commit must be later", async () => {
-  await using bench = await TxnBench.start();
-  await bench.prewrite({ k: "1" }, at(10), { minCommitTs: at(11) });
-  assert.equal(await bench.get("k", at(50)), "<locked>");
-  await bench.status("k", at(10), { callerStartTs: at(50) });
-  assert.equal(await bench.get("k", at(50)), undefined);
-  assert.equal(faultName((await bench.commit(["k"], at(10), at(50))).error), "commit-ts-expired");
-  assert.equal(faultName((await bench.commit(["k"], at(10), at(51))).error), "ok");
+  await using db = await MvccFixture.start();
+  await db.prewrite({ k: "1" }, at(10), { minCommitTs: at(11) });
+  assert.equal(await db.get("k", at(50)), "<locked>");
+  await db.status("k", at(10), { callerStartTs: at(50) });
+  assert.equal(await db.get("k", at(50)), undefined);
+  assert.equal(errorName((await db.commit(["k"], at(10), at(50))).error), "commit-ts-expired");
+  assert.equal(errorName((await db.commit(["k"], at(10), at(51))).error), "ok");
 });
 
 test("[TXN-123] a heartbeat never shortens the TTL", async () => {
-  await using bench = await TxnBench.start();
+  await using db = await MvccFixture.start();
   const beat = async (adviseLockTtl: bigint, startVersion = at(10)) => {
-    const reply = await bench.call(method.kvTxnHeartBeat, "k", {
+    const reply = await db.call(method.kvTxnHeartBeat, "k", {
       primaryLock: bytes("k"),
       startVersion,
       adviseLockTtl,
     });
-    return reply.error === undefined ? reply.lockTtl : faultName(reply.error);
+    return reply.error === undefined ? reply.lockTtl : errorName(reply.error);
   };
-  await bench.lock(["k"], at(10), at(10));
+  await db.lock(["k"], at(10), at(10));
   assert.equal(await beat(20_000n), 20_000n);
   assert.equal(await beat(5n), 20_000n);
   assert.equal(await beat(20_000n, at(11)), "txn-not-found");
 });
 
 test("[TXN-165] CheckSecondaryLocks returns all locks, or the outcome if any key is committed or missing", async () => {
-  await using bench = await TxnBench.start();
+  await using db = await MvccFixture.start();
   const check = async (keys: string[]) => {
-    const reply = await bench.call(method.kvCheckSecondaryLocks, "k", {
+    const reply = await db.call(method.kvCheckSecondaryLocks, "k", {
       keys: keys.map(bytes),
       startVersion: at(10),
     });
     return `${reply.locks.map(({ key }) => text(key)).join("")}/${reply.commitTs >> 18n}`;
   };
-  await bench.prewrite({ p: "1", a: "1", b: "1", c: "1" }, at(10), { useAsyncCommit: true });
+  await db.prewrite({ p: "1", a: "1", b: "1", c: "1" }, at(10), { useAsyncCommit: true });
   assert.equal(await check(["a", "b"]), "ab/0");
-  await bench.commit(["b"], at(10), at(1_000_001));
+  await db.commit(["b"], at(10), at(1_000_001));
   assert.equal(await check(["a", "b"]), "/1000001");
   assert.equal(await check(["a", "z", "b"]), "/0");
-  assert.equal(await bench.writes("z"), "rollback!@10-10");
+  assert.equal(await db.writes("z"), "rollback!@10-10");
   assert.equal(await check(["a"]), "a/0");
 });
 
 test("[TXN-165] CheckSecondaryLocks rolls back a pessimistic lock, which was never prewritten", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["k"], at(10), at(10));
-  const { locks, commitTs } = await bench.call(method.kvCheckSecondaryLocks, "k", {
+  await using db = await MvccFixture.start();
+  await db.lock(["k"], at(10), at(10));
+  const { locks, commitTs } = await db.call(method.kvCheckSecondaryLocks, "k", {
     keys: [bytes("k")],
     startVersion: at(10),
   });
   assert.deepEqual([locks, commitTs], [[], 0n]);
-  assert.equal(await bench.writes("k"), "rollback!@10-10");
-  assert.deepEqual(await bench.locks(), []);
+  assert.equal(await db.writes("k"), "rollback!@10-10");
+  assert.deepEqual(await db.locks(), []);
 });
 
 test("[TXN-124] CheckTxnStatus on a shared lock returns PrimaryMismatch", async () => {
-  await using bench = await TxnBench.start();
-  await bench.lock(["p"], at(10), at(10));
-  await bench.lock(["k"], at(10), at(10), { op: Op.SharedPessimisticLock, primaryLock: bytes("p") });
-  assert.equal(shown(await bench.status("k", at(10))), "primary-mismatch");
+  await using db = await MvccFixture.start();
+  await db.lock(["p"], at(10), at(10));
+  await db.lock(["k"], at(10), at(10), { op: Op.SharedPessimisticLock, primaryLock: bytes("p") });
+  assert.equal(shown(await db.status("k", at(10))), "primary-mismatch");
 });
 
 test("[TXN-160] minCommitTs is pushed to currentTs if that is after callerStartTs", async () => {
-  await using bench = await TxnBench.start();
-  await bench.prewrite({ k: "1" }, at(10), { minCommitTs: at(11) });
-  await bench.status("k", at(10), { callerStartTs: at(50), currentTs: at(70) });
-  assert.equal((await bench.locks())[0]?.minCommitTs, at(70));
+  await using db = await MvccFixture.start();
+  await db.prewrite({ k: "1" }, at(10), { minCommitTs: at(11) });
+  await db.status("k", at(10), { callerStartTs: at(50), currentTs: at(70) });
+  assert.equal((await db.locks())[0]?.minCommitTs, at(70));
 });
 
 test("[TXN-123] a heartbeat advances minCommitTs only for a pipelined transaction", async () => {
-  await using bench = await TxnBench.start();
+  await using db = await MvccFixture.start();
   const beat = async (key: string) => {
     const fields = { startVersion: at(10), adviseLockTtl: 1n, minCommitTs: at(90) };
-    await bench.call(method.kvTxnHeartBeat, key, { primaryLock: bytes(key), ...fields });
+    await db.call(method.kvTxnHeartBeat, key, { primaryLock: bytes(key), ...fields });
   };
   const mutations = [{ op: Op.Put, key: bytes("f"), value: bytes("1") }];
-  await bench.call(method.kvFlush, "f", {
+  await db.call(method.kvFlush, "f", {
     mutations,
     primaryKey: bytes("f"),
     startTs: at(10),
     generation: 1n,
   });
-  await bench.prewrite({ k: "1" }, at(10), { minCommitTs: at(11) });
+  await db.prewrite({ k: "1" }, at(10), { minCommitTs: at(11) });
   await beat("f");
   await beat("k");
-  assert.deepEqual((await bench.locks()).map(({ minCommitTs }) => minCommitTs), [at(90), at(11)]);
+  assert.deepEqual((await db.locks()).map(({ minCommitTs }) => minCommitTs), [at(90), at(11)]);
 });

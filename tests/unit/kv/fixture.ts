@@ -5,7 +5,7 @@ import { type Kv, openKv } from "../../../src/kv/mod.ts";
 import { Playground, type PlaygroundOptions } from "../../../src/playground/mod.ts";
 import { ManualClock } from "../../../src/testing/manual_clock.ts";
 
-export interface Scene {
+export interface KvFixture {
   readonly cluster: Playground;
   readonly client: Client;
   readonly kv: Kv;
@@ -13,14 +13,14 @@ export interface Scene {
   readonly remote: Kv;
   readonly warnings: string[];
   /** Advances simulated time. */
-  pass(ms: number): Promise<void>;
+  sleep(ms: number): Promise<void>;
   /** Counts the TSO and store requests sent during `work`. */
   cost(work: () => Promise<unknown>): Promise<[pd: number, store: number]>;
 }
 
 /** Runs a test body, advancing the clock whenever it waits. */
-export async function simulate(
-  body: (scene: Scene) => Promise<void>,
+export async function withKv(
+  body: (fixture: KvFixture) => Promise<void>,
   options: PlaygroundOptions = {},
 ): Promise<void> {
   const clock = new ManualClock(Date.now());
@@ -39,13 +39,13 @@ export async function simulate(
     await using other = await connect(cluster);
     using kv = openKv(client, { sweepEveryMs: 0 });
     using remote = openKv(other, { sweepEveryMs: 0 });
-    const cost: Scene["cost"] = async (work) => {
+    const cost: KvFixture["cost"] = async (work) => {
       const [pd, store] = [cluster.calls.get("Tso"), storeRequests];
       await work();
       return [cluster.calls.get("Tso") - pd, storeRequests - store];
     };
-    const pass: Scene["pass"] = (ms) => new Promise((resolve) => void clock.timer(ms, resolve));
-    await body({ cluster, client, kv, remote, warnings, pass, cost });
+    const sleep: KvFixture["sleep"] = (ms) => new Promise((resolve) => void clock.timer(ms, resolve));
+    await body({ cluster, client, kv, remote, warnings, sleep, cost });
   };
   await clock.run(run());
 }

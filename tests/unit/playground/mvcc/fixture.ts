@@ -41,7 +41,7 @@ export function at(ms: number, logical: number = 0): bigint {
 /** Prewrite mutations: a string is a put, null is a delete, and an `Op` is sent as is. */
 export type Writes = Record<string, string | null | Op>;
 
-export class TxnBench implements AsyncDisposable {
+export class MvccFixture implements AsyncDisposable {
   readonly cluster: Playground;
   readonly clock: ManualClock;
 
@@ -50,11 +50,11 @@ export class TxnBench implements AsyncDisposable {
     this.clock = clock;
   }
 
-  static async start(options: PlaygroundOptions = {}): Promise<TxnBench> {
+  static async start(options: PlaygroundOptions = {}): Promise<MvccFixture> {
     const clock = new ManualClock();
     // The tests' timestamps do not come from PD, so the max_ts check must not panic.
     const own: PlaygroundOptions = { stores: 3, dataMode: "txn", clock, maxTsAction: "log" };
-    return new TxnBench(await Playground.start({ ...own, ...options }), clock);
+    return new MvccFixture(await Playground.start({ ...own, ...options }), clock);
   }
 
   /** Calls the leader of the key's region. */
@@ -116,10 +116,10 @@ export class TxnBench implements AsyncDisposable {
 
   /** Prewrites and commits; throws on a key error. */
   async put(writes: Writes, startTs: bigint, commitTs: bigint): Promise<void> {
-    const errors = (await this.prewrite(writes, startTs)).errors.map(faultName);
+    const errors = (await this.prewrite(writes, startTs)).errors.map(errorName);
     if (errors.length > 0) throw new Error(`cannot prewrite: ${errors.join()}`);
     const { error } = await this.commit(Object.keys(writes), startTs, commitTs);
-    if (error !== undefined) throw new Error(`cannot commit: ${faultName(error)}`);
+    if (error !== undefined) throw new Error(`cannot commit: ${errorName(error)}`);
   }
 
   async rollback(keys: readonly string[], startTs: bigint): Promise<BatchRollbackResponse> {
@@ -164,7 +164,7 @@ export class TxnBench implements AsyncDisposable {
     context: ContextFields = {},
   ): Promise<string | undefined> {
     const reply = await this.call(method.kvGet, key, { key: bytes(key), version }, context);
-    if (reply.error !== undefined) return `<${faultName(reply.error)}>`;
+    if (reply.error !== undefined) return `<${errorName(reply.error)}>`;
     return reply.notFound ? undefined : text(reply.value);
   }
 
@@ -223,11 +223,11 @@ function opName(op: Op): string {
 }
 
 function pairName({ error, key, value }: KvPair): string {
-  return error === undefined ? `${text(key)}=${text(value)}` : `<${faultName(error)}>`;
+  return error === undefined ? `${text(key)}=${text(value)}` : `<${errorName(error)}>`;
 }
 
 /** A short name for a key error, or "ok". */
-export function faultName(error: KeyError | undefined): string {
+export function errorName(error: KeyError | undefined): string {
   if (error === undefined) return "ok";
   if (error.locked !== undefined) return "locked";
   if (error.conflict !== undefined) {
@@ -248,6 +248,6 @@ export function faultName(error: KeyError | undefined): string {
 }
 
 /** The names of a response's key errors, or "ok". */
-export function faults({ errors }: { readonly errors: readonly KeyError[] }): string {
-  return errors.map(faultName).join(" ") || "ok";
+export function errorsOf({ errors }: { readonly errors: readonly KeyError[] }): string {
+  return errors.map(errorName).join(" ") || "ok";
 }
