@@ -18,7 +18,7 @@ import type { CallOptions } from "../types.ts";
 import type { TxnSession } from "../txn/session.ts";
 import { type BackupAccess, guardBackups } from "./backup_guard.ts";
 
-/** Options of {@linkcode Ranges.destroy}. */
+/** Options of {@linkcode Ranges.unsafeDestroy}. */
 export interface DestroyRangeOptions extends CallOptions {
   /**
    * Overall timeout.
@@ -45,7 +45,7 @@ export interface DestroyRangeOptions extends CallOptions {
 export interface DeleteRangeOptions extends DestroyRangeOptions {
   /**
    * Deletes nothing, and only has the regions recompute their size after a deletion by other means.
-   * {@linkcode Ranges.destroy} does this automatically.
+   * {@linkcode Ranges.unsafeDestroy} does this automatically.
    *
    * @default {false}
    */
@@ -58,7 +58,7 @@ export interface DeletedRange {
   readonly regions: number;
 }
 
-/** Result of {@linkcode Ranges.destroy}. */
+/** Result of {@linkcode Ranges.unsafeDestroy}. */
 export interface DestroyedRange extends DeletedRange {
   /** The number of stores that removed the range: all that hold data. */
   readonly stores: number;

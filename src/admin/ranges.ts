@@ -36,7 +36,7 @@ import {
   type SplitTarget,
 } from "./range_split.ts";
 
-/** Operations on whole key ranges. Keys follow the client's `mode`, or the kind of data it used first. */
+/** Operations on whole key ranges. Keys follow the client's `dataMode`, or the kind of data it used first. */
 export interface Ranges {
   /**
    * Divides a range at region boundaries and runs a callback on the parts in parallel. The parts cover every

@@ -19,7 +19,7 @@ export interface ChangesOptions {
    * Which data to follow. Raw feeds need API version 2. They report each write request as a transaction, 3 seconds
    * later and without old values, may omit overwritten values, and start 10 seconds before `since`.
    *
-   * @default {"txn"} or `"raw"` if that is the client's `mode`
+   * @default {"txn"} or `"raw"` if that is the client's `dataMode`
    */
   readonly dataMode?: "raw" | "txn" | undefined;
   /** @deprecated Use `dataMode`. */

@@ -44,7 +44,7 @@ export interface Client extends AsyncDisposable {
   readonly raw: Raw;
   /**
    * The Placement Driver: timestamps, regions, stores and keyspaces. Keys are encoded for the client's
-   * `mode`, or for the kind of data it used first.
+   * `dataMode`, or for the kind of data it used first.
    */
   readonly pd: Pd;
   /**
@@ -262,7 +262,7 @@ export interface Client extends AsyncDisposable {
   keyHistory(key: KeyInput, options?: CallOptions): Promise<KeyHistory>;
 
   /**
-   * Runs MVCC garbage collection; to run it regularly, set the client option `gc`. PD grants the safe point,
+   * Runs MVCC garbage collection; to run it regularly, set the client option `gcSchedule`. PD grants the safe point,
    * or an earlier one if a barrier holds history. Transactions that started before it are aborted, even running
    * ones, and the stores then remove old versions in the background.
    *

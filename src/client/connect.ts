@@ -40,7 +40,7 @@ export async function connect(
   return clientWithGc(await connectWith(pd, options, { resolve: resolveSettings, assemble }));
 }
 
-/** Creates the client, and starts the schedule of its `gc` option. */
+/** Creates the client, and starts the schedule of its `gcSchedule` option. */
 function clientWithGc(layers: ClientLayers): Client {
   const { gcSchedule: gc, environment, observe } = layers.session.settings;
   if (gc === undefined) return new ConnectedClient(layers, {});

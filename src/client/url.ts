@@ -31,7 +31,7 @@ export function splitTikvUrl(text: string): TikvUrl {
   }
   checkNames("the options in the address of PD", options, NAMES);
   const { disableGC } = options;
-  // Other clients' storage paths have it. It is ignored: only the option `gc` schedules GC here.
+  // Other clients' storage paths have it. It is ignored: only the option `gcSchedule` schedules GC here.
   if (disableGC !== undefined && disableGC !== "true" && disableGC !== "false") {
     throw new RangeError(`Cannot use "${disableGC}" as "disableGC": expected "true" or "false"`);
   }

@@ -112,7 +112,7 @@ export interface Version2Weights {
   readonly answerByte: number;
 }
 
-/** Options of {@linkcode ClientOptions.gc}. */
+/** Options of {@linkcode ClientOptions.gcSchedule}. */
 export interface GcScheduleOptions {
   /**
    * Milliseconds of MVCC history to keep. Older transactions are aborted. The safe point is shared, so the

@@ -382,7 +382,7 @@ export class Pd {
    * finished. With `scatter`, PD then moves the new regions apart in the background.
    *
    * Raw and transactional boundaries are encoded differently, so this is a `misuse` error while the client's
-   * `mode` is unknown. PD skips regions that lack a replica: `client.pd` then splits them through their stores,
+   * `dataMode` is unknown. PD skips regions that lack a replica: `client.pd` then splits them through their stores,
    * and a standalone `Pd` returns a `finishedPercentage` below 100.
    *
    * @example

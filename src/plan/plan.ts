@@ -31,7 +31,7 @@ export interface PlanStart<I, O> {
    * Sends the request to every TiKV store, including those being decommissioned, but not removed stores or
    * TiFlash. An unreachable store fails the plan.
    *
-   * Keys are encoded for the client's data mode: its `mode` option, or the API it used first.
+   * Keys are encoded for the client's data mode: its `dataMode` option, or the API it used first.
    */
   toStores(): Plan<O, O[]>;
 }

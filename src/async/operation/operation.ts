@@ -203,7 +203,7 @@ export class Operation {
   /** Adds the error that caused the longest backoff to a timeout, since that is the root cause. */
   #withBackoffCause(error: TikvError): TikvError {
     const wait = this.#backoffs?.longest;
-    // An error with `causes` already names it.
+    // An error with `waits` already names it.
     if (!(error instanceof TimeoutError) || error.context.waits !== undefined) return error;
     if (wait === undefined || !(wait.lastCause instanceof Error)) return error;
     return new TimeoutError(`${error.message}; the last error was: ${wait.lastCause.message}`, {

@@ -279,7 +279,7 @@ export class PdPlacement {
 
   /**
    * Creates or replaces a rule; PD moves replicas in the background. An invalid rule, or an unknown client
-   * `mode`, is a `misuse` error. Ranges of raw data in API V1 require `key-type = "raw"` in PD's
+   * `dataMode`, is a `misuse` error. Ranges of raw data in API V1 require `key-type = "raw"` in PD's
    * configuration.
    *
    * @example Add two learner replicas to a range
@@ -323,7 +323,7 @@ export class PdLabels {
   }
 
   /**
-   * Creates or replaces a rule. A `misuse` error while the client's `mode` is unknown.
+   * Creates or replaces a rule. A `misuse` error while the client's `dataMode` is unknown.
    *
    * @example Pause scheduling for a range
    * ```ts

@@ -44,7 +44,7 @@ export interface PdSplit {
   readonly regionIds: readonly bigint[];
 }
 
-/** Options of {@linkcode Pd.scatter}. */
+/** Options of {@linkcode Pd.scatterRegions}. */
 export interface PdScatterOptions extends CallOptions {
   /** The scatter group, within which PD balances the leaders. */
   readonly group?: string | undefined;
