@@ -20,11 +20,11 @@ export interface FeedFaults {
 
 /** Validates the options, so that a typo cannot make a test pass vacuously. */
 export function checkFeedFaults(faults: FeedFaults): FeedFaults {
-  checkNames("the trouble of feeds", faults, NAMES);
+  checkNames("the feed faults", faults, NAMES);
   for (const [name, value = 0] of Object.entries(faults)) {
     const max = name === "scanMs" ? Infinity : 1;
     if (typeof value === "number" && value >= 0 && value <= max) continue;
-    throw new RangeError(`Cannot trouble feeds: "${name}" is ${String(value)}, expected 0 to ${max}`);
+    throw new RangeError(`Cannot set the feed faults: "${name}" is ${String(value)}, expected 0 to ${max}`);
   }
   return faults;
 }
