@@ -195,7 +195,9 @@ function splitTests(backend: Backend): void {
       const { pd: addresses, ...reach } = typeof target === "object" && "connectOptions" in target
         ? target.connectOptions()
         : { pd: target, transport: options.transport };
-      await using client = await connect(addresses, { ...options, ...reach, dataMode: undefined });
+      // `connectOptions()` carries the data mode under its deprecated name, so clear both.
+      const unknownMode = { dataMode: undefined, mode: undefined };
+      await using client = await connect(addresses, { ...options, ...reach, ...unknownMode });
       const { pd } = client;
       const key = `${fixture.prefix}m`;
       const range = { prefix: key };
