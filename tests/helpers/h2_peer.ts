@@ -159,7 +159,7 @@ export class PeerConnection {
   }
 }
 
-export interface Peer {
+export interface Peer extends AsyncDisposable {
   readonly address: string;
   readonly connections: readonly PeerConnection[];
   close(): Promise<void>;
@@ -176,16 +176,13 @@ export async function startPeer(
     onConnection(connection);
   });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
-  return {
-    address: `127.0.0.1:${(server.address() as net.AddressInfo).port}`,
-    connections,
-    close(): Promise<void> {
-      return new Promise((resolve) => {
-        server.close(() => resolve());
-        for (const { socket } of connections) socket.destroy();
-      });
-    },
-  };
+  const close = (): Promise<void> =>
+    new Promise((resolve) => {
+      server.close(() => resolve());
+      for (const { socket } of connections) socket.destroy();
+    });
+  const address = `127.0.0.1:${(server.address() as net.AddressInfo).port}`;
+  return { address, connections, close, [Symbol.asyncDispose]: close };
 }
 
 /** Encodes a big-endian uint32. */

@@ -12,7 +12,7 @@ import { deadPort } from "../helpers/network_faults.ts";
 import { until } from "../helpers/until.ts";
 
 /** Accepts connections and never responds. */
-async function silentPort(): Promise<{ readonly port: number; close(): Promise<void> }> {
+async function silentPort(): Promise<{ readonly port: number } & AsyncDisposable> {
   const sockets = new Set<Socket>();
   const server = createServer((socket) => {
     sockets.add(socket);
@@ -20,7 +20,7 @@ async function silentPort(): Promise<{ readonly port: number; close(): Promise<v
   });
   return {
     port: await listen(server),
-    close: () => {
+    [Symbol.asyncDispose]: () => {
       for (const socket of sockets) socket.destroy();
       return closed(server);
     },
@@ -111,36 +111,28 @@ test("with waitForPd, connect() and Pd.connect() wait for a cluster that starts 
 });
 
 test("connect() times out on an unresponsive port and reports the missing SETTINGS frame", async () => {
-  const silent = await silentPort();
-  try {
-    // Long enough for a second attempt after the first times out.
-    const error = await failureOf(`127.0.0.1:${silent.port}`, { connectTimeoutMs: 1_000 });
-    assert.equal(error.kind, "timeout");
-    assert.equal(
-      error.message,
-      `Cannot connect to PD: "127.0.0.1:${silent.port}": RPC error (GetMembers to 127.0.0.1:${silent.port}): ` +
-        "deadline exceeded, the peer accepted the connection but sent no HTTP/2 SETTINGS (is it a gRPC server?)",
-    );
-  } finally {
-    await silent.close();
-  }
+  await using silent = await silentPort();
+  // Long enough for a second attempt after the first times out.
+  const error = await failureOf(`127.0.0.1:${silent.port}`, { connectTimeoutMs: 1_000 });
+  assert.equal(error.kind, "timeout");
+  assert.equal(
+    error.message,
+    `Cannot connect to PD: "127.0.0.1:${silent.port}": RPC error (GetMembers to 127.0.0.1:${silent.port}): ` +
+      "deadline exceeded, the peer accepted the connection but sent no HTTP/2 SETTINGS (is it a gRPC server?)",
+  );
 });
 
 test("connect() succeeds if one address works while others are closed or unresponsive", async () => {
-  const silent = await silentPort();
-  try {
-    await using cluster = await Playground.start({ ports: {} });
-    const [live = ""] = cluster.pdAddresses;
-    await using client = await connect([
-      `127.0.0.1:${await deadPort()}`,
-      `127.0.0.1:${silent.port}`,
-      live,
-    ], LONG_TIMEOUT);
-    await client.raw.put("k", "v");
-    assert.deepEqual(await client.raw.get("k"), new TextEncoder().encode("v"));
-  } finally {
-    await silent.close();
-  }
+  await using silent = await silentPort();
+  await using cluster = await Playground.start({ ports: {} });
+  const [live = ""] = cluster.pdAddresses;
+  await using client = await connect([
+    `127.0.0.1:${await deadPort()}`,
+    `127.0.0.1:${silent.port}`,
+    live,
+  ], LONG_TIMEOUT);
+  await client.raw.put("k", "v");
+  assert.deepEqual(await client.raw.get("k"), new TextEncoder().encode("v"));
 });
 
 test("connect() fails immediately if the runtime's HTTP/2 client is a stub", async () => {

@@ -96,24 +96,20 @@ test("unary() sends and receives messages of 4 and 16 MiB", async () => {
 });
 
 test("[CFG-005] the stream and connection receive windows default to 4 MiB", async () => {
-  const peer = await startPeer();
-  try {
-    await withTransport({}, async (transport) => {
-      const call = transport.unary(store(peer.address), "/test/A", Uint8Array.of(1), within());
-      await until(() => peer.connections.length === 1, "the connection");
-      const connection = peer.connections[0] ?? assert.fail();
-      connection.reply((await connection.next(FRAME.HEADERS)).streamId);
-      await call;
-      // SETTINGS_INITIAL_WINDOW_SIZE has ID 4. The connection window starts at 65,535 bytes (RFC 9113 6.9.2).
-      const { payload: settings } = await connection.next(FRAME.SETTINGS);
-      assert.ok(Buffer.from(settings).includes(Buffer.from([0, 4, ...uint32(4 * MIB)])));
-      await until(() => connection.frames.some(({ type }) => type === FRAME.WINDOW_UPDATE), "more room");
-      const { streamId, payload } = await connection.next(FRAME.WINDOW_UPDATE);
-      assert.deepEqual([streamId, ...payload], [0, ...uint32(4 * MIB - 65_535)]);
-    });
-  } finally {
-    await peer.close();
-  }
+  await using peer = await startPeer();
+  await withTransport({}, async (transport) => {
+    const call = transport.unary(store(peer.address), "/test/A", Uint8Array.of(1), within());
+    await until(() => peer.connections.length === 1, "the connection");
+    const connection = peer.connections[0] ?? assert.fail();
+    connection.reply((await connection.next(FRAME.HEADERS)).streamId);
+    await call;
+    // SETTINGS_INITIAL_WINDOW_SIZE has ID 4. The connection window starts at 65,535 bytes (RFC 9113 6.9.2).
+    const { payload: settings } = await connection.next(FRAME.SETTINGS);
+    assert.ok(Buffer.from(settings).includes(Buffer.from([0, 4, ...uint32(4 * MIB)])));
+    await until(() => connection.frames.some(({ type }) => type === FRAME.WINDOW_UPDATE), "more room");
+    const { streamId, payload } = await connection.next(FRAME.WINDOW_UPDATE);
+    assert.deepEqual([streamId, ...payload], [0, ...uint32(4 * MIB - 65_535)]);
+  });
 });
 
 test("64 concurrent calls of 2 MiB succeed on one connection (maxSessionMemory)", async () => {
@@ -184,30 +180,26 @@ test("a bidirectional stream delivers 1000 round trips and a burst of 10,000 mes
 });
 
 test("send() returns false under backpressure, and onDrain fires when the window opens", async () => {
-  const peer = await startPeer();
-  try {
-    await withTransport({ sendBufferBytes: MIB }, async (transport) => {
-      const call = collect(transport, store(peer.address), "/test/Slow");
-      await until(() => transport.stats().streams === 1, "the stream is open");
-      let sent = 0;
-      while (call.stream.send(new Uint8Array(64 * 1024))) {
-        if (++sent > 100) assert.fail("send() never returned false");
-      }
-      assert.ok(sent * 64 * 1024 >= MIB - 64 * 1024, `only ${sent} messages were taken`);
-      assert.equal(call.drains, 0);
-      const [connection] = peer.connections;
-      const { streamId } = await (connection ?? assert.fail()).next(FRAME.HEADERS);
-      const room = Uint8Array.from(uint32(16 * MIB));
-      connection?.send(FRAME.WINDOW_UPDATE, 0, 0, room);
-      connection?.send(FRAME.WINDOW_UPDATE, 0, streamId, room);
-      await until(() => call.drains === 1, "onDrain after the peer read");
-      assert.equal(call.stream.send(new Uint8Array(1)), true);
-      call.stream.cancel(new Error("done"));
-      await call.closed;
-    });
-  } finally {
-    await peer.close();
-  }
+  await using peer = await startPeer();
+  await withTransport({ sendBufferBytes: MIB }, async (transport) => {
+    const call = collect(transport, store(peer.address), "/test/Slow");
+    await until(() => transport.stats().streams === 1, "the stream is open");
+    let sent = 0;
+    while (call.stream.send(new Uint8Array(64 * 1024))) {
+      if (++sent > 100) assert.fail("send() never returned false");
+    }
+    assert.ok(sent * 64 * 1024 >= MIB - 64 * 1024, `only ${sent} messages were taken`);
+    assert.equal(call.drains, 0);
+    const [connection] = peer.connections;
+    const { streamId } = await (connection ?? assert.fail()).next(FRAME.HEADERS);
+    const room = Uint8Array.from(uint32(16 * MIB));
+    connection?.send(FRAME.WINDOW_UPDATE, 0, 0, room);
+    connection?.send(FRAME.WINDOW_UPDATE, 0, streamId, room);
+    await until(() => call.drains === 1, "onDrain after the peer read");
+    assert.equal(call.stream.send(new Uint8Array(1)), true);
+    call.stream.cancel(new Error("done"));
+    await call.closed;
+  });
 });
 
 test("send() applies backpressure before the connection is ready, and loses no message", async () => {

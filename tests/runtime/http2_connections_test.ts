@@ -31,26 +31,22 @@ function deadlineOf(ms: number = 20_000): Deadline {
 }
 
 test("no stream opens before the peer's SETTINGS, and MAX_CONCURRENT_STREAMS applies from the start", async () => {
-  const peer = await startPeer(() => {});
-  try {
-    await withTransport({}, async (transport) => {
-      const calls = [1, 2, 3].map(() => transport.unary(store(peer.address), "/test/A", ONE, within()));
-      await until(() => peer.connections.length === 1, "the connection");
-      const connection = peer.connections[0] ?? assert.fail();
-      await connection.next(FRAME.SETTINGS);
+  await using peer = await startPeer(() => {});
+  await withTransport({}, async (transport) => {
+    const calls = [1, 2, 3].map(() => transport.unary(store(peer.address), "/test/A", ONE, within()));
+    await until(() => peer.connections.length === 1, "the connection");
+    const connection = peer.connections[0] ?? assert.fail();
+    await connection.next(FRAME.SETTINGS);
+    assert.deepEqual(connection.frames.filter((frame) => frame.type === FRAME.HEADERS), []);
+    connection.settings([MAX_CONCURRENT_STREAMS, 1]);
+    for (const _ of calls) {
+      const { streamId } = await connection.next(FRAME.HEADERS);
       assert.deepEqual(connection.frames.filter((frame) => frame.type === FRAME.HEADERS), []);
-      connection.settings([MAX_CONCURRENT_STREAMS, 1]);
-      for (const _ of calls) {
-        const { streamId } = await connection.next(FRAME.HEADERS);
-        assert.deepEqual(connection.frames.filter((frame) => frame.type === FRAME.HEADERS), []);
-        assert.equal(transport.stats().streams, 1);
-        connection.reply(streamId, ONE);
-      }
-      await Promise.all(calls);
-    });
-  } finally {
-    await peer.close();
-  }
+      assert.equal(transport.stats().streams, 1);
+      connection.reply(streamId, ONE);
+    }
+    await Promise.all(calls);
+  });
 });
 
 // Node's server keeps counting the stream that connect-node opens first on a connection.
@@ -79,147 +75,117 @@ for (const isWarm of usesConnectNode ? [] : [true, false]) {
 }
 
 test("queued calls start when the peer raises MAX_CONCURRENT_STREAMS", async () => {
-  const peer = await startPeer((connection) => connection.settings([MAX_CONCURRENT_STREAMS, 0]));
-  try {
-    await withTransport({}, async (transport) => {
-      const call = transport.unary(store(peer.address), "/test/A", ONE, within());
-      await until(() => transport.stats().connections.ready === 1, "the connection is ready");
-      assert.equal(transport.stats().waitingCalls, 1);
-      const connection = peer.connections[0] ?? assert.fail();
-      connection.settings([MAX_CONCURRENT_STREAMS, 10]);
-      connection.reply((await connection.next(FRAME.HEADERS)).streamId, ONE);
-      await call;
-    });
-  } finally {
-    await peer.close();
-  }
+  await using peer = await startPeer((connection) => connection.settings([MAX_CONCURRENT_STREAMS, 0]));
+  await withTransport({}, async (transport) => {
+    const call = transport.unary(store(peer.address), "/test/A", ONE, within());
+    await until(() => transport.stats().connections.ready === 1, "the connection is ready");
+    assert.equal(transport.stats().waitingCalls, 1);
+    const connection = peer.connections[0] ?? assert.fail();
+    connection.settings([MAX_CONCURRENT_STREAMS, 10]);
+    connection.reply((await connection.next(FRAME.HEADERS)).streamId, ONE);
+    await call;
+  });
 });
 
 test("calls beyond maxWaitingCalls fail as overloaded without being sent", async () => {
-  const peer = await startPeer(() => {});
-  try {
-    await withTransport({ maxWaitingCalls: 2 }, async (transport) => {
-      const waiting = [1, 2].map(() =>
-        failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()))
-      );
-      const error = await failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()));
-      assert.equal(error.kind, "overloaded");
-      assert.equal(error.isMaybeExecuted, false);
-      await transport.close();
-      assert.deepEqual((await Promise.all(waiting)).map((lost) => lost.kind), ["closed", "closed"]);
-    });
-  } finally {
-    await peer.close();
-  }
+  await using peer = await startPeer(() => {});
+  await withTransport({ maxWaitingCalls: 2 }, async (transport) => {
+    const waiting = [1, 2].map(() =>
+      failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()))
+    );
+    const error = await failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()));
+    assert.equal(error.kind, "overloaded");
+    assert.equal(error.isMaybeExecuted, false);
+    await transport.close();
+    assert.deepEqual((await Promise.all(waiting)).map((lost) => lost.kind), ["closed", "closed"]);
+  });
 });
 
 test("after GOAWAY, in-flight calls finish and new calls use a new connection", async () => {
-  const peer = await startPeer();
-  try {
-    await withTransport({}, async (transport) => {
-      const endpoint = store(peer.address);
-      const old = transport.unary(endpoint, "/test/A", ONE, within());
-      await until(() => peer.connections.length === 1, "the connection");
-      const first = peer.connections[0] ?? assert.fail();
-      const { streamId } = await first.next(FRAME.HEADERS);
-      first.goaway(0x7fffffff);
-      first.goaway(streamId);
-      await until(() => transport.stats().connections.draining === 1, "draining");
-      const next = transport.unary(endpoint, "/test/A", ONE, within());
-      await until(() => peer.connections.length === 2, "the second connection");
-      const second = peer.connections[1] ?? assert.fail();
-      second.reply((await second.next(FRAME.HEADERS)).streamId, Uint8Array.of(2));
-      assert.deepEqual((await next).message, Uint8Array.of(2));
-      first.reply(streamId, Uint8Array.of(1));
-      assert.deepEqual((await old).message, Uint8Array.of(1));
-      await until(() => first.isClosed && transport.stats().sockets === 1, "the old connection closed");
-    });
-  } finally {
-    await peer.close();
-  }
+  await using peer = await startPeer();
+  await withTransport({}, async (transport) => {
+    const endpoint = store(peer.address);
+    const old = transport.unary(endpoint, "/test/A", ONE, within());
+    await until(() => peer.connections.length === 1, "the connection");
+    const first = peer.connections[0] ?? assert.fail();
+    const { streamId } = await first.next(FRAME.HEADERS);
+    first.goaway(0x7fffffff);
+    first.goaway(streamId);
+    await until(() => transport.stats().connections.draining === 1, "draining");
+    const next = transport.unary(endpoint, "/test/A", ONE, within());
+    await until(() => peer.connections.length === 2, "the second connection");
+    const second = peer.connections[1] ?? assert.fail();
+    second.reply((await second.next(FRAME.HEADERS)).streamId, Uint8Array.of(2));
+    assert.deepEqual((await next).message, Uint8Array.of(2));
+    first.reply(streamId, Uint8Array.of(1));
+    assert.deepEqual((await old).message, Uint8Array.of(1));
+    await until(() => first.isClosed && transport.stats().sockets === 1, "the old connection closed");
+  });
 });
 
 test("calls above a GOAWAY's last stream ID fail as not executed", async () => {
-  const peer = await startPeer();
-  try {
-    await withTransport({}, async (transport) => {
-      const calls = [1, 2].map(() => transport.unary(store(peer.address), "/test/A", ONE, within()));
-      await until(() => peer.connections.length === 1, "the connection");
-      const connection = peer.connections[0] ?? assert.fail();
-      const first = await connection.next(FRAME.HEADERS);
-      await connection.next(FRAME.HEADERS);
-      connection.goaway(first.streamId);
-      assertLost(await failureOf(calls[1] ?? assert.fail()), false);
-      connection.reply(first.streamId, ONE);
-      await calls[0];
-    });
-  } finally {
-    await peer.close();
-  }
+  await using peer = await startPeer();
+  await withTransport({}, async (transport) => {
+    const calls = [1, 2].map(() => transport.unary(store(peer.address), "/test/A", ONE, within()));
+    await until(() => peer.connections.length === 1, "the connection");
+    const connection = peer.connections[0] ?? assert.fail();
+    const first = await connection.next(FRAME.HEADERS);
+    await connection.next(FRAME.HEADERS);
+    connection.goaway(first.streamId);
+    assertLost(await failureOf(calls[1] ?? assert.fail()), false);
+    connection.reply(first.streamId, ONE);
+    await calls[0];
+  });
 });
 
 test("a GOAWAY with an error fails all calls, and those up to its last stream ID may have been executed", async () => {
-  const peer = await startPeer();
-  try {
-    await withTransport({}, async (transport) => {
-      const calls = [1, 2].map(() =>
-        failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()))
-      );
-      await until(() => peer.connections.length === 1, "the connection");
-      const connection = peer.connections[0] ?? assert.fail();
-      const first = await connection.next(FRAME.HEADERS);
-      await connection.next(FRAME.HEADERS);
-      connection.goaway(first.streamId, 11);
-      connection.socket.end();
-      const [below, above] = await Promise.all(calls);
-      assertLost(below ?? assert.fail(), true);
-      assertLost(above ?? assert.fail(), false);
-    });
-  } finally {
-    await peer.close();
-  }
+  await using peer = await startPeer();
+  await withTransport({}, async (transport) => {
+    const calls = [1, 2].map(() => failureOf(transport.unary(store(peer.address), "/test/A", ONE, within())));
+    await until(() => peer.connections.length === 1, "the connection");
+    const connection = peer.connections[0] ?? assert.fail();
+    const first = await connection.next(FRAME.HEADERS);
+    await connection.next(FRAME.HEADERS);
+    connection.goaway(first.streamId, 11);
+    connection.socket.end();
+    const [below, above] = await Promise.all(calls);
+    assertLost(below ?? assert.fail(), true);
+    assertLost(above ?? assert.fail(), false);
+  });
 });
 
 test("REFUSED_STREAM means not executed, and any other reset means possibly executed", async () => {
-  const peer = await startPeer();
-  try {
-    await withTransport({}, async (transport) => {
-      for (const [code, isMaybeExecuted] of [[7, false], [8, true], [2, true], [11, true]] as const) {
-        const call = failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()));
-        await until(() => peer.connections.length === 1, "the connection");
-        const connection = peer.connections[0] ?? assert.fail();
-        connection.reset((await connection.next(FRAME.HEADERS)).streamId, code);
-        assertLost(await call, isMaybeExecuted);
-      }
-      assert.equal(peer.connections.length, 1);
-    });
-  } finally {
-    await peer.close();
-  }
+  await using peer = await startPeer();
+  await withTransport({}, async (transport) => {
+    for (const [code, isMaybeExecuted] of [[7, false], [8, true], [2, true], [11, true]] as const) {
+      const call = failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()));
+      await until(() => peer.connections.length === 1, "the connection");
+      const connection = peer.connections[0] ?? assert.fail();
+      connection.reset((await connection.next(FRAME.HEADERS)).streamId, code);
+      assertLost(await call, isMaybeExecuted);
+    }
+    assert.equal(peer.connections.length, 1);
+  });
 });
 
 for (const denial of ["REFUSED_STREAM", "GOAWAY"] as const) {
   test(`a call that received headers may have been executed, even if ${denial} follows`, async () => {
-    const peer = await startPeer();
-    try {
-      await withTransport({}, async (transport) => {
-        const closed = Promise.withResolvers<WireStatus>();
-        const responded = Promise.withResolvers<unknown>();
-        const handlers = { onHeaders: responded.resolve, onMessage: () => {}, onClose: closed.resolve };
-        transport.stream(store(peer.address), "/test/A", handlers, within()).send(ONE);
-        await until(() => peer.connections.length === 1, "the connection");
-        const connection = peer.connections[0] ?? assert.fail();
-        const { streamId } = await connection.next(FRAME.HEADERS);
-        connection.headers(streamId, { ":status": "200", "content-type": "application/grpc" });
-        await responded.promise;
-        if (denial === "GOAWAY") connection.goaway(0);
-        else connection.reset(streamId, 7);
-        connection.socket.end();
-        assert.equal((await closed.promise).isMaybeExecuted, true);
-      });
-    } finally {
-      await peer.close();
-    }
+    await using peer = await startPeer();
+    await withTransport({}, async (transport) => {
+      const closed = Promise.withResolvers<WireStatus>();
+      const responded = Promise.withResolvers<unknown>();
+      const handlers = { onHeaders: responded.resolve, onMessage: () => {}, onClose: closed.resolve };
+      transport.stream(store(peer.address), "/test/A", handlers, within()).send(ONE);
+      await until(() => peer.connections.length === 1, "the connection");
+      const connection = peer.connections[0] ?? assert.fail();
+      const { streamId } = await connection.next(FRAME.HEADERS);
+      connection.headers(streamId, { ":status": "200", "content-type": "application/grpc" });
+      await responded.promise;
+      if (denial === "GOAWAY") connection.goaway(0);
+      else connection.reset(streamId, 7);
+      connection.socket.end();
+      assert.equal((await closed.promise).isMaybeExecuted, true);
+    });
   });
 }
 
@@ -250,18 +216,14 @@ for (const how of ["fin", "rst"] as const) {
 }
 
 test("a peer that closes right after accepting fails the calls without crashing the process", async () => {
-  const peer = await startPeer((connection) => connection.socket.destroy());
-  try {
-    await withTransport({}, async (transport) => {
-      for (let attempt = 0; attempt < 5; attempt++) {
-        assertLost(await failureOf(transport.unary(store(peer.address), "/test/A", ONE, within())), false);
-      }
-      const stream = collect(transport, store(peer.address), "/test/A");
-      assert.equal((await stream.closed).origin, "transport");
-    });
-  } finally {
-    await peer.close();
-  }
+  await using peer = await startPeer((connection) => connection.socket.destroy());
+  await withTransport({}, async (transport) => {
+    for (let attempt = 0; attempt < 5; attempt++) {
+      assertLost(await failureOf(transport.unary(store(peer.address), "/test/A", ONE, within())), false);
+    }
+    const stream = collect(transport, store(peer.address), "/test/A");
+    assert.equal((await stream.closed).origin, "transport");
+  });
 });
 
 test("[RPC-004] [CFG-002] a keepalive ping detects a half-open connection while calls are in flight", async () => {
@@ -282,20 +244,16 @@ test("[RPC-004] [CFG-002] a keepalive ping detects a half-open connection while 
 });
 
 test("calls to a slow peer stay open while it acknowledges pings", async () => {
-  const peer = await startPeer();
-  try {
-    await withTransport({ pingIntervalMs: 20, pingTimeoutMs: 5000 }, async (transport) => {
-      const call = transport.unary(store(peer.address), "/test/A", ONE, within());
-      await until(() => peer.connections.length === 1, "the connection");
-      const connection = peer.connections[0] ?? assert.fail();
-      const { streamId } = await connection.next(FRAME.HEADERS);
-      for (let pings = 0; pings < 3; pings++) await connection.next(FRAME.PING);
-      connection.reply(streamId, ONE);
-      await call;
-    });
-  } finally {
-    await peer.close();
-  }
+  await using peer = await startPeer();
+  await withTransport({ pingIntervalMs: 20, pingTimeoutMs: 5000 }, async (transport) => {
+    const call = transport.unary(store(peer.address), "/test/A", ONE, within());
+    await until(() => peer.connections.length === 1, "the connection");
+    const connection = peer.connections[0] ?? assert.fail();
+    const { streamId } = await connection.next(FRAME.HEADERS);
+    for (let pings = 0; pings < 3; pings++) await connection.next(FRAME.PING);
+    connection.reply(streamId, ONE);
+    await call;
+  });
 });
 
 test("[RPC-004] [CFG-002] PD is pinged less often than stores, because it closes connections that ping too often", async () => {
@@ -342,17 +300,13 @@ test("an idle connection is pinged before reuse, and the call reconnects if it i
 });
 
 test("no pings are sent on an idle connection", async () => {
-  const peer = await startPeer();
-  try {
-    await withTransport({ pingIntervalMs: 10, idleCloseMs: 200 }, async (transport) => {
-      await transport.connect(store(peer.address), deadlineOf());
-      const connection = peer.connections[0] ?? assert.fail();
-      await until(() => connection.isClosed, "the idle close");
-      assert.deepEqual(connection.frames.filter((frame) => frame.type === FRAME.PING), []);
-    });
-  } finally {
-    await peer.close();
-  }
+  await using peer = await startPeer();
+  await withTransport({ pingIntervalMs: 10, idleCloseMs: 200 }, async (transport) => {
+    await transport.connect(store(peer.address), deadlineOf());
+    const connection = peer.connections[0] ?? assert.fail();
+    await until(() => connection.isClosed, "the idle close");
+    assert.deepEqual(connection.frames.filter((frame) => frame.type === FRAME.PING), []);
+  });
 });
 
 test("[RPC-008] [RPC-007] [OBS-020] [OBS-024] [OBS-031] an idle connection closes after idleCloseMs, and the next call reconnects", async () => {
@@ -426,24 +380,20 @@ test("[RPC-003] closeAddress() with a version closes connections up to that vers
 });
 
 test("concurrent calls share one dial and all fail with it", async () => {
-  const peer = await startPeer(() => {});
-  try {
-    await withTransport({}, async (transport) => {
-      const calls = Array.from(
-        { length: 10_000 },
-        () => failureOf(transport.unary(store(peer.address), "/test/A", ONE, within())),
-      );
-      await until(() => peer.connections.length === 1, "the connection");
-      assert.equal(transport.stats().waitingCalls, 10_000);
-      peer.connections[0]?.socket.destroy();
-      const errors = await Promise.all(calls);
-      for (const error of errors) assertLost(error, false);
-      // `node:http2` hides the peer's first bytes, so a second connection probes its protocol.
-      assert.equal(peer.connections.length, usesEdgeTransport ? 1 : 2);
-    });
-  } finally {
-    await peer.close();
-  }
+  await using peer = await startPeer(() => {});
+  await withTransport({}, async (transport) => {
+    const calls = Array.from(
+      { length: 10_000 },
+      () => failureOf(transport.unary(store(peer.address), "/test/A", ONE, within())),
+    );
+    await until(() => peer.connections.length === 1, "the connection");
+    assert.equal(transport.stats().waitingCalls, 10_000);
+    peer.connections[0]?.socket.destroy();
+    const errors = await Promise.all(calls);
+    for (const error of errors) assertLost(error, false);
+    // `node:http2` hides the peer's first bytes, so a second connection probes its protocol.
+    assert.equal(peer.connections.length, usesEdgeTransport ? 1 : 2);
+  });
 });
 
 test("[RPC-004] [PD-005] a failed dial is retried once immediately, then calls fail fast during the backoff", async () => {
@@ -475,38 +425,30 @@ test("[RPC-004] [PD-005] a failed dial is retried once immediately, then calls f
 });
 
 test("[RPC-004] a dial fails after connectTimeoutMs if the peer sends no SETTINGS", async () => {
-  const peer = await startPeer(() => {});
-  try {
-    await withTransport({ connectTimeoutMs: 100 }, async (transport) => {
-      const error = await failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()));
-      assertLost(error, false);
-      assert.ok(error.message.includes("SETTINGS"), error.message);
-    });
-  } finally {
-    await peer.close();
-  }
+  await using peer = await startPeer(() => {});
+  await withTransport({ connectTimeoutMs: 100 }, async (transport) => {
+    const error = await failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()));
+    assertLost(error, false);
+    assert.ok(error.message.includes("SETTINGS"), error.message);
+  });
 });
 
 test("a deadline or abort ends the wait for a connection without canceling the dial", async () => {
-  const peer = await startPeer(() => {});
-  try {
-    await withTransport({}, async (transport) => {
-      const endpoint = store(peer.address);
-      const timedOut = await failureOf(transport.unary(endpoint, "/test/A", ONE, within(30)));
-      assert.equal(timedOut.kind, "timeout");
-      assert.equal(timedOut.isMaybeExecuted, false);
-      const controller = new AbortController();
-      const aborted = transport.unary(endpoint, "/test/A", ONE, within(20_000, controller.signal));
-      const connecting = transport.connect(endpoint, Deadline.after(systemClock, 20_000, controller.signal));
-      controller.abort();
-      await assert.rejects(aborted, (error) => error === controller.signal.reason);
-      await assert.rejects(connecting, (error) => error === controller.signal.reason);
-      assert.equal(transport.stats().waitingCalls, 0);
-      assert.equal(transport.stats().connections.connecting, 1);
-    });
-  } finally {
-    await peer.close();
-  }
+  await using peer = await startPeer(() => {});
+  await withTransport({}, async (transport) => {
+    const endpoint = store(peer.address);
+    const timedOut = await failureOf(transport.unary(endpoint, "/test/A", ONE, within(30)));
+    assert.equal(timedOut.kind, "timeout");
+    assert.equal(timedOut.isMaybeExecuted, false);
+    const controller = new AbortController();
+    const aborted = transport.unary(endpoint, "/test/A", ONE, within(20_000, controller.signal));
+    const connecting = transport.connect(endpoint, Deadline.after(systemClock, 20_000, controller.signal));
+    controller.abort();
+    await assert.rejects(aborted, (error) => error === controller.signal.reason);
+    await assert.rejects(connecting, (error) => error === controller.signal.reason);
+    assert.equal(transport.stats().waitingCalls, 0);
+    assert.equal(transport.stats().connections.connecting, 1);
+  });
 });
 
 test("connect() resolves once the connection is ready, and rejects if the dial fails", async () => {

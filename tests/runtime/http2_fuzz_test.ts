@@ -46,7 +46,7 @@ test("mutated HTTP/2 responses never hang or crash a call", { timeout: 120_000, 
   const isGate = await forEachSeed(1, async (seed) => {
     const random = new SeededRandom(seed);
     const responded = new Set<PeerConnection>();
-    const peer = await startPeer((connection) => {
+    await using peer = await startPeer((connection) => {
       connection.settings();
       void (async () => {
         const { streamId } = await connection.next(FRAME.HEADERS);
@@ -55,23 +55,19 @@ test("mutated HTTP/2 responses never hang or crash a call", { timeout: 120_000, 
         connection.socket.end(mutated(random, samplesOf(streamId)));
       })().catch(() => {});
     });
-    try {
-      for (let i = 0; i < RESPONSES; i++) {
-        await withTransport({}, async (transport) => {
-          try {
-            await transport.unary(store(peer.address), "/test/A", Uint8Array.of(1), within());
-            seen.replies++;
-          } catch (error) {
-            assert.ok(TikvError.is(error), `response ${i} of seed ${seed}: ${String(error)}`);
-            assert.notEqual(error.kind, "timeout", `response ${i} of seed ${seed} has left the call open`);
-            seen.errors++;
-          }
-        });
-      }
-      assert.ok(responded.size >= RESPONSES);
-    } finally {
-      await peer.close();
+    for (let i = 0; i < RESPONSES; i++) {
+      await withTransport({}, async (transport) => {
+        try {
+          await transport.unary(store(peer.address), "/test/A", Uint8Array.of(1), within());
+          seen.replies++;
+        } catch (error) {
+          assert.ok(TikvError.is(error), `response ${i} of seed ${seed}: ${String(error)}`);
+          assert.notEqual(error.kind, "timeout", `response ${i} of seed ${seed} has left the call open`);
+          seen.errors++;
+        }
+      });
     }
+    assert.ok(responded.size >= RESPONSES);
   });
   console.log(`HTTP/2 peer: ${JSON.stringify(seen)}`);
   if (isGate) assert.ok(seen.replies > 0 && seen.errors > 20);

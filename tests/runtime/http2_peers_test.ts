@@ -39,20 +39,16 @@ async function withServer(server: net.Server, body: (address: string) => Promise
 
 /** Returns the error of a call whose response is written by `respond`. */
 async function errorOfResponse(respond: (peer: PeerConnection, streamId: number) => void): Promise<RpcError> {
-  const peer = await startPeer();
+  await using peer = await startPeer();
   let error: RpcError | undefined;
-  try {
-    await withTransport({}, async (transport) => {
-      const call = failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()));
-      await until(() => peer.connections.length === 1, "the connection");
-      const connection = peer.connections[0] ?? assert.fail();
-      respond(connection, (await connection.next(FRAME.HEADERS)).streamId);
-      error = await call;
-      await until(() => transport.stats().streams === 0, "the stream closed");
-    });
-  } finally {
-    await peer.close();
-  }
+  await withTransport({}, async (transport) => {
+    const call = failureOf(transport.unary(store(peer.address), "/test/A", ONE, within()));
+    await until(() => peer.connections.length === 1, "the connection");
+    const connection = peer.connections[0] ?? assert.fail();
+    respond(connection, (await connection.next(FRAME.HEADERS)).streamId);
+    error = await call;
+    await until(() => transport.stats().streams === 0, "the stream closed");
+  });
   return error ?? assert.fail();
 }
 
@@ -202,26 +198,22 @@ test("an error status takes precedence over an earlier message", async () => {
 });
 
 test("a status that arrives before the client half-closes closes the stream", async () => {
-  const peer = await startPeer();
-  try {
-    await withTransport({}, async (transport) => {
-      const closed = new Promise<number>((resolve) => {
-        const stream = transport.stream(store(peer.address), "/test/A", {
-          onMessage(): void {},
-          onClose: (status) => resolve(status.code),
-        }, within());
-        stream.send(ONE);
-      });
-      await until(() => peer.connections.length === 1, "the connection");
-      const connection = peer.connections[0] ?? assert.fail();
-      const { streamId } = await connection.next(FRAME.HEADERS);
-      connection.headers(streamId, { ...GRPC_HEADERS, "grpc-status": "12" }, true);
-      assert.equal(await closed, GRPC.UNIMPLEMENTED);
-      await until(() => transport.stats().streams === 0, "the stream closed");
+  await using peer = await startPeer();
+  await withTransport({}, async (transport) => {
+    const closed = new Promise<number>((resolve) => {
+      const stream = transport.stream(store(peer.address), "/test/A", {
+        onMessage(): void {},
+        onClose: (status) => resolve(status.code),
+      }, within());
+      stream.send(ONE);
     });
-  } finally {
-    await peer.close();
-  }
+    await until(() => peer.connections.length === 1, "the connection");
+    const connection = peer.connections[0] ?? assert.fail();
+    const { streamId } = await connection.next(FRAME.HEADERS);
+    connection.headers(streamId, { ...GRPC_HEADERS, "grpc-status": "12" }, true);
+    assert.equal(await closed, GRPC.UNIMPLEMENTED);
+    await until(() => transport.stats().streams === 0, "the stream closed");
+  });
 });
 
 test("an HTTP/2 violation during a call is reported as a lost connection", async () => {
@@ -247,32 +239,28 @@ test("the transport stays usable after a protocol error", async () => {
 });
 
 test("onOutdated fires when the peer raises the initial window of an open stream (Bun workaround)", async () => {
-  const peer = await startPeer();
-  try {
-    await withTransport({}, async (transport) => {
-      let outdated = 0;
-      const closed: unknown[] = [];
-      const stream = transport.stream(store(peer.address), "/test/Hang", {
-        onMessage: () => {},
-        onOutdated: () => outdated++,
-        onClose: (status) => closed.push(status),
-      }, within());
-      await until(() => peer.connections.length === 1, "the connection");
-      const connection = peer.connections[0] ?? assert.fail();
-      await connection.next(FRAME.HEADERS);
-      assert.equal(outdated, 0);
-      const INITIAL_WINDOW_SIZE = 4;
-      connection.settings([INITIAL_WINDOW_SIZE, 200_000]);
-      await until(() => outdated === 1, "onOutdated fires");
-      connection.settings([INITIAL_WINDOW_SIZE, 100_000]);
-      connection.settings([INITIAL_WINDOW_SIZE, 300_000]);
-      await until(() => outdated === 2, "onOutdated fires again");
-      stream.cancel(new Error("enough"));
-      await until(() => closed.length === 1, "the stream closed");
-    });
-  } finally {
-    await peer.close();
-  }
+  await using peer = await startPeer();
+  await withTransport({}, async (transport) => {
+    let outdated = 0;
+    const closed: unknown[] = [];
+    const stream = transport.stream(store(peer.address), "/test/Hang", {
+      onMessage: () => {},
+      onOutdated: () => outdated++,
+      onClose: (status) => closed.push(status),
+    }, within());
+    await until(() => peer.connections.length === 1, "the connection");
+    const connection = peer.connections[0] ?? assert.fail();
+    await connection.next(FRAME.HEADERS);
+    assert.equal(outdated, 0);
+    const INITIAL_WINDOW_SIZE = 4;
+    connection.settings([INITIAL_WINDOW_SIZE, 200_000]);
+    await until(() => outdated === 1, "onOutdated fires");
+    connection.settings([INITIAL_WINDOW_SIZE, 100_000]);
+    connection.settings([INITIAL_WINDOW_SIZE, 300_000]);
+    await until(() => outdated === 2, "onOutdated fires again");
+    stream.cancel(new Error("enough"));
+    await until(() => closed.length === 1, "the stream closed");
+  });
 });
 
 test("mayStall() is true in Bun unless the peer's initial window is large", async () => {
@@ -280,24 +268,22 @@ test("mayStall() is true in Bun unless the peer's initial window is large", asyn
   const isBun = "Bun" in globalThis;
   // The initial windows of gRPC-Go and TiKV.
   for (const [windowBytes, mayStall] of [[65_535, isBun], [4_194_303, false]] as const) {
-    const peer = await startPeer((connection) => connection.settings([INITIAL_WINDOW_SIZE, windowBytes]));
-    try {
-      await withTransport({}, async (transport) => {
-        assert.equal(transport.mayStall?.(peer.address), isBun);
-        await transport.connect(store(peer.address), within().deadline);
-        let isOutdated = false;
-        transport.stream(store(peer.address), "/test/Hang", {
-          onMessage: () => {},
-          onOutdated: () => isOutdated = true,
-          onClose: () => {},
-        }, within());
-        // A later increase does not count, because the next connection would start small again.
-        peer.connections[0]?.settings([INITIAL_WINDOW_SIZE, 16 * 1024 * 1024]);
-        await until(() => isOutdated, "the window has grown");
-        assert.equal(transport.mayStall?.(peer.address), mayStall);
-      });
-    } finally {
-      await peer.close();
-    }
+    await using peer = await startPeer((connection) =>
+      connection.settings([INITIAL_WINDOW_SIZE, windowBytes])
+    );
+    await withTransport({}, async (transport) => {
+      assert.equal(transport.mayStall?.(peer.address), isBun);
+      await transport.connect(store(peer.address), within().deadline);
+      let isOutdated = false;
+      transport.stream(store(peer.address), "/test/Hang", {
+        onMessage: () => {},
+        onOutdated: () => isOutdated = true,
+        onClose: () => {},
+      }, within());
+      // A later increase does not count, because the next connection would start small again.
+      peer.connections[0]?.settings([INITIAL_WINDOW_SIZE, 16 * 1024 * 1024]);
+      await until(() => isOutdated, "the window has grown");
+      assert.equal(transport.mayStall?.(peer.address), mayStall);
+    });
   }
 });

@@ -127,14 +127,10 @@ test("a TLS client fails against a plaintext server, and vice versa", async () =
 });
 
 test("a peer that closes during the handshake is a lost connection, not a TLS failure", async () => {
-  const peer = await startPeer((connection) => connection.socket.destroy());
-  try {
-    const error = await failureOver(peer.address, { ca });
-    assert.equal(error.kind, "connection");
-    assert.match(error.message, /during the TLS handshake \(does it speak TLS\?\)/);
-  } finally {
-    await peer.close();
-  }
+  await using peer = await startPeer((connection) => connection.socket.destroy());
+  const error = await failureOver(peer.address, { ca });
+  assert.equal(error.kind, "connection");
+  assert.match(error.message, /during the TLS handshake \(does it speak TLS\?\)/);
 });
 
 test("[CFG-020] reload() is called for each connection, and a new CA takes effect", async () => {
