@@ -20,7 +20,7 @@ test("every workload with a goal has a CPU ratio", async () => {
   for (const [label, , , ratio = ""] of rows) assert.match(ratio, /^\d+\.\d\d$/, label);
 });
 
-test("--contract adds two baseline columns", async () => {
+test("--contract adds the floor columns", async () => {
   const options = ["--goals", "--operations", "scan,snapshotBatchGet", "--runtimes", "bun", "--contract"];
   const rows = await summaryRows(...options);
   assert.deepEqual(rows.map((row) => row.length), [8, 8]);

@@ -19,7 +19,7 @@ const PACKAGES = {
   "@types/node": "24",
 };
 
-test("the examples of docs/stores.md type-check against the third-party packages", async () => {
+test("the examples of the adapter guide type-check against the third-party packages", async () => {
   const folder = join(CACHE_DIR, "interfaces", "examples");
   await installPackages(folder, PACKAGES);
   const page = await readFile(join(ROOT, "docs/integrations/adapters.md"), "utf8");

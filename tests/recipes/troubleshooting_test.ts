@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Checks that `docs/troubleshooting.md` quotes the real error messages.
+// Checks that the troubleshooting guide quotes the real error messages.
 
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";

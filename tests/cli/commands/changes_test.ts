@@ -10,7 +10,7 @@ import { Playground } from "../../../src/playground/mod.ts";
 import { interruptLater, temporaryFiles, tikv } from "../../helpers/command_line.ts";
 import { until } from "../../helpers/until.ts";
 
-const QUICK = { mode: "txn", ports: {}, feedIntervalMs: 20 } as const;
+const QUICK = { dataMode: "txn", ports: {}, feedIntervalMs: 20 } as const;
 
 async function put(client: Client, pairs: Readonly<Record<string, string | undefined>>): Promise<void> {
   await client.transaction((txn) => {

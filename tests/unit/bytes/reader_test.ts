@@ -221,7 +221,7 @@ test("string() replaces malformed UTF-8 and keeps a byte order mark", () => {
 
 test("enter() and leave() keep reads within nested messages", () => {
   // field 1 { field 2 { varint 7, one unread byte }, one more } then a last byte
-  const at = reader("0a06" + "12020799" + "18aa".slice(0, 4) + "05");
+  const at = reader("0a06" + "12020799" + "18aa" + "05");
   assert.equal(at.tag(), 10);
   const outer = at.enter();
   assert.equal(at.tag(), 18);

@@ -39,7 +39,7 @@ import { forEachSeed } from "../../simulation/seeds.ts";
 interface Target {
   readonly samples: readonly (Uint8Array | string)[];
   readonly read: (bytes: Uint8Array) => unknown;
-  /** Any error is acceptable, because the caller wraps it in a TikvError; see `channel.ts`. */
+  /** Any error is acceptable, because the caller wraps it in a TikvError; see `rpc/store/channel.ts`. */
   readonly mayFail?: boolean | undefined;
 }
 

@@ -3,44 +3,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { MetaStorage, WatchRequestSchema, WatchResponseSchema } from "../../../gen/meta_storagepb_pb.ts";
 import { EventType, PD } from "../../../gen/pdpb_pb.ts";
 import { Deadline } from "../../../src/async/time/deadline.ts";
-import { ManualClock, Playground } from "../../../src/playground/mod.ts";
-import { bytes, text, unary } from "../../helpers/gen_client.ts";
+import { bytes, text } from "../../helpers/gen_client.ts";
+import { startPd } from "./pd_fixture.ts";
 
 const ADDRESS = "pd-1.playground:2379";
 const NULL_KEYSPACE = { keyspace: { case: "keyspaceId", value: 0xffff_ffff } };
 
-interface Fixture extends AsyncDisposable {
-  readonly cluster: Playground;
-  readonly clock: ManualClock;
-  call<I extends DescMessage, O extends DescMessage>(
-    method: DescMethodUnary<I, O>,
-    request?: Record<string, unknown>,
-  ): Promise<MessageShape<O>>;
-}
-
-async function start(): Promise<Fixture> {
-  const clock = new ManualClock();
-  const cluster = await Playground.start({ clock });
-  const { transport } = cluster.connectOptions();
-  return {
-    cluster,
-    clock,
-    call: async (method, request = {}) => {
-      const init = { header: { clusterId: cluster.clusterId }, ...request } as unknown as MessageInitShape<
-        typeof method.input
-      >;
-      return await unary(transport, ADDRESS, method, init);
-    },
-    [Symbol.asyncDispose]: () => cluster.close(),
-  };
-}
-
 test("[PD-077] meta storage keeps revisions, previous values and ranges", async () => {
-  await using pd = await start();
+  await using pd = await startPd();
   const { put, get, delete: remove } = MetaStorage.method;
   const first = await pd.call(put, { key: bytes("/a/1"), value: bytes("x"), prevKv: true });
   assert.equal(first.prevKv, undefined);
@@ -60,7 +33,7 @@ test("[PD-077] meta storage keeps revisions, previous values and ranges", async 
 });
 
 test("[PD-077] a watch replays from its start revision, then streams changes until canceled", async () => {
-  await using pd = await start();
+  await using pd = await startPd();
   const { put, watch } = MetaStorage.method;
   const { header } = await pd.call(put, { key: bytes("/w/1"), value: bytes("a") });
   const seen: string[] = [];
@@ -97,7 +70,7 @@ test("[PD-077] a watch replays from its start revision, then streams changes unt
 });
 
 test("[PD-078] global config loads by name or by path, and rejects paths outside its prefix", async () => {
-  await using pd = await start();
+  await using pd = await startPd();
   const { storeGlobalConfig, loadGlobalConfig } = PD.method;
   const changes = [{ name: "a", value: "1" }, { name: "b", payload: bytes("2") }];
   await pd.call(storeGlobalConfig, { changes, configPath: "/global/config" });
@@ -113,7 +86,7 @@ test("[PD-078] global config loads by name or by path, and rejects paths outside
 });
 
 test("[PD-070] [PD-073] a GC barrier blocks the transaction safe point until it expires", async () => {
-  await using pd = await start();
+  await using pd = await startPd();
   const { setGCBarrier, deleteGCBarrier, getGCState, advanceTxnSafePoint, advanceGCSafePoint } = PD.method;
   const keyspaceScope = NULL_KEYSPACE;
   const advance = (target: bigint) => pd.call(advanceTxnSafePoint, { keyspaceScope, target });
@@ -143,7 +116,7 @@ test("[PD-070] [PD-073] a GC barrier blocks the transaction safe point until it 
 });
 
 test("[PD-071] a global GC barrier blocks the transaction safe point until it is deleted", async () => {
-  await using pd = await start();
+  await using pd = await startPd();
   const { setGlobalGCBarrier, deleteGlobalGCBarrier, advanceTxnSafePoint, getAllKeyspacesGCStates } =
     PD.method;
   await pd.call(setGlobalGCBarrier, { barrierId: "all", barrierTs: 5n, ttlSeconds: 9n });
@@ -159,7 +132,7 @@ test("[PD-071] a global GC barrier blocks the transaction safe point until it is
 });
 
 test("[PD-074] the legacy safe point RPCs return the minimum and never move backward", async () => {
-  await using pd = await start();
+  await using pd = await startPd();
   const { updateServiceGCSafePoint, updateGCSafePoint, getGCSafePoint } = PD.method;
   const service = async (id: string, safePoint: bigint, ttl: bigint) =>
     (await pd.call(updateServiceGCSafePoint, { serviceId: bytes(id), safePoint, TTL: ttl })).minSafePoint;

@@ -2,44 +2,17 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { Keyspace as KeyspaceService, KeyspaceState } from "../../../gen/keyspacepb_pb.ts";
 import { StoreState } from "../../../gen/metapb_pb.ts";
 import { ErrorType, PD } from "../../../gen/pdpb_pb.ts";
-import type { PlaygroundOptions } from "../../../src/playground/mod.ts";
-import { fault, ManualClock, Playground } from "../../../src/playground/mod.ts";
-import type { Metadata } from "../../../src/rpc/transport.ts";
-import { bytes, openStream, text, unary } from "../../helpers/gen_client.ts";
+import { fault, type PlaygroundOptions } from "../../../src/playground/mod.ts";
+import { bytes, openStream, text } from "../../helpers/gen_client.ts";
+import { type PdFixture, startPd } from "./pd_fixture.ts";
 
 const { method } = PD;
 
-interface Fixture extends AsyncDisposable {
-  readonly cluster: Playground;
-  readonly clock: ManualClock;
-  /** Calls a member with the correct cluster ID in the header. */
-  call<I extends DescMessage, O extends DescMessage>(
-    method: DescMethodUnary<I, O>,
-    request?: Record<string, unknown>,
-    at?: { readonly member?: string; readonly metadata?: Metadata },
-  ): Promise<MessageShape<O>>;
-}
-
-async function start(options: PlaygroundOptions = {}): Promise<Fixture> {
-  const clock = new ManualClock();
-  const cluster = await Playground.start({ stores: 3, pdMembers: 3, dataMode: "raw", clock, ...options });
-  const { transport } = cluster.connectOptions();
-  return {
-    cluster,
-    clock,
-    call: async (method, request = {}, at = {}) => {
-      const init = { header: { clusterId: cluster.clusterId }, ...request } as unknown as MessageInitShape<
-        typeof method.input
-      >;
-      const address = `${at.member ?? cluster.pdLeader}.playground:2379`;
-      return await unary(transport, address, method, init, at.metadata);
-    },
-    [Symbol.asyncDispose]: () => cluster.close(),
-  };
+function start(options: PlaygroundOptions = {}): Promise<PdFixture> {
+  return startPd({ stores: 3, pdMembers: 3, dataMode: "raw", ...options });
 }
 
 test("[PD-006] GetMembers needs no cluster ID and returns the same members and leader everywhere", async () => {

@@ -143,23 +143,12 @@ function result({ results: [one], errors }: PessimisticLockResponse): unknown[] 
 test("[TXN-121] fair locking locks despite a newer version and returns LockedWithConflict", async () => {
   await using db = await MvccFixture.start();
   await db.put({ k: "new" }, at(31), at(45));
-  assert.deepEqual(result(await db.lock(["k"], at(30), at(40), FAIR)), [
-    "LockResultLockedWithConflict",
-    true,
-    "new",
-    45n,
-    "ok",
-  ]);
+  const conflict = ["LockResultLockedWithConflict", true, "new", 45n, "ok"];
+  assert.deepEqual(result(await db.lock(["k"], at(30), at(40), FAIR)), conflict);
   const [lock] = await db.locks();
   assert.equal(lock?.lockForUpdateTs, at(45));
   // The request is idempotent.
-  assert.deepEqual(result(await db.lock(["k"], at(30), at(40), FAIR)), [
-    "LockResultLockedWithConflict",
-    true,
-    "new",
-    45n,
-    "ok",
-  ]);
+  assert.deepEqual(result(await db.lock(["k"], at(30), at(40), FAIR)), conflict);
   assert.deepEqual(result(await db.lock(["f"], at(30), at(40), FAIR)), [
     "LockResultNormal",
     false,
