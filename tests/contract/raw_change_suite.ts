@@ -120,7 +120,7 @@ export function rawChangeSuite(backend: Backend): void {
         const left = await view.ttl(key) ?? 0;
         assert.ok(left > 0 && left <= 600, `${key}: ${left}`);
       }
-      assert.ok(await view.ttl("own") ?? 0 > 600);
+      assert.ok((await view.ttl("own") ?? 0) > 600);
       assert.equal(await view.ttl("never"), Infinity);
       assert.equal(await view.ttl("entry"), Infinity);
     },
