@@ -3,8 +3,9 @@
 //
 // - Its old entries are only candidates until a read of the index confirms them. If an index has no confirmed
 //   candidate, a bounded scan searches it for the record.
-// - The search can miss a stale entry. Uniqueness does not depend on it: a conflicting unique entry is
-//   verified against the record that it points to, as is every index hit in `reader.ts`.
+// - The search can miss a stale entry. Readers skip it (`reader.ts`), and its unique value is free once the
+//   record is deleted. A write never takes a unique entry from a live record, because the codec of another
+//   release may derive it.
 
 import { equalBytes } from "../bytes/compare.ts";
 import { kindOf, TikvError } from "../errors.ts";
@@ -76,7 +77,7 @@ export class IndexUpdate {
       : [...old.candidates, ...[...this.#found.values()].flat()].filter((entry) => reads.has(entry));
     const isPresent = (spec: IndexSpec): boolean => present.some((entry) => entry.spec === spec);
     const added = desired.filter((entry) => !hasEntry(derived, entry) || !hasEntry(present, entry));
-    const conflicts = added.filter((entry) => entry.spec.isUnique && !this.#isFree(entry));
+    const conflicts = added.filter((entry) => entry.spec.isUnique && this.#ownerOf(entry) !== undefined);
     if (!reads.isComplete) return undefined;
     if (!isAssumedPresent) {
       // A missing derived entry suggests that another codec indexed the record, possibly also in indexes for
@@ -90,9 +91,12 @@ export class IndexUpdate {
     }
     for (const entry of conflicts) {
       // A duplicate that predates the index stays writable.
-      if (isPresent(entry.spec) || !hasEntry(derived, entry)) {
-        throw this.#layout.uniqueViolation(entry.spec, entry.key);
-      }
+      if (!isPresent(entry.spec) && hasEntry(derived, entry)) continue;
+      const owner = this.#ownerOf(entry);
+      throw this.#layout.uniqueViolation(
+        entry,
+        owner?.failures.length === 0 && !hasEntry(owner.entries, entry),
+      );
     }
     // Absent entries are deleted too, to force a write conflict with a concurrent reindex() that adds them.
     const absent = isAssumedPresent ? [] : derived.filter(({ key }) => reads.get(key) === undefined);
@@ -112,25 +116,18 @@ export class IndexUpdate {
         if (spec.isUnique && this.#reads.get(key) === undefined) this.#txn.insert(key, value);
         else this.#txn.put(key, value);
       } catch (error) {
-        throw kindOf(error) === "key-exists" ? this.#layout.uniqueViolation(spec, key) : error;
+        throw kindOf(error) === "key-exists" ? this.#layout.uniqueViolation({ spec, key }) : error;
       }
     }
   }
 
-  /**
-   * Whether a unique key is absent, points to this record, or points to a record that no longer has the
-   * value.
-   */
-  #isFree({ spec, key }: IndexEntry): boolean {
+  /** Returns the derived entries of the other live record that a unique key points to, if there is one. */
+  #ownerOf({ spec, key }: IndexEntry): DerivedEntries | undefined {
     const value = this.#reads.get(key);
-    if (value === undefined) return true;
-    const id = this.#layout.recordIdOf(spec, [], value);
-    if (equalBytes(id, this.#id)) return true;
-    const owner = new StoredRecord(this.#layout, id, this.#reads.get(this.#layout.keyOf(id)));
-    const current = owner.entryOf(spec);
-    if (current === undefined) return !owner.fails(spec) && !hasEntry(owner.candidates, { key });
-    // Until the owner is indexed under its current value, this entry may be another codec's form of that value.
-    return !equalBytes(current.key, key) && this.#reads.has(current);
+    const id = value && this.#layout.recordIdOf(spec, [], value);
+    if (id === undefined || equalBytes(id, this.#id)) return undefined;
+    const encoded = this.#reads.get(this.#layout.keyOf(id));
+    return encoded && this.#layout.deriveEntries(id, encoded);
   }
 
   async #search(spec: IndexSpec, old: StoredRecord): Promise<IndexEntry[]> {

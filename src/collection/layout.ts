@@ -151,9 +151,13 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
     return { spec, id: this.recordIdOf(spec, parts, value) };
   }
 
-  uniqueViolation({ name }: IndexSpec, key: Uint8Array): UniqueIndexError {
+  /** `isStale` means that the current codec does not derive the entry from the record that it points to. */
+  uniqueViolation({ spec: { name }, key }: Omit<IndexEntry, "value">, isStale = false): UniqueIndexError {
+    const hint = isStale
+      ? ", or had it when it was indexed; reindex() of the latest release frees stale values"
+      : "";
     const message = `Unique index "${name}" of "${this.name}" is violated: another record has the same value`;
-    return new UniqueIndexError(message, { key, index: name });
+    return new UniqueIndexError(message + hint, { key, index: name });
   }
 }
 

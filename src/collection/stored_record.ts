@@ -42,11 +42,6 @@ export class StoredRecord {
     this.candidates = [...entries, ...(this.#earlier ?? []).filter((entry) => !hasEntry(entries, entry))];
   }
 
-  /** Returns the record's entry in an index, derived with the current codec. */
-  entryOf(spec: IndexSpec): IndexEntry | undefined {
-    return this.derived.entries.find((entry) => entry.spec === spec);
-  }
-
   hasCandidate(spec: IndexSpec): boolean {
     return this.candidates.some((entry) => entry.spec === spec);
   }
@@ -66,7 +61,7 @@ export class StoredRecord {
       return false;
     }
     if (!this.isDecodable) return true;
-    const entry = this.entryOf(spec);
+    const entry = this.derived.entries.find((entry) => entry.spec === spec);
     if (isPlain || (entry !== undefined && hasEntry(this.#earlier ?? [], entry))) return false;
     try {
       const value = coding.values.decode(copyBytes(this.#encoded));

@@ -21,6 +21,7 @@ import {
 const JSON_CODEC = codec.json<User>();
 const MODES = ["optimistic", "pessimistic"] as const;
 const ADA = { name: " Ada ", email: "Ada@x" };
+const TAKEN_BY_OTHER_CODEC = { name: "UniqueIndexError", message: /reindex\(\)/ };
 
 function mapped(
   inner: Codec<User>,
@@ -190,13 +191,13 @@ test("a release does not take over a value that another release derives from a l
 const DEFAULTING = mapped(JSON_CODEC, (user) => ({ email: `${user.name}@x`, ...user }));
 const WITHOUT_DEFAULT: Record<string, [from: Codec<User>, to: Codec<User>]> = {
   "JSON": [DEFAULTING, JSON_CODEC],
-  "a schema": [DEFAULTING, codec.json(SECOND_SCHEMA)],
+  "a schema": [DEFAULTING, codec.json(FIRST_SCHEMA)],
   "a binary codec": [scrambled(DEFAULTING), scrambled(JSON_CODEC)],
   "a randomized codec": [salted(DEFAULTING), salted(JSON_CODEC)],
 };
 
 for (const [name, [from, to]] of Object.entries(WITHOUT_DEFAULT)) {
-  test(`a unique default that ${name} no longer applies is free, and its new owner keeps it`, () =>
+  test(`a unique default that ${name} does not apply is taken until a delete or reindex()`, () =>
     withAdapterFixture(async ({ client }) => {
       const eve = { name: "Eve", email: "ada@x" };
       for (const mode of MODES) {
@@ -211,16 +212,51 @@ for (const [name, [from, to]] of Object.entries(WITHOUT_DEFAULT)) {
             if (action === "update") await all.update("ada", (user) => user && { ...user, visits: 1 });
             assert.equal(await all.byEmail.get("ada@x"), undefined);
           });
+          if (action !== "delete") {
+            await assert.rejects(write((all) => all.put("eve", eve)), TAKEN_BY_OTHER_CODEC);
+            await usersWith(to).reindex(client, { within });
+          }
           await write((all) => all.put("eve", eve));
           await client.transaction((txn) => writerOf(from, txn.sub(within)).delete("ada"));
           await write(async (all) => {
             assert.equal((await all.byEmail.get("ada@x"))?.key, "eve");
-            await assert.rejects(all.put("copy", eve), UniqueIndexError);
+            await assert.rejects(all.put("copy", eve), { name: "UniqueIndexError", message: /same value$/ });
           });
         }
       }
     }));
 }
+
+test("the previous release does not take a unique value that a downgrade left out of the stored record", () =>
+  withAdapterFixture(async ({ client }) => {
+    const next = usersWith(codec.json(FIRST_SCHEMA, {
+      upgrades: [(user: User): User => ({ ...user, email: user.email ?? `${user.name}@x` })],
+      downgrade: ({ name }) => ({ name }),
+    }));
+    await client.transaction((txn) => next.in(txn).put("ada", { name: "ada", email: "ada@x" }));
+    const eve = { name: "Eve", email: "ada@x" };
+    for (const value of [JSON_CODEC, codec.json(FIRST_SCHEMA)]) {
+      await assert.rejects(
+        client.transaction((txn) => writerOf(value, txn).put("eve", eve)),
+        UniqueIndexError,
+      );
+    }
+    assert.equal((await next.in(await client.snapshot()).byEmail.get("ada@x"))?.key, "ada");
+  }));
+
+test("after an interrupted reindex(), a record keeps the unique values of both releases", () =>
+  withAdapterFixture(async ({ client }) => {
+    const releases = [scrambled(JSON_CODEC), scrambled(NORMALIZING)] as const;
+    await client.transaction((txn) => writerOf(releases[0], txn).put("ada", ADA));
+    const onProgress = (): never => assert.fail("crashed");
+    await assert.rejects(usersWith(releases[1]).reindex(client, { onProgress }), /crashed/);
+    for (const value of releases) {
+      for (const email of ["Ada@x", "ada@x"]) {
+        const write = client.transaction((txn) => writerOf(value, txn).put("eve", { name: "Eve", email }));
+        await assert.rejects(write, UniqueIndexError);
+      }
+    }
+  }));
 
 function writerOf(value: Codec<User>, txn: Transaction): UserWriter {
   return usersWith(value).in(txn);
@@ -229,6 +265,7 @@ function writerOf(value: Codec<User>, txn: Transaction): UserWriter {
 test("replacing a stale unique entry conflicts with a concurrent write that restores the value", () =>
   withAdapterFixture(async ({ client }) => {
     await client.transaction((txn) => writerOf(DEFAULTING, txn).put("ada", { name: "ada" }));
+    await client.transaction((txn) => writerOf(JSON_CODEC, txn).delete("ada"));
     await using txn = await client.begin();
     await writerOf(JSON_CODEC, txn).put("eve", { name: "Eve", email: "ada@x" });
     await client.transaction((other) =>
@@ -257,7 +294,7 @@ test("a live record keeps a stored unique value that the codec strips or the ind
     });
   }));
 
-test("after a normalization is removed, a write frees the old value in an index too large to search", () =>
+test("after a normalization is removed in an index too large to search, only a delete frees the old value", () =>
   withAdapterFixture(async ({ client }) => {
     await fillEmailIndex(client);
     for (const [i, next] of [{ name: "A" }, { name: "A", email: "new@x" }, undefined].entries()) {
@@ -266,9 +303,14 @@ test("after a normalization is removed, a write frees the old value in an index 
       );
       await client.transaction(async (txn) => {
         const all = writerOf(JSON_CODEC, txn);
-        await (next === undefined ? all.delete(`a${i}`) : all.put(`a${i}`, next));
+        const reuse = (): Promise<void> => all.put(`b${i}`, { name: "B", email: `a${i}@x` });
+        if (next !== undefined) {
+          await all.put(`a${i}`, next);
+          await assert.rejects(reuse, TAKEN_BY_OTHER_CODEC);
+        }
+        await all.delete(`a${i}`);
         assert.equal(await all.byEmail.get(`a${i}@x`), undefined);
-        await all.put(`b${i}`, { name: "B", email: `a${i}@x` });
+        await reuse();
         assert.equal((await all.byEmail.get(`a${i}@x`))?.key, `b${i}`);
       });
     }
@@ -376,7 +418,7 @@ test("values that resemble a version header are replaced and deleted", () =>
     }
   }));
 
-test("with opaque codecs and a large index, every write frees the previous unique value", () =>
+test("with opaque codecs and a large index, writes succeed and a delete frees the previous unique value", () =>
   withAdapterFixture(async ({ client }) => {
     await fillEmailIndex(client);
     const before = usersWith(salted(JSON_CODEC));
@@ -389,6 +431,10 @@ test("with opaque codecs and a large index, every write frees the previous uniqu
       await all.delete("a");
       await all.put("b", { name: "N", email: "other@x" });
       await all.put("c", { name: "N" });
+      for (const key of ["b", "c"]) {
+        await assert.rejects(all.put("new", { name: "N", email: `${key}@x` }), TAKEN_BY_OTHER_CODEC);
+        await all.delete(key);
+      }
       for (const key of ["a", "b", "c"]) {
         await all.put(`new-${key}`, { name: "N", email: `${key}@x` });
         assert.equal((await all.byEmail.get(`${key}@x`))?.key, `new-${key}`);
