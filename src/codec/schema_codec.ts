@@ -5,7 +5,7 @@
 
 import { equalBytes } from "../bytes/compare.ts";
 import { concatBytes, copyBytes } from "../bytes/concat.ts";
-import { nameOf, utf8Encode } from "../bytes/utf8.ts";
+import { nameOf, utf8Decode, utf8Encode } from "../bytes/utf8.ts";
 import { checkNames } from "../config/checks.ts";
 import { TikvError } from "../errors.ts";
 import type { Codec } from "./codec.ts";
@@ -118,21 +118,34 @@ export function versioningOf({ decode }: Codec<unknown>): Versioning | undefined
 
 /** Whether the codec is a schema codec, or a wrapper that exposes the `schema` of one. */
 export function isVersioned(codec: Codec<unknown>): boolean {
-  return "schema" in codec || VERSIONING in codec.decode;
+  return !!(codec as Partial<SchemaCodec<unknown, unknown>>).schema?.["~standard"] ||
+    VERSIONING in codec.decode;
 }
 
 /** Returns the decoding error of a value that a later release wrote. The codec may wrap a schema codec. */
 export function newerVersionError(codec: Codec<unknown>, encoded: Uint8Array): unknown {
   const versioning = versioningOf(codec);
-  const hasHeader = versionOf(encoded) > (versioning?.version ?? 1);
-  if (versioning !== undefined && !hasHeader) return undefined;
+  if (versioning !== undefined && versionOf(encoded) <= versioning.version) return undefined;
   try {
     codec.decode(copyBytes(encoded));
   } catch (error) {
-    const isWrapped = error instanceof Error && [error, error.cause].some((link) => NEWER in Object(link));
-    if (hasHeader || isWrapped) return error;
+    if (error instanceof Error && [error, error.cause].some((link) => NEWER in Object(link))) return error;
   }
   return undefined;
+}
+
+/**
+ * Whether the bytes are a version header followed by JSON or a structured value. The header alone is not
+ * evidence: other formats also start with "v2:", such as for the ID of an encryption key.
+ */
+export function isLaterVersion(encoded: Uint8Array): boolean {
+  if (versionOf(encoded) === 1) return false;
+  const payload = encoded.subarray(encoded.indexOf(0x3a) + 1);
+  try {
+    return payload[0] === 0x01 || JSON.parse(utf8Decode(payload)) !== undefined;
+  } catch {
+    return false;
+  }
 }
 
 /** Returns the version of a stored value. */

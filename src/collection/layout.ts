@@ -3,12 +3,12 @@
 // its encoded key without the collection's prefix.
 
 import { equalBytes } from "../bytes/compare.ts";
-import { concatBytes } from "../bytes/concat.ts";
+import { concatBytes, copyBytes } from "../bytes/concat.ts";
 import type { Codec, KeyCodec, PrefixKeyCodec } from "../codec/codec.ts";
 import type { Coding } from "../codec/coding.ts";
 import { json } from "../codec/json.ts";
 import { boolean, bytes, float64, int64, uint64, utf8 } from "../codec/scalars.ts";
-import { type Versioning, versioningOf } from "../codec/schema_codec.ts";
+import { isLaterVersion, type Versioning, versioningOf } from "../codec/schema_codec.ts";
 import { structured } from "../codec/structured.ts";
 import { tuple, type TupleItem, type TuplePrefix } from "../codec/tuple.ts";
 import { TikvError } from "../errors.ts";
@@ -83,6 +83,13 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   /** Returns the key prefix of an index. */
   prefixOf({ name }: IndexSpec): Uint8Array {
     return concatBytes(this.indexPrefix, TUPLE.encode([name]));
+  }
+
+  /** Throws a `DecodeError` if a later release wrote the record. Also works for a codec without a schema. */
+  assertNotNewer(encoded: Uint8Array, id: Uint8Array): void {
+    if (this.versioning === undefined && isLaterVersion(encoded)) {
+      this.coding.decodeValue(copyBytes(encoded), id);
+    } else if (!this.isPlain) this.coding.assertNotNewer(encoded, id);
   }
 
   /** Returns a record's entry in an index, or undefined if the index function returns undefined. */

@@ -107,9 +107,9 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
 
   async #write(write: CheckedWrite): Promise<void> {
     const { id, next, precondition, isRead = false, options } = write;
-    const txn = this.#txn;
-    const key = this.#layout.keyOf(id);
-    const { coding, specs, versioning, isScalar } = this.#layout;
+    const [txn, layout] = [this.#txn, this.#layout];
+    const key = layout.keyOf(id);
+    const { specs, versioning, isScalar } = layout;
     if (specs.length === 0 && precondition === undefined && versioning === undefined) {
       checkCallOptions(options, UPDATE_NAMES);
       if (next === undefined) txn.delete(key);
@@ -117,16 +117,16 @@ export class BoundWriter<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
       if (isScalar) return;
       // The write stays blind, and the commit checks the stored versions in batches.
       const { core, prefix } = viewInternalsOf(txn);
-      return core.guard(concatBytes(prefix, key), (stored) => coding.assertNotNewer(stored, id));
+      return core.guard(concatBytes(prefix, key), (stored) => layout.assertNotNewer(stored, id));
     }
-    const indexes = new IndexUpdate(txn, this.#layout, write);
+    const indexes = new IndexUpdate(txn, layout, write);
     if (!isRead) await indexes.prefetch();
     for (;;) {
       let isDone = true;
       // The callback is synchronous, so concurrent calls of this transaction cannot interleave with it.
       await txn.update(key, (current) => {
         if (precondition?.(current) === false) return undefined;
-        if (current !== undefined) coding.assertNotNewer(current, id);
+        if (current !== undefined) layout.assertNotNewer(current, id);
         const changes = indexes.plan(current);
         isDone = changes !== undefined;
         if (changes === undefined) return undefined;

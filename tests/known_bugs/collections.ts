@@ -30,7 +30,7 @@ export const COLLECTIONS: readonly KnownBug[] = [
     from: "f15b5da",
     changes: [{
       file: "src/collection/writer.ts",
-      text: "if (current !== undefined) coding.assertNotNewer(current, id);",
+      text: "if (current !== undefined) layout.assertNotNewer(current, id);",
       by: "",
     }],
     caughtBy: { file, filter: "never overwrites", failure: "overwritten" },

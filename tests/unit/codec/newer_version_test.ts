@@ -193,3 +193,32 @@ test("put() of an atomic raw view rejects a later version, also one written afte
   }
   assert.deepEqual(await newer.get("a"), { ...ADA, role: "member" });
 });
+
+test("an undecodable value is replaced and deleted if no schema codec could have written it", () =>
+  withAdapterFixture(async ({ client }) => {
+    const encrypted: Codec<string> = {
+      encode: (text) => codec.utf8.encode(`v3:${text}`),
+      decode: (bytes) => /^v3:(.*)/.exec(codec.utf8.decode(bytes))?.[1] ?? assert.fail("retired key"),
+    };
+    for (const value of [encrypted, codec.json<string>(), codec.structured<string>()]) {
+      for (const unique of [{}, { once: (text: string): string => text }]) {
+        const texts = defineCollection({ prefix: "t/", key: codec.utf8, value, unique });
+        await client.transaction((txn) => ["t/a", "t/b"].forEach((key) => txn.put(key, "v2:09af:77c1")));
+        await client.transaction(async (txn) => {
+          await texts.in(txn).put("a", "text");
+          await texts.in(txn).delete("b");
+        });
+        const stored = await texts.in(await client.snapshot()).scan({}).toArray();
+        assert.deepEqual(stored, [{ key: "a", value: "text" }]);
+      }
+    }
+  }));
+
+test("a codec whose schema property is not a Standard Schema keeps its blind writes", () =>
+  withAdapterFixture(async ({ client, cost }) => {
+    for (const schema of [{ type: "record" }, "user.proto", undefined, null]) {
+      const value = { ...codec.json<User>(), schema };
+      const write = (txn: Transaction): void => txn.sub("u/", { value }).put("a", ADA);
+      assert.equal((await cost(() => client.transaction(write)))[1], 1);
+    }
+  }));
