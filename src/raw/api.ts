@@ -57,7 +57,7 @@ export interface RawView<K extends KeyCodec<unknown> = ByteKeys, V extends Codec
    * it is sent.
    *
    * On an atomic view with a schema codec it uses compare-and-swap instead: it rejects with a `DecodeError` if
-   * the stored value has a later version, and with `undetermined` if the response is lost.
+   * the stored value has a later version, and with `undetermined` if three responses are lost.
    */
   put(key: KeyIn<K>, value: ValueIn<V>, options?: PutOptions): Promise<void>;
 

@@ -19,6 +19,7 @@ import {
 import { type Changed, type CountOf, countUp, stepOf } from "../codec/counter.ts";
 import { isVersioned } from "../codec/schema_codec.ts";
 import { checkCallOptions, checkNames, namesOf } from "../config/checks.ts";
+import { kindOf } from "../errors.ts";
 import type { Session } from "../plan/dispatch.ts";
 import type { CallOptions } from "../types.ts";
 import type { AtomicRaw, CoprocessorReply, CoprocessorRequest, Raw, Swap, SwapResult } from "./api.ts";
@@ -184,7 +185,19 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
     };
     await runCall(this.#scope, "raw.put", {
       options,
-      work: (operation) => changeValue(this.#scope, { key: entry.key, ttl, change }, operation),
+      work: async (operation) => {
+        // A put is idempotent, so it is repeated after a lost response. Any later failure stays undetermined.
+        let lost: unknown;
+        for (let attempts = 0; attempts < MAX_PUT_ATTEMPTS; attempts++) {
+          try {
+            return await changeValue(this.#scope, { key: entry.key, ttl, change }, operation);
+          } catch (error) {
+            if (kindOf(error) !== "undetermined") throw lost ?? error;
+            lost = error;
+          }
+        }
+        throw lost;
+      },
     });
   }
 
@@ -230,5 +243,6 @@ class AtomicView<K extends KeyCodec<unknown>, V extends Codec<unknown>> extends 
   }
 }
 
+const MAX_PUT_ATTEMPTS = 3;
 const PLUGIN_NAMES = namesOf<CoprocessorRequest<never>>({ version: true, ranges: true, data: true });
 const SWAP_NAMES = namesOf<Swap<never>>({ expect: true, value: true, ttlSeconds: true });

@@ -6,7 +6,7 @@ import { type Client, type Codec, codec, connect, type Transaction } from "../..
 import type { SchemaCodec } from "../../../src/codec/mod.ts";
 import { defineCollection } from "../../../src/collection/mod.ts";
 import { defineExpiring } from "../../../src/expiry/mod.ts";
-import { Playground } from "../../../src/playground/mod.ts";
+import { fault, Playground } from "../../../src/playground/mod.ts";
 import { withAdapterFixture } from "../../helpers/virtual_cluster.ts";
 import { FIRST_SCHEMA, SECOND_SCHEMA, UPGRADES, type User } from "../../helpers/user_releases.ts";
 
@@ -222,3 +222,17 @@ test("a codec whose schema property is not a Standard Schema keeps its blind wri
       assert.equal((await cost(() => client.transaction(write)))[1], 1);
     }
   }));
+
+test("put() of an atomic raw view with a schema is retried after a lost response, and sets the TTL", async () => {
+  await using cluster = await Playground.start({ apiVersion: "v1ttl" });
+  await using client = await connect(cluster);
+  const users = client.raw.atomic().sub("u/", FIRST);
+  for (const isExecuted of [true, false]) {
+    cluster.faults.add({ method: "RawCompareAndSwap", times: 1 }, fault.cutStream({ isExecuted }));
+    await users.put("a", { name: `${isExecuted}` }, { ttlSeconds: isExecuted ? 1_000 : 0 });
+    assert.deepEqual(await users.get("a"), { name: `${isExecuted}` });
+    assert.equal(Number.isFinite(await users.ttl("a")), isExecuted);
+  }
+  cluster.faults.add({ method: "RawCompareAndSwap" }, fault.cutStream({ isExecuted: true }));
+  await assert.rejects(users.put("a", ADA), { kind: "undetermined" });
+});
