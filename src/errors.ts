@@ -543,8 +543,7 @@ export function withContext<E>(error: E, context: ErrorContext): E {
 }
 
 function withAlias(context: ErrorContext): ErrorContext {
-  const { waits = context.causes } = context;
-  return waits === undefined ? context : { ...context, waits, causes: waits };
+  return context.waits === undefined ? context : { ...context, causes: context.waits };
 }
 
 // Defines a non-enumerable field, so that logging the error does not leak user keys.

@@ -36,7 +36,7 @@ export class CursorFormat {
   read(cursor: string): Position {
     const match = /^(\d+)-([0-9a-z]+)-([0-9a-z]+)-([0-9a-z]+)-([0-9a-z]+)$/.exec(cursor);
     if (match === null || match[1] !== FORMAT) {
-      throw new RangeError(`Invalid "since": ${JSON.stringify(cursor)} is not a change feed cursor`);
+      throw new RangeError(`Invalid cursor: ${JSON.stringify(cursor)} is not a change feed cursor`);
     }
     if (!cursor.startsWith(`${this.#scope}-`)) {
       const isOther = !cursor.startsWith(this.#scope.slice(0, this.#scope.lastIndexOf("-")));

@@ -445,7 +445,7 @@ function reportStall(parts: FeedParts, slowest: readonly KeySpan[]): void {
     intersect(region, RAW_KEYS) !== undefined;
   if (hasRawKeys && lastError === "RegionNotFound") {
     causes.push(
-      'writes to keys that start with "r" interrupt this region\'s feed: isolate them with pd.split(["r", "s"])',
+      'writes to keys that start with "r" interrupt this region\'s feed: isolate them with pd.splitRegions(["r", "s"])',
     );
   }
   hubOf(parts).warn(

@@ -134,8 +134,8 @@ test("an error has its backoffs as both `waits` and `causes`", async () => {
   const error = await client.raw.get("a", { timeoutMs: 300 }).catch((error) => error);
   assert.ok(error.context.waits.length > 0);
   assert.equal(error.context.causes, error.context.waits);
-  const causes = [{ reason: "regionMiss", count: 1, waitedMs: 2 }];
-  assert.equal(new TikvError("timeout", "Timed out", { context: { causes } }).context.waits, causes);
+  const waits = [{ reason: "regionMiss", count: 1, waitedMs: 2 }];
+  assert.equal(new TikvError("timeout", "Timed out", { context: { waits } }).context.causes, waits);
 });
 
 test("deprecated members of commands, deadlines and clocks still work", () => {

@@ -379,7 +379,8 @@ async function gcFindings(
       answer: `${ts <= txnSafePoint ? "blocks GC" : "holds history"}, ${showDuration(ageOf(ts))} old, ${
         ttlMs === Infinity ? "never expires" : `expires in ${showDuration(ttlMs)}`
       }`,
-      advice: "GC cannot pass it: resume the job that set it, or delete it with client.pd.gc.deleteBarrier()",
+      advice:
+        "GC cannot pass it: resume the job that set it, or delete it with pd.safePoints.deleteBarrier()",
     })),
   ];
 }

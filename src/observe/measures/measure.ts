@@ -17,7 +17,7 @@ export function measuringObserver(make: InstrumentMaker): Observer {
   const destroyFailures = make({
     kind: "counter",
     name: "gc_unsafe_destroy_range_failures",
-    help: "Failures of `ranges.destroy()`: listing the stores, or on one store.",
+    help: "Failures of `ranges.unsafeDestroy()`: listing the stores, or on one store.",
     labels: ["type"],
     otel: "tikv.client.range.destroy.failures",
     unit: "{failure}",
