@@ -503,5 +503,4 @@ export const COMMANDS: Commands = DECLARED;
 type NameIn<Syntax> = Syntax extends `${infer Name} ${string}` ? Name : Syntax;
 type NamesIn<Options> = Options extends unknown ? NameIn<keyof Options> : never;
 
-/** The name of a declared option. */
 export type OptionName = NamesIn<typeof GLOBAL_OPTIONS | (typeof DECLARED)[keyof typeof DECLARED]["options"]>;

@@ -13,7 +13,6 @@ import { type Encoding, parseBytes, showBytes } from "../formats/encoding.ts";
 import { createConnectionLog, createWarningLog } from "../terminal/log.ts";
 import { UsageError } from "./arguments.ts";
 
-/** A parsed command line. */
 export interface CommandLine {
   /** The declared name of the command, such as `txn export`. */
   readonly command: string;

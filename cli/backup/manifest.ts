@@ -69,7 +69,6 @@ export interface Manifest extends BackupSource, Notes {
   readonly logs: readonly LogFile[];
 }
 
-/** A backup on disk. */
 export interface Backup {
   readonly directory: string;
   readonly manifest: Manifest;

@@ -95,7 +95,6 @@ export function chainTo(files: Files, ts: Timestamp): Chain | undefined {
   return chain !== undefined && chain.toTs >= ts ? { ...chain, toTs: ts } : undefined;
 }
 
-/** The files that a restore of the chain reads. */
 export function filesOfChain({ snapshot, logs }: Chain): BackupFile[] {
   return [...dataFilesOf(snapshot), ...logs];
 }

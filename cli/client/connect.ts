@@ -55,7 +55,6 @@ export function checked(
   }, "txn");
 }
 
-/** A command that needs a client. */
 export function withClient(
   command: (client: Client, line: CommandLine, print: Print) => Promise<number>,
   mode?: "txn",
@@ -63,7 +62,6 @@ export function withClient(
   return prepared((line) => (client, print) => command(client, line, print), mode);
 }
 
-/** A command that needs only PD. */
 export function withPd(command: (pd: Pd, line: CommandLine, print: Print) => Promise<void>): Run {
   return async (line, print) => {
     const options = await connectOptionsOf(line);

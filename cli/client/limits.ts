@@ -12,7 +12,6 @@ export interface SizeLimits {
   valueBytes(keyBytes: number): number;
 }
 
-/** The size limits of a client with these options. */
 export async function limitsOf(line: CommandLine): Promise<SizeLimits> {
   const settings = resolveSettings(await connectOptionsOf(line));
   const mode = line.values.txn === true || TXN_COMMANDS.has(line.command) ? "txn" : "raw";

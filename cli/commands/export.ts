@@ -242,7 +242,6 @@ export class ExportFile {
   readonly #encode: ReturnType<typeof entryWriter>;
   readonly #hash: Hash;
   #savedAt = performance.now();
-  /** The last checkpoint. */
   checkpoint: ExportManifest;
   info: ExportManifest;
   /** Whether a checkpoint exists on disk. */

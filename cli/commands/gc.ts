@@ -46,7 +46,6 @@ export function gc(line: CommandLine): ClientWork {
 
 export type CliGcSchedule = Pick<GcSchedule, "keepMs" | "everyMs" | "waitMs">;
 
-/** Reads a schedule from the options with these names. */
 export function gcScheduleOf(line: CommandLine, keep: OptionName, every: OptionName): CliGcSchedule {
   const [keepMs, everyMs = 600_000] = [durationOf(line, keep), durationOf(line, every)];
   if (keepMs === undefined) throw new UsageError(`--${every} needs --${keep}, the history to keep`);

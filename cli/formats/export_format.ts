@@ -87,7 +87,6 @@ export function entryWriter(
   }
 }
 
-/** The file header. */
 export function headerOf(form: ExportFormat): Uint8Array {
   return utf8Encode(form === "csv" ? "key,value\n" : "");
 }

@@ -9,7 +9,6 @@ export interface JsonObject {
   readonly source: string;
   /** In a long row, nested arrays and objects are left empty. */
   readonly members: Readonly<Record<string, unknown>>;
-  /** It is an item of an array. */
   readonly isItem: boolean;
 }
 

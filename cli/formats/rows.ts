@@ -11,7 +11,6 @@ import { columnOf, detectLayout, type TableHints, type TableLayout } from "./tab
 
 export type FileFormat = "json" | "csv";
 
-/** Options for parsing a file. */
 export interface FileHints extends TableHints {
   /** Defaults to detection by extension, then by content. */
   readonly format?: FileFormat | undefined;

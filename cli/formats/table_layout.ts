@@ -8,7 +8,6 @@ import { locateError, ParseError, positionIn } from "./records.ts";
 
 /** Options that constrain the detection. */
 export interface TableHints {
-  /** Required columns. */
   readonly columns: readonly string[];
   readonly separator?: string | undefined;
   readonly isUnquoted?: boolean | undefined;

@@ -95,7 +95,6 @@ export class EntryStore<T> {
     return new ExpiringWrites(txn, this.#layout);
   }
 
-  /** Queues a write of `keys`. */
   write<R>(
     keys: readonly string[],
     apply: (txn: Transaction) => R | Promise<R>,

@@ -56,7 +56,6 @@ export interface StoredSession {
   readonly cookie?: { readonly expires?: Date | string | null | undefined } | undefined;
 }
 
-/** A Node-style callback. */
 type NodeCallback<T> = (error: unknown, result?: T) => void;
 
 /** The store interface of express-session. */

@@ -12,7 +12,6 @@ export interface AdapterWrite {
   readonly sizeBytes: number;
 }
 
-/** Returns the queue of a client. */
 export function writesOf(client: Client): WriteQueue<AdapterWrite, unknown> {
   const queue = QUEUES.get(client) ?? new WriteQueue<AdapterWrite, unknown>(client, {
     apply: applyInOrder,

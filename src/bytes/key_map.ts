@@ -243,9 +243,7 @@ class Cursor<V> {
 
 /** Converts the keys of a {@linkcode TypedKeyMap} to and from bytes. Every codec implements it. */
 export interface KeyCoding<K, A = K> {
-  /** Encodes an input key. */
   encode(key: A): Uint8Array;
-  /** Decodes an output key. */
   decode(bytes: Uint8Array): K;
 }
 

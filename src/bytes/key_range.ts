@@ -40,7 +40,6 @@ export type RangeInput = PrefixInput | BoundsInput;
 /** V8 does not pretenure a spread copy. */
 const WHOLE: KeyRange = { start: EMPTY, end: EMPTY };
 
-/** Every key. */
 export const ALL_KEYS: KeyRange = Object.freeze({ start: EMPTY, end: EMPTY });
 
 /**

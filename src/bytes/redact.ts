@@ -12,7 +12,6 @@ export function shortKey(key: Uint8Array, reveal: boolean): string {
   return `${hex(key.subarray(0, SHOWN_BYTES))}... (${key.length} ${unit})`;
 }
 
-/** The message of a `KeyExistsError`. */
 export function keyExistsMessage(key: Uint8Array, reveal: boolean): string {
   const hint = reveal ? "" : '; set "revealKeys" to show keys in messages';
   return `Key ${shortKey(key, reveal)} already exists${hint}`;

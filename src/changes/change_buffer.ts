@@ -161,7 +161,6 @@ export class PendingChanges {
     return sorted.at(-1);
   }
 
-  /** Drops the changes committed after `ts`. */
   dropAfter(ts: bigint): void {
     for (const commitTs of [...this.#rows.keys()]) if (commitTs > ts) this.#remove(commitTs);
   }

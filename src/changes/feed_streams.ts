@@ -44,7 +44,6 @@ export interface FeedListener {
   onLost(status: WireStatus): void;
 }
 
-/** The streams to all stores. */
 export class FeedStreams {
   readonly #options: FeedStreamsOptions;
   readonly #streams = new Map<string, FeedStream>();

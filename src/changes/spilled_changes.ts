@@ -16,7 +16,6 @@ interface SortedRun {
   readonly commitTs: bigint;
 }
 
-/** Changes on disk. */
 export class SpilledChanges {
   readonly #createFile: () => SpillFile;
   /** Latest first. */

@@ -15,7 +15,6 @@ export interface Keyspace {
   readonly hasOwnGc: boolean;
 }
 
-/** Returns the key codec of a data mode. */
 export function keysOf(settings: Settings, keyspace: Keyspace | undefined, mode: KeyMode): ApiKeyCodec {
   if (keyspace !== undefined) return v2Codec(mode, keyspace.id);
   if (settings.apiVersion !== "v1ttl") return v1Codec(mode);

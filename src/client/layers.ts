@@ -31,7 +31,6 @@ import type { Session } from "../plan/dispatch.ts";
 import { createRaw } from "../raw/raw.ts";
 import { openSnapshot } from "../txn/snapshot/snapshot.ts";
 
-/** The layers of a full client. */
 export interface ClientLayers extends CoreLayers {
   /** The public PD client, with the keys of the mode in use. */
   readonly pd: () => Pd;

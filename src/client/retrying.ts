@@ -4,7 +4,6 @@ import { Pause } from "../async/time/pause.ts";
 import { type ErrorKind, kindOf } from "../errors.ts";
 import { internalsOf } from "./internals.ts";
 
-/** A background task. */
 export interface Task {
   readonly client: object;
   /** The name in log messages. */

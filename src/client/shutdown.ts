@@ -18,9 +18,7 @@ export interface ShutdownOptions {
 export class Shutdown {
   readonly #options: ShutdownOptions;
   readonly #timers = new Set<Timer>();
-  /** Aborted when the drain period ends. */
   readonly #drainTimeout = new AbortController();
-  /** Aborted when the whole timeout ends. */
   readonly #closeTimeout = new AbortController();
   #closing: Promise<void> | undefined;
   #isClosed = false;

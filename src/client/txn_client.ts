@@ -83,7 +83,6 @@ export class ConnectedTxnClient implements TxnClient {
   }
 }
 
-/** Returns the default call options of a view that `with()` creates. */
 export function defaultsOfView(defaults: CallOptions, options: CallOptions): CallOptions {
   checkNames("the options of a view", options, CALL_NAMES);
   return narrowDefaults(defaults, options);

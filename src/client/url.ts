@@ -2,7 +2,6 @@
 
 import { checkNames } from "../config/checks.ts";
 
-/** A parsed `tikv://` URL. */
 export interface TikvUrl {
   /** The addresses of PD, without the options. */
   readonly endpoints: string;

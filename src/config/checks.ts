@@ -130,7 +130,6 @@ export function entriesOf(name: string, value: unknown): [string, unknown][] {
   throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected an object or a Map`);
 }
 
-/** Accepts a string or undefined. */
 export function checkString(name: string, value: string | undefined): string | undefined {
   if (value === undefined || typeof value === "string") return value;
   throw new TypeError(`Cannot use ${nameOf(value)} as "${name}": expected a string`);

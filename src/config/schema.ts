@@ -176,7 +176,6 @@ export function number(min: number, max: number = Infinity): Field<number, numbe
   return custom((name, value) => checkNumber(name, value, rule));
 }
 
-/** An integer from `min` to `max`. */
 export function integer(min: number, max: number = Number.MAX_SAFE_INTEGER): Field<number, number> {
   const rule = { min, max, isWhole: true };
   return custom((name, value) => checkNumber(name, value, rule));
@@ -199,7 +198,6 @@ export function callback<T extends (...parameters: never) => unknown>(): Field<T
   return asGiven<T>(checkFunction);
 }
 
-/** An object with these methods. */
 export function methods<T extends object>(...names: string[]): Field<T, T> {
   return asGiven((name, value) => checkMethods(name, value, names));
 }

@@ -98,7 +98,6 @@ export async function readLatest<K extends KeyCodec<unknown>, V extends Codec<un
   return { value: coding.decodeValue(value, entryKey), expiresAtMs };
 }
 
-/** Expiring entries in a transaction. */
 export class ExpiringWrites<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   extends ExpiringEntries<K, V>
   implements ExpiringWriter<K, V> {

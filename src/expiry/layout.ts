@@ -49,7 +49,6 @@ export function indexKeyOf(entryKey: Uint8Array, expiresAtMs: number): Uint8Arra
   return concatBytes(Uint8Array.of(shardOf(entryKey)), timeBytes(dueMsOf(expiresAtMs)), entryKey);
 }
 
-/** The index shard of an entry. */
 export function shardOf(entryKey: Uint8Array): number {
   let sum = 0;
   for (const byte of entryKey) sum += byte;
@@ -66,7 +65,6 @@ export function endOfDue(shard: number, nowMs: number): Uint8Array {
   return concatBytes(Uint8Array.of(shard), timeBytes(nowMs + 1));
 }
 
-/** Extracts the entry's key from an index key. */
 export function entryKeyOf(indexKey: Uint8Array): Uint8Array {
   return indexKey.subarray(1 + TIME_BYTES);
 }

@@ -205,7 +205,6 @@ function entryOf<T>(key: KvKey, row: KvRow | undefined): KvEntryMaybe<T> {
   return { key, value: unpackValue(row) as T, versionstamp: stampText(row.stamp) };
 }
 
-/** Commits an operation that has no checks. */
 async function commitUnchecked(operation: AtomicOperation): Promise<KvCommitResult> {
   const result = await operation.commit();
   if (!result.ok) throw new Error("A write without checks reported a failed check");

@@ -120,7 +120,6 @@ export class EntryList<T> implements KvListIterator<T> {
   }
 }
 
-/** Rejects an unknown consistency level. */
 export function checkConsistency(consistency: unknown): void {
   if ((consistency ?? "strong") === "strong" || consistency === "eventual") return;
   throw new TypeError(`Consistency must be "strong" or "eventual": received ${describe(consistency)}`);
@@ -183,7 +182,6 @@ export function cursorOf(selection: Selection, key: Uint8Array): string {
   return btoa(String.fromCharCode(...bytes)).replaceAll("+", "-").replaceAll("/", "_");
 }
 
-/** Decodes a cursor into its key. */
 function keyOfCursor(selection: Selection, cursor: string): Uint8Array {
   let bytes: Uint8Array;
   try {

@@ -56,7 +56,6 @@ export interface Poll {
 /** Extend the lease, delete the message, count a failed attempt, or return it without counting one. */
 export type LeaseAction = "renew" | "ack" | "fail" | "release";
 
-/** The messages of a database. */
 export class MessageQueue {
   readonly #store: QueueOwner;
   readonly #prefix: Uint8Array;

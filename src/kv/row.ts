@@ -17,7 +17,6 @@ export const ENCODING = { v8: 1, u64: 2, bytes: 3 } as const;
 
 export type { KvData, KvRow };
 
-/** The rows of a database. */
 export type KvEntries = Expiring<PrefixKeyCodec<Uint8Array>, Codec<KvRow>>;
 
 /** The stored form of a row. */

@@ -58,7 +58,6 @@ export const NODE_VIEWS = "bBCwWdDfF?BqQh";
 /** Flags of a view of a resizable buffer. */
 export const VIEW_FLAG = { tracksLength: 1, isResizable: 2 } as const;
 
-/** The tags of an error's fields. */
 export const ERROR_TAG = { message: 0x6d, cause: 0x63, stack: 0x73, end: 0x2e } as const;
 
 type ErrorMaker = new (message?: string) => Error;

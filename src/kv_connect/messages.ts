@@ -51,7 +51,6 @@ export function readWatch(bytes: Uint8Array): Uint8Array[] {
   return decode(wire.WatchSchema, bytes).keys.map(({ key }) => key);
 }
 
-/** Writes a `WatchOutput` with the state of all keys. */
 export function writeWatchOutput(
   keys: readonly Uint8Array[],
   rows: readonly (KvRow | undefined)[],

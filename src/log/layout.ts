@@ -26,7 +26,6 @@ export const FIRST_POSITION: string = "0".repeat(24);
 /** Follows every entry. */
 export const LAST_POSITION: string = "f".repeat(24);
 
-/** The schema of a position option. A timestamp selects its last position. */
 export const POSITION_OPTION: schema.Field<string | Timestamp, string> = schema.custom((name, value) => {
   if (typeof value === "bigint") return lastPositionAt(schema.timestamp.check(name, value));
   if (typeof value === "string" && /^[0-9a-f]{24}$/.test(value)) return value;

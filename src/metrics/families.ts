@@ -117,7 +117,6 @@ export class NumberFamily extends Family<{ value: number }> {
   }
 }
 
-/** A summary with only a count and a sum. */
 export class SummaryFamily extends Family<{ count: number; sum: number }> {
   constructor(options: FamilyOptions) {
     super("summary", options);

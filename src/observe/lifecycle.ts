@@ -45,10 +45,8 @@ export interface OperationStart {
   readonly defaults: CallOptions;
 }
 
-/** Runs work in a span. */
 export type InSpan = <T>(work: () => Promise<T>) => Promise<T>;
 
-/** Runs a public call as one operation. */
 export function runOperation<T>(
   client: CallEnvironment,
   start: OperationStart,

@@ -66,7 +66,6 @@ const LEVEL_OF = {
   "warning": "warn",
 } satisfies Record<ClientEvent["type"], Level | undefined>;
 
-/** An observer that writes events to a logger. */
 export function loggingObserver(logger: LoggerLike): Observer {
   const argumentsOf = formatOf(logger as LoggerLike & Record<string, unknown>);
   return (event) => {

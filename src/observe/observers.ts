@@ -7,7 +7,6 @@ import type { DialTimes } from "./dial_times.ts";
 import { type ClientEvent, noObserver, type Observer, ONLY_COUNTS } from "./events.ts";
 import { type LoggerLike, loggingObserver } from "./logger.ts";
 
-/** The event sinks from the client's options. */
 export interface EventSinks {
   readonly observe?: Observer | undefined;
   readonly logger?: LoggerLike | undefined;

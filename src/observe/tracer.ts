@@ -130,7 +130,6 @@ export class GuardedTracer implements Tracing {
     });
   }
 
-  /** Converts monotonic time to wall time. */
   wallTimeAt(at: number = this.#clock.now()): number {
     return at + this.#offsetMs;
   }

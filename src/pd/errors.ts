@@ -16,14 +16,12 @@ import type { Operation } from "../async/operation/operation.ts";
  */
 export type PdAction = "fail" | "wait" | "follow";
 
-/** The error in a PD response header. */
 export interface PdHeaderError {
   /** A `pdpb.ErrorType` value, possibly an unknown one. */
   readonly type: number;
   readonly message: string;
 }
 
-/** The names of PD's error types. */
 export type PdErrorCode = keyof typeof ErrorType;
 
 /** PD returned an error in the response header. */

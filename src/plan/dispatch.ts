@@ -43,7 +43,6 @@ export interface Session extends CallEnvironment {
   readonly closing: AbortSignal;
 }
 
-/** Sends a request to the region that contains the key. */
 export async function sendToKey<I, O>(
   { regions, sender }: Routing,
   key: Uint8Array,

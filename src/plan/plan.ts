@@ -70,7 +70,6 @@ export interface PlanStore {
   readonly address: string;
 }
 
-/** A store-level request. */
 export interface StoreRequest<I, O> {
   readonly command: Descriptor<I, O>;
   readonly body: I;

@@ -64,7 +64,6 @@ const KNOWN_ERRORS: readonly KnownError[] = [
   },
 ];
 
-/** Converts the error string of a response to a `TikvError`. */
 export function serverError(method: string, text: string): TikvError {
   const known = KNOWN_ERRORS.find(({ texts }) => texts.some((part) => text.includes(part)));
   if (known === undefined) {

@@ -11,7 +11,6 @@ import { TimeSlicer } from "../async/time/time_slice.ts";
 export interface RegionSource {
   /** Returns the key's region if it is cached. */
   peek(key: Uint8Array): Region | undefined;
-  /** Returns the region that contains the key. */
   locate(key: Uint8Array, operation: Operation): Promise<Region>;
   /** Returns the region that contains an exclusive end key; empty means unbounded. */
   locateByEnd(key: Uint8Array, operation: Operation): Promise<Region>;

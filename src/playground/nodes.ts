@@ -166,7 +166,6 @@ export interface NodeEnvironment {
   readonly ports: PlaygroundPorts | undefined;
   /** Callbacks that release the reserved ports, including those of removed nodes. */
   readonly portReleases: (() => void)[];
-  /** Wraps the service of each node. */
   readonly guard: (service: Service) => Service;
 }
 

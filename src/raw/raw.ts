@@ -30,7 +30,6 @@ import { callPlugin } from "./range.ts";
 import { narrowScope, type RawScope, rootScope, runCall, type ViewOptions } from "./scope.ts";
 import { BaseView } from "./view.ts";
 
-/** Creates `client.raw`. */
 export function createRaw(session: Session, defaults: CallOptions = {}): Raw {
   return new PlainView<ByteKeys, ByteValues>(rootScope(session, defaults), ROOT_CODING);
 }

@@ -32,7 +32,6 @@ import { fieldOf } from "./failure/region_error.ts";
 import { regionErrorOf } from "./failure/reply_error.ts";
 import { storeTimeOf } from "./store_time.ts";
 
-/** Describes the attempt that served a read. */
 export interface ServedRead {
   readonly isLeader: boolean;
   /** The route requested a stale read. */

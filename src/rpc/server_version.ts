@@ -20,7 +20,6 @@ export interface Capability {
   readonly scope?: "replicas" | "verified" | undefined;
 }
 
-/** Whether a server of this version has the capability. */
 export function supports(version: string | undefined, { since, scope }: Capability): boolean {
   const own = parse(version ?? "");
   if (own === undefined) return scope !== "verified";

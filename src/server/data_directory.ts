@@ -8,7 +8,6 @@ import net from "node:net";
 import type { Server } from "node:net";
 import { codeOf } from "../rpc/http2/connection_lost.ts";
 
-/** The locked data directory of a playground. */
 export class DataDirectory {
   readonly wal: WalFile;
   /** Whether the directory had no log when it was opened. */

@@ -175,7 +175,6 @@ export function bind(server: Server, host: string, port: number): Promise<void> 
   });
 }
 
-/** Formats an address as `host:port`. */
 export function addressOf({ address, port, family }: AddressInfo): string {
   return String(family).endsWith("6") ? `[${address}]:${port}` : `${address}:${port}`;
 }

@@ -50,7 +50,6 @@ export function startInBackground(
   return done;
 }
 
-/** Operation names in events. */
 const OPERATION_NAMES: Readonly<Record<BackgroundTask["kind"], string>> = {
   "commit": "txn.commitSecondaries",
   "clean-up": "txn.cleanUp",

@@ -25,7 +25,6 @@ export interface TxnIdentity {
   readonly minCommitTs: MinCommitTs;
   /** Its pessimistic locks have no `min_commit_ts`; see `CommitterOptions.validate`. */
   readonly isSerializable?: boolean | undefined;
-  /** Called when a background task starts. */
   readonly onBackground?: ((task: BackgroundTask) => void) | undefined;
   /** Throws if GC may have removed versions that conflict detection needs. */
   readonly checkSafePoint?: ((operation: Operation) => void | Promise<void>) | undefined;

@@ -10,7 +10,6 @@ import { STALE, type Stale } from "../region/stale.ts";
 import { COMMIT_LIMITS } from "./commit/limits.ts";
 import type { TxnIdentity } from "./identity.ts";
 
-/** The keys of one request. */
 export type RegionKeys = ItemsShard<Uint8Array>;
 
 /** Sends one batch. Returns `STALE` if the keys must be regrouped by region. */

@@ -28,7 +28,6 @@ export interface Attempt<H> {
   abandon(reason: unknown, operation: Operation): Promise<void>;
 }
 
-/** The parameters of one attempt. */
 export interface AttemptPlan {
   /** Starts at 1. */
   readonly number: number;

@@ -91,12 +91,10 @@ export class WriteQueue<W, R> {
     return pending.result.promise;
   }
 
-  /** The keys that have unfinished writes. */
   keys(): Iterable<string> {
     return this.#tails.keys();
   }
 
-  /** Whether a key has an unfinished write. */
   has(key: string): boolean {
     return this.#tails.has(key);
   }
@@ -140,7 +138,6 @@ export class WriteQueue<W, R> {
     return batch.sort((a, b) => a.sequence - b.sequence);
   }
 
-  /** Settles the promise of every write in the batch. */
   async #settle(batch: readonly Pending<W, R>[], outage?: Outage): Promise<Outage | undefined> {
     if (outage !== undefined) {
       for (const { result } of batch) result.reject(copyOf(outage.error));

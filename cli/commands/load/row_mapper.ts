@@ -24,7 +24,6 @@ export class RowMapper {
   readonly #plan: RowMapping;
   readonly #keyParts: readonly (string | Uint8Array)[];
   readonly #valueColumn: string | undefined;
-  /** The columns that a row must have. */
   readonly columns: readonly string[];
 
   constructor(plan: RowMapping) {
@@ -149,7 +148,6 @@ export class EscapeDetector {
     this.#isNamed = choice.keys !== undefined || choice.values !== undefined;
   }
 
-  /** Inspects one cell. */
   inspect(row: FileRow, column: "key" | "value", text: string): void {
     this.#isTable = !row.isObject;
     this.#looksLikeDump &&= row.hasOwnColumns() && (!row.isObject || isPrintableAscii(text));

@@ -9,7 +9,6 @@ import type { FileRow } from "../../formats/rows.ts";
 import { table } from "../../terminal/output.ts";
 import type { EscapeDetector, RowMapper } from "./row_mapper.ts";
 
-/** The number of keys tracked for duplicate detection. */
 const MAX_TRACKED_KEYS = 5_000_000;
 /** Fewer for a dump, where a duplicate is only a warning. */
 const MAX_TRACKED_DUMP_KEYS = 100_000;

@@ -23,7 +23,6 @@ export interface GcBarriersOptions {
   readonly observe: Observer;
 }
 
-/** The parameters of a hold. */
 export interface HoldRequest {
   /** Undefined for the client's shared barrier. */
   readonly name: string | undefined;

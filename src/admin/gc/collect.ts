@@ -263,7 +263,6 @@ export interface GcSpaceOptions {
   readonly open: (keys: ApiKeyCodec) => LockSpace & { close(): void };
 }
 
-/** Returns the keys that a GC state covers. */
 export function gcSpaceOf({ hasKeyspace, own, open }: GcSpaceOptions, state: PdGcState): GcSpace {
   if (!hasKeyspace || state.keyspaceId !== undefined) {
     return { routing: own.routing, locks: own.locks, ranges: [ALL_KEYS], close: () => {} };

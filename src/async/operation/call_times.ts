@@ -11,7 +11,6 @@ interface RetryCause {
 /** A step that a call waits for, other than store responses and backoff. */
 export type CallStep = "turn" | "timestamp" | "region" | "units";
 
-/** The timing of one finished store request. */
 export interface RequestTimes {
   readonly method: string;
   readonly address: string;
@@ -21,7 +20,6 @@ export interface RequestTimes {
   readonly durationMs: number;
   /** Time queued before the write to the connection. */
   readonly queueMs?: number | undefined;
-  /** Time spent connecting. */
   readonly connectMs?: number | undefined;
   /** Processing time reported by the store. */
   readonly storeMs?: number | undefined;

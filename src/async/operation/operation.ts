@@ -250,7 +250,6 @@ const SETTLED: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "assertion-failed",
 ]);
 
-/** The span name of each step. */
 const SPANS: Readonly<Record<CallStep, string>> = {
   turn: "wait for a turn",
   timestamp: "get a timestamp",

@@ -7,7 +7,6 @@ export type SpanValue = string | number | boolean;
 /** Span attributes by name. They never contain user keys or values. */
 export type SpanAttributes = Readonly<Record<string, SpanValue>>;
 
-/** A span in progress. */
 export interface ActiveSpan {
   /** Whether the span is sampled. If not, skip attributes that are expensive to compute. */
   readonly isRecorded: boolean;
@@ -43,7 +42,6 @@ export interface SpanOptions<T> {
   readonly work: (span: ActiveSpan) => Promise<T>;
 }
 
-/** Creates spans. */
 export interface Tracing {
   /** Runs work in a child of the active span. */
   run<T>(name: string, span: SpanOptions<T>): Promise<T>;

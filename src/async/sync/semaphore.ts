@@ -34,7 +34,6 @@ export class Semaphore {
     return this.#free;
   }
 
-  /** Number of waiters. */
   get waiting(): number {
     return this.#waiting.size;
   }

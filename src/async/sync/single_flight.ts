@@ -28,7 +28,6 @@ export interface FlightTask<V> {
 export class SingleFlight<K, V> {
   readonly #flights = new Map<K, Flight<V>>();
 
-  /** Number of tasks in flight. */
   get size(): number {
     return this.#flights.size;
   }

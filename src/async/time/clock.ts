@@ -135,7 +135,6 @@ function onCollected(object: object, callback: () => void): Timer {
   return timer;
 }
 
-/** Backed by `Math.random()`. */
 export const systemRandom: Random = { next: () => Math.random() };
 
 /** The default environment of a client. */

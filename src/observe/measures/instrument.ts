@@ -22,7 +22,6 @@ export interface InstrumentSpec {
 /** Records a value with its label values. A counter adds the value; `NaN` deletes a gauge's series. */
 export type Instrument = (value: number, ...labels: readonly string[]) => void;
 
-/** Creates an instrument in an exporter. */
 export type InstrumentMaker = (spec: InstrumentSpec) => Instrument;
 
 /** Exponential buckets with a factor of 2. */

@@ -30,7 +30,6 @@ export interface PdConfigChange {
   readonly value?: Uint8Array | undefined;
 }
 
-/** The RPCs for cluster-wide state. */
 export class ClusterState {
   readonly #link: PdLink;
   #hasMinTs = true;

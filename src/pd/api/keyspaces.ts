@@ -29,7 +29,6 @@ export interface PdKeyspace {
   readonly hasOwnGc: boolean;
 }
 
-/** The keyspace RPCs. */
 export class KeyspaceCalls {
   readonly link: PdLink;
   #hasLoadById = true;

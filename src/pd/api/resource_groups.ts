@@ -101,7 +101,6 @@ export function groupCallsOf({ link, storage, resourceManagers: managers }: PdCo
   return new ResourceGroupCalls(link, { storage, managers });
 }
 
-/** The resource group RPCs. */
 export class ResourceGroupCalls {
   readonly #link: PdLink;
   readonly #storage: StorageCalls;

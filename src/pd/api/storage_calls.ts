@@ -81,7 +81,6 @@ export class StorageCalls {
     }
   }
 
-  /** Returns the current revision. */
   async revision(call: PdCall): Promise<bigint> {
     return (await this.load({ key: FIRST, rangeEnd: EMPTY }, { limit: 1, revision: 0n }, call)).revision;
   }

@@ -2,7 +2,6 @@
 
 import { TikvError } from "../../errors.ts";
 
-/** Parsed PD addresses. */
 export interface PdAddresses {
   /** `host:port`, without duplicates, in the given order. */
   readonly addresses: readonly string[];

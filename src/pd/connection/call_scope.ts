@@ -13,7 +13,6 @@ export class CallScope {
     return this.#isClosed;
   }
 
-  /** Number of calls in flight. */
   get size(): number {
     return this.#controllers.size;
   }

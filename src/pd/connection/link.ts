@@ -58,7 +58,6 @@ export type PdRun = <T, O extends CallOptions, S extends CallOptions = CallOptio
   schema?: Schema<O, S>,
 ) => Promise<T>;
 
-/** A PD call within an operation. */
 export interface PdOperationCall extends PdCall {
   readonly operation: Operation;
 }

@@ -7,11 +7,9 @@ import type { ConsumptionSchema } from "../../../gen/resource_manager_pb.ts";
 import type { ExecDetailsV2 } from "../../../gen/kvrpcpb_pb.ts";
 import type { Version2Weights } from "../../config/client_options.ts";
 
-/** Consumption in request units (RUs). */
 export interface RequestUnits {
   /** Read RUs, including those of reads that a write performs. */
   readonly read: number;
-  /** Write RUs. */
   readonly write: number;
 }
 
@@ -29,7 +27,6 @@ export interface UnitWeights {
 /** The cost inputs that are known before a request is sent. */
 export interface RequestSize {
   readonly isWrite: boolean;
-  /** Size of the written keys and values. */
   readonly writtenBytes: number;
   /** Each replica is charged for the write. */
   readonly replicas: number;

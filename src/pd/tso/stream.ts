@@ -185,7 +185,6 @@ function endedError(address: string): TikvError {
 
 // Handwritten codecs for the TSO messages, which are on the path of every transaction.
 
-/** The fields of a request to the TSO microservice. */
 export interface ServiceTsoRequest {
   readonly clusterId: bigint;
   readonly keyspaceId: number;
@@ -209,7 +208,6 @@ export interface TsoReply {
   readonly suffixBits: number;
 }
 
-/** Encodes `pdpb.TsoRequest`. */
 export function encodeTsoRequest(header: PdHeader, count: number): Uint8Array {
   const writer = new Writer(64);
   writer.tag(1, LENGTH);
@@ -221,7 +219,6 @@ export function encodeTsoRequest(header: PdHeader, count: number): Uint8Array {
   return writer.finish();
 }
 
-/** Encodes `tsopb.TsoRequest`. */
 export function encodeServiceTsoRequest(request: ServiceTsoRequest): Uint8Array {
   const writer = new Writer(96);
   writer.tag(1, LENGTH);

@@ -435,7 +435,6 @@ export class TsoLatency {
     this.#clock = clock;
   }
 
-  /** Records a batch when its response arrives. */
   record({ address, sentAt, waiters, isFirst }: CompletedBatch): void {
     if (this.#observe === noObserver) return;
     const now = this.#clock.now();

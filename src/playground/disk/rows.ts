@@ -37,7 +37,6 @@ export interface Counters {
   readonly oldestMetaRevision: bigint;
 }
 
-/** The persistent state of a store. */
 export type StoredStore = Pick<StoreState, "nodeState" | "labels">;
 
 /** Identifies a GC barrier. A global one has no keyspace. */

@@ -21,7 +21,6 @@ export interface FeedRow {
   readonly row: RowInit;
 }
 
-/** The filter of a downstream. */
 export interface RowFilter {
   readonly range: KeyRange;
   /** `filter_loop`: drops the rows of transactions with a `txn_source`, such as TiCDC's own writes. */

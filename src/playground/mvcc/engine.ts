@@ -31,7 +31,6 @@ export interface Leadership {
   readonly term: bigint;
 }
 
-/** The in-memory state of one store. */
 interface StoreMemory {
   readonly maxTs: MaxTimestamp;
   readonly statuses: TxnStatusCache;

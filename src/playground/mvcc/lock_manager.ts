@@ -65,7 +65,6 @@ export class LockManager {
     });
   }
 
-  /** Wakes the waiters of released locks. */
   onReleased(storeId: bigint, released: readonly ReleasedLock[]): void {
     const queues = this.#stores.get(storeId);
     if (queues === undefined || queues.size === 0) return;
@@ -272,7 +271,6 @@ export interface Waiter {
   readonly keyHash: bigint;
   readonly resolve: (result: LockResult) => void;
   readonly reject: (error: unknown) => void;
-  /** The blocking lock. */
   lock: LockInfoInit;
   /** When another transaction last acquired the lock during the wait; undefined if none has. */
   updatedAt: number | undefined;

@@ -2,7 +2,6 @@
 
 import { MAX_TS } from "./records.ts";
 
-/** A max_ts update from a request. */
 export interface MaxTsUpdate {
   readonly ts: bigint;
   /** The command, for the panic message. */

@@ -44,7 +44,6 @@ export interface LockKey {
   readonly isShared: boolean;
 }
 
-/** The result for one locked key. */
 export type LockResult =
   | { readonly kind: "empty" }
   | { readonly kind: "value"; readonly value: Uint8Array | undefined }
@@ -55,7 +54,6 @@ export type LockResult =
     readonly conflictTs: bigint;
   };
 
-/** The result of a request. */
 export type LockOutcome =
   | { readonly kind: "locked"; readonly results: readonly LockResult[] }
   /** Another transaction holds one of the keys. Nothing was locked. */

@@ -38,7 +38,6 @@ export interface PrewriteMutation {
   readonly expectedForUpdateTs?: bigint | undefined;
 }
 
-/** The commit protocol. */
 export type CommitKind =
   | { readonly kind: "2pc" }
   | { readonly kind: "1pc" | "async"; readonly maxCommitTs: bigint };
@@ -47,7 +46,6 @@ export type TransactionKind =
   | { readonly kind: "optimistic"; readonly skipsConstraintCheck: boolean }
   | { readonly kind: "pessimistic"; readonly forUpdateTs: bigint };
 
-/** The properties shared by all mutations of a prewrite. */
 export interface PrewriteProperties {
   readonly startTs: bigint;
   readonly mode: TransactionKind;

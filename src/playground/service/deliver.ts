@@ -136,7 +136,6 @@ function padded(reply: Message, bytes: number): Message {
   return reply;
 }
 
-/** The sink of a unary call. */
 export function unarySink(
   call: { send(message: Uint8Array): boolean; end(status?: ServerStatus): void },
   encode: (message: Message) => Uint8Array,

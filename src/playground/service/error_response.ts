@@ -37,7 +37,6 @@ function hasField(output: DescMessage, name: string): boolean {
   return output.fields.some((field) => field.name === name);
 }
 
-/** Creates a message from untyped fields. */
 export function build(output: DescMessage, fields: Readonly<Record<string, unknown>>): Message {
   return create(output, fields as MessageInitShape<DescMessage>);
 }

@@ -38,7 +38,6 @@ export interface RequestSink<I> {
   onEnd?(): void;
 }
 
-/** A unary call with its decoded request. */
 export interface UnaryCall {
   readonly call: ServerCall;
   readonly method: DescMethodUnary;
@@ -80,7 +79,6 @@ export class ServiceTable {
     }));
   }
 
-  /** Registers a bidirectional streaming method. */
   duplex<I extends DescMessage, O extends DescMessage>(
     method: DescMethodBiDiStreaming<I, O>,
     handler: (stream: ReplyStream<MessageShape<O>>) => RequestSink<MessageShape<I>>,

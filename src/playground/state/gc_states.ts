@@ -19,7 +19,6 @@ export interface GcState {
   readonly barriers: Map<string, GcBarrier>;
 }
 
-/** The result of AdvanceTxnSafePoint. */
 export interface TxnSafePointAdvance {
   readonly old: bigint;
   readonly now: bigint;
@@ -55,7 +54,6 @@ export class GcStates {
   readonly #globalBarriers = new Map<string, GcBarrier>();
   /** Called when a transaction safe point is set, even to the same value. */
   onTxnSafePoint: (keyspaceId: number, safePoint: bigint) => void = () => {};
-  /** Called when a GC safe point is advanced. */
   onGcSafePoint: (keyspaceId: number, safePoint: bigint) => void = () => {};
 
   constructor(clock: Clock) {

@@ -5,7 +5,6 @@ import type { Modify } from "../mvcc/column_families.ts";
 import type { RawChange } from "./raw_log.ts";
 import type { Region } from "./regions.ts";
 
-/** The writes of one command. */
 export interface AppliedWrite {
   readonly region: Region;
   readonly changes: readonly Modify[];
@@ -14,6 +13,5 @@ export interface AppliedWrite {
 
 export interface WriteObserver {
   onWrite(write: AppliedWrite): void;
-  /** Called with the raw writes of one request. */
   onRawWrite(region: Region, changes: readonly RawChange[]): void;
 }

@@ -22,7 +22,6 @@ export const DEFAULT_GROUP = "default";
 /** A resource manager error. PD distinguishes these only by message. */
 export class ResourceGroupError extends Error {}
 
-/** Resource groups by keyspace and name. */
 export class ResourceGroups {
   readonly #meta: MetaStorage;
   /** Consumption and tokens by the group's etcd path. */

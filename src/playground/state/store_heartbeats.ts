@@ -48,7 +48,6 @@ interface Heartbeat {
   readonly stats: MessageInitShape<typeof StoreStatsSchema>;
 }
 
-/** The latest heartbeat of each store. */
 export class StoreHeartbeats {
   readonly #clock: Clock;
   readonly #counts: Counts;
@@ -68,7 +67,6 @@ export class StoreHeartbeats {
     this.#startSeconds = unixSeconds(this.#clock);
   }
 
-  /** Records the bytes that a store has read or written. */
   record(storeId: bigint, flow: { readonly kind: FlowKind; readonly bytes: number } | undefined): void {
     if (flow === undefined) return;
     const before = this.#bytes.get(storeId) ?? NOTHING;

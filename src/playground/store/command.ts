@@ -41,7 +41,6 @@ export const readPoolCommand: typeof storeCommand = (method, batchCase, run) => 
   usesReadPool: true,
 });
 
-/** The `kvrpcpb.Context` of a request, if it has one. */
 export function contextOf(request: Message): Context | undefined {
   return "context" in request ? request.context as Context | undefined : undefined;
 }
@@ -78,7 +77,6 @@ export function checkKeySizes({ cluster: { limits } }: StoreScope, keys: readonl
   }
 }
 
-/** Whether the request carries the ID of another cluster. */
 export function isForOtherCluster({ clusterId }: Cluster, request: Message): boolean {
   const wanted = contextOf(request)?.clusterId ?? 0n;
   return wanted !== 0n && wanted !== clusterId;

@@ -61,15 +61,12 @@ const SKIPS_CLUSTER_ID_CHECK: ReadonlySet<string> = new Set([
 /** The metadata key with which a client has a store forward a call to another store. */
 const FORWARDED_HOST = "tikv-forwarded-host";
 
-/** Controls the store processes. */
 export interface StoreProcesses {
   /** Drops a store's connections. */
   cut(storeId: bigint): void;
-  /** Stops a store. */
   stop(storeId: bigint): void;
 }
 
-/** The Tikv and Health services of one store. */
 export function storeService(cluster: Cluster, storeId: bigint, processes: StoreProcesses): Service {
   const own = tableOf(hostOf({ cluster, storeId }, processes));
   const flash = tiflashService(cluster, storeId, own);

@@ -205,7 +205,6 @@ function keyByStartTs(cfs: ColumnFamilies, region: Region, startTs: bigint): Uin
 function detailsOf(
   { cluster }: StoreScope,
   { pairs, versions, startedAt, batchKeys }: {
-    /** The number of keys in a BatchGet. */
     readonly batchKeys?: number;
     readonly pairs: readonly (readonly [Uint8Array, Uint8Array | undefined])[];
     readonly versions: number;

@@ -11,7 +11,6 @@ export interface RefreshOptions {
   readonly intervalMs: number;
   /** Stops the refresh permanently. */
   readonly closing: AbortSignal;
-  /** Returns the current caches. */
   readonly caches: () => readonly RegionCache[];
 }
 

@@ -94,7 +94,6 @@ export class RegionIndex {
     return replaced;
   }
 
-  /** Removes a region, if present. */
   remove(region: Region): void {
     if (this.#byId.get(region.compactId) === region) this.#byId.delete(region.compactId);
     this.#last = undefined;

@@ -90,7 +90,6 @@ export type Effect =
   | "flag-deadline"
   | "warn";
 
-/** The handling of one region error. */
 export interface RegionErrorRow {
   readonly is: (error: RegionError, facts: RegionErrorFacts) => boolean;
   readonly effect: Effect;

@@ -41,9 +41,7 @@ export class Replica {
   readonly index: number;
   attempts = 0;
   attemptedMs = 0;
-  /** Returned NotLeader. */
   isNotLeader = false;
-  /** A read on it timed out. */
   isTimedOut = false;
   /** May be a leader that is partitioned from its Raft group. */
   isSuspect = false;

@@ -44,7 +44,6 @@ export class BatchEntry implements BatchItem, AbortListener {
   readonly body: Encoding;
   /** The body before serialization. */
   readonly plain: unknown;
-  /** Approximate encoded size in a batch. */
   readonly size: number;
   readonly deadline: Deadline;
   readonly priority: number;

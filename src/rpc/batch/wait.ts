@@ -28,7 +28,6 @@ export class BatchWait {
   #interval: number;
   /** Moving average of the fraction of arrivals that a wait would have caught. */
   #probability = 0;
-  /** Moving average of the batch size. */
   #size: number;
 
   constructor(settings: BatchWaitSettings, clock: Clock, flush: () => void) {

@@ -191,7 +191,6 @@ export function define<I, O>(name: string, definition: NoInfer<Definition<I, O>>
   };
 }
 
-/** Creates the codec of a generated request and response. */
 export function schemas<I extends Message, O extends Message>(
   request: GenMessage<I>,
   reply: GenMessage<O>,

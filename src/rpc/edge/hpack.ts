@@ -12,7 +12,6 @@ export type HeaderField = readonly [name: string, value: string];
 /** The limit of a header list, both encoded and decoded. */
 export const MAX_HEADER_BYTES: number = 256 * 1024;
 
-/** Encodes a header block. */
 export function encodeHeaders(headers: Metadata): Uint8Array {
   // A table size of 0 satisfies any SETTINGS_HEADER_TABLE_SIZE that the peer may send (4.2).
   let pseudo = "\x20";

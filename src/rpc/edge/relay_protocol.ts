@@ -11,7 +11,6 @@ export const RELAY_PROTOCOL = "tikv-relay.v1";
 /** The prefix of the subprotocol that carries the token. */
 export const TOKEN_PREFIX = "token.";
 
-/** Close codes of the relay. */
 export const RELAY_CLOSE = {
   /** The server closed its connection. */
   ended: 1000,
@@ -28,7 +27,6 @@ export const RELAY_CLOSE = {
 /** Describes a valid token. */
 export const RELAY_TOKEN_FORM = '16 to 512 characters of A-Z, a-z, 0-9, ".", "_", "~" and "-"';
 
-/** Returns whether a value is a well-formed token. */
 export function isRelayToken(value: unknown): value is string {
   return typeof value === "string" && /^[\w.~-]{16,512}$/.test(value);
 }

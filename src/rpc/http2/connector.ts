@@ -54,7 +54,6 @@ export interface DialListener {
   lost(loss: ConnectionLost): void;
 }
 
-/** A dial in progress. */
 export interface Dialing {
   /** Cancels the dial. The listener is not called afterwards. */
   cancel(): void;

@@ -13,7 +13,6 @@ export interface SessionPlan {
   readonly dial: (listener: DialListener) => Dialing;
 }
 
-/** A call that has a stream on a session. */
 export interface SessionCall {
   /** Delivers the stream, possibly synchronously from `Session.open()`. */
   opened(stream: Http2Stream): void;
@@ -108,7 +107,6 @@ export class Http2ClientSession {
     return this.#state.t === "connecting" ? this.#state.dialing.describeStage() : undefined;
   }
 
-  /** Number of open streams. */
   get streams(): number {
     return this.#calls.size;
   }

@@ -28,7 +28,6 @@ export type TransportSettings = Pick<
   | "tracer"
 >;
 
-/** A client's transport and its cleanup. */
 export interface ClientTransport {
   readonly transport: Transport;
   readonly idleness: IdleDetector;

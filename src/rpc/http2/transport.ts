@@ -99,7 +99,6 @@ export type TransportMaker = (options: Http2TransportOptions) => Transport | Pro
 /** Current connection, stream and socket counts. */
 export interface Http2Stats {
   readonly connections: Readonly<Record<Exclude<SessionState, "closed">, number>>;
-  /** Open streams. */
   readonly streams: number;
   /** Calls waiting for a connection or a free stream. */
   readonly waitingCalls: number;

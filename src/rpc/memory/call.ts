@@ -15,7 +15,6 @@ import type {
   WireStream,
 } from "../transport.ts";
 
-/** The simulated link of a call. */
 export interface CallLink {
   readonly request: PipeLink;
   readonly reply: PipeLink;
@@ -40,7 +39,6 @@ type ToClient = Uint8Array | { readonly status: ServerStatus };
 
 const NO_METADATA: Metadata = Object.freeze({});
 
-/** The client side of an in-memory call. */
 export class MemoryCall implements WireStream {
   readonly connection: ConnectionId;
   readonly #siblings: Set<MemoryCall>;

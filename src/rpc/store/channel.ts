@@ -29,7 +29,6 @@ import type { DialTimes } from "../../observe/dial_times.ts";
 import type { Observer } from "../../observe/events.ts";
 import { type MeasuredReply, readCostOf, storeMsOf } from "../commands/exec_details.ts";
 
-/** The dependencies shared by all channels of a client. */
 export interface ChannelShared extends Recorders {
   readonly transport: Transport;
   readonly limits: LaneLimits;

@@ -364,7 +364,6 @@ export class WriteBuffer implements BufferView {
     this.#sizeBytes -= this.#store.keyBytes(id) + states.valueBytes(id);
   }
 
-  /** Sets an entry's flags and adds it to the counters. */
   #addEntry(id: number, flags: KeyFlags): void {
     const { states } = this.#store;
     states.setFlags(id, flags);

@@ -13,7 +13,6 @@ export interface BufferLimits {
   readonly maxKeys?: number | undefined;
 }
 
-/** The sizes of a write, and of the buffer before it. */
 export interface WriteSizes {
   readonly keyCount: number;
   readonly sizeBytes: number;

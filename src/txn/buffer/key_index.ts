@@ -55,7 +55,6 @@ export class KeyIndex {
     return this.#keys.compare(id, from, other);
   }
 
-  /** Returns the ID at a position. */
   at(position: IndexPosition): number {
     return this.#order.at(position);
   }

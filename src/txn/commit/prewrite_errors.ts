@@ -78,7 +78,6 @@ function isPermanent(run: CommitRun, { conflict, alreadyExist }: KeyError): bool
   return conflict !== undefined && mutationOf(run, conflict.key)?.op !== "check-not-exists";
 }
 
-/** Whether the prewrite locks the key. */
 function locksKey(run: CommitRun, key: Uint8Array): boolean {
   const mutation = mutationOf(run, key);
   return mutation !== undefined && mutation.op !== "check-not-exists";

@@ -239,7 +239,6 @@ export function assertionOf(flags: KeyFlags): CommitMutation["assertion"] {
   return exists ? "exists" : "not-exists";
 }
 
-/** Returns the pessimistic action for a key. */
 export function pessimisticActionOf({ isPessimistic, flags, lock }: BufferedKey): CommitMutation["check"] {
   if (!isPessimistic) return "none";
   if (lock !== "none") return "lock";

@@ -62,7 +62,6 @@ export class LockCleaner {
     }
   }
 
-  /** Emits a `lock` event. */
   emit(operation: string, event: Omit<Extract<ClientEvent, { type: "lock" }>, "type" | "operation">): void {
     this.#options.observe({ type: "lock", operation, ...event });
   }

@@ -59,7 +59,6 @@ export interface ResolverParts {
   readonly liteThreshold: number;
 }
 
-/** The decision for one lock group. */
 interface LockDecision {
   readonly step: "wait" | "resolve" | "release";
   /** Undefined if the primary is missing or mismatched, or was not checked. */

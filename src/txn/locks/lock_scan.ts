@@ -23,7 +23,6 @@ export interface LockSpace {
   readonly locks: Pick<LockResolver, "forceResolve" | "resolveLocks">;
 }
 
-/** The parameters of a lock scan. */
 export interface LockScan {
   readonly range: KeyRange;
   /** Locks with a later startTs are omitted. */
@@ -36,7 +35,6 @@ export interface LockScan {
   readonly limit?: number | undefined;
 }
 
-/** A page of locks from one region. */
 export interface LockScanPage {
   readonly locks: readonly LockInfo[];
   readonly region: Region;

@@ -28,7 +28,6 @@ import { expandSharedLock, formatOwner, type LockWatch } from "../locks/lock.ts"
 import { idempotentSender } from "../locks/lock_calls.ts";
 import { MANAGED_LOCK_TTL_MS } from "../heartbeat.ts";
 
-/** The options of one lock call. */
 export interface LockCallOptions {
   /** A newer version is a write conflict. If absent, each attempt uses a new timestamp. */
   readonly forUpdateTs?: bigint | undefined;
@@ -70,7 +69,6 @@ export interface LockTarget {
   readonly shouldNotExist: boolean;
 }
 
-/** The result of locking one key. */
 export interface LockedKey {
   readonly target: LockTarget;
   /** Undefined if existence was not requested. */
@@ -98,7 +96,6 @@ export interface LockCall extends Pick<LockCallOptions, "onBlocked" | "owners"> 
   readonly isFirstLock: boolean;
   /** Use WakeUpModeForceLock, which locks the key despite a newer version and reports the conflict. */
   readonly allowsConflict: boolean;
-  /** Called for each key that is locked. */
   readonly onLocked: (locked: LockedKey) => void;
   /** Called with the pending response of an abandoned request, which may still acquire its locks. */
   readonly onAbandon: (targets: readonly LockTarget[], response: Promise<PessimisticLockReply>) => void;

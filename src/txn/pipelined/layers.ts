@@ -23,7 +23,6 @@ export interface Layer {
   next(): void;
 }
 
-/** A layer over a paged scan. */
 export class PageLayer implements Layer {
   readonly #pages: Pages<LayerEntry>;
   #page: readonly LayerEntry[] = [];

@@ -19,7 +19,6 @@ export interface ReadConflict {
   readonly change: "inserted" | "updated" | "deleted" | "count" | bigint;
 }
 
-/** Creates the retryable error for a conflict. */
 export function readConflictError(
   { session, startTs }: Pick<TxnIdentity, "session" | "startTs">,
   { key, range, change }: ReadConflict,

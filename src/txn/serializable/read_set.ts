@@ -9,7 +9,6 @@ import { TikvError } from "../../errors.ts";
 import type { ScanRequest } from "../../plan/scan_options.ts";
 import type { Entry } from "../../types.ts";
 
-/** The result of reading one key. */
 export interface KeyRead {
   readonly key: Uint8Array;
   readonly exists: boolean;

@@ -18,7 +18,6 @@ import type { SnapshotSettings } from "./snapshot_options.ts";
 import type { StaleTime } from "./stale_read.ts";
 import type { ContextFields } from "../../rpc/commands/context.ts";
 
-/** The client-wide dependencies of snapshots. */
 export interface SnapshotDependencies {
   readonly session: Session;
   readonly locks: LockResolver;
@@ -37,7 +36,6 @@ export interface ReadHints {
 }
 
 export interface ReadAttempt extends RoutedRequest {
-  /** Whether this is the read's first request. */
   readonly isFirst: boolean;
   /** Defaults to the snapshot's resolved locks. */
   readonly resolved?: ResolvedLocks | undefined;

@@ -73,7 +73,6 @@ async function send(
   return first === STALE ? await sendToKey(routing, key, { request, operation }) : first;
 }
 
-/** The keys of one BatchGet request. */
 interface KeyBatch extends ItemsShard<Uint8Array> {
   /** Set when the batch is resent after a region error or an oversized response. */
   readonly isRetry?: boolean | undefined;

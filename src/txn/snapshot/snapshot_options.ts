@@ -17,7 +17,6 @@ import type { ReadDetails } from "./read_details.ts";
 import type { ReadScanOptions } from "./reader.ts";
 import { type CheckedRoute, type ReplicaReadOptions, ROUTE, type Routes, routesOf } from "./read_route.ts";
 
-/** The isolation level of a read. */
 export type ReadIsolation = "snapshot" | "read-committed" | "read-committed-check-ts";
 
 /** Options of a snapshot. */
@@ -186,7 +185,6 @@ export const ISOLATION_LEVELS = {
 
 const DEFAULT_CACHE_BYTES = 16 * 1024 * 1024;
 
-/** The options of a snapshot's scans. */
 export const SNAPSHOT_SCAN: schema.Of<SnapshotScanOptions<unknown>, ScanDefaults> = schema.object<
   SnapshotScanOptions<unknown>,
   ScanDefaults

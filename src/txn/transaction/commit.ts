@@ -115,7 +115,6 @@ function sizeOf({ keyCount, sizeBytes }: Pipeline): { readonly keys: number; rea
   return { keys: keyCount, sizeBytes };
 }
 
-/** Emits the `commit` event. */
 function emitCommit(
   run: CommitRun,
   operation: Operation,

@@ -146,7 +146,6 @@ export class TransactionCore implements TransactionData {
     return this.buffer.memoryBytes + (this.pipeline?.memoryBytes ?? 0);
   }
 
-  /** The names of the in-flight calls. */
   get callNames(): readonly string[] {
     return this.#calls.names;
   }

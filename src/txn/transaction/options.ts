@@ -262,7 +262,6 @@ export interface TxnSettings extends CheckedBegin {
   /** See {@linkcode CommitterOptions.yieldsToLocks}. */
   readonly yieldsToLocks?: boolean | undefined;
   readonly queueRole?: QueueRole | undefined;
-  /** Context fields of all requests. */
   readonly context: ContextFields | undefined;
   /** Context fields of write requests, which add `diskFullOpt` and `txnSource`. */
   readonly writeContext: ContextFields | undefined;
@@ -273,12 +272,10 @@ export interface TxnSettings extends CheckedBegin {
 
 type ClientDefaults = Pick<Settings, "maxEntryBytes" | "labels" | "isolation">;
 
-/** Validates the options of `client.begin()`. */
 export function checkBeginOptions(options: BeginOptions, client: ClientDefaults): TxnSettings {
   return withDerived(BEGIN.read(WHAT, options), client);
 }
 
-/** Validates the options of `client.transaction()`. */
 export function checkTransactionOptions(
   options: TransactionOptions,
   client: ClientDefaults,

@@ -91,7 +91,6 @@ export class TransactionReads {
     return this.statement?.log ?? this.#options.readSet?.main;
   }
 
-  /** Changes the read timestamp. */
   moveTo(ts: Timestamp): void {
     this.#ts = ts;
     this.#snapshot = this.at(ts);
