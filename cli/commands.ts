@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Every command of the CLI. After a change, `deno task reference` updates the reference page.
 
-import type { Commands, GLOBAL_OPTIONS } from "./args/command.ts";
+import type { CliCommands, GLOBAL_OPTIONS } from "./args/command.ts";
 import { completionScript } from "./args/completion.ts";
 import { helpText } from "./args/help.ts";
 import { backup, pruneBackup, rebuildBackup } from "./backup/backup.ts";
@@ -495,10 +495,10 @@ const DECLARED = {
     isLocal: true,
     run: runHelp,
   },
-} as const satisfies Commands;
+} as const satisfies CliCommands;
 
 /** Every command, in the order of the help. */
-export const COMMANDS: Commands = DECLARED;
+export const COMMANDS: CliCommands = DECLARED;
 
 type NameIn<Syntax> = Syntax extends `${infer Name} ${string}` ? Name : Syntax;
 type NamesIn<Options> = Options extends unknown ? NameIn<keyof Options> : never;

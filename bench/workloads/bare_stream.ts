@@ -4,8 +4,8 @@
 
 import { microtask, systemClock } from "../../src/async/time/clock.ts";
 import { Deadline } from "../../src/async/time/deadline.ts";
-import { Reader } from "../../src/bytes/reader.ts";
-import { Writer } from "../../src/bytes/writer.ts";
+import { ProtoReader } from "../../src/bytes/reader.ts";
+import { ProtoWriter } from "../../src/bytes/writer.ts";
 import { BATCH_COMMANDS_PATH, returnBuffer, sendMessage, takeBuffer } from "../../src/rpc/batch/stream.ts";
 import { type BatchItem, BatchResponses, writeBatchRequest } from "../../src/rpc/batch/wire.ts";
 import { encodeRegionContext } from "../../src/rpc/commands/context.ts";
@@ -35,7 +35,7 @@ interface PendingCall extends BatchItem {
 export class BareStream {
   readonly #transport: Http2Transport;
   readonly #stream: WireStream;
-  readonly #writer = new Writer(64 * 1024);
+  readonly #writer = new ProtoWriter(64 * 1024);
   readonly #responses = new BatchResponses();
   readonly #sent: PendingCall[][] = [];
   #queue: PendingCall[] = [];
@@ -88,7 +88,7 @@ export class BareStream {
 
   #onMessage(message: Uint8Array): void {
     const responses = this.#responses;
-    const reader = new Reader(message);
+    const reader = new ProtoReader(message);
     responses.read(reader);
     this.#sent.shift()?.forEach(({ command, resolve }, index) => {
       reader.pos = responses.starts[index] ?? 0;

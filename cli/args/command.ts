@@ -12,7 +12,7 @@ import type { OptionType } from "./arguments.ts";
 export type Options = Readonly<Record<string, string>>;
 
 /** A command or subcommand. */
-export interface Command {
+export interface CliCommand {
   /** One sentence, without a full stop. */
   readonly summary: string;
   readonly details?: string;
@@ -31,7 +31,7 @@ export interface Command {
 }
 
 /** Commands by name; the name of a subcommand has two words. */
-export type Commands = Readonly<Record<string, Command>>;
+export type CliCommands = Readonly<Record<string, CliCommand>>;
 
 /** Options of every command that connects to a cluster. */
 export const GLOBAL_OPTIONS = {

@@ -2,9 +2,9 @@
 // Shell completion. The scripts are static, so pressing Tab starts no JavaScript runtime.
 
 import { UsageError } from "./arguments.ts";
-import { choicesIn, type Commands, GLOBAL_OPTIONS, type Option, optionsIn } from "./command.ts";
+import { choicesIn, type CliCommands, GLOBAL_OPTIONS, type Option, optionsIn } from "./command.ts";
 
-export function completionScript(commands: Commands, shell: string | undefined): string {
+export function completionScript(commands: CliCommands, shell: string | undefined): string {
   const contexts = contextsOf(commands);
   if (shell === "bash") return bash(contexts);
   if (shell === "zsh") return `autoload -U +X bashcompinit && bashcompinit\n${bash(contexts)}`;
@@ -19,7 +19,7 @@ interface CompletionScope {
   readonly options: readonly Option[];
 }
 
-function contextsOf(commands: Commands): CompletionScope[] {
+function contextsOf(commands: CliCommands): CompletionScope[] {
   const names = Object.keys(commands);
   const firsts = [...new Set(names.map((name) => name.replace(/ .*/, "")))];
   return [

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-import { type Command, type Commands, GLOBAL_OPTIONS, type Options } from "./command.ts";
+import { type CliCommand, type CliCommands, GLOBAL_OPTIONS, type Options } from "./command.ts";
 
 export const EXIT_CODES: Readonly<Record<number, string>> = {
   0: "Success",
@@ -14,7 +14,7 @@ export const EXIT_CODES: Readonly<Record<number, string>> = {
 };
 
 /** The help of the command, or group of subcommands, that `words` begin with; otherwise the overview. */
-export function helpText(commands: Commands, [first, second]: readonly string[]): string {
+export function helpText(commands: CliCommands, [first, second]: readonly string[]): string {
   const all = Object.entries(commands);
   const exact = all.filter(([name]) => name === `${first} ${second}`);
   const chosen = exact.length > 0 ? exact : all.filter(([name]) => name.split(" ")[0] === first);
@@ -29,11 +29,11 @@ export function helpText(commands: Commands, [first, second]: readonly string[])
 }
 
 /** For example `tikv put KEY VALUE [OPTIONS]`. */
-export function usageOf(name: string, { operands }: Command): string {
+export function usageOf(name: string, { operands }: CliCommand): string {
   return `tikv ${name}${operands === undefined ? "" : ` ${operands}`} [OPTIONS]`;
 }
 
-function commandHelp(name: string, command: Command): string {
+function commandHelp(name: string, command: CliCommand): string {
   const { summary, details = "", options, examples, isLocal } = command;
   return [
     `Usage: ${usageOf(name, command)}`,

@@ -7,9 +7,13 @@ import type { ApiVersion, ConnectOptions, RangeInput } from "../../mod.ts";
 import { equalBytes } from "../../src/bytes/compare.ts";
 import { type KeyRange, prefixEnd } from "../../src/bytes/key_range.ts";
 import { splitTikvUrl, type TikvUrl } from "../../src/client/url.ts";
-import { readTlsMaterial, type TlsMaterial, type TlsOptions } from "../../src/rpc/http2/tls.ts";
+import {
+  readTlsMaterial,
+  type TransportTlsMaterial,
+  type TransportTlsOptions,
+} from "../../src/rpc/http2/tls.ts";
 import type { OptionName } from "../commands.ts";
-import { type Encoding, parseBytes, showBytes } from "../formats/encoding.ts";
+import { parseBytes, showBytes, type TextEncoding } from "../formats/encoding.ts";
 import { createConnectionLog, createWarningLog } from "../terminal/log.ts";
 import { UsageError } from "./arguments.ts";
 
@@ -19,9 +23,9 @@ export interface CommandLine {
   readonly operands: readonly string[];
   readonly values: Readonly<Partial<Record<OptionName, string | boolean | readonly string[]>>>;
   /** The encoding of keys. */
-  readonly keys: Encoding;
+  readonly keys: TextEncoding;
   /** The encoding of values. */
-  readonly valuesAs: Encoding;
+  readonly valuesAs: TextEncoding;
   readonly isJson: boolean;
   /** Options that were given but do not apply to the command. */
   readonly ignored: readonly string[];
@@ -159,7 +163,7 @@ export type TlsPaths = Readonly<Record<"ca" | "cert" | "key", string | undefined
  * Reads the files, and reloads them for each new connection. A certificate renewal replaces them one by one,
  * so the last valid set stays in use while they are missing or mismatched.
  */
-async function loadTlsFiles(paths: TlsPaths): Promise<TlsOptions> {
+async function loadTlsFiles(paths: TlsPaths): Promise<TransportTlsOptions> {
   const first = await readFiles(paths);
   const renewable = { ...paths };
   for (const name of TLS_FILES) {
@@ -171,7 +175,7 @@ async function loadTlsFiles(paths: TlsPaths): Promise<TlsOptions> {
   }
   const warn = createWarningLog();
   let current = first;
-  const reload = async (): Promise<TlsMaterial> => {
+  const reload = async (): Promise<TransportTlsMaterial> => {
     try {
       const next = { ...first, ...await readFiles(renewable) };
       if (TLS_FILES.some((name) => next[name] !== current[name])) readTlsMaterial(next);

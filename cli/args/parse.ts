@@ -3,9 +3,9 @@
 
 import type { Run } from "../client/connect.ts";
 import { COMMANDS } from "../commands.ts";
-import { type Encoding, ENCODINGS, quoted } from "../formats/encoding.ts";
+import { ENCODINGS, quoted, type TextEncoding } from "../formats/encoding.ts";
 import { type Arguments, parseArguments, suggestion, UsageError } from "./arguments.ts";
-import { type Command, GLOBAL_OPTIONS, optionsIn } from "./command.ts";
+import { type CliCommand, GLOBAL_OPTIONS, optionsIn } from "./command.ts";
 import { type CommandLine, numberOf } from "./options.ts";
 
 /** Parses and validates the arguments, or throws a {@linkcode UsageError}. */
@@ -47,9 +47,9 @@ function tokenize(args: readonly string[], isPlayground: boolean): Arguments {
   return parseArguments(args, Object.fromEntries(options.map(({ name, type }) => [name, type])));
 }
 
-function commandOf([first = "", second]: readonly string[]): [name: string, command: Command] {
+function commandOf([first = "", second]: readonly string[]): [name: string, command: CliCommand] {
   const group = Object.entries(COMMANDS).filter(([name]) => name.split(" ")[0] === first);
-  const named = (wanted: string): [string, Command] | undefined => group.find(([name]) => name === wanted);
+  const named = (wanted: string): [string, CliCommand] | undefined => group.find(([name]) => name === wanted);
   const found = named(`${first} ${second}`) ?? named(first) ?? named(`${first} ${second ?? "list"}`);
   if (found !== undefined) return found;
   if (group.length === 0) {
@@ -62,7 +62,7 @@ function commandOf([first = "", second]: readonly string[]): [name: string, comm
 
 function ignoredOptions(
   name: string,
-  { options, isWrite, ignores = [] }: Command,
+  { options, isWrite, ignores = [] }: CliCommand,
   given: readonly string[],
 ): string[] {
   // Wrapper scripts pass --txn, --yes and --cf to every command.
@@ -75,7 +75,7 @@ function ignoredOptions(
   );
 }
 
-function assertOperands({ command, operands: given }: CommandLine, { operands, options }: Command): void {
+function assertOperands({ command, operands: given }: CommandLine, { operands, options }: CliCommand): void {
   const declared = operands?.split(" ") ?? [];
   if (given.length < declared.filter((word) => !word.startsWith("[")).length) {
     throw new UsageError(`${command} needs ${operands}`);
@@ -94,7 +94,7 @@ function assertOperands({ command, operands: given }: CommandLine, { operands, o
 function encodingOf(
   name: string,
   value: string | boolean | readonly string[] | undefined,
-): Encoding | undefined {
+): TextEncoding | undefined {
   if (value === undefined) return undefined;
   const found = ENCODINGS.find((encoding) => encoding === value);
   if (found === undefined) throw new UsageError(`--${name} is "${value}", expected ${ENCODINGS.join(", ")}`);

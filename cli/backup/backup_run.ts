@@ -18,7 +18,7 @@ import { BackupBarrier } from "./barrier.ts";
 import type { BackupDirectory } from "./directory.ts";
 import { faultsOf, sizeFaultsOf } from "./files.ts";
 import { gapsAfter, mergeNotes } from "./gaps.ts";
-import { LogWriter } from "./log_writer.ts";
+import { BackupLogWriter } from "./log_writer.ts";
 import type { Gap } from "./manifest.ts";
 import { findOmissions, showOmission } from "./omissions.ts";
 import { Retention } from "./retention.ts";
@@ -52,7 +52,7 @@ export class BackupRun {
   readonly #client: Client;
   readonly #backup: BackupDirectory;
   readonly #settings: RunSettings;
-  readonly #log: LogWriter;
+  readonly #log: BackupLogWriter;
   readonly #barrier: BackupBarrier;
   readonly #sourceMonitor: SourceMonitor;
   readonly #retention: Retention;
@@ -85,7 +85,7 @@ export class BackupRun {
     this.#settings = settings;
     this.#signal = AbortSignal.any([signal, this.#failed.signal]);
     this.#wantsSnapshot = settings.wantsSnapshot;
-    this.#log = new LogWriter(backup);
+    this.#log = new BackupLogWriter(backup);
     this.#barrier = new BackupBarrier(client, { name: backup.manifest.barrier, holdMs: settings.holdMs });
     this.#sourceMonitor = new SourceMonitor(client, { backup, heldMs: this.#barrier.ttlMs });
     this.#retention = new Retention(backup, settings.retainMs);

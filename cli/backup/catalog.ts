@@ -22,14 +22,14 @@ import { directoryIdOf, readManifestFile, type StoredManifest } from "./manifest
 import { FORMAT_1_MANIFEST, MANIFEST, parseName, TAIL } from "./names.ts";
 import { FileFault } from "./segment.ts";
 import { scanSegment, type SegmentScan } from "./segment_scan.ts";
-import type { Fault, Faults } from "./windows.ts";
+import type { Fault, FileFaults } from "./windows.ts";
 
 /** A backup, with the faults and warnings found while listing its directory. */
 export interface Catalog extends Backup {
   /** The format version of the manifest on disk; undefined if it is missing or damaged. */
   readonly version: number | undefined;
   /** Missing files, and damage to the manifest or to files that it does not list, such as the tail. */
-  readonly faults: Faults;
+  readonly faults: FileFaults;
   /** Warnings that the directory was copied while the backup was running. */
   readonly warnings: readonly string[];
 }

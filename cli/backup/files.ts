@@ -8,14 +8,14 @@ import { join } from "node:path";
 import type { Timestamp } from "../../mod.ts";
 import { decodeBinary } from "../formats/export_format.ts";
 import { megabytes, Status } from "../terminal/progress.ts";
-import type { Pages } from "../transfer/compare.ts";
+import type { ComparedPages } from "../transfer/compare.ts";
 import { type Backup, type BackupFile, bytesOf, type LogFile } from "./manifest.ts";
 import { isFormat1, TAIL } from "./names.ts";
 import { checkpointOf, decodeEntries, readHeader } from "./payloads.ts";
-import { FileFault, type Frame, SegmentReader } from "./segment.ts";
-import { type Chain, chainTo, type Fault, type Faults, filesOfChain, intactPart } from "./windows.ts";
+import { FileFault, type SegmentFrame, SegmentReader } from "./segment.ts";
+import { type Chain, chainTo, type Fault, type FileFaults, filesOfChain, intactPart } from "./windows.ts";
 
-export interface ReadOptions {
+export interface FileReadOptions {
   /** Stop reading a log at this timestamp, so that later damage does not matter. */
   readonly untilTs?: Timestamp | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -25,8 +25,8 @@ export interface ReadOptions {
 export async function* readEntries(
   backup: Backup,
   files: readonly BackupFile[],
-  options: ReadOptions = {},
-): Pages {
+  options: FileReadOptions = {},
+): ComparedPages {
   for (const file of files) {
     if (isFormat1(file.name)) {
       yield* decodeBinary(readFormat1(backup, file, options));
@@ -42,7 +42,7 @@ export async function* readEntries(
 export async function faultsOf(
   backup: Backup,
   files: readonly BackupFile[],
-  options: ReadOptions = {},
+  options: FileReadOptions = {},
 ): Promise<Map<string, Fault>> {
   const faults = new Map<string, Fault>();
   const status = new Status();
@@ -87,8 +87,8 @@ export async function sizeFaultsOf(
 async function* readFrames(
   backup: Backup,
   file: BackupFile | LogFile,
-  { untilTs, signal }: ReadOptions,
-): AsyncGenerator<Frame, void, undefined> {
+  { untilTs, signal }: FileReadOptions,
+): AsyncGenerator<SegmentFrame, void, undefined> {
   const endTs = !("toTs" in file)
     ? undefined
     : untilTs !== undefined && untilTs <= file.toTs
@@ -141,7 +141,7 @@ async function openSegment(backup: Backup, file: BackupFile | LogFile): Promise<
 async function* readFormat1(
   { directory, manifest }: Backup,
   file: BackupFile,
-  { signal }: ReadOptions,
+  { signal }: FileReadOptions,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   const path = join(directory, file.name);
   const { size } = await stat(path).catch((cause) => Promise.reject(FileFault.of(path, cause)));
@@ -173,7 +173,7 @@ export async function intactChain(
   backup: Backup,
   ts: Timestamp,
   { signal }: { readonly signal: AbortSignal },
-): Promise<{ readonly chain: Chain | undefined; readonly faults: Faults }> {
+): Promise<{ readonly chain: Chain | undefined; readonly faults: FileFaults }> {
   const faults = new Map<string, Fault>();
   for (;;) {
     const chain = chainTo(intactPart(backup.manifest, faults), ts);

@@ -5,7 +5,7 @@ import { truncate } from "node:fs/promises";
 import { join } from "node:path";
 import type { Entry, Timestamp } from "../../mod.ts";
 import { renameDurably } from "../transfer/files.ts";
-import type { Write } from "../transfer/txn_write.ts";
+import type { KeyWrite } from "../transfer/txn_write.ts";
 import type { BackupDirectory } from "./directory.ts";
 import type { LogFile, Notes } from "./manifest.ts";
 import { logName, TAIL } from "./names.ts";
@@ -31,7 +31,7 @@ interface Tail {
 }
 
 /** Appends changes to the log of a backup. They become restorable at the next checkpoint. */
-export class LogWriter {
+export class BackupLogWriter {
   readonly #backup: BackupDirectory;
   #tail: Tail | undefined;
   #buffer: Entry[] = [];
@@ -42,7 +42,7 @@ export class LogWriter {
   }
 
   /** Appends changes with one commit timestamp. Timestamps must not decrease between calls. */
-  async append(commitTs: bigint, writes: readonly Write[]): Promise<void> {
+  async append(commitTs: bigint, writes: readonly KeyWrite[]): Promise<void> {
     for (const { key, value } of writes) {
       const record = logRecord(commitTs, value);
       this.#buffer.push({ key, value: record });

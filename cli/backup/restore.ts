@@ -27,9 +27,9 @@ import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
 import { json } from "../terminal/output.ts";
 import { Status } from "../terminal/progress.ts";
-import { compareEntries, joinEntries, type Pages, showDifferences } from "../transfer/compare.ts";
+import { type ComparedPages, compareEntries, joinEntries, showDifferences } from "../transfer/compare.ts";
 import { heldScan } from "../transfer/held_scan.ts";
-import { commitPages, type Write } from "../transfer/txn_write.ts";
+import { commitPages, type KeyWrite } from "../transfer/txn_write.ts";
 import { directoryOf, readBackup } from "./catalog.ts";
 import { UNCONFIRMED } from "./gaps.ts";
 import type { Backup, Manifest, Omission } from "./manifest.ts";
@@ -204,7 +204,7 @@ class RestoreRun {
   }
 
   /** One pass over the entries that the target must have. */
-  async *#expected(step: string): Pages {
+  async *#expected(step: string): ComparedPages {
     const { rename, signal } = this.#options;
     const status = new Status();
     let count = 0;
@@ -220,7 +220,7 @@ class RestoreRun {
     }
   }
 
-  #actual(): Pages {
+  #actual(): ComparedPages {
     const { client, target, signal } = this.#options;
     return heldScan(client, target, { signal });
   }
@@ -278,10 +278,10 @@ class RestoreRun {
   }
 
   /** Yields the missing writes as copies, because a sparse batch of views would retain many pages. */
-  async *#differences(): AsyncGenerator<readonly Write[], void, undefined> {
+  async *#differences(): AsyncGenerator<readonly KeyWrite[], void, undefined> {
     const { line } = this.#options;
     for await (const pairs of joinEntries(this.#expected("restored"), this.#actual())) {
-      yield pairs.flatMap(([wanted, found]): Write[] => {
+      yield pairs.flatMap(([wanted, found]): KeyWrite[] => {
         if (wanted !== undefined && found !== undefined && equalBytes(wanted.value, found.value)) return [];
         if (found !== undefined && line.values.replace !== true) {
           throw new Error(`The target has ${showBytes(found.key, line.keys)}: ${FOREIGN_WRITE}`);

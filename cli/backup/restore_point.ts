@@ -11,7 +11,15 @@ import { intactChain } from "./files.ts";
 import { gapsAfter, showGap } from "./gaps.ts";
 import type { Backup, Manifest } from "./manifest.ts";
 import { MANIFEST, TAIL } from "./names.ts";
-import { type Chain, chainTo, type Faults, intactPart, latestTs, showWindows, windowsOf } from "./windows.ts";
+import {
+  type Chain,
+  chainTo,
+  type FileFaults,
+  intactPart,
+  latestTs,
+  showWindows,
+  windowsOf,
+} from "./windows.ts";
 
 /** A timestamp that the listing of a backup covers. */
 export interface RestorePoint {
@@ -89,7 +97,7 @@ export async function verifiedChain(
 /** Suggests the last restorable time before `ts`, given the faults and gaps. */
 function showFallback(
   { manifest }: Backup,
-  { ts, faults }: { readonly ts: Timestamp; readonly faults: Faults },
+  { ts, faults }: { readonly ts: Timestamp; readonly faults: FileFaults },
 ): string {
   const toTs = windowsOf(intactPart(manifest, faults)).findLast(({ fromTs }) => fromTs <= ts)?.toTs;
   if (toTs === undefined) return "Nothing is written";

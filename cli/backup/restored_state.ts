@@ -8,7 +8,7 @@ import { contains, covers, type KeyRange } from "../../src/bytes/key_range.ts";
 import { SpillFile } from "../../src/changes/spilled_changes.ts";
 import { decodeBinary, encodeBinary } from "../formats/export_format.ts";
 import { Status } from "../terminal/progress.ts";
-import { joinEntries, type Pages } from "../transfer/compare.ts";
+import { type ComparedPages, joinEntries } from "../transfer/compare.ts";
 import { spillDirectory } from "../transfer/files.ts";
 import { readEntries } from "./files.ts";
 import { type Backup, dataFilesOf } from "./manifest.ts";
@@ -59,7 +59,7 @@ export class RestoredState {
   }
 
   /** The entries in key order. It can be called repeatedly. */
-  async *pages(): Pages {
+  async *pages(): ComparedPages {
     if (!this.#hasChanges) return yield* this.#snapshot();
     for await (const pairs of joinEntries(this.#changes.sorted(), this.#snapshot())) {
       const page: Entry[] = [];
@@ -79,7 +79,7 @@ export class RestoredState {
     this.#changes.close();
   }
 
-  async *#snapshot(): Pages {
+  async *#snapshot(): ComparedPages {
     const { chain: { snapshot }, signal } = this.#options;
     for await (const page of readEntries(this.#backup, dataFilesOf(snapshot), { signal })) {
       yield this.#inRange(page);
@@ -97,7 +97,7 @@ export class RestoredState {
   }
 }
 
-interface SortedRun {
+interface RestoredRun {
   readonly file: SpillFile;
   /** The number of merge passes that produced the run. */
   readonly level: number;
@@ -108,7 +108,7 @@ export class ChangeSorter {
   readonly #directory: string;
   readonly #maxBytes: number;
   /** Oldest first; levels never ascend. */
-  readonly #runs: SortedRun[] = [];
+  readonly #runs: RestoredRun[] = [];
   #buffer = new KeyMap<Uint8Array>();
   #bytes = 0;
 
@@ -128,7 +128,7 @@ export class ChangeSorter {
   }
 
   /** The entries in key order. It can be called repeatedly. */
-  sorted(): Pages {
+  sorted(): ComparedPages {
     return merged([...this.#runs.map(readRun), pagesOf(this.#buffer)]);
   }
 
@@ -149,7 +149,7 @@ export class ChangeSorter {
     }
   }
 
-  async #write(pages: Pages, level: number): Promise<void> {
+  async #write(pages: ComparedPages, level: number): Promise<void> {
     const file = new SpillFile(this.#directory, systemRandom);
     this.#runs.push({ file, level });
     for await (const page of pages) file.append(encodeBinary(page));
@@ -157,7 +157,7 @@ export class ChangeSorter {
 }
 
 /** Merges streams; of entries with the same key, that of the later stream wins. */
-async function* merged(streams: readonly Pages[]): Pages {
+async function* merged(streams: readonly ComparedPages[]): ComparedPages {
   if (streams.length <= 1) return yield* streams[0] ?? [];
   const half = streams.length >>> 1;
   for await (const pairs of joinEntries(merged(streams.slice(0, half)), merged(streams.slice(half)))) {
@@ -165,13 +165,13 @@ async function* merged(streams: readonly Pages[]): Pages {
   }
 }
 
-async function* pagesOf(buffer: KeyMap<Uint8Array>): Pages {
+async function* pagesOf(buffer: KeyMap<Uint8Array>): ComparedPages {
   const entries = Array.from(buffer, ([key, value]) => ({ key, value }));
   entries.sort((a, b) => compareBytes(a.key, b.key));
   for (let at = 0; at < entries.length; at += PAGE_ENTRIES) yield entries.slice(at, at + PAGE_ENTRIES);
 }
 
-function readRun({ file }: SortedRun): Pages {
+function readRun({ file }: RestoredRun): ComparedPages {
   return decodeBinary(async function* (): AsyncGenerator<Uint8Array, void, undefined> {
     for (let at = 0; at < file.size; at += CHUNK_BYTES) {
       yield file.read(at, Math.min(CHUNK_BYTES, file.size - at));

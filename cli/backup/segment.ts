@@ -11,7 +11,7 @@ import { InputError } from "../formats/input.ts";
 import { renameDurably, writeAt } from "../transfer/files.ts";
 
 /** One verified frame. */
-export interface Frame {
+export interface SegmentFrame {
   readonly kind: keyof typeof KINDS;
   readonly payload: Uint8Array;
 }
@@ -61,7 +61,7 @@ export class SegmentWriter {
     return this.#hash.copy().digest("hex");
   }
 
-  async append(kind: Frame["kind"], payload: Uint8Array): Promise<void> {
+  async append(kind: SegmentFrame["kind"], payload: Uint8Array): Promise<void> {
     const head = new Uint8Array(HEAD_BYTES);
     const view = new DataView(head.buffer);
     view.setUint32(0, payload.length);
@@ -133,7 +133,7 @@ export class SegmentReader {
   }
 
   /** The next frame; undefined at the end of the file, or at a frame that was not written completely. */
-  async next(): Promise<Frame | undefined> {
+  async next(): Promise<SegmentFrame | undefined> {
     if (this.offset === 0) {
       const magic = await this.#read(0, MAGIC.length);
       if (!equalBytes(magic, MAGIC)) throw this.damage("it is not a backup segment");
@@ -193,8 +193,8 @@ export function temporaryPath(path: string): string {
 const MAGIC = utf8Encode("TIKVBKUP");
 /** The letters H, E, N, C and Z. */
 const KINDS = { header: 0x48, entries: 0x45, notes: 0x4e, checkpoint: 0x43, end: 0x5a } as const;
-const NAMES: ReadonlyMap<number | undefined, Frame["kind"]> = new Map(
-  (Object.keys(KINDS) as Frame["kind"][]).map((kind) => [KINDS[kind], kind]),
+const NAMES: ReadonlyMap<number | undefined, SegmentFrame["kind"]> = new Map(
+  (Object.keys(KINDS) as SegmentFrame["kind"][]).map((kind) => [KINDS[kind], kind]),
 );
 const HEAD_BYTES = 9;
 const CHECKSUM_BYTES = 16;

@@ -8,7 +8,7 @@ import { contains, keyAfter } from "../../src/bytes/key_range.ts";
 import { InterruptedError } from "../terminal/interrupt.ts";
 import { warn } from "../terminal/log.ts";
 import { megabytes, Status } from "../terminal/progress.ts";
-import { compareEntries, type Pages, showDifferences } from "../transfer/compare.ts";
+import { type ComparedPages, compareEntries, showDifferences } from "../transfer/compare.ts";
 import { chunksOf } from "../transfer/txn_write.ts";
 import type { BackupDirectory } from "./directory.ts";
 import { intactChain, readEntries } from "./files.ts";
@@ -208,7 +208,7 @@ export async function checkSnapshot(
   if (chain === undefined || !isComparable(chain.fromTs)) return { isChecked: false };
 
   const excluded = gapsSince(chain.fromTs).flatMap(({ range }) => range ?? []);
-  async function* comparable(pages: Pages): Pages {
+  async function* comparable(pages: ComparedPages): ComparedPages {
     for await (const page of pages) {
       onProgress();
       yield page.filter(({ key }) => !excluded.some((range) => contains(range, key)));

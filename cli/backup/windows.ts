@@ -33,7 +33,7 @@ export interface Fault {
 }
 
 /** Faults by file name. */
-export type Faults = ReadonlyMap<string, Fault>;
+export type FileFaults = ReadonlyMap<string, Fault>;
 
 type Files = Pick<Manifest, "snapshots" | "logs" | "gaps">;
 
@@ -105,7 +105,7 @@ export function allFilesOfChain({ snapshot, logs }: Chain): BackupFile[] {
 }
 
 /** Drops faulty snapshots, and truncates each faulty log at its last intact checkpoint. */
-export function intactPart<T extends Files>(files: T, faults: Faults): T {
+export function intactPart<T extends Files>(files: T, faults: FileFaults): T {
   return {
     ...files,
     snapshots: files.snapshots.filter((file) => dataFilesOf(file).every(({ name }) => !faults.has(name))),

@@ -22,7 +22,7 @@ import { warn } from "../terminal/log.ts";
 import { DataProbe, isMvccKey, QUICK, THOROUGH, TIMESTAMP_BYTES } from "./data_probe.ts";
 
 /** The kind of access that a command needs. */
-export type Access =
+export type DataAccess =
   /** Opens a change feed. */
   | { readonly action: "subscribe"; readonly range?: RangeInput | undefined }
   /** Writes transactional data or splits regions at encoded keys. */
@@ -35,7 +35,7 @@ export type Access =
  * Throws if the access can crash a store or damage data of the other mode, and warns if it only mixes the modes.
  * Call it once the command has connected. It does nothing on API V1TTL and V2.
  */
-export async function checkDataMode(line: CommandLine, access: Access): Promise<void> {
+export async function checkDataMode(line: CommandLine, access: DataAccess): Promise<void> {
   const options = await connectOptionsOf(line);
   if (!isApiV1(options)) return;
   const isDestructive = access.action === "raw-delete-range" || access.action === "raw-split";
@@ -63,7 +63,7 @@ export function writeOf(
   line: CommandLine,
   action: "raw-put" | "raw-delete",
   keys: readonly Uint8Array[],
-): Access {
+): DataAccess {
   return line.values.txn === true ? { action: "txn-write", range: { start: keys[0] } } : { action, keys };
 }
 
@@ -106,7 +106,7 @@ export async function assertTransactionalRange(
   );
 }
 
-async function check(client: Client, line: CommandLine, access: Access): Promise<void> {
+async function check(client: Client, line: CommandLine, access: DataAccess): Promise<void> {
   const probe = new DataProbe(client);
   switch (access.action) {
     case "subscribe":
@@ -156,7 +156,7 @@ async function hiddenTransactions(
 async function checkRawKeys(
   client: Client,
   line: CommandLine,
-  { action, keys }: Extract<Access, { readonly keys: unknown }>,
+  { action, keys }: Extract<DataAccess, { readonly keys: unknown }>,
 ): Promise<void> {
   const hazard = hazardOf(keys, { isPut: action === "raw-put", columnFamily: textOf(line, "cf") });
   let found: string | undefined;

@@ -28,7 +28,7 @@ import { InputError } from "../formats/input.ts";
 import { InterruptedError, withShutdown } from "../terminal/interrupt.ts";
 import { json, type Print } from "../terminal/output.ts";
 import { Status } from "../terminal/progress.ts";
-import { compareEntries, type Pages, showDifferences } from "../transfer/compare.ts";
+import { type ComparedPages, compareEntries, showDifferences } from "../transfer/compare.ts";
 import { readIfExists, replaceFile, spillDirectory } from "../transfer/files.ts";
 import { heldScan } from "../transfer/held_scan.ts";
 import { chunksOf, commitWrites } from "../transfer/txn_write.ts";
@@ -301,7 +301,7 @@ class Copy {
 }
 
 /** Passes pages through, adding them to the totals that are reported. */
-async function* withTotals(pages: Pages, sum: { entries: number; checksum: bigint }): Pages {
+async function* withTotals(pages: ComparedPages, sum: { entries: number; checksum: bigint }): ComparedPages {
   for await (const page of pages) {
     sum.entries += page.length;
     sum.checksum = addToChecksum(sum.checksum, page);

@@ -11,11 +11,11 @@ import { assertSafeValue, checkDataMode, otherModeHint, writeOf } from "../clien
 import { rawOf, storeOf } from "../client/data_store.ts";
 import { limitsOf } from "../client/limits.ts";
 import {
-  type Encoding,
   parseBytes,
   printable,
   showBytes,
   showInLine,
+  type TextEncoding,
   tryDecodeUtf8,
 } from "../formats/encoding.ts";
 import { json, type Print, table } from "../terminal/output.ts";
@@ -52,7 +52,7 @@ async function stdin(line: CommandLine): Promise<Uint8Array> {
 /** Formats a value for JSON output. A value that is not UTF-8 is escaped and marked as such. */
 function valueInJson(
   value: Uint8Array | undefined,
-  encoding: Encoding,
+  encoding: TextEncoding,
 ): { readonly text: string | null; readonly encoding?: "escaped" } {
   if (value === undefined) return { text: null };
   const text = showBytes(value, encoding);
@@ -60,7 +60,7 @@ function valueInJson(
 }
 
 /** Formats a single value: text verbatim, even multi-line, unless it has terminal control characters. */
-function showValue(value: Uint8Array, encoding: Encoding): string {
+function showValue(value: Uint8Array, encoding: TextEncoding): string {
   // A pipe gets `--values utf8` unchanged.
   const isGuarded = encoding === "text" || (encoding === "utf8" && process.stdout.isTTY === true);
   if (!isGuarded) return showBytes(value, encoding);

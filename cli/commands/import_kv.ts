@@ -3,8 +3,8 @@
 
 import process from "node:process";
 import { concatBytes } from "../../src/bytes/concat.ts";
-import { Reader } from "../../src/bytes/reader.ts";
-import { Writer } from "../../src/bytes/writer.ts";
+import { ProtoReader } from "../../src/bytes/reader.ts";
+import { ProtoWriter } from "../../src/bytes/writer.ts";
 import { DEFAULT_PREFIX } from "../../src/kv/kv.ts";
 import type { Mutation } from "../../src/kv/request.ts";
 import type { KvData } from "../../src/kv/row.ts";
@@ -117,14 +117,14 @@ export async function* entriesOfServer(
   }
 }
 
-interface Metadata {
+interface ImportMetadata {
   readonly version: number;
   readonly databaseId: string;
   readonly token: string;
   readonly endpoint: { readonly url: string };
 }
 
-function readMetadata(url: string, body: Uint8Array): Metadata {
+function readMetadata(url: string, body: Uint8Array): ImportMetadata {
   try {
     const { endpoints, ...others } = JSON.parse(new TextDecoder().decode(body));
     const endpoint = endpoints.find(({ consistency }: { consistency: string }) => consistency === "strong");
@@ -146,14 +146,14 @@ async function post(
 }
 
 function pageRequest(start: Uint8Array): Uint8Array {
-  const out = new Writer();
+  const out = new ProtoWriter();
   const range = out.tag(1, 2).fork();
   out.tag(1, 2).bytes(start).tag(2, 2).bytes(Uint8Array.of(0xff)).tag(3, 0).varint(PAGE_ENTRIES);
   return out.join(range).finish();
 }
 
 function readPage(message: Uint8Array): SourceEntry[] {
-  const reader = new Reader(message);
+  const reader = new ProtoReader(message);
   const entries: SourceEntry[] = [];
   eachField(reader, (field) => {
     if (field !== 1) return false;
@@ -178,14 +178,14 @@ function readPage(message: Uint8Array): SourceEntry[] {
 }
 
 /** Calls `read` with each field number, and skips the field if it returns false. */
-function eachField(reader: Reader, read: (field: number) => boolean): void {
+function eachField(reader: ProtoReader, read: (field: number) => boolean): void {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (!read(tag >>> 3)) reader.skip(tag);
   }
 }
 
-function nested(reader: Reader, read: (field: number) => boolean): void {
+function nested(reader: ProtoReader, read: (field: number) => boolean): void {
   const outer = reader.enter();
   eachField(reader, read);
   reader.leave(outer);

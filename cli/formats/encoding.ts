@@ -14,11 +14,11 @@ export type NamedEncoding = "utf8" | "hex" | "escaped";
  * Keys default to `typed`: `\xNN` is a byte, and any other backslash is literal. Values default to `text`:
  * input is literal, and output that is not UTF-8 is `escaped`.
  */
-export type Encoding = "typed" | "text" | NamedEncoding;
+export type TextEncoding = "typed" | "text" | NamedEncoding;
 
 export const ENCODINGS: readonly NamedEncoding[] = ["utf8", "hex", "escaped"];
 
-export function parseBytes(text: string, encoding: Encoding): Uint8Array {
+export function parseBytes(text: string, encoding: TextEncoding): Uint8Array {
   switch (encoding) {
     case "hex":
       if (text.length % 2 === 0 && !/[^0-9a-fA-F]/.test(text)) return parseHex(text);
@@ -31,7 +31,7 @@ export function parseBytes(text: string, encoding: Encoding): Uint8Array {
   }
 }
 
-export function showBytes(bytes: Uint8Array, encoding: Encoding): string {
+export function showBytes(bytes: Uint8Array, encoding: TextEncoding): string {
   switch (encoding) {
     case "hex":
       return hex(bytes);
@@ -47,7 +47,7 @@ export function showBytes(bytes: Uint8Array, encoding: Encoding): string {
 }
 
 /** Like {@linkcode showBytes}, but escapes line breaks and control characters in the `text` encoding. */
-export function showInLine(bytes: Uint8Array, encoding: Encoding): string {
+export function showInLine(bytes: Uint8Array, encoding: TextEncoding): string {
   return showBytes(bytes, encoding === "text" ? "typed" : encoding);
 }
 

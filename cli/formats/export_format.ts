@@ -4,11 +4,11 @@
 import type { Entry } from "../../mod.ts";
 import { concatBytes } from "../../src/bytes/concat.ts";
 import { utf8Encode } from "../../src/bytes/utf8.ts";
-import { Writer } from "../../src/bytes/writer.ts";
+import { ProtoWriter } from "../../src/bytes/writer.ts";
 import { UsageError } from "../args/arguments.ts";
 import { type CommandLine, textOf } from "../args/options.ts";
 import { json } from "../terminal/output.ts";
-import { type Encoding, type NamedEncoding, parseBytes, showBytes, tryDecodeUtf8 } from "./encoding.ts";
+import { type NamedEncoding, parseBytes, showBytes, type TextEncoding, tryDecodeUtf8 } from "./encoding.ts";
 import { InputError, type InputSource } from "./input.ts";
 import { type FileRow, rowsOf } from "./rows.ts";
 
@@ -42,7 +42,7 @@ export type Encodings = Pick<CommandLine, "keys" | "valuesAs">;
 /** Encodes bytes as a string, and returns the encoding too unless the string is literal. */
 export function encodeField(
   bytes: Uint8Array,
-  requested: Encoding,
+  requested: TextEncoding,
 ): [text: string, encoding?: NamedEncoding] {
   const encoding = requested === "hex" || (requested === "utf8" && tryDecodeUtf8(bytes) !== undefined)
     ? requested
@@ -126,7 +126,7 @@ function cellOf(bytes: Uint8Array): string {
 
 /** The binary format. Per entry: the prefix length shared with the previous key, key suffix, and value. */
 export function encodeBinary(entries: readonly Entry[]): Uint8Array {
-  const writer = new Writer(1 << 18);
+  const writer = new ProtoWriter(1 << 18);
   let before: Uint8Array = new Uint8Array(0);
   for (const { key, value } of entries) {
     let same = 0;

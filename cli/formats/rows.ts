@@ -55,7 +55,7 @@ export async function* rowsOf(
     } else if (start.trim() !== "" || !isWhole) {
       const form = detectLayout(start, isWhole, hints);
       hints.onTable?.(form);
-      const table = new Table(form);
+      const table = new RowTable(form);
       const text = joined(start.slice(form.dataAt), pieces);
       const filter = hints.onNote && new NonDataFilter(form, hints.onNote);
       const parser = csvParser({ ...form, skipsBom: filter !== undefined });
@@ -212,7 +212,7 @@ const DUMP_MEMBERS: ReadonlySet<string> = new Set([
 ]);
 
 /** The column names of a table, shared by its rows. */
-class Table {
+class RowTable {
   readonly #names: readonly string[];
   readonly #indexes = new Map<string, number>();
   readonly #shownNames: readonly string[];
@@ -265,9 +265,9 @@ class TableRow implements FileRow {
   readonly position: TextPosition;
   readonly isObject = false;
   readonly #cells: readonly string[];
-  readonly #table: Table;
+  readonly #table: RowTable;
 
-  constructor(position: TextPosition, cells: readonly string[], table: Table) {
+  constructor(position: TextPosition, cells: readonly string[], table: RowTable) {
     this.position = position;
     this.#cells = cells;
     this.#table = table;

@@ -88,7 +88,7 @@ export function detectLayout(start: string, isWhole: boolean, hints: TableHints)
   // A line such as "Sorted by,id" starts with its label, and is directly above the table or set apart from it.
   const mayBeLabel = !columns.includes(names[0] ?? "") &&
     (names.length <= 2 || /(?::| by)$/i.test(names[0] ?? ""));
-  const rival = header.above.find(({ cells }) => withoutEmptyEnd(cells).length >= names.length) ??
+  const otherHeader = header.above.find(({ cells }) => withoutEmptyEnd(cells).length >= names.length) ??
     lower.find(({ form, cells }) =>
       (form === header.form || names.length === 1) && withoutEmptyEnd(cells).length > names.length
     ) ??
@@ -96,11 +96,11 @@ export function detectLayout(start: string, isWhole: boolean, hints: TableHints)
       const previous = above.at(-1)?.line ?? 0;
       return mayBeLabel && (previous === header.line || previous < line - 1);
     });
-  if (rival !== undefined) {
+  if (otherHeader !== undefined) {
     throw new InputError(
-      `ambiguous header: line ${header.line} contains ${wanted}, but line ${rival.line} ` +
+      `ambiguous header: line ${header.line} contains ${wanted}, but line ${otherHeader.line} ` +
         `(${
-          listed(withoutEmptyEnd(rival.cells))
+          listed(withoutEmptyEnd(otherHeader.cells))
         }) could be the header too; check the column names, or pass --header-line N`,
       { line: header.line, column: 1 },
     );

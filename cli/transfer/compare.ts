@@ -14,10 +14,10 @@ export type Differences = Map<
 >;
 
 /** Entries in ascending key order. */
-export type Pages = AsyncIterable<readonly Entry[]>;
+export type ComparedPages = AsyncIterable<readonly Entry[]>;
 
 /** Consumes both streams, holding one page of each in memory. */
-export async function compareEntries(expected: Pages, actual: Pages): Promise<Differences> {
+export async function compareEntries(expected: ComparedPages, actual: ComparedPages): Promise<Differences> {
   const differences: Differences = new Map();
   const record = (kind: "missing" | "changed" | "extra", { key }: Entry): void => {
     const found = differences.get(kind);
@@ -35,19 +35,19 @@ export async function compareEntries(expected: Pages, actual: Pages): Promise<Di
 }
 
 /** The entries of one key in two streams. */
-export type Pair = readonly [Entry, Entry | undefined] | readonly [undefined, Entry];
+export type ComparedEntry = readonly [Entry, Entry | undefined] | readonly [undefined, Entry];
 
 /** A full outer join by key, which holds one page of each stream. */
 export async function* joinEntries(
-  left: Pages,
-  right: Pages,
-): AsyncGenerator<readonly Pair[], void, undefined> {
+  left: ComparedPages,
+  right: ComparedPages,
+): AsyncGenerator<readonly ComparedEntry[], void, undefined> {
   const [lefts, rights] = [new PageCursor(left), new PageCursor(right)];
   try {
     for (;;) {
       await lefts.fill();
       await rights.fill();
-      const pairs: Pair[] = [];
+      const pairs: ComparedEntry[] = [];
       while (!lefts.needsPage && !rights.needsPage) {
         const [a, b] = [lefts.entry, rights.entry];
         const order = a === undefined ? 1 : b === undefined ? -1 : compareBytes(a.key, b.key);
@@ -80,7 +80,7 @@ class PageCursor {
   #isDone = false;
   at = 0;
 
-  constructor(pages: Pages) {
+  constructor(pages: ComparedPages) {
     this.#pages = pages[Symbol.asyncIterator]();
   }
 

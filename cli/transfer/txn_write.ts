@@ -4,7 +4,7 @@ import type { Client, Entry } from "../../mod.ts";
 import { putEmpty } from "../../src/txn/transaction/view.ts";
 
 /** A put, or a delete if the value is undefined. */
-export interface Write {
+export interface KeyWrite {
   readonly key: Uint8Array;
   readonly value: Uint8Array | undefined;
 }
@@ -13,7 +13,7 @@ export interface Write {
  * Commits restored or replicated writes atomically. A cluster has stored them before, so the limits for
  * applications (transaction size, no empty values) do not apply.
  */
-export async function commitWrites(client: Client, writes: readonly Write[]): Promise<void> {
+export async function commitWrites(client: Client, writes: readonly KeyWrite[]): Promise<void> {
   if (writes.length === 0) return;
   const mebibytes = writes.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0) /
     2 ** 20;
@@ -31,7 +31,7 @@ export async function commitWrites(client: Client, writes: readonly Write[]): Pr
 /** Commits writes to distinct keys in parallel transactions, and yields how many each round has written. */
 export async function* commitPages(
   client: Client,
-  pages: AsyncIterable<readonly Write[]>,
+  pages: AsyncIterable<readonly KeyWrite[]>,
   { skipped = 0, signal }: { readonly skipped?: number | undefined; readonly signal: AbortSignal },
 ): AsyncGenerator<number, void, undefined> {
   for await (const chunks of roundsOf(pages, skipped)) {
@@ -57,12 +57,12 @@ export function* chunksOf(page: readonly Entry[], maxBytes: number): Generator<r
 
 /** Groups writes into rounds of concurrent transactions. */
 async function* roundsOf(
-  pages: AsyncIterable<readonly Write[]>,
+  pages: AsyncIterable<readonly KeyWrite[]>,
   skipped: number,
-): AsyncGenerator<readonly (readonly Write[])[], void, undefined> {
+): AsyncGenerator<readonly (readonly KeyWrite[])[], void, undefined> {
   let toSkip = skipped;
-  let chunks: Write[][] = [];
-  let chunk: Write[] = [];
+  let chunks: KeyWrite[][] = [];
+  let chunk: KeyWrite[] = [];
   let bytes = 0;
   for await (const page of pages) {
     for (const entry of page) {

@@ -39,15 +39,15 @@ export interface NewEntry<T> extends ExpiryOptions {
   readonly value: T;
 }
 
-type Keys = PrefixKeyCodec<string>;
+type EntryKeyCodec = PrefixKeyCodec<string>;
 
 /** Entries under a prefix. Writes of a key apply in call order, and reads wait for earlier writes of their keys. */
 export class EntryStore<T> {
   readonly client: Client;
   readonly prefix: string;
-  readonly #layout: ExpiringLayout<Keys, Codec<T>>;
+  readonly #layout: ExpiringLayout<EntryKeyCodec, Codec<T>>;
   /** The same entries, with values that are already encoded. */
-  readonly #encoded: ExpiringLayout<Keys, typeof bytes>;
+  readonly #encoded: ExpiringLayout<EntryKeyCodec, typeof bytes>;
   readonly #sweeper: Sweeper | undefined;
 
   constructor(
@@ -85,13 +85,13 @@ export class EntryStore<T> {
   }
 
   /** Takes a snapshot that includes the queued writes of `keys` (default: all). */
-  async snapshot(keys?: readonly string[]): Promise<ExpiringEntries<Keys, Codec<T>>> {
+  async snapshot(keys?: readonly string[]): Promise<ExpiringEntries<EntryKeyCodec, Codec<T>>> {
     await this.#settled(keys);
     const snapshot = await this.client.snapshot();
     return new ExpiringEntries(snapshot, snapshot.ts, this.#layout);
   }
 
-  in(txn: Transaction): ExpiringWrites<Keys, Codec<T>> {
+  in(txn: Transaction): ExpiringWrites<EntryKeyCodec, Codec<T>> {
     return new ExpiringWrites(txn, this.#layout);
   }
 

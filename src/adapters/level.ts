@@ -335,7 +335,7 @@ function valueOf(stored: Uint8Array | undefined): Uint8Array | undefined {
  * Committed with each page, so a migration resumes after a crash and several processes can run it
  * concurrently.
  */
-interface Progress {
+interface IteratorProgress {
   readonly after?: Uint8Array | undefined;
   readonly copied: number;
   readonly isDone: boolean;
@@ -346,7 +346,7 @@ interface Progress {
  * wrote an entry, so each database copies all of them, once. The originals are kept.
  */
 async function migrateIgnoredPrefix(client: Client, prefix: string): Promise<void> {
-  let progress: Progress;
+  let progress: IteratorProgress;
   const options = { mode: "pessimistic", maxAttempts: Infinity, isolation: "snapshot" } as const;
   do {
     progress = await client.transaction((txn) => copyPage(txn, prefix), options);
@@ -357,12 +357,12 @@ async function migrateIgnoredPrefix(client: Client, prefix: string): Promise<voi
   );
 }
 
-async function copyPage(txn: Transaction, prefix: string): Promise<Progress> {
-  const migrations = txn.sub("migrated/level/", { value: structured<Progress>() });
+async function copyPage(txn: Transaction, prefix: string): Promise<IteratorProgress> {
+  const migrations = txn.sub("migrated/level/", { value: structured<IteratorProgress>() });
   const source = txn.sub(DEFAULT_PREFIX);
   if ((await migrations.get(prefix))?.isDone === true || await isEmpty(source)) return NOTHING_TO_DO;
   // The lock serializes processes that start together, which would otherwise conflict on the same page.
-  let { after, copied, isDone }: Progress = await migrations.getForUpdate(prefix) ??
+  let { after, copied, isDone }: IteratorProgress = await migrations.getForUpdate(prefix) ??
     { copied: 0, isDone: false };
   if (isDone) return NOTHING_TO_DO;
   const target = txn.sub(prefix);
@@ -398,7 +398,7 @@ const DEFAULT_PREFIX = "level/";
 const MARK = Uint8Array.of(2);
 /** The first byte in releases that ignored `prefix`. */
 const LEGACY_MARK = 1;
-const NOTHING_TO_DO: Progress = { copied: 0, isDone: true };
+const NOTHING_TO_DO: IteratorProgress = { copied: 0, isDone: true };
 const PAGE_KEYS = 256;
 const PAGE_BYTES = 4 * 1024 * 1024;
 

@@ -68,7 +68,7 @@ export interface NextCacheHandler {
   updateTags(tags: string[], durations?: { expire?: number }): Promise<void>;
 }
 
-interface StoredEntry extends Omit<NextCacheEntry, "value"> {
+interface StoredCacheEntry extends Omit<NextCacheEntry, "value"> {
   readonly bytes: Uint8Array;
   /** The full key. Long keys are hashed, and on a collision the last write wins. */
   readonly key: string;
@@ -87,7 +87,7 @@ interface TagState {
 /** Creates a cache handler. The default `prefix` is `next/`. */
 export function createNextCacheHandler(client: Client, options: NextCacheOptions = {}): NextCacheHandler {
   const { prefix = "next/", sweepEveryMs, maxTtlMs } = OPTIONS.read("the options of the store", options);
-  const store = new EntryStore<StoredEntry | TagState>(client, { prefix, sweepEveryMs });
+  const store = new EntryStore<StoredCacheEntry | TagState>(client, { prefix, sweepEveryMs });
   const writing = new Map<string, Promise<void>>();
   // After a hit, Next.js calls `getExpiration()` with the same per-request array that `get()` has just checked.
   let expirations = new WeakMap<readonly string[], number>();
@@ -113,7 +113,7 @@ export function createNextCacheHandler(client: Client, options: NextCacheOptions
     }]);
   };
   const read = async (key: string, softTags: string[]): Promise<NextCacheEntry | undefined> => {
-    const found = await store.get(storedKey(key)) as StoredEntry | undefined;
+    const found = await store.get(storedKey(key)) as StoredCacheEntry | undefined;
     if (found?.key !== key) return undefined;
     const known = expirations;
     const states = await statesOf([...found.tags, ...softTags]);

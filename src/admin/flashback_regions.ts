@@ -257,7 +257,7 @@ async function forEachRegion(
     range,
     regionsPerTask: 1,
     concurrency,
-    lookUpMs: settings.timeoutMs,
+    lookupMs: settings.timeoutMs,
     work: async (share, child) => {
       child.deadline.throwIfExpired("flash a region back");
       const deadline = Deadline.after(settings.environment.clock, REGION_TIMEOUT_MS);

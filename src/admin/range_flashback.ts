@@ -259,7 +259,7 @@ async function resolveRangeLocks(
       range,
       regionsPerTask: 1,
       concurrency,
-      lookUpMs: settings.timeoutMs,
+      lookupMs: settings.timeoutMs,
       work: async (share, child) =>
         void await forceResolveRange({ routing, locks }, { range: share.range, maxTs }, child),
     }, operation);

@@ -177,7 +177,7 @@ async function deleteInRegions(
     range,
     regionsPerTask: 1,
     concurrency,
-    lookUpMs: settings.timeoutMs,
+    lookupMs: settings.timeoutMs,
     work: async (share, child) => {
       // A per-region timeout, so that an unavailable region cannot block the call forever.
       const regionOperation = child.fork({ deadline: child.deadline.within(REGION_MS) });

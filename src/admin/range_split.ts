@@ -139,7 +139,7 @@ async function sampleRange(
     range,
     regionsPerTask: 1,
     concurrency,
-    lookUpMs: settings.timeoutMs,
+    lookupMs: settings.timeoutMs,
     work: async (share, { deadline }) => {
       const signal = deadline.signal;
       // One snapshot per region: the whole scan may outlast the GC lifetime.

@@ -252,7 +252,7 @@ export function createRanges(
         {
           session,
           defaults,
-          place: scopeIdOf(session),
+          scopeId: scopeIdOf(session),
           countRegions: async (of, { deadline }) => {
             let regions = 0;
             const page = { timeoutMs: session.settings.timeoutMs, signal: deadline.signal };

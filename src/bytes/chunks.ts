@@ -13,13 +13,13 @@ export class Chunks {
   }
 }
 
-export type Encoding = Uint8Array | Chunks;
+export type EncodedMessage = Uint8Array | Chunks;
 
-export function chunksOf(message: Encoding): readonly Uint8Array[] {
+export function chunksOf(message: EncodedMessage): readonly Uint8Array[] {
   return message instanceof Chunks ? message.list : [message];
 }
 
-export function flatten(message: Encoding): Uint8Array {
+export function flatten(message: EncodedMessage): Uint8Array {
   return message instanceof Chunks ? joinBytes(message.list) : message;
 }
 

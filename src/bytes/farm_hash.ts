@@ -6,7 +6,7 @@ const K0 = 0xc3a5c85c97cb3127n;
 const K1 = 0xb492b66fbe98f273n;
 const K2 = 0x9ae16a3b2f90404fn;
 
-interface Pair {
+interface HashPair {
   readonly a: bigint;
   readonly b: bigint;
 }
@@ -83,8 +83,8 @@ function longer(view: DataView): bigint {
   let x = seed;
   let y = wrap(seed * K1 + 113n);
   let z = wrap(shiftMix(wrap(y * K2 + 113n)) * K2);
-  let v: Pair = { a: 0n, b: 0n };
-  let w: Pair = { a: 0n, b: 0n };
+  let v: HashPair = { a: 0n, b: 0n };
+  let w: HashPair = { a: 0n, b: 0n };
   x = wrap(x * K2 + word(view, 0));
   const end = ((byteLength - 1) >> 6) << 6;
   const last = byteLength - 64;
@@ -117,7 +117,7 @@ function longer(view: DataView): bigint {
   );
 }
 
-function weak32(view: DataView, at: number, seedA: bigint, seedB: bigint): Pair {
+function weak32(view: DataView, at: number, seedA: bigint, seedB: bigint): HashPair {
   const z = word(view, at + 24);
   let a = wrap(seedA + word(view, at));
   let b = rotate(wrap(seedB + a + z), 21n);

@@ -10,9 +10,9 @@ import { pinBlock } from "./ownership.ts";
  * Malformed input or a read past `end` throws a `protocol` error. The usual loop is `while (reader.pos <
  * reader.end) switch (reader.tag()) …`, where a tag is `field << 3 | wireType`.
  */
-export class Reader {
+export class ProtoReader {
   pos: number;
-  /** Read limit. {@linkcode Reader.enter} narrows it to a nested message. */
+  /** Read limit. {@linkcode ProtoReader.enter} narrows it to a nested message. */
   end: number;
   readonly #buf: Uint8Array;
   // High 32 bits from the last #varintHalves(), stored here to avoid allocating a pair.
@@ -124,14 +124,14 @@ export class Reader {
     return this.#copy(this.#take(length, "a bytes field"), length);
   }
 
-  /** Starts a new block for the {@linkcode Reader.sharedBytes} calls of the current message. */
+  /** Starts a new block for the {@linkcode ProtoReader.sharedBytes} calls of the current message. */
   startSharing(): void {
     this.#blockEnd = 0;
     this.#shareEnd = this.end;
   }
 
   /**
-   * Like {@linkcode Reader.ownBytes}, but consecutive fields share 8 KiB blocks. An allocation per small
+   * Like {@linkcode ProtoReader.ownBytes}, but consecutive fields share 8 KiB blocks. An allocation per small
    * field would dominate decoding time, and a retained field holds at most one block.
    */
   sharedBytes(): Uint8Array {
@@ -156,7 +156,7 @@ export class Reader {
     return DECODER.decode(this.bytes());
   }
 
-  /** Narrows `end` to a nested message. Returns the outer `end`, to pass to {@linkcode Reader.leave}. */
+  /** Narrows `end` to a nested message. Returns the outer `end`, to pass to {@linkcode ProtoReader.leave}. */
   enter(): number {
     const outer = this.end;
     const length = this.#size();

@@ -6,11 +6,11 @@ import { utf8Encode } from "./utf8.ts";
 /**
  * A protobuf wire format writer with a growable buffer.
  *
- * Consecutive messages share a chunk, so a small one needs no allocation. {@linkcode Writer.finish} returns a
+ * Consecutive messages share a chunk, so a small one needs no allocation. {@linkcode ProtoWriter.finish} returns a
  * view that is never overwritten and can be queued on a socket. Copy it for long-term use, because it retains
  * the whole chunk.
  */
-export class Writer {
+export class ProtoWriter {
   readonly #chunkBytes: number;
   #memory: ArrayBuffer;
   #buf: Uint8Array;
@@ -134,7 +134,7 @@ export class Writer {
   }
 
   /**
-   * Starts a nested message and returns a mark for {@linkcode Writer.join}.
+   * Starts a nested message and returns a mark for {@linkcode ProtoWriter.join}.
    *
    * Reserves a length prefix for `expectedBytes` (by default one byte). If the actual prefix has another
    * size, `join()` moves the nested message.

@@ -15,7 +15,7 @@ export interface Position {
 }
 
 /** The data that a cursor is valid for. Resuming with a cursor of other data would skip changes. */
-export interface CursorScope {
+export interface FeedCursorScope {
   readonly clusterId: bigint;
   readonly ranges: readonly KeyRange[];
 }
@@ -24,7 +24,7 @@ export interface CursorScope {
 export class CursorFormat {
   readonly #scope: string;
 
-  constructor({ clusterId, ranges }: CursorScope) {
+  constructor({ clusterId, ranges }: FeedCursorScope) {
     const bounds = ranges.flatMap(({ start, end }) => [encodeBytes(start), encodeBytes(end)]);
     this.#scope = `${FORMAT}-${clusterId.toString(BASE)}-${crc64(concatBytes(...bounds)).toString(BASE)}`;
   }

@@ -13,13 +13,13 @@ import { RegionFeed, type RegionSubscription, type Subscriber } from "./region_f
 import type { MatchBudget } from "./row_matcher.ts";
 
 /** Why a watch reads a snapshot: to start, after a commit, or during a stall. */
-export type ReadKind = "first" | "prompt" | "poll";
+export type SnapshotReason = "first" | "prompt" | "poll";
 
 /** Shared by all feeds of a client and data mode, so that cluster load does not grow with their number. */
 export class FeedHub {
   readonly timers: AlignedTimers;
   /** Bounds the snapshot reads of watches. Polls of a stalled region must not delay the start of other watches. */
-  readonly reads: Readonly<Record<ReadKind, Semaphore>> = {
+  readonly reads: Readonly<Record<SnapshotReason, Semaphore>> = {
     first: new Semaphore(MAX_READS),
     prompt: new Semaphore(MAX_READS),
     poll: new Semaphore(MAX_READS),

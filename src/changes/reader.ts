@@ -14,7 +14,7 @@ import type { ChangesOptions } from "./changes_options.ts";
 import { CursorFormat, type Position } from "./cursor.ts";
 import { ChangeFeed } from "./feed.ts";
 import { historyLostError, RAW_KEYS } from "./feed_error.ts";
-import { hubOf, type ReadKind } from "./feed_hub.ts";
+import { hubOf, type SnapshotReason } from "./feed_hub.ts";
 import type { FeedParts } from "./feed_parts.ts";
 import type { ItemSource } from "./lazy_iterator.ts";
 import type { RowChange } from "./row_matcher.ts";
@@ -224,7 +224,7 @@ export class ChangeReader implements ItemSource<ReaderEvent> {
   }
 
   /** Acquires a permit for a snapshot read. */
-  admitRead(kind: ReadKind, signal: AbortSignal | undefined): Promise<Permit> {
+  admitRead(kind: SnapshotReason, signal: AbortSignal | undefined): Promise<Permit> {
     const { feed } = this.#context;
     const deadline = new Deadline(
       feed.session.settings.environment.clock,

@@ -131,10 +131,10 @@ export class RowMatcher {
     }
     // TiKV resends a rewritten lock without its long value, for example after a heartbeat.
     const before = txnRows.get(row.key);
-    if (before !== undefined && lacksValue(row)) return;
+    if (before !== undefined && isValueMissing(row)) return;
     // A pipelined transaction can rewrite a key, and scan rows can arrive after newer live rows, so the order
     // is unknown.
-    const isAmbiguous = this.#early !== undefined && before !== undefined && !lacksValue(before) &&
+    const isAmbiguous = this.#early !== undefined && before !== undefined && !isValueMissing(before) &&
       !isSameWrite(before, row);
     if (before !== undefined) this.#charge(-sizeOf(before));
     txnRows.set(row.key, this.#charged(isAmbiguous ? AMBIGUOUS : copyRow(row, true)));
@@ -197,7 +197,7 @@ export class RowMatcher {
   }
 }
 
-function lacksValue({ opType, value }: Event_Row): boolean {
+function isValueMissing({ opType, value }: Event_Row): boolean {
   return opType === Event_Row_OpType.PUT && value.length === 0;
 }
 

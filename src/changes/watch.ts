@@ -18,7 +18,7 @@ import { checkMethods, checkNames, checkSignal, namesOf } from "../config/checks
 import { anySignal } from "../observe/lifecycle.ts";
 import type { Timestamp } from "../types.ts";
 import type { Snapshot } from "../txn/snapshot/snapshot.ts";
-import type { ReadKind } from "./feed_hub.ts";
+import type { SnapshotReason } from "./feed_hub.ts";
 import { type ItemSource, LazyIterator, type ScopeGuard } from "./lazy_iterator.ts";
 import type { ChangeReader, FeedStart } from "./reader.ts";
 import type { RowChange } from "./row_matcher.ts";
@@ -175,7 +175,7 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
   }
 
   /** Replaces the state with a snapshot. The state is unchanged if the read fails. */
-  async #read(kind: ReadKind): Promise<Timestamp> {
+  async #read(kind: SnapshotReason): Promise<Timestamp> {
     const { reader, watched: { keys, ranges }, context, signal } = this.#options;
     const ts = kind === "first" ? reader.startTs : undefined;
     const snapshot = await context.snapshot({ ts, signal: anySignal(signal, this.#closed.signal) });

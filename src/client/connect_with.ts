@@ -82,7 +82,7 @@ export async function connectWith<P>(
   return await (inSpan === undefined ? open() : inSpan(open));
 }
 
-interface Target {
+interface ConnectTarget {
   readonly endpoints: readonly string[];
   readonly keyspace: string | undefined;
   readonly apiVersion: ApiVersionInput | undefined;
@@ -91,7 +91,7 @@ interface Target {
   readonly environment: Environment | undefined;
 }
 
-function targetOf(pd: string | readonly string[] | EmbeddedCluster): Target {
+function targetOf(pd: string | readonly string[] | EmbeddedCluster): ConnectTarget {
   if (typeof pd === "object" && pd !== null && "connectOptions" in pd) {
     const { pd: endpoints, ...own } = pd.connectOptions();
     return { mode: undefined, ...own, endpoints, keyspace: undefined };

@@ -33,7 +33,7 @@ import type { Liveness } from "../rpc/store/probe.ts";
 import type { TransportMaker } from "../rpc/http2/transport.ts";
 import type { Transport } from "../rpc/transport.ts";
 import type { Settings } from "../config/settings.ts";
-import { keysOf, type Keyspace, storeApis } from "./keys.ts";
+import { keysOf, type KeyspaceIdentity, storeApis } from "./keys.ts";
 import { type DataMode, ModeGuard } from "./mode_guard.ts";
 import { Shutdown } from "./shutdown.ts";
 import { createTxnLayers, type SafeTsStores, type TxnCoreLayers } from "../admin/txn_layers.ts";
@@ -50,7 +50,7 @@ export interface CoreLayers {
   readonly storeTargets: StoreTargets;
   /** The transaction layers, created on first use. */
   readonly txn: () => TxnCoreLayers;
-  readonly keyspace: Keyspace | undefined;
+  readonly keyspace: KeyspaceIdentity | undefined;
   readonly guard: ModeGuard;
   readonly transport: Transport;
   readonly stores: StoreCache;
@@ -105,7 +105,7 @@ async function lookUpKeyspace(
   settings: Settings,
   core: PdCore,
   deadline: Deadline,
-): Promise<Keyspace | undefined> {
+): Promise<KeyspaceIdentity | undefined> {
   const { keyspace: name } = settings;
   if (name === undefined) return undefined;
   deadline.throwIfExpired("look up the keyspace");
@@ -134,7 +134,7 @@ interface StoreLayers {
 interface OpenedOptions extends CoreOptions {
   readonly transport: Transport;
   readonly running: InFlightCalls;
-  readonly keyspace: Keyspace | undefined;
+  readonly keyspace: KeyspaceIdentity | undefined;
 }
 
 function storeLayersOf(

@@ -9,13 +9,17 @@ import type { BodyOf } from "../rpc/commands/table.ts";
 import type { Settings } from "../config/settings.ts";
 import type { ModeGuard } from "./mode_guard.ts";
 
-export interface Keyspace {
+export interface KeyspaceIdentity {
   readonly id: number;
   readonly name: string;
   readonly hasOwnGc: boolean;
 }
 
-export function keysOf(settings: Settings, keyspace: Keyspace | undefined, mode: KeyMode): ApiKeyCodec {
+export function keysOf(
+  settings: Settings,
+  keyspace: KeyspaceIdentity | undefined,
+  mode: KeyMode,
+): ApiKeyCodec {
   if (keyspace !== undefined) return v2Codec(mode, keyspace.id);
   if (settings.apiVersion !== "v1ttl") return v1Codec(mode);
   if (mode === "raw") return v1TtlCodec();
@@ -25,7 +29,7 @@ export function keysOf(settings: Settings, keyspace: Keyspace | undefined, mode:
 /** Selects the key codec for store-level requests, which do not name a data mode. */
 export function storeApis(
   raw: ApiCodec,
-  keyspace: Keyspace | undefined,
+  keyspace: KeyspaceIdentity | undefined,
   guard: ModeGuard,
 ): ApiOf {
   if (keyspace === undefined) {

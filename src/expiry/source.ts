@@ -24,7 +24,7 @@ import {
 import { countKeys, type ReaderLike } from "../txn/snapshot/reader.ts";
 import { type CallOptions, type Entry, MAX_TS, physicalMsOf, type Timestamp } from "../types.ts";
 import { decodeExpiring, dueMsOf, endOfDue, entryKeyOf, type ExpiringValue, SHARDS } from "./layout.ts";
-import type { AnyLayout } from "./sweep.ts";
+import type { AnyExpiringLayout } from "./sweep.ts";
 import { compareBytes } from "../bytes/compare.ts";
 import type { KeyInput } from "../bytes/utf8.ts";
 import type { ExpiringViews } from "./types.ts";
@@ -38,9 +38,9 @@ export class ExpiringSource implements ByteSource {
   readonly #entries: ReaderLike;
   readonly #index: () => ReaderLike;
   readonly #ts: Timestamp;
-  readonly #coding: AnyLayout["coding"];
+  readonly #coding: AnyExpiringLayout["coding"];
 
-  constructor(root: ReaderLike, ts: Timestamp, { prefix, indexPrefix, coding }: AnyLayout) {
+  constructor(root: ReaderLike, ts: Timestamp, { prefix, indexPrefix, coding }: AnyExpiringLayout) {
     this.#entries = root.sub(prefix, BYTES);
     this.#index = () => root.sub(indexPrefix, BYTES);
     this.#ts = ts;
@@ -132,7 +132,7 @@ export class ExpiringSource implements ByteSource {
  * the value, but only entries with a due index key can have expired, so only their values are read.
  */
 export async function liveKeys(
-  layout: AnyLayout,
+  layout: AnyExpiringLayout,
   snapshot: ExpiringViews,
   prefix: KeyInput,
 ): Promise<Uint8Array[]> {

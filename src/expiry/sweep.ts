@@ -16,11 +16,11 @@ import { type CallOptions, physicalMsOf } from "../types.ts";
 import { decodeExpiring, endOfDue, entryKeyOf, type ExpiringLayout, SHARDS } from "./layout.ts";
 import type { SweepClient, Sweeper, SweeperOptions, SweepOptions, SweepResult } from "./types.ts";
 
-export type AnyLayout = ExpiringLayout<KeyCodec<unknown>, Codec<unknown>>;
+export type AnyExpiringLayout = ExpiringLayout<KeyCodec<unknown>, Codec<unknown>>;
 
 /** Sweeps the whole index once. */
 export async function sweep(
-  layout: AnyLayout,
+  layout: AnyExpiringLayout,
   client: SweepClient,
   options: SweepOptions = {},
 ): Promise<SweepResult> {
@@ -46,13 +46,17 @@ interface ShardScan {
 
 /** Sweeps an index repeatedly. Watermarks keep later passes from scanning the MVCC tombstones of earlier ones. */
 export class IndexSweep {
-  readonly #layout: AnyLayout;
+  readonly #layout: AnyExpiringLayout;
   readonly #client: SweepClient;
   readonly #within: KeyInput;
   readonly #call: CallOptions;
   readonly #watermarks = new Map<number, Watermark>();
 
-  constructor(layout: AnyLayout, client: SweepClient, { within = "", signal, timeoutMs }: SweepOptions) {
+  constructor(
+    layout: AnyExpiringLayout,
+    client: SweepClient,
+    { within = "", signal, timeoutMs }: SweepOptions,
+  ) {
     this.#layout = layout;
     this.#client = client;
     this.#within = within;
@@ -175,7 +179,11 @@ const COMMIT_LAG_MS = 30_000;
 const FULL_SCAN_EVERY_MS = 3_600_000;
 
 /** Sweeps periodically until the sweeper or its client is closed. */
-export function startSweeper(layout: AnyLayout, client: SweepClient, options: SweeperOptions = {}): Sweeper {
+export function startSweeper(
+  layout: AnyExpiringLayout,
+  client: SweepClient,
+  options: SweeperOptions = {},
+): Sweeper {
   const checked = SWEEPER.read("the options of the sweeper", options);
   checkMethods("client", client, ["transaction"]);
   const { warn, environment: ofClient } = internalsOf(client);

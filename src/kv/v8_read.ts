@@ -2,7 +2,7 @@
 
 import { hex } from "../bytes/hex.ts";
 import { utf8Decode } from "../bytes/utf8.ts";
-import { Reader } from "../bytes/reader.ts";
+import { ProtoReader } from "../bytes/reader.ts";
 import { TikvError } from "../errors.ts";
 import { fromHostRecord, type HostRecord } from "./v8_host.ts";
 import {
@@ -29,14 +29,14 @@ export function decodeV8(bytes: Uint8Array): unknown {
 
 class V8Reader {
   readonly #bytes: Uint8Array;
-  readonly #in: Reader;
+  readonly #in: ProtoReader;
   readonly #objects: unknown[] = [];
   #version = 0;
 
   constructor(bytes: Uint8Array) {
     // Not a Buffer, whose `slice()` does not copy.
     this.#bytes = new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
-    this.#in = new Reader(bytes);
+    this.#in = new ProtoReader(bytes);
   }
 
   value(): unknown {

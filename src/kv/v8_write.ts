@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { nameOf } from "../bytes/utf8.ts";
-import { Writer } from "../bytes/writer.ts";
+import { ProtoWriter } from "../bytes/writer.ts";
 import { checkValueSize } from "./limits.ts";
 import { isOpaque, toHostRecord } from "./v8_host.ts";
 import {
@@ -25,7 +25,7 @@ export function encodeV8(value: unknown, blobReads?: Promise<void>[]): Uint8Arra
 }
 
 class V8Writer {
-  readonly #out = new Writer(FIRST_BYTES);
+  readonly #out = new ProtoWriter(FIRST_BYTES);
   readonly #ids = new Map<object, number>();
   /** Blobs by their placeholders, with the offset of their contents. */
   readonly #blobs = new Map<ArrayBuffer, { readonly blob: Blob; at: number }>();

@@ -82,7 +82,7 @@ class ClientFamilies {
   /** The label names in use. Prometheus rejects a scrape in which a sample has a label twice. */
   readonly labels: Set<string> = new Set(["le", "quantile"]);
   /** By name, in creation order. */
-  readonly #families = new Map<string, Family>();
+  readonly #families = new Map<string, AnyFamily>();
   readonly #prefix: string;
   readonly #measure: Observer;
   /** Addresses of the stores that were removed or moved since the last scrape. */
@@ -129,9 +129,9 @@ class ClientFamilies {
   }
 }
 
-type Family = HistogramFamily | NumberFamily | SummaryFamily;
+type AnyFamily = HistogramFamily | NumberFamily | SummaryFamily;
 
-function familyOf({ kind, bounds = [] }: InstrumentSpec, options: FamilyOptions): Family {
+function familyOf({ kind, bounds = [] }: InstrumentSpec, options: FamilyOptions): AnyFamily {
   if (kind === "histogram") return new HistogramFamily({ ...options, bounds });
   return kind === "summary" ? new SummaryFamily(options) : new NumberFamily(kind, options);
 }

@@ -13,7 +13,7 @@ export interface EventSinks {
   readonly meter?: Observer | undefined;
 }
 
-interface Listener {
+interface ObserverEntry {
   readonly name: keyof EventSinks;
   readonly emit: (event: ClientEvent) => unknown;
 }
@@ -27,7 +27,7 @@ export function observerOf(
     readonly dials?: DialTimes | undefined;
   },
 ): Observer {
-  const listeners: Listener[] = [];
+  const listeners: ObserverEntry[] = [];
   if (logger !== undefined) listeners.push({ name: "logger", emit: loggingObserver(logger) });
   if (meter !== undefined) listeners.push({ name: "meter", emit: meter });
   if (observe !== undefined) listeners.push({ name: "observe", emit: observe });
@@ -35,7 +35,7 @@ export function observerOf(
   if (listeners.length === 0) return dials === undefined ? noObserver : (event) => dials.record(event);
   const isWritten = observe !== undefined && !(ONLY_COUNTS in observe);
   const reported = new Set<string>();
-  const onError = (listener: Listener, event: ClientEvent, cause: unknown): void => {
+  const onError = (listener: ObserverEntry, event: ClientEvent, cause: unknown): void => {
     const message = `Ignored an error from "${listener.name}" on an event of type "${event.type}"`;
     if (reported.has(message)) return;
     reported.add(message);
@@ -57,9 +57,9 @@ export function observerOf(
 }
 
 function emitTo(
-  listener: Listener,
+  listener: ObserverEntry,
   event: ClientEvent,
-  onError: (listener: Listener, event: ClientEvent, cause: unknown) => void,
+  onError: (listener: ObserverEntry, event: ClientEvent, cause: unknown) => void,
 ): void {
   try {
     const result = listener.emit(event);

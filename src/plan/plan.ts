@@ -62,7 +62,7 @@ export interface Plan<O, A> {
 export interface StoreTargets {
   /** Lists the TiKV stores that hold data. */
   list(operation: Operation): Promise<readonly PlanStore[]>;
-  send<I, O>(store: PlanStore, request: StoreRequest<I, O>, operation: Operation): Promise<O>;
+  send<I, O>(store: PlanStore, request: PlanStoreRequest<I, O>, operation: Operation): Promise<O>;
 }
 
 export interface PlanStore {
@@ -70,7 +70,7 @@ export interface PlanStore {
   readonly address: string;
 }
 
-export interface StoreRequest<I, O> {
+export interface PlanStoreRequest<I, O> {
   readonly command: Descriptor<I, O>;
   readonly body: I;
   /** @default {longAttemptTimeoutMs} of the client */
@@ -99,7 +99,7 @@ export function createPlan<I, O>(
   const common = copyTree(body);
   // The caller's types guarantee that the two partial bodies form a complete one.
   const mergeBody = (rest: Partial<I>): I => ({ ...common, ...copyTree(rest) }) as I;
-  const plan = (target: Target<O>): Plan<O, O[]> =>
+  const plan = (target: PlanTarget<O>): Plan<O, O[]> =>
     new PlanBuilder(context, { command, target }, planDefaults(collect<O>()));
   return {
     toRegionsOf: (range, bodyOf) =>
@@ -132,7 +132,7 @@ interface PlanShard<O> {
   reshard(operation: Operation): Promise<readonly PlanShard<O>[]>;
 }
 
-type Target<O> = (operation: Operation) => Promise<readonly PlanShard<O>[]>;
+type PlanTarget<O> = (operation: Operation) => Promise<readonly PlanShard<O>[]>;
 
 interface PlanOptions<O, A> {
   readonly isRetried: boolean;
@@ -146,12 +146,12 @@ function planDefaults<O, A>(merge: Merge<A, O>): PlanOptions<O, A> {
 
 class PlanBuilder<O, A> implements Plan<O, A> {
   readonly #context: PlanContext;
-  readonly #request: { readonly command: Descriptor<unknown, O>; readonly target: Target<O> };
+  readonly #request: { readonly command: Descriptor<unknown, O>; readonly target: PlanTarget<O> };
   readonly #options: PlanOptions<O, A>;
 
   constructor(
     context: PlanContext,
-    request: { readonly command: Descriptor<unknown, O>; readonly target: Target<O> },
+    request: { readonly command: Descriptor<unknown, O>; readonly target: PlanTarget<O> },
     options: PlanOptions<O, A>,
   ) {
     this.#context = context;
@@ -223,7 +223,7 @@ function regionsTarget<I, O>(
     readonly bodyOf: (range: KeyRange) => Partial<I>;
     readonly mergeBody: (rest: Partial<I>) => I;
   },
-): Target<O> {
+): PlanTarget<O> {
   const { regions, sender } = session.routing;
   const shardsOf = async (of: KeyRange, operation: Operation): Promise<PlanShard<O>[]> => {
     const parts = await shardRange(of, regions, operation);
@@ -246,7 +246,7 @@ function keysTarget<I, O>(
     readonly bodyOf: (keys: readonly Uint8Array[]) => Partial<I>;
     readonly mergeBody: (rest: Partial<I>) => I;
   },
-): Target<O> {
+): PlanTarget<O> {
   const { regions, sender } = session.routing;
   const shardOf = (region: Region, items: readonly Uint8Array[]): PlanShard<O> => ({
     send: (operation) =>
@@ -261,7 +261,7 @@ function keysTarget<I, O>(
   return (operation) => shardsOf(keys, operation);
 }
 
-function storesTarget<I, O>({ stores }: PlanContext, request: StoreRequest<I, O>): Target<O> {
+function storesTarget<I, O>({ stores }: PlanContext, request: PlanStoreRequest<I, O>): PlanTarget<O> {
   return async (operation) => {
     const list = await stores.list(operation);
     return list.map((store) => ({

@@ -107,13 +107,13 @@ export interface RangeRunContext {
   readonly session: Session;
   readonly defaults: CallOptions;
   /** Identifies the cluster and keyspace, so that a foreign cursor is rejected. */
-  readonly place: string;
+  readonly scopeId: string;
   readonly countRegions: (range: KeyRange, operation: Operation) => Promise<number>;
 }
 
 /** Implements {@linkcode Ranges.run}. */
 export async function runOnRange(
-  { session, defaults, place, countRegions }: RangeRunContext,
+  { session, defaults, scopeId, countRegions }: RangeRunContext,
   { range: input, work }: {
     readonly range: RangeInput;
     readonly work: (task: RangeTask) => Promise<unknown> | unknown;
@@ -133,7 +133,7 @@ export async function runOnRange(
     throw new TypeError('Cannot use "byBuckets" with several regions for each task: expected one of them');
   }
   const whole = toRange(input);
-  const owner = ownerOf(place);
+  const owner = ownerOf(scopeId);
   const range = cursor === undefined ? whole : restOf(whole, owner, cursor);
   const cursorAt = (key: Uint8Array): string =>
     encodeCursor({ range: whole, isReverse: false }, concatBytes(owner, key));
@@ -169,7 +169,7 @@ export async function runOnRange(
       regionsPerTask,
       isByBucket: byBuckets,
       concurrency,
-      lookUpMs: session.settings.timeoutMs,
+      lookupMs: session.settings.timeoutMs,
       work: async (subrange, { deadline }) => {
         const stop = new AbortController();
         const release = deadline.onExpired(WHAT, (reason) => stop.abort(reason));
@@ -202,9 +202,9 @@ export async function runOnRange(
   });
 }
 
-function ownerOf(place: string): Uint8Array {
+function ownerOf(scopeId: string): Uint8Array {
   const owner = new Uint8Array(OWNER_BYTES);
-  new DataView(owner.buffer).setBigUint64(0, crc64(utf8Encode(place)));
+  new DataView(owner.buffer).setBigUint64(0, crc64(utf8Encode(scopeId)));
   return owner;
 }
 

@@ -28,7 +28,7 @@ export interface SubrangeWork {
   readonly isByBucket?: boolean | undefined;
   readonly concurrency: number;
   /** Timeout of each region lookup. */
-  readonly lookUpMs: number;
+  readonly lookupMs: number;
   readonly work: (subrange: Subrange, operation: Operation) => Promise<void>;
   /**
    * Called after each subrange with the key below which all work is done; undefined when the range is
@@ -97,8 +97,8 @@ class SubrangeSource implements ShardSource<Subrange> {
 
   async next(operation: Operation): Promise<readonly Subrange[]> {
     if (this.#isDone) return [];
-    const { range: { end }, regionsPerTask, isByBucket = false, concurrency, lookUpMs } = this.#options;
-    const lookup = operation.fork({ deadline: operation.deadline.within(lookUpMs) });
+    const { range: { end }, regionsPerTask, isByBucket = false, concurrency, lookupMs } = this.#options;
+    const lookup = operation.fork({ deadline: operation.deadline.within(lookupMs) });
     const limit = regionsPerTask * Math.min(concurrency, MAX_AHEAD);
     const found = await this.#regions.locateRange({ start: this.#at, end }, lookup, { limit });
     const subranges: Subrange[] = [];

@@ -125,15 +125,15 @@ function sizeOfRequest<I, O>(
   return { isWrite: true, writtenBytes, replicas, hasZone };
 }
 
-interface Pair {
+interface SizedPair {
   readonly key: Uint8Array;
   readonly value?: Uint8Array | undefined;
 }
 
 /** The fields that carry data in any write request. */
-interface WrittenBody extends Partial<Pair> {
-  readonly mutations?: readonly Pair[];
-  readonly pairs?: readonly Pair[];
+interface WrittenBody extends Partial<SizedPair> {
+  readonly mutations?: readonly SizedPair[];
+  readonly pairs?: readonly SizedPair[];
   readonly keys?: readonly Uint8Array[];
   readonly primaryLock?: Uint8Array;
   readonly secondaries?: readonly Uint8Array[];
@@ -149,8 +149,8 @@ interface ResponseData {
   readonly value?: Uint8Array;
   readonly previousValue?: Uint8Array;
   readonly data?: Uint8Array;
-  readonly pairs?: readonly Pair[];
-  readonly kvs?: readonly Pair[];
+  readonly pairs?: readonly SizedPair[];
+  readonly kvs?: readonly SizedPair[];
 }
 
 function sizeOfResponse(
@@ -173,7 +173,7 @@ function sizeOfResponse(
   };
 }
 
-function sizeOfPairs(pairs: readonly Pair[] | undefined): number {
+function sizeOfPairs(pairs: readonly SizedPair[] | undefined): number {
   return sumOf(pairs, ({ key, value }) => sizeOf(key) + sizeOf(value));
 }
 

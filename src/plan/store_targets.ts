@@ -8,7 +8,7 @@ import { isTiFlash, type PdStore } from "../pd/metadata/region.ts";
 import type { ApiOf } from "../rpc/commands/keyspace_codec.ts";
 import { encodeRegionContext } from "../rpc/commands/context.ts";
 import type { StoreClient } from "../rpc/store/client.ts";
-import type { PlanStore, StoreRequest, StoreTargets } from "./plan.ts";
+import type { PlanStore, PlanStoreRequest, StoreTargets } from "./plan.ts";
 
 export interface StoreTargetsOptions {
   readonly client: Pick<StoreClient, "call">;
@@ -39,7 +39,7 @@ export function createStoreTargets(options: StoreTargetsOptions): StoreTargets {
     },
     async send<I, O>(
       store: PlanStore,
-      { command, body, attemptTimeoutMs = options.attemptTimeoutMs }: StoreRequest<I, O>,
+      { command, body, attemptTimeoutMs = options.attemptTimeoutMs }: PlanStoreRequest<I, O>,
       operation: Operation,
     ): Promise<O> {
       const api = apiOf(command);

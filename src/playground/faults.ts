@@ -88,7 +88,7 @@ export interface FaultPlan {
 /** A cluster's fault rules, evaluated in insertion order. */
 export class Faults {
   readonly #random: Random;
-  readonly #rules: Rule[] = [];
+  readonly #rules: ActiveFault[] = [];
 
   /** Creates an empty rule set. `random` is used by rules with a `probability`. */
   constructor(random: Random) {
@@ -101,7 +101,7 @@ export class Faults {
     if (typeof effect !== "object" || effect === null || typeof effect.type !== "string") {
       throw new TypeError(`Cannot add the fault: its effect is ${String(effect)}, make one with \`fault\``);
     }
-    const rule = new Rule(match, effect, () => {
+    const rule = new ActiveFault(match, effect, () => {
       const index = this.#rules.indexOf(rule);
       if (index >= 0) this.#rules.splice(index, 1);
     });
@@ -135,7 +135,7 @@ export class Faults {
   }
 }
 
-class Rule implements FaultRule {
+class ActiveFault implements FaultRule {
   readonly effect: FaultEffect;
   readonly #match: FaultMatch;
   readonly #key: Uint8Array | undefined;

@@ -10,7 +10,7 @@ import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { type RawScope, writeCommandsOf } from "./scope.ts";
 import { assertNoError, assertNoPairError } from "./server_error.ts";
 
-export interface BatchEntry {
+export interface RawBatchEntry {
   readonly key: Uint8Array;
   /** Strings are encoded as UTF-8 when the request is built. */
   readonly value: KeyInput;
@@ -50,7 +50,7 @@ export async function getValues(
 /** For duplicate keys, only the last entry is sent. */
 export async function putValues(
   scope: RawScope,
-  entries: readonly BatchEntry[],
+  entries: readonly RawBatchEntry[],
   operation: Operation,
 ): Promise<void> {
   const { routing } = scope.session;

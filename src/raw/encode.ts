@@ -7,7 +7,7 @@ import type { Codec, KeyCodec } from "../codec/codec.ts";
 import { type Coding, iterable, type KeyIn, type ValueIn } from "../codec/coding.ts";
 import { checkNames } from "../config/checks.ts";
 import type { PutEntry } from "./api.ts";
-import type { BatchEntry } from "./batch.ts";
+import type { RawBatchEntry } from "./batch.ts";
 import type { PointEntry } from "./point.ts";
 import { checkTtl } from "./options.ts";
 import { assertKeySize } from "../plan/size_limits.ts";
@@ -49,7 +49,7 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     return entry;
   }
 
-  entries(entries: Iterable<PutEntry<K, V>>, defaultTtl: bigint): Encoded<BatchEntry> {
+  entries(entries: Iterable<PutEntry<K, V>>, defaultTtl: bigint): Encoded<RawBatchEntry> {
     return encodeAll(iterable(entries, "entries"), (entry) => this.putEntry(entry, defaultTtl), this.#clock);
   }
 
@@ -57,7 +57,7 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     return this.#scope.session.settings.environment.clock;
   }
 
-  putEntry(entry: PutEntry<K, V>, defaultTtl: bigint): BatchEntry {
+  putEntry(entry: PutEntry<K, V>, defaultTtl: bigint): RawBatchEntry {
     if (isPair(entry)) {
       if (entry.length !== 2) {
         throw new TypeError(`Cannot write an entry of ${entry.length} items: expected [key, value]`);
@@ -69,7 +69,7 @@ export class ViewEncoder<K extends KeyCodec<unknown>, V extends Codec<unknown>> 
     return this.#batchEntry(key, value, checkTtl(ttlSeconds, defaultTtl));
   }
 
-  #batchEntry(key: KeyIn<K>, value: ValueIn<V>, ttl: bigint): BatchEntry {
+  #batchEntry(key: KeyIn<K>, value: ValueIn<V>, ttl: bigint): RawBatchEntry {
     const text = this.#coding.textOf(value);
     if (text === undefined) return this.entry(key, value, ttl);
     const encoded = this.briefKey(key);

@@ -25,7 +25,7 @@ interface Sized {
   readonly value: { readonly length: number };
 }
 
-export interface Load<T, E extends Sized> {
+export interface LoadJob<T, E extends Sized> {
   readonly source: AsyncIterable<T> | Iterable<T>;
   /** Throws if the entry is invalid. */
   readonly encode: (entry: T) => E;
@@ -44,12 +44,12 @@ export function checkLoadOptions(options: LoadOptions | undefined): void {
  * Writes batches sequentially, so the last of duplicate keys wins and the reported progress is always a
  * prefix of the source.
  */
-export async function loadEntries<T, E extends Sized>(load: Load<T, E>): Promise<LoadProgress> {
+export async function loadEntries<T, E extends Sized>(load: LoadJob<T, E>): Promise<LoadProgress> {
   return await new Loader(load).run();
 }
 
 class Loader<T, E extends Sized> {
-  readonly #load: Load<T, E>;
+  readonly #load: LoadJob<T, E>;
   readonly #source: AsyncIterator<T> | Iterator<T>;
   readonly #failed: Promise<never>;
   #fail: (error: unknown) => void = () => {};
@@ -61,7 +61,7 @@ class Loader<T, E extends Sized> {
   #written: LoadProgress = { entries: 0, bytes: 0 };
   #writing: Promise<void> | undefined;
 
-  constructor(load: Load<T, E>) {
+  constructor(load: LoadJob<T, E>) {
     this.#load = load;
     this.#source = iteratorOf(load.source);
     this.#failed = new Promise((_, reject) => this.#fail = reject);

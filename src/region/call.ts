@@ -44,7 +44,7 @@ import { type ErrorContext, TikvError, UndeterminedError } from "../errors.ts";
 import { RpcError } from "../rpc/grpc_status.ts";
 import { onLostProposal, settleByResponse } from "./failure/undetermined.ts";
 import { applyEffect, epochsOf } from "./failure/effects.ts";
-import { type Region, whyUnusable } from "./cache/region.ts";
+import { type Region, unusableReason } from "./cache/region.ts";
 import { regionErrorOf } from "./failure/reply_error.ts";
 import {
   classify,
@@ -53,7 +53,7 @@ import {
   type RegionErrorFacts,
   type RegionErrorName,
 } from "./failure/region_error.ts";
-import { ReplicaSelector, type Target } from "./replica/selector.ts";
+import { ReplicaSelector, type ReplicaTarget } from "./replica/selector.ts";
 import { type RegionRequest, sendAttempt, type SenderOptions } from "./request.ts";
 import { STALE, type Stale } from "./stale.ts";
 import { actionOfFailure, isCancelledByPeer } from "./failure/send_error.ts";
@@ -119,7 +119,7 @@ export class RegionCall<I, O> {
     return await this.#retryLoop(undefined, undefined);
   }
 
-  async #retryLoop(last: Target | undefined, decision: RetryDecision | undefined): Promise<O | Stale> {
+  async #retryLoop(last: ReplicaTarget | undefined, decision: RetryDecision | undefined): Promise<O | Stale> {
     const { region, operation } = this.#args;
     for (;;) {
       // A concurrent request may have invalidated the region.
@@ -148,8 +148,8 @@ export class RegionCall<I, O> {
   // immediate retries: peers with circular leader hints, or a rapidly moving leader, would otherwise cause a
   // busy loop until the deadline.
   async #backOffBefore(
-    target: Target,
-    last: Target | undefined,
+    target: ReplicaTarget,
+    last: ReplicaTarget | undefined,
     decision: RetryDecision | undefined,
   ): Promise<void> {
     const { replica } = target;
@@ -166,7 +166,7 @@ export class RegionCall<I, O> {
     }
   }
 
-  async #try(target: Target): Promise<AttemptOutcome<O>> {
+  async #try(target: ReplicaTarget): Promise<AttemptOutcome<O>> {
     const { region, request, operation } = this.#args;
     this.#attempts++;
     // Throws synchronously if nothing was sent, so that only send errors are caught below.
@@ -195,7 +195,7 @@ export class RegionCall<I, O> {
   }
 
   // Returns the response with decoded keys, or undefined after a send error or region error.
-  #accept(target: Target, outcome: AttemptOutcome<O>): { readonly value: O } | undefined {
+  #accept(target: ReplicaTarget, outcome: AttemptOutcome<O>): { readonly value: O } | undefined {
     const { region, request, operation } = this.#args;
     if ("error" in outcome || regionErrorOf(outcome.reply, request.command) !== undefined) return undefined;
     if (target.proxy !== undefined) region.proxyIndex = target.proxy.index;
@@ -228,7 +228,7 @@ export class RegionCall<I, O> {
     return { value: this.#options.api.decodeReply(request.command, outcome.reply) };
   }
 
-  async #onFailure(target: Target, outcome: AttemptOutcome<O>): Promise<RetryDecision> {
+  async #onFailure(target: ReplicaTarget, outcome: AttemptOutcome<O>): Promise<RetryDecision> {
     const durationMs = this.#sinceSent();
     target.replica.attemptedMs += durationMs;
     this.#args.operation.noteFailure({
@@ -248,7 +248,7 @@ export class RegionCall<I, O> {
     return await this.#onRegionError(target, error);
   }
 
-  async #onSendError(target: Target, error: unknown): Promise<RetryDecision> {
+  async #onSendError(target: ReplicaTarget, error: unknown): Promise<RetryDecision> {
     const { request, operation } = this.#args;
     const { command } = request;
     const { deadline } = operation;
@@ -300,7 +300,7 @@ export class RegionCall<I, O> {
   }
 
   /** Handles a cluster ID mismatch: relocates if PD has a new address for the store, and throws otherwise. */
-  async #onClusterMismatch(target: Target, cause: unknown): Promise<RetryDecision> {
+  async #onClusterMismatch(target: ReplicaTarget, cause: unknown): Promise<RetryDecision> {
     const { regions, stores, client } = this.#options;
     const { region, operation } = this.#args;
     const { store } = (target.proxy ?? target.replica).peer;
@@ -312,7 +312,7 @@ export class RegionCall<I, O> {
     return { reason: "storeNotMatch", next: "relocate", cause, hasWaited: false, hasRegions: false };
   }
 
-  async #probe({ replica, proxy }: Target): Promise<void> {
+  async #probe({ replica, proxy }: ReplicaTarget): Promise<void> {
     const { stores, settings } = this.#options;
     const { store } = (proxy ?? replica).peer;
     // With forwarding, an unreachable leader remains the target, so its peers must not become stale.
@@ -320,7 +320,7 @@ export class RegionCall<I, O> {
     await stores.onSendFailure(store, this.#args.operation.deadline, { keepsEpoch });
   }
 
-  async #onRegionError(target: Target, error: RegionError): Promise<RetryDecision> {
+  async #onRegionError(target: ReplicaTarget, error: RegionError): Promise<RetryDecision> {
     const { region, operation } = this.#args;
     const name = classify(error, this.#factsOf(target, error));
     const row = REGION_ERRORS[name];
@@ -367,7 +367,7 @@ export class RegionCall<I, O> {
     return { reason: name, next, cause, hasWaited, hasRegions };
   }
 
-  #factsOf(target: Target, error: RegionError): RegionErrorFacts {
+  #factsOf(target: ReplicaTarget, error: RegionError): RegionErrorFacts {
     const { region, request } = this.#args;
     return {
       isWrite: request.command.isWrite,
@@ -393,7 +393,7 @@ export class RegionCall<I, O> {
     const { region } = this.#args;
     const { regions, stores, settings } = this.#options;
     const cause = decision?.cause ??
-      new TikvError("region-unavailable", whyUnusable(region), {
+      new TikvError("region-unavailable", unusableReason(region), {
         context: { regionId: region.id },
       });
     if (decision?.next !== "relocate") {
@@ -418,7 +418,7 @@ export class RegionCall<I, O> {
     return this.#selector.leader.isNotLeader ? "no-leader" : "other";
   }
 
-  async #backOff(name: BackoffName, cause: unknown, target?: Target): Promise<void> {
+  async #backOff(name: BackoffName, cause: unknown, target?: ReplicaTarget): Promise<void> {
     const { region, operation } = this.#args;
     await operation.backoffs.wait(name, cause, {
       regionId: region.id,
@@ -426,7 +426,7 @@ export class RegionCall<I, O> {
     });
   }
 
-  #emitRegionError({ replica, proxy }: Target, reason: string): void {
+  #emitRegionError({ replica, proxy }: ReplicaTarget, reason: string): void {
     const { store } = (proxy ?? replica).peer;
     this.#options.settings.observe({
       type: "region-error",
@@ -438,7 +438,7 @@ export class RegionCall<I, O> {
   }
 
   // Emits the event for an immediate retry. A backoff emits its own.
-  #emitRetry(reason: string, target: Target): void {
+  #emitRetry(reason: string, target: ReplicaTarget): void {
     const { region, operation } = this.#args;
     this.#options.settings.observe({
       type: "retry",
@@ -451,7 +451,7 @@ export class RegionCall<I, O> {
     });
   }
 
-  #errorOf(name: RegionErrorName, target: Target, error: RegionError): TikvError {
+  #errorOf(name: RegionErrorName, target: ReplicaTarget, error: RegionError): TikvError {
     const { request, region } = this.#args;
     const { kind } = REGION_ERRORS[name];
     // Both the message and the fields may contain user keys.
@@ -464,7 +464,7 @@ export class RegionCall<I, O> {
       : new TikvError(kind, message, options);
   }
 
-  #context({ replica }: Target): ErrorContext {
+  #context({ replica }: ReplicaTarget): ErrorContext {
     const { region, request } = this.#args;
     const { storeId, store } = replica.peer;
     return { method: request.command.name, regionId: region.id, storeId, address: store.address };

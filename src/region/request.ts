@@ -5,7 +5,7 @@ import type { Environment } from "../async/time/clock.ts";
 import { Deadline } from "../async/time/deadline.ts";
 import type { Operation } from "../async/operation/operation.ts";
 import type { ActiveSpan, SpanAttributes, Tracing } from "../async/operation/tracing.ts";
-import type { Encoding } from "../bytes/chunks.ts";
+import type { EncodedMessage } from "../bytes/chunks.ts";
 import { concatBytes } from "../bytes/concat.ts";
 import type { Observer } from "../observe/events.ts";
 import type { RequestTraceFields, RequestTracer } from "../observe/request_trace.ts";
@@ -72,7 +72,7 @@ export interface RegionRequest<I, O> {
   readonly body: I;
   readonly options: RequestOptions;
   /** The serialized body, cached by the first attempt. */
-  encoded: Encoding | undefined;
+  encoded: EncodedMessage | undefined;
   /** Whether it was sent before, regardless of the outcome. */
   isRetry: boolean;
   /** Clock time of the last attempt. */
@@ -198,7 +198,7 @@ export function attempt<I, O>(
   return raceDeadline(response, { deadline: ends, what: `call ${command.name} at ${address}`, late });
 }
 
-function encodeBody<I, O>({ command, body }: RegionRequest<I, O>): Encoding {
+function encodeBody<I, O>({ command, body }: RegionRequest<I, O>): EncodedMessage {
   return command.quirks.encodeInChunks?.(body) ?? command.encode(body);
 }
 

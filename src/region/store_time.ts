@@ -13,7 +13,7 @@ export function storeTimeOf(
 ): FinishedSpan | undefined {
   const waitMs = ns === undefined ? Number(ms?.waitWallTimeMs ?? 0n) : msOf(ns.waitWallTimeNs);
   const readMs = ns === undefined ? Number(ms?.processWallTimeMs ?? 0n) : msOf(ns.processWallTimeNs);
-  const parts: readonly Phase[] = [
+  const parts: readonly StorePhase[] = [
     {
       name: "tikv.Wait",
       ms: waitMs,
@@ -39,17 +39,17 @@ export function storeTimeOf(
   return spanOf({ name: "tikv.RPC", ms: wholeMs, parts }, respondedAt - wholeMs);
 }
 
-interface Phase {
+interface StorePhase {
   readonly name: string;
   /** Defaults to the duration of its children. */
   readonly ms?: number | undefined;
-  readonly parts?: readonly Phase[] | undefined;
+  readonly parts?: readonly StorePhase[] | undefined;
   /** Runs concurrently with the next phase. */
   readonly overlaps?: boolean | undefined;
 }
 
 /** The time from proposing a write until it is applied (`WriteDetail` in kvproto). */
-function writeTimeOf(write: WriteDetail): Phase {
+function writeTimeOf(write: WriteDetail): StorePhase {
   return {
     name: "tikv.AsyncWrite",
     parts: [
@@ -82,12 +82,12 @@ function writeTimeOf(write: WriteDetail): Phase {
   };
 }
 
-function msOfPhase({ ms, parts = [] }: Phase): number {
+function msOfPhase({ ms, parts = [] }: StorePhase): number {
   return ms ?? durationOf(parts);
 }
 
 /** Returns the total duration of consecutive phases, counting overlaps once. */
-function durationOf(parts: readonly Phase[]): number {
+function durationOf(parts: readonly StorePhase[]): number {
   let endMs = 0;
   let longestMs = 0;
   for (const part of parts) {
@@ -99,7 +99,7 @@ function durationOf(parts: readonly Phase[]): number {
 }
 
 /** Omits phases with zero duration. */
-function spanOf(whole: Phase, startedAt: number): FinishedSpan {
+function spanOf(whole: StorePhase, startedAt: number): FinishedSpan {
   const parts: FinishedSpan[] = [];
   let at = startedAt;
   let latest = startedAt;

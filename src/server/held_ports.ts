@@ -38,12 +38,12 @@ const GROUP_SIZE = 100;
 const GROUP_COUNT = 110;
 
 /** A block of ports that this process reserves by listening on the first. */
-interface Group {
+interface PortBlock {
   readonly owner: Server;
   readonly free: number[];
 }
 
-const groups: Map<number, Group> = new Map();
+const groups: Map<number, PortBlock> = new Map();
 let nextGroup: number | undefined;
 let lastTake: Promise<unknown> = Promise.resolve();
 
@@ -68,7 +68,7 @@ function release(port: number): void {
   group.owner.close();
 }
 
-async function claimGroup(): Promise<Group | undefined> {
+async function claimGroup(): Promise<PortBlock | undefined> {
   // Start at random, so that processes do not keep reusing each other's just-released ports.
   nextGroup ??= Math.floor(systemRandom.next() * GROUP_COUNT);
   for (let attempt = 0; attempt < GROUP_COUNT; attempt++) {

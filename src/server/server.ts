@@ -15,10 +15,10 @@ import { codeOf } from "../rpc/http2/connection_lost.ts";
 import { http1Acceptor, servePlainStream } from "./http1_server.ts";
 import { serveStream } from "./server_call.ts";
 import type { ServePlan } from "./server_call.ts";
-import type { TlsMaterial } from "../rpc/http2/tls.ts";
+import type { TransportTlsMaterial } from "../rpc/http2/tls.ts";
 import { readTlsMaterial } from "../rpc/http2/tls.ts";
 
-export interface ListenTlsOptions extends Pick<TlsMaterial, "ca" | "cert" | "key"> {
+export interface ListenTlsOptions extends Pick<TransportTlsMaterial, "ca" | "cert" | "key"> {
   /** Rejects clients without a certificate issued by `ca`. */
   readonly requireClientCertificate?: boolean | undefined;
 }

@@ -97,7 +97,7 @@ export async function listenWeb(handler: WebHandler, options: WebListenOptions):
   };
 }
 
-interface ExchangePlan {
+interface WebExchangeOptions {
   readonly handler: WebHandler;
   readonly maxBodyBytes: number;
   readonly reject: WebListenOptions["reject"];
@@ -106,7 +106,7 @@ interface ExchangePlan {
 }
 
 /** Resolves when the response is sent or the client disconnects. */
-async function exchange(request: AnyRequest, response: AnyResponse, plan: ExchangePlan): Promise<void> {
+async function exchange(request: AnyRequest, response: AnyResponse, plan: WebExchangeOptions): Promise<void> {
   const gone = new AbortController();
   const closed = new Promise<void>((resolve) => {
     response.on("close", () => {
@@ -229,7 +229,7 @@ function webRequest(
   });
 }
 
-interface Connection {
+interface WebConnection {
   readonly socket: Socket;
   holds: number;
   timer?: Timer | undefined;
@@ -242,7 +242,7 @@ interface Connection {
 class IdleSockets {
   readonly #clock: Clock;
   /** By peer address, because a request's socket is a TLS or HTTP/2 wrapper of the accepted one. */
-  readonly #connections = new Map<string, Connection>();
+  readonly #connections = new Map<string, WebConnection>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -251,7 +251,7 @@ class IdleSockets {
   /** Starts the timeout of an accepted socket. */
   add(socket: Socket): void {
     const peer = peerOf(socket);
-    const connection: Connection = { socket, holds: 0 };
+    const connection: WebConnection = { socket, holds: 0 };
     this.#connections.set(peer, connection);
     this.#arm(connection);
     socket.once("close", () => {
@@ -271,7 +271,7 @@ class IdleSockets {
     };
   }
 
-  #arm(connection: Connection): void {
+  #arm(connection: WebConnection): void {
     connection.timer = this.#clock.timer(IDLE_MS, () => connection.socket.destroy(), { background: true });
   }
 }

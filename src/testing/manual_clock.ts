@@ -2,7 +2,7 @@
 
 import { type Clock, nextTurn, type Timer } from "../async/time/clock.ts";
 
-interface Pending {
+interface PendingTimer {
   readonly at: number;
   readonly order: number;
   readonly callback: () => void;
@@ -13,7 +13,7 @@ export class ManualClock implements Clock {
   #now: number;
   #wallOffset: number;
   #order = 0;
-  #pending: Pending[] = [];
+  #pending: PendingTimer[] = [];
   readonly #pauses = new Set<Promise<unknown>>();
 
   /**
@@ -40,12 +40,12 @@ export class ManualClock implements Clock {
   }
 
   timer(ms: number, callback: () => void): Timer {
-    const entry: Pending = { at: this.#now + Math.max(0, ms), order: this.#order++, callback };
-    this.#pending.splice(this.#placeOf(entry), 0, entry);
+    const entry: PendingTimer = { at: this.#now + Math.max(0, ms), order: this.#order++, callback };
+    this.#pending.splice(this.#indexOf(entry), 0, entry);
     return {
       cancel: (): void => {
-        const place = this.#placeOf(entry);
-        if (this.#pending[place] === entry) this.#pending.splice(place, 1);
+        const index = this.#indexOf(entry);
+        if (this.#pending[index] === entry) this.#pending.splice(index, 1);
       },
     };
   }
@@ -117,7 +117,7 @@ export class ManualClock implements Clock {
   }
 
   /** Binary search for a timer's index or insertion point. */
-  #placeOf({ at, order }: Pending): number {
+  #indexOf({ at, order }: PendingTimer): number {
     let [low, high] = [0, this.#pending.length];
     while (low < high) {
       const middle = (low + high) >>> 1;

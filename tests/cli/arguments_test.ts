@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { type Arguments, parseArguments, UsageError } from "../../cli/args/arguments.ts";
-import { type Encoding, parseBytes, showBytes } from "../../cli/formats/encoding.ts";
+import { parseBytes, showBytes, type TextEncoding } from "../../cli/formats/encoding.ts";
 import { parseCommandLine } from "../../cli/args/parse.ts";
 
 const TYPES = { expect: "text", yes: "flag", map: "list" } as const;
@@ -64,7 +64,7 @@ test("showBytes() and parseBytes() round-trip arbitrary keys in every encoding",
   const bytes = fc.uint8Array({ maxLength: 12 });
   const text = fc.string({ unit: fc.constantFrom("\\", "x", "0", "a", "é", "\0", "\n", "👩‍🔧") });
   const key = fc.oneof(bytes, text.map((one) => new TextEncoder().encode(one)));
-  for (const encoding of ["typed", "escaped", "hex"] as const satisfies readonly Encoding[]) {
+  for (const encoding of ["typed", "escaped", "hex"] as const satisfies readonly TextEncoding[]) {
     fc.assert(
       fc.property(key, (one) => assert.deepEqual(parseBytes(showBytes(one, encoding), encoding), one)),
       { seed: 3, numRuns: 500 },

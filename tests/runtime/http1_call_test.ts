@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { Pd } from "../../src/pd/mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import type { RpcError } from "../../src/rpc/grpc_status.ts";
-import type { TlsOptions } from "../../src/rpc/http2/tls.ts";
+import type { TransportTlsOptions } from "../../src/rpc/http2/tls.ts";
 import { startBrokenTlsServer } from "../helpers/network_faults.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 import { usesEdgeTransport } from "../helpers/transports.ts";
@@ -42,7 +42,7 @@ async function withPeer(
 
 async function failureAt(
   address: string,
-  options: { tls?: TlsOptions; maxMessageBytes?: number } = {},
+  options: { tls?: TransportTlsOptions; maxMessageBytes?: number } = {},
 ): Promise<RpcError> {
   let failure: RpcError | undefined;
   await withTransport(options, async (transport) => {

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createHttp2Transport } from "../../src/rpc/http2/transport.ts";
 import type { RpcError } from "../../src/rpc/grpc_status.ts";
-import type { TlsMaterial, TlsOptions } from "../../src/rpc/http2/tls.ts";
+import type { TransportTlsMaterial, TransportTlsOptions } from "../../src/rpc/http2/tls.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 import { startPeer } from "../helpers/h2_peer.ts";
 import { until } from "../helpers/until.ts";
@@ -17,14 +17,14 @@ const client = authority.issue({ commonName: "client" });
 const ca = authority.cert;
 const ONE = Uint8Array.of(1);
 
-async function echoOver(address: string, tls: TlsOptions | undefined): Promise<void> {
+async function echoOver(address: string, tls: TransportTlsOptions | undefined): Promise<void> {
   await withTransport({ tls }, async (transport) => {
     const reply = await transport.unary(store(address), "/test/Echo", ONE, within());
     assert.deepEqual(reply.message, ONE);
   });
 }
 
-async function failureOver(address: string, tls: TlsOptions | undefined): Promise<RpcError> {
+async function failureOver(address: string, tls: TransportTlsOptions | undefined): Promise<RpcError> {
   let error: RpcError | undefined;
   await withTransport({ tls }, async (transport) => {
     error = await failureOf(transport.unary(store(address), "/test/Echo", ONE, within()));
@@ -135,8 +135,8 @@ test("a peer that closes during the handshake is a lost connection, not a TLS fa
 
 test("[CFG-020] reload() is called for each connection, and a new CA takes effect", async () => {
   const calls: string[] = [];
-  let material: TlsMaterial = { ca: otherAuthority.cert };
-  const reload = async (): Promise<TlsMaterial> => {
+  let material: TransportTlsMaterial = { ca: otherAuthority.cert };
+  const reload = async (): Promise<TransportTlsMaterial> => {
     calls.push("reload");
     return await Promise.resolve(material);
   };
@@ -174,7 +174,7 @@ test("a call fails with kind tls and a cause if reload() throws or returns a cer
 });
 
 test("invalid TLS options throw a TypeError synchronously", () => {
-  const bad: TlsOptions[] = [
+  const bad: TransportTlsOptions[] = [
     { cert: client.cert },
     { key: client.key },
     { ca: "/etc/ssl/ca.pem" },

@@ -12,12 +12,12 @@ import { connect } from "../../mod.ts";
 import { Pd } from "../../src/pd/mod.ts";
 import { Playground } from "../../src/playground/mod.ts";
 import { createHttp2Transport } from "../../src/rpc/http2/transport.ts";
-import type { TlsOptions } from "../../src/rpc/http2/tls.ts";
+import type { TransportTlsOptions } from "../../src/rpc/http2/tls.ts";
 import { createAuthority } from "../helpers/certificates.ts";
 import { bytes, contextFor, leaderAddress, openStream, text, unary } from "../helpers/gen_client.ts";
 
 /** Sends a unary put, a batched get and PD requests over TCP. */
-async function roundTrip(cluster: Playground, tls?: TlsOptions): Promise<void> {
+async function roundTrip(cluster: Playground, tls?: TransportTlsOptions): Promise<void> {
   const transport = createHttp2Transport(tls === undefined ? {} : { tls });
   try {
     const region = cluster.regionOf("k");

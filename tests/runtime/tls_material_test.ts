@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import { connect } from "../../mod.ts";
-import type { TlsOptions } from "../../src/rpc/http2/tls.ts";
+import type { TransportTlsOptions } from "../../src/rpc/http2/tls.ts";
 import { createAuthority, type Identity } from "../helpers/certificates.ts";
 import { echoService, failureOf, store, within, withListener, withTransport } from "../helpers/wire.ts";
 
@@ -121,7 +121,7 @@ for (const [what, tls, seen] of DAMAGED) {
 
 const indented = (text: string): string => text.replaceAll("\n", "\n    ");
 
-const FINE: readonly (readonly [what: string, tls: TlsOptions])[] = [
+const FINE: readonly (readonly [what: string, tls: TransportTlsOptions])[] = [
   ["with a byte order mark", {
     ca: `\ufeff${ca}`,
     cert: utf8(`\ufeff${own.cert}`),
@@ -157,7 +157,7 @@ for (const [what, tls] of FINE) {
   });
 }
 
-async function handshakeErrorOf(listening: Identity, tls: TlsOptions): Promise<string> {
+async function handshakeErrorOf(listening: Identity, tls: TransportTlsOptions): Promise<string> {
   let message = "";
   const options = { tls: { ...listening, ca, requireClientCertificate: true } };
   await withListener(echoService(), options, ({ address }) =>
@@ -186,7 +186,7 @@ test("[CFG-020] a failed handshake reports which certificate has expired", async
 
 test("[CFG-020] an invalid reload() result fails with an error that names the field", async () => {
   const failureWith = async (reload: () => unknown): Promise<string> =>
-    await withTransportFailure({ reload: reload as NonNullable<TlsOptions["reload"]> });
+    await withTransportFailure({ reload: reload as NonNullable<TransportTlsOptions["reload"]> });
   assert.match(await failureWith(() => undefined), /what "tls\.reload" returned: expected an object/);
   assert.match(await failureWith(() => ({ certificate: "x" })), /unknown option "certificate"/);
   assert.match(
@@ -195,7 +195,7 @@ test("[CFG-020] an invalid reload() result fails with an error that names the fi
   );
 });
 
-async function withTransportFailure(tls: TlsOptions): Promise<string> {
+async function withTransportFailure(tls: TransportTlsOptions): Promise<string> {
   let message = "";
   await withTransport({ tls }, async (transport) => {
     const failure = await failureOf(

@@ -40,7 +40,7 @@ export async function load(
   if (!isDry) pdAddressesOf(line);
   const limits = await limitsOf(line);
   const source = await sourceOf(line.operands[0] ?? "");
-  const job = new Load(line, { source, limits, plan: await mappingOf(line, limits.entryBytes) });
+  const job = new LoadRun(line, { source, limits, plan: await mappingOf(line, limits.entryBytes) });
   try {
     await job.validate();
     if (isDry) return await job.preview(print);
@@ -67,7 +67,7 @@ interface LoadInput {
   readonly plan: RowMapping;
 }
 
-class Load {
+class LoadRun {
   readonly #line: CommandLine;
   readonly #source: InputSource;
   readonly #stream: Rewindable | undefined;

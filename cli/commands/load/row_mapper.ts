@@ -3,7 +3,7 @@
 
 import { concatBytes } from "../../../src/bytes/concat.ts";
 import { UsageError } from "../../args/arguments.ts";
-import { type Encoding, hexDigit, type NamedEncoding, parseBytes } from "../../formats/encoding.ts";
+import { hexDigit, type NamedEncoding, parseBytes, type TextEncoding } from "../../formats/encoding.ts";
 import { InputError, type TextPosition } from "../../formats/input.ts";
 import type { FileRow } from "../../formats/rows.ts";
 
@@ -91,7 +91,7 @@ export class RowMapper {
     return parseBytes(row.text(column, use), row.encodingOf(column) ?? this.#chosen(row, use) ?? fallback);
   }
 
-  #chosen({ isObject }: FileRow, use: "key" | "value"): Encoding | undefined {
+  #chosen({ isObject }: FileRow, use: "key" | "value"): TextEncoding | undefined {
     const { keys, values, origin } = this.#plan;
     if (origin === "dump" || origin === "export") return isObject ? "escaped" : "typed";
     // A dump uses the same encoding for keys and values.

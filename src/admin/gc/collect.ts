@@ -165,7 +165,7 @@ export async function collectGarbage(
             range,
             regionsPerTask: 1,
             concurrency,
-            lookUpMs: session.settings.timeoutMs,
+            lookupMs: session.settings.timeoutMs,
             work: async (share, child) => {
               const resolved = await forceResolveRange(space, { range: share.range, maxTs }, child);
               // Add after the await: other tasks update the count concurrently.

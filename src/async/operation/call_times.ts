@@ -2,7 +2,7 @@
 // The latency breakdown of a call. Collected only for observed or failing calls.
 
 /** The count and total duration of an operation's backoffs for one reason. */
-interface RetryCause {
+interface BackoffTotal {
   readonly reason: string;
   readonly count: number;
   readonly waitedMs: number;
@@ -55,7 +55,7 @@ type RequestTotals = { -readonly [F in keyof StoreTimes]: StoreTimes[F] } & { lo
 export class CallTimes {
   readonly #parent: CallTimes | undefined;
   readonly #steps: { [S in CallStep]?: number } = {};
-  readonly #waits = new Map<string, RetryCause>();
+  readonly #waits = new Map<string, BackoffTotal>();
   readonly #requests = new Map<string, RequestTotals>();
 
   /** @param parent the timings of the enclosing call, which also receive everything added here */
@@ -90,7 +90,7 @@ export class CallTimes {
   }
 
   /** Adds an operation's backoffs. */
-  addWaits(causes: readonly RetryCause[]): void {
+  addWaits(causes: readonly BackoffTotal[]): void {
     for (const { reason, count, waitedMs } of causes) {
       const before = this.#waits.get(reason);
       this.#waits.set(reason, {
@@ -103,7 +103,7 @@ export class CallTimes {
   }
 
   /** Backoffs, longest first. */
-  get waits(): RetryCause[] {
+  get waits(): BackoffTotal[] {
     return [...this.#waits.values()]
       .sort((a, b) => b.waitedMs - a.waitedMs)
       .map((wait) => ({ ...wait, waitedMs: roundMs(wait.waitedMs) }));

@@ -11,7 +11,7 @@ export interface AbortListener extends QueueEntry {
   onAbort(): void;
 }
 
-class Listeners {
+class AbortListeners {
   readonly #signal: AbortSignal;
   readonly #queue = new WaitQueue<AbortListener>();
 
@@ -46,14 +46,14 @@ class Listeners {
   }
 }
 
-const LISTENERS = new WeakMap<AbortSignal, Listeners>();
+const LISTENERS = new WeakMap<AbortSignal, AbortListeners>();
 
 /** Registers a listener. Does nothing if the signal is already aborted. */
 export function listenToAbort(signal: AbortSignal, listener: AbortListener): void {
   if (signal.aborted) return;
   let listeners = LISTENERS.get(signal);
   if (listeners === undefined) {
-    listeners = new Listeners(signal);
+    listeners = new AbortListeners(signal);
     LISTENERS.set(signal, listeners);
   }
   listeners.add(listener);

@@ -21,7 +21,7 @@ export type CircuitOutcome = "served" | "overloaded" | "canceled";
  * - `open`: all calls are rejected until the cool-down ends.
  * - `half-open`: up to `probes` calls pass. One overload reopens the breaker; `probes` successes close it.
  */
-type State =
+type BreakerState =
   | { readonly name: "closed"; readonly until: number; served: number; overloaded: number }
   | { readonly name: "open"; readonly until: number }
   | { readonly name: "half-open"; inFlight: number; served: number };
@@ -31,7 +31,7 @@ export class CircuitBreaker {
   readonly #clock: Clock;
   readonly #settings: CircuitBreakerSettings;
   readonly #onOpen: () => void;
-  #state: State;
+  #state: BreakerState;
 
   constructor(clock: Clock, settings: CircuitBreakerSettings, onOpen: () => void) {
     this.#clock = clock;
@@ -59,7 +59,7 @@ export class CircuitBreaker {
     return (outcome) => this.#end(state, outcome);
   }
 
-  #end(state: State, outcome: CircuitOutcome): void {
+  #end(state: BreakerState, outcome: CircuitOutcome): void {
     // Ignore calls that were admitted in an earlier state.
     if (state !== this.#state || state.name === "open") return;
     if (state.name === "half-open") state.inFlight--;
@@ -85,7 +85,7 @@ export class CircuitBreaker {
     this.#onOpen();
   }
 
-  #closed(): State {
+  #closed(): BreakerState {
     return { name: "closed", until: this.#clock.now() + this.#settings.windowMs, served: 0, overloaded: 0 };
   }
 }

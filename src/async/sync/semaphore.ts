@@ -9,7 +9,7 @@ export interface Permit {
   [Symbol.dispose](): void;
 }
 
-interface Waiter {
+interface PermitWaiter {
   isDone: boolean;
   resolve(permit: Permit): void;
   reject(reason: unknown): void;
@@ -19,7 +19,7 @@ interface Waiter {
 /** A counting semaphore with FIFO waiters. */
 export class Semaphore {
   #free: number;
-  readonly #waiting = new WaitQueue<Waiter>();
+  readonly #waiting = new WaitQueue<PermitWaiter>();
   #closedBy: { readonly reason: unknown } | undefined;
 
   constructor(permits: number) {
@@ -52,7 +52,7 @@ export class Semaphore {
       if (deadline.isAborted) return reject(deadline.signal?.reason);
       const permit = this.tryAcquire();
       if (permit !== undefined) return resolve(permit);
-      const waiter: Waiter = { isDone: false, resolve, reject, stop: () => {} };
+      const waiter: PermitWaiter = { isDone: false, resolve, reject, stop: () => {} };
       this.#waiting.add(waiter);
       waiter.stop = deadline.onExpired(what, (reason) => {
         waiter.isDone = true;

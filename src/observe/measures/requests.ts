@@ -167,12 +167,12 @@ function trafficMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
   });
   return ({ isSameZone, reader, isStaleRead, sentBytes = 0, answerBytes = 0 }) => {
     if (isSameZone === undefined || reader === undefined) return;
-    const place = isSameZone ? "local" : "cross-zone";
-    reads(sentBytes + answerBytes, reader, place);
+    const locality = isSameZone ? "local" : "cross-zone";
+    reads(sentBytes + answerBytes, reader, locality);
     if (isStaleRead !== true) return;
-    staleReads(1, place);
-    staleBytes(sentBytes, place, "out");
-    staleBytes(answerBytes, place, "in");
+    staleReads(1, locality);
+    staleBytes(sentBytes, locality, "out");
+    staleBytes(answerBytes, locality, "in");
   };
 }
 

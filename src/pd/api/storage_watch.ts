@@ -69,7 +69,7 @@ async function next(stream: WatchStream, operation: Operation): Promise<WatchRes
   try {
     return await stream.next();
   } catch (error) {
-    operation.deadline.throwIfExpired(WHAT);
+    operation.deadline.throwIfExpired(ACTION);
     if (!canResume(error)) throw error;
     // Back off only if the stream broke before its first response and the leader is unchanged.
     if (stream.leaderChanged || stream.hasResponded) return undefined;
@@ -112,12 +112,12 @@ class WatchStream {
     this.#address = link.members.current.leader.address;
     this.#deadline = new Deadline(deadline.clock, Infinity, this.#controller.signal);
     this.#stops = [
-      deadline.onExpired(WHAT, (reason) => this.#controller.abort(reason)),
+      deadline.onExpired(ACTION, (reason) => this.#controller.abort(reason)),
       // A former leader may be partitioned, and would then stay silent.
       link.members.onLeader(({ address }) => {
         this.leaderChanged = true;
         this.#controller.abort(
-          new TikvError("connection", `Cannot ${WHAT}: the PD leader is now ${address}`),
+          new TikvError("connection", `Cannot ${ACTION}: the PD leader is now ${address}`),
         );
       }),
     ];
@@ -126,7 +126,7 @@ class WatchStream {
 
   /** Waits for the next response, without a timeout. */
   async next(): Promise<WatchResponse> {
-    const reply = this.#deadline.race(this.#replies.next(), WHAT);
+    const reply = this.#deadline.race(this.#replies.next(), ACTION);
     const stopTracking = this.#trackRevision();
     try {
       const { done, value } = await reply;
@@ -193,14 +193,14 @@ class WatchStream {
       const { compactRevision: oldest } = reply;
       const detail =
         `history before revision ${oldest} was compacted, but the watch needs everything after ${this.after}`;
-      throw new PdCompactedError(`Cannot ${WHAT} at ${this.#address}: ${detail}`, oldest);
+      throw new PdCompactedError(`Cannot ${ACTION} at ${this.#address}: ${detail}`, oldest);
     }
     // The member's etcd watch failed; the request itself is valid.
     throw this.#lost(`PD returned ${error.message}`);
   }
 
   #lost(detail: string): TikvError {
-    return new TikvError("connection", `Cannot ${WHAT} at ${this.#address}: ${detail}`);
+    return new TikvError("connection", `Cannot ${ACTION} at ${this.#address}: ${detail}`);
   }
 }
 
@@ -224,6 +224,6 @@ function* revisionsOf({ events }: WatchResponse, withPrevious: boolean): Generat
   if (revision !== undefined) yield { revision, changes };
 }
 
-const WHAT = "watch the storage of PD";
+const ACTION = "watch the storage of PD";
 /** PD keeps revisions for an hour (`defaultAutoCompactionRetention` in `server/config/config.go` at a186e0cc). */
 const QUIET_MS = 600_000;

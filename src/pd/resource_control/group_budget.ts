@@ -24,7 +24,7 @@ export interface BudgetReport {
   readonly used: Consumption;
 }
 
-interface Waiter {
+interface BudgetWaiter {
   readonly units: number;
   readonly admit: () => void;
   readonly cancel: (error: unknown) => void;
@@ -50,7 +50,7 @@ export class GroupBudget {
   #lowThreshold: number;
   /** The end of the current trickle; 0 if there is none. */
   #trickleUntil = 0;
-  readonly #waiters: Waiter[] = [];
+  readonly #waiters: BudgetWaiter[] = [];
   #timer: Timer | undefined;
   readonly #used = noConsumption();
   #reported = noConsumption();
@@ -229,7 +229,7 @@ export class GroupBudget {
         reject(reason);
       };
       const stop = deadline.onExpired(what, cancel);
-      const waiter: Waiter = {
+      const waiter: BudgetWaiter = {
         units,
         admit: () => {
           stop();

@@ -18,8 +18,8 @@ import { errorOfConnect } from "../connection/channel.ts";
 import { errorOfHeader, type PdHeaderError, withPdKind } from "../errors.ts";
 import type { PdHeader, PdLink } from "../connection/link.ts";
 import type { TsoRoute } from "./source.ts";
-import { Reader } from "../../bytes/reader.ts";
-import { Writer } from "../../bytes/writer.ts";
+import { ProtoReader } from "../../bytes/reader.ts";
+import { ProtoWriter } from "../../bytes/writer.ts";
 
 /** Stream callbacks. None is called after `onClose` or `cancel()`. */
 export interface TsoHandlers {
@@ -209,7 +209,7 @@ export interface TsoReply {
 }
 
 export function encodeTsoRequest(header: PdHeader, count: number): Uint8Array {
-  const writer = new Writer(64);
+  const writer = new ProtoWriter(64);
   writer.tag(1, LENGTH);
   const mark = writer.fork();
   if (header.clusterId !== 0n) writer.tag(1, VARINT).varint64(header.clusterId);
@@ -220,7 +220,7 @@ export function encodeTsoRequest(header: PdHeader, count: number): Uint8Array {
 }
 
 export function encodeServiceTsoRequest(request: ServiceTsoRequest): Uint8Array {
-  const writer = new Writer(96);
+  const writer = new ProtoWriter(96);
   writer.tag(1, LENGTH);
   const mark = writer.fork();
   writer.tag(1, VARINT).varint64(request.clusterId);
@@ -237,7 +237,7 @@ export function encodeServiceTsoRequest(request: ServiceTsoRequest): Uint8Array 
  * `protocol` error.
  */
 export function decodeTsoResponse(bytes: Uint8Array): TsoReply {
-  const reader = new Reader(bytes);
+  const reader = new ProtoReader(bytes);
   const reply = {
     clusterId: 0n,
     groupId: 0,
@@ -278,7 +278,7 @@ export function decodeTsoResponse(bytes: Uint8Array): TsoReply {
   return reply;
 }
 
-function readHeaderError(reader: Reader): PdHeaderError {
+function readHeaderError(reader: ProtoReader): PdHeaderError {
   const outer = reader.enter();
   let type = 0;
   let message = "";

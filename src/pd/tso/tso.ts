@@ -42,7 +42,7 @@ import type { TsoRoute, TsoSource } from "./source.ts";
 import { openTsoStream, type TsoReply, type TsoStream } from "./stream.ts";
 import { noObserver, type Observer } from "../../observe/events.ts";
 
-interface Waiter extends QueueEntry {
+interface TsoWaiter extends QueueEntry {
   readonly resolve: (timestamp: Timestamp) => void;
   readonly reject: (error: unknown) => void;
   readonly operation: Operation | undefined;
@@ -56,7 +56,7 @@ interface Waiter extends QueueEntry {
 }
 
 interface Batch {
-  readonly waiters: readonly Waiter[];
+  readonly waiters: readonly TsoWaiter[];
   readonly timer: Timer;
   readonly sentAt: number;
 }
@@ -74,7 +74,7 @@ export class Tso {
   readonly #stopListening: () => void;
   readonly #times: TsoLatency;
   readonly #deadlines: SharedDeadlines;
-  readonly #waiting = new WaitQueue<Waiter>();
+  readonly #waiting = new WaitQueue<TsoWaiter>();
   /** In-flight batches, in response order. */
   #batches: Batch[] = [];
   #stream: OpenStream | undefined;
@@ -95,7 +95,7 @@ export class Tso {
     this.#link = link;
     this.#source = source;
     this.#times = new TsoLatency(link.observe, link.environment.clock);
-    this.#deadlines = new SharedDeadlines(link.environment.clock, WHAT);
+    this.#deadlines = new SharedDeadlines(link.environment.clock, ACTION);
     this.#stopListening = link.members.onLeader((leader) => this.#onLeaderChange(leader.address));
     link.options.idleness?.onIdle(() => this.#suspend());
   }
@@ -125,8 +125,8 @@ export class Tso {
   #wait(deadline: Deadline, operation: Operation | undefined): Promise<Timestamp> {
     return new Promise((resolve, reject) => {
       if (this.#isClosed) throw closedError();
-      deadline.throwIfExpired(WHAT);
-      const waiter: Waiter = {
+      deadline.throwIfExpired(ACTION);
+      const waiter: TsoWaiter = {
         resolve,
         reject,
         operation,
@@ -139,7 +139,7 @@ export class Tso {
       waiter.stop = this.#deadlines.onExpired(deadline, (reason) => {
         settle(waiter);
         if (!waiter.isSent) this.#waiting.noteDone();
-        reject(deadline.isAborted ? reason : deadline.timeoutError(WHAT, waiter.lastError));
+        reject(deadline.isAborted ? reason : deadline.timeoutError(ACTION, waiter.lastError));
       });
       this.#waiting.add(waiter);
       this.#schedule();
@@ -343,7 +343,7 @@ export class Tso {
         const hasChanged = await this.#source.refresh(deadline.within(REFRESH_MS), failed);
         skipsBackoff = hasChanged || attempt === 1;
       } catch (error) {
-        deadline.throwIfExpired(WHAT);
+        deadline.throwIfExpired(ACTION);
         for (const waiter of this.#waiting) waiter.lastError ??= error;
       }
       const state = { attempts: attempt - 1, lastMs: 0, random: environment.random };
@@ -352,9 +352,9 @@ export class Tso {
       if (failed !== undefined || waitMs > 0) {
         observe({ type: "retry", operation: "pd.timestamp", reason: "tso", attempt, waitMs });
       }
-      if (waitMs > 0) await deadline.sleep(waitMs, WHAT);
+      if (waitMs > 0) await deadline.sleep(waitMs, ACTION);
     };
-    scope.run(Deadline.never(environment.clock), WHAT, refresh).catch(() => {
+    scope.run(Deadline.never(environment.clock), ACTION, refresh).catch(() => {
       // Fails only on close, which rejects the waiters.
     }).then(() => {
       this.#isRecovering = false;
@@ -393,7 +393,7 @@ export class Tso {
 }
 
 /** Marks a waiter as done. Returns false if it already was, for example after a timeout. */
-function settle(waiter: Waiter): boolean {
+function settle(waiter: TsoWaiter): boolean {
   if (waiter.isDone) return false;
   waiter.isDone = true;
   waiter.stop();
@@ -460,7 +460,7 @@ const SLOW_MS = 30;
 /** Rate-limits the event, since a distant PD is always slow. */
 const SLOW_EVENT_INTERVAL_MS = 60_000;
 
-const WHAT = "get a timestamp";
+const ACTION = "get a timestamp";
 /** As in PD's Go client (`clients/tso/dispatcher.go` at a186e0cc). */
 const MAX_BATCH = 10_000;
 /** 18 bits. */

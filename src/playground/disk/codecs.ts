@@ -2,42 +2,42 @@
 // The primitive encodings of the data directory (docs/contributing/playground-format.md).
 
 import { formatBigJson, parseBigJson } from "../../bytes/big_json.ts";
-import type { Reader } from "../../bytes/reader.ts";
-import type { Writer } from "../../bytes/writer.ts";
+import type { ProtoReader } from "../../bytes/reader.ts";
+import type { ProtoWriter } from "../../bytes/writer.ts";
 
-export interface Codec<T> {
-  readonly write: (writer: Writer, value: T) => void;
-  readonly read: (reader: Reader) => T;
+export interface RecordCodec<T> {
+  readonly write: (writer: ProtoWriter, value: T) => void;
+  readonly read: (reader: ProtoReader) => T;
 }
 
-export const U64: Codec<bigint> = {
+export const U64: RecordCodec<bigint> = {
   write: (writer, value) => writer.varint64(value),
   read: (reader) => reader.varint64(),
 };
 
-export const UINT: Codec<number> = {
+export const UINT: RecordCodec<number> = {
   write: (writer, value) => writer.varint(value),
   read: (reader) => reader.varintNumber(),
 };
 
-export const BOOL: Codec<boolean> = {
+export const BOOL: RecordCodec<boolean> = {
   write: (writer, value) => writer.bool(value),
   read: (reader) => reader.bool(),
 };
 
-export const BYTES: Codec<Uint8Array> = {
+export const BYTES: RecordCodec<Uint8Array> = {
   write: (writer, value) => writer.bytes(value),
   read: (reader) => reader.ownBytes(),
 };
 
 /** Like `BYTES`, but returns a view, which loads faster but retains its file chunk. */
-export const VALUE: Codec<Uint8Array> = { ...BYTES, read: (reader) => reader.bytes() };
+export const VALUE: RecordCodec<Uint8Array> = { ...BYTES, read: (reader) => reader.bytes() };
 
 /** The key of a table that has one row. */
-export const NOTHING: Codec<null> = { write: () => {}, read: () => null };
+export const NOTHING: RecordCodec<null> = { write: () => {}, read: () => null };
 
 /** JSON text. Strings use it too, because it can represent lone surrogates. */
-export function json<T>(): Codec<T> {
+export function json<T>(): RecordCodec<T> {
   return {
     write: (writer, value) => writer.string(formatBigJson(value)),
     read: (reader) => parseBigJson(reader.string()) as T,
@@ -45,7 +45,7 @@ export function json<T>(): Codec<T> {
 }
 
 /** A member of a union of strings, as its index among the names. */
-export function choice<T extends string>(indexes: Readonly<Record<T, number>>): Codec<T> {
+export function choice<T extends string>(indexes: Readonly<Record<T, number>>): RecordCodec<T> {
   const names = new Map(Object.entries<number>(indexes).map(([name, index]) => [index, name as T]));
   return {
     write: (writer, value) => writer.varint(indexes[value]),
@@ -58,7 +58,7 @@ export function choice<T extends string>(indexes: Readonly<Record<T, number>>): 
   };
 }
 
-export function optional<T>(codec: Codec<T>): Codec<T | undefined> {
+export function optional<T>(codec: RecordCodec<T>): RecordCodec<T | undefined> {
   return {
     write: (writer, value) => {
       writer.bool(value !== undefined);
@@ -68,7 +68,7 @@ export function optional<T>(codec: Codec<T>): Codec<T | undefined> {
   };
 }
 
-export function list<T>(codec: Codec<T>): Codec<readonly T[]> {
+export function list<T>(codec: RecordCodec<T>): RecordCodec<readonly T[]> {
   return {
     write: (writer, values) => {
       writer.varint(values.length);
@@ -83,7 +83,7 @@ export function list<T>(codec: Codec<T>): Codec<readonly T[]> {
 }
 
 /** Every field of an object, in the order given. The names are not stored. */
-export function struct<T>(fields: { readonly [Name in keyof T]-?: Codec<T[Name]> }): Codec<T> {
+export function struct<T>(fields: { readonly [Name in keyof T]-?: RecordCodec<T[Name]> }): RecordCodec<T> {
   const names = Object.keys(fields) as (keyof T)[];
   return {
     write: (writer, value) => {
@@ -99,9 +99,9 @@ export function struct<T>(fields: { readonly [Name in keyof T]-?: Codec<T[Name]>
 
 /** Stores a value as another type. */
 export function converted<T, Stored>(
-  codec: Codec<Stored>,
+  codec: RecordCodec<Stored>,
   { encode, decode }: { readonly encode: (value: T) => Stored; readonly decode: (stored: Stored) => T },
-): Codec<T> {
+): RecordCodec<T> {
   return {
     write: (writer, value) => codec.write(writer, encode(value)),
     read: (reader) => decode(codec.read(reader)),

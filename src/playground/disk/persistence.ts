@@ -3,20 +3,20 @@
 // before any server sends its next message. A client therefore never observes state that a crash could lose.
 
 import { systemRandom } from "../../async/time/clock.ts";
-import { Reader } from "../../bytes/reader.ts";
-import { Writer } from "../../bytes/writer.ts";
+import { ProtoReader } from "../../bytes/reader.ts";
+import { ProtoWriter } from "../../bytes/writer.ts";
 import { checkApiVersion } from "../../config/checks.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerCall, ServerStatus, Service } from "../../rpc/server.ts";
 import { DataDirectory } from "../../server/data_directory.ts";
 import { planOf, type PlaygroundOptions, type PlaygroundPlan } from "../options.ts";
 import type { Cluster } from "../state/cluster.ts";
-import { choice, type Codec, struct, U64, UINT } from "./codecs.ts";
+import { choice, type RecordCodec, struct, U64, UINT } from "./codecs.ts";
 import type { StoredStore } from "./rows.ts";
 import { StoredCluster } from "./stored_cluster.ts";
-import type { Log, Table } from "./table.ts";
+import type { DiskLog, DiskTable } from "./table.ts";
 
-type Phase =
+type PersistencePhase =
   | { readonly kind: "starting" | "open" | "closed" }
   /** Memory is ahead of the log, so no further request may be served. */
   | { readonly kind: "failed"; readonly error: Error };
@@ -28,11 +28,11 @@ export class Persistence {
   readonly #directory: DataDirectory;
   /** The records after the identity. */
   readonly #records: Iterable<Uint8Array>;
-  readonly #pending = new Writer(PENDING_CHUNK_BYTES);
-  #tables: readonly Table[] = [];
+  readonly #pending = new ProtoWriter(PENDING_CHUNK_BYTES);
+  #tables: readonly DiskTable[] = [];
   #dataPolls: readonly (() => void)[] = [];
   #allPolls: readonly (() => void)[] = [];
-  #phase: Phase = { kind: "starting" };
+  #phase: PersistencePhase = { kind: "starting" };
 
   private constructor(directory: DataDirectory, options: PlaygroundOptions) {
     this.#directory = directory;
@@ -44,7 +44,7 @@ export class Persistence {
     const records = this.#records = directory.wal.read();
     const { value: first } = records.next();
     if (first === undefined) throw new Error("the log has no records");
-    this.plan = resumedPlan(options, IDENTITY.read(new Reader(first)));
+    this.plan = resumedPlan(options, IDENTITY.read(new ProtoReader(first)));
   }
 
   /** Locks the directory and reads its identity. */
@@ -70,8 +70,8 @@ export class Persistence {
     } catch (error) {
       throw directoryError("open", this.plan.dataDir, error);
     }
-    const log: Log = (write) => this.#attempt(() => write(this.#pending));
-    const follow = (tables: readonly Table[]): (() => void)[] =>
+    const log: DiskLog = (write) => this.#attempt(() => write(this.#pending));
+    const follow = (tables: readonly DiskTable[]): (() => void)[] =>
       tables.flatMap((one) => one.follow(log) ?? []);
     this.#dataPolls = follow(stored.dataTables);
     this.#allPolls = [...this.#dataPolls, ...follow(stored.pdTables)];
@@ -123,7 +123,7 @@ export class Persistence {
   #replay(): void {
     const byId = new Map(this.#tables.map((one) => [one.id, one]));
     for (const record of this.#records) {
-      const reader = new Reader(record);
+      const reader = new ProtoReader(record);
       while (reader.pos < reader.end) {
         const tag = reader.varint32();
         const found = byId.get(tag >> 1);
@@ -178,7 +178,7 @@ export class Persistence {
   }
 
   *#snapshot(): Generator<Uint8Array, void> {
-    const writer = new Writer(2 * SNAPSHOT_RECORD_BYTES);
+    const writer = new ProtoWriter(2 * SNAPSHOT_RECORD_BYTES);
     IDENTITY.write(writer, this.plan);
     yield writer.finish();
     for (const one of this.#tables) {
@@ -212,7 +212,7 @@ function directoryError(action: "open" | "write to", dataDir: string | undefined
 /** The options that are fixed when a data directory is created. They are the first record of its log. */
 export type Identity = Pick<PlaygroundPlan, "clusterId" | "apiVersion" | "stores" | "replicas">;
 
-const IDENTITY: Codec<Identity> = struct<Identity>({
+const IDENTITY: RecordCodec<Identity> = struct<Identity>({
   clusterId: U64,
   apiVersion: choice({ v1: 0, v1ttl: 1, v2: 2 }),
   stores: UINT,

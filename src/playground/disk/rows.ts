@@ -15,11 +15,11 @@ import {
   BOOL,
   BYTES,
   choice,
-  type Codec,
   converted,
   json,
   list,
   optional,
+  type RecordCodec,
   struct,
   U64,
   UINT,
@@ -45,7 +45,7 @@ export interface BarrierKey {
   readonly id: string;
 }
 
-export const COUNTERS: Codec<Counters> = struct<Counters>({
+export const COUNTERS: RecordCodec<Counters> = struct<Counters>({
   physicalMs: U64,
   lastId: U64,
   mode: optional(choice({ raw: 0, txn: 1 })),
@@ -54,7 +54,7 @@ export const COUNTERS: Codec<Counters> = struct<Counters>({
   oldestMetaRevision: U64,
 });
 
-const LAST_CHANGE: Codec<LastChange> = converted(
+const LAST_CHANGE: RecordCodec<LastChange> = converted(
   optional(struct<{ ts: bigint; versions: bigint }>({ ts: U64, versions: U64 })),
   {
     encode: (change: LastChange) => change.kind === "exists" ? change : undefined,
@@ -62,7 +62,7 @@ const LAST_CHANGE: Codec<LastChange> = converted(
   },
 );
 
-const LOCK: Codec<Lock> = struct<Lock>({
+const LOCK: RecordCodec<Lock> = struct<Lock>({
   kind: choice({ put: 0, delete: 1, lock: 2, pessimistic: 3 }),
   primary: BYTES,
   startTs: U64,
@@ -82,7 +82,7 @@ const LOCK: Codec<Lock> = struct<Lock>({
 });
 const LOCKS = list(LOCK);
 
-export const LOCK_RECORD: Codec<LockRecord> = {
+export const LOCK_RECORD: RecordCodec<LockRecord> = {
   write: (writer, record) => {
     writer.bool(isShared(record));
     if (!isShared(record)) return LOCK.write(writer, record);
@@ -94,9 +94,9 @@ export const LOCK_RECORD: Codec<LockRecord> = {
       : LOCK.read(reader),
 };
 
-export const VERSION_KEY: Codec<VersionKey> = struct<VersionKey>({ key: BYTES, ts: U64 });
+export const VERSION_KEY: RecordCodec<VersionKey> = struct<VersionKey>({ key: BYTES, ts: U64 });
 
-export const WRITE: Codec<Write> = struct<Write>({
+export const WRITE: RecordCodec<Write> = struct<Write>({
   kind: choice({ put: 0, delete: 1, lock: 2, rollback: 3 }),
   startTs: U64,
   shortValue: optional(VALUE),
@@ -106,18 +106,25 @@ export const WRITE: Codec<Write> = struct<Write>({
   txnSource: U64,
 });
 
-export const RAW_VALUE: Codec<StoredRaw> = struct<StoredRaw>({ value: VALUE, expiresAt: optional(U64) });
+export const RAW_VALUE: RecordCodec<StoredRaw> = struct<StoredRaw>({
+  value: VALUE,
+  expiresAt: optional(U64),
+});
 
-export const RAW_CHANGE: Codec<RawChange> = struct<RawChange>({
+export const RAW_CHANGE: RecordCodec<RawChange> = struct<RawChange>({
   key: BYTES,
   value: optional(VALUE),
   expiresAt: U64,
   ts: U64,
 });
 
-const PEER: Codec<Peer> = struct<Peer>({ id: U64, storeId: U64, role: choice({ voter: 0, learner: 1 }) });
+const PEER: RecordCodec<Peer> = struct<Peer>({
+  id: U64,
+  storeId: U64,
+  role: choice({ voter: 0, learner: 1 }),
+});
 
-export const REGION: Codec<Region> = struct<Region>({
+export const REGION: RecordCodec<Region> = struct<Region>({
   id: U64,
   start: BYTES,
   end: BYTES,
@@ -129,18 +136,18 @@ export const REGION: Codec<Region> = struct<Region>({
   term: U64,
 });
 
-export const BUCKETS: Codec<Buckets> = struct<Buckets>({ version: U64, keys: list(BYTES) });
+export const BUCKETS: RecordCodec<Buckets> = struct<Buckets>({ version: U64, keys: list(BYTES) });
 
-export const KEYSPACE: Codec<Keyspace> = struct<Keyspace>({
+export const KEYSPACE: RecordCodec<Keyspace> = struct<Keyspace>({
   id: UINT,
   name: json(),
-  state: UINT as Codec<KeyspaceState>,
+  state: UINT as RecordCodec<KeyspaceState>,
   createdAt: U64,
   stateChangedAt: U64,
   config: json(),
 });
 
-export const META_ENTRY: Codec<MetaEntry> = struct<MetaEntry>({
+export const META_ENTRY: RecordCodec<MetaEntry> = struct<MetaEntry>({
   key: BYTES,
   value: BYTES,
   createRevision: U64,
@@ -148,14 +155,14 @@ export const META_ENTRY: Codec<MetaEntry> = struct<MetaEntry>({
   version: U64,
 });
 
-export const META_EVENT: Codec<MetaEvent> = struct<MetaEvent>({
+export const META_EVENT: RecordCodec<MetaEvent> = struct<MetaEvent>({
   key: BYTES,
   revision: U64,
   entry: optional(META_ENTRY),
   previous: optional(META_ENTRY),
 });
 
-export const STORE: Codec<StoredStore> = struct<StoredStore>({
+export const STORE: RecordCodec<StoredStore> = struct<StoredStore>({
   nodeState: choice({ serving: 0, removing: 1, removed: 2 }),
   labels: converted(json<[string, string][]>(), {
     encode: (labels: ReadonlyMap<string, string>) => [...labels],
@@ -163,8 +170,14 @@ export const STORE: Codec<StoredStore> = struct<StoredStore>({
   }),
 });
 
-export const SAFE_POINTS: Codec<Omit<GcState, "barriers">> = struct({ txnSafePoint: U64, gcSafePoint: U64 });
+export const SAFE_POINTS: RecordCodec<Omit<GcState, "barriers">> = struct({
+  txnSafePoint: U64,
+  gcSafePoint: U64,
+});
 
-export const BARRIER_KEY: Codec<BarrierKey> = struct<BarrierKey>({ keyspaceId: optional(UINT), id: json() });
+export const BARRIER_KEY: RecordCodec<BarrierKey> = struct<BarrierKey>({
+  keyspaceId: optional(UINT),
+  id: json(),
+});
 
-export const BARRIER: Codec<Omit<GcBarrier, "id">> = struct({ ts: U64, expiresAt: optional(U64) });
+export const BARRIER: RecordCodec<Omit<GcBarrier, "id">> = struct({ ts: U64, expiresAt: optional(U64) });

@@ -14,13 +14,13 @@ import type { WatchedMap } from "../watched_map.ts";
 import { BYTES, json, NOTHING, U64, UINT, VALUE } from "./codecs.ts";
 import type { BarrierKey, Counters, StoredStore } from "./rows.ts";
 import * as rows from "./rows.ts";
-import { type Rows, type Table, table } from "./table.ts";
+import { type DiskTable, type Rows, table } from "./table.ts";
 
 export class StoredCluster {
   /** The tables that any request can change. */
-  readonly dataTables: readonly Table[];
+  readonly dataTables: readonly DiskTable[];
   /** The polled tables that only PD requests and the methods of `Playground` change. */
-  readonly pdTables: readonly Table[];
+  readonly pdTables: readonly DiskTable[];
   /** The stores that the log lists. The playground starts them. */
   readonly stores: Map<bigint, StoredStore> = new Map();
   readonly #cluster: Cluster;

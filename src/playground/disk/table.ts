@@ -3,10 +3,10 @@
 
 import { equalBytes } from "../../bytes/compare.ts";
 import { hex } from "../../bytes/hex.ts";
-import type { Reader } from "../../bytes/reader.ts";
-import { Writer } from "../../bytes/writer.ts";
+import type { ProtoReader } from "../../bytes/reader.ts";
+import { ProtoWriter } from "../../bytes/writer.ts";
 import type { ChangeListener } from "../watched_map.ts";
-import type { Codec } from "./codecs.ts";
+import type { RecordCodec } from "./codecs.ts";
 
 /** The rows of a table in memory. */
 export interface Rows<K, V> {
@@ -18,26 +18,26 @@ export interface Rows<K, V> {
 }
 
 /** Adds an operation to the next record. */
-export type Log = (write: (writer: Writer) => void) => void;
+export type DiskLog = (write: (writer: ProtoWriter) => void) => void;
 
 /** Connects rows in memory to the log. */
-export interface Table {
+export interface DiskTable {
   readonly id: number;
   /** Reads and applies one operation, whose tag has been read. */
-  replay(reader: Reader, kind: "put" | "delete"): void;
+  replay(reader: ProtoReader, kind: "put" | "delete"): void;
   /** Writes a put for every row, and yields after each. */
-  snapshot(writer: Writer): Iterable<void>;
+  snapshot(writer: ProtoWriter): Iterable<void>;
   /** Starts logging changes. For a polled table, returns the function that finds and logs them. */
-  follow(log: Log): (() => void) | undefined;
+  follow(log: DiskLog): (() => void) | undefined;
 }
 
 /** Defines a table. Its ID is part of the format. */
 export function table<K, V>(
   id: number,
-  [keys, values]: readonly [Codec<K>, Codec<V>],
+  [keys, values]: readonly [RecordCodec<K>, RecordCodec<V>],
   rows: Rows<K, V>,
-): Table {
-  const write = (writer: Writer, key: K, value: V | undefined): void => {
+): DiskTable {
+  const write = (writer: ProtoWriter, key: K, value: V | undefined): void => {
     keys.write(writer.varint(id << 1 | (value === undefined ? 0 : 1)), key);
     if (value !== undefined) values.write(writer, value);
   };
@@ -60,10 +60,10 @@ export function table<K, V>(
 /** Returns a function that reports the rows whose encoding has changed since its last call. */
 function poller<K, V>(
   rows: Rows<K, V>,
-  [keys, values]: readonly [Codec<K>, Codec<V>],
+  [keys, values]: readonly [RecordCodec<K>, RecordCodec<V>],
   listener: ChangeListener<K, V>,
 ): () => void {
-  const writer = new Writer();
+  const writer = new ProtoWriter();
   const encode = (): Map<string, { readonly key: K; readonly value: V; readonly bytes: Uint8Array }> =>
     new Map(Array.from(rows.entries(), ([key, value]) => {
       keys.write(writer, key);

@@ -96,7 +96,7 @@ export class Conn {
   /** Whether a region may be subscribed under several request IDs (`stream-multiplexing`). */
   readonly isMultiplexed: boolean;
   #downstreams = new Map<string, Downstream>();
-  #version: Version | undefined;
+  #version: CdcVersion | undefined;
 
   constructor(stream: ReplyStream<ChangeDataEvent>, isMultiplexed: boolean) {
     this.#stream = stream;
@@ -162,18 +162,18 @@ export class Conn {
 /** `CDC_MSG_MAX_BATCH_SIZE` of TiKV. */
 const MAX_EVENTS = 64;
 
-interface Version {
+interface CdcVersion {
   readonly numbers: readonly number[];
   readonly isPreRelease: boolean;
 }
 
-function parseVersion(text: string): Version {
+function parseVersion(text: string): CdcVersion {
   const match = /^(\d+)\.(\d+)\.(\d+)(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.-]+)?$/.exec(text);
   if (match === null) return { numbers: [0, 0, 0], isPreRelease: false };
   return { numbers: match.slice(1, 4).map(Number), isPreRelease: match[4] !== undefined };
 }
 
-function isAtLeast(version: Version | undefined, wanted: readonly number[]): boolean {
+function isAtLeast(version: CdcVersion | undefined, wanted: readonly number[]): boolean {
   if (version === undefined) return false;
   for (const [index, number] of version.numbers.entries()) {
     const other = wanted[index] ?? 0;

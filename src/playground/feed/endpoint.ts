@@ -21,7 +21,7 @@ import { CONNECTION_LOST } from "../service/deliver.ts";
 import type { ReplyStream, RequestSink, ServiceTable } from "../service/table.ts";
 import { SortedMap } from "../sorted_map.ts";
 import type { Cluster } from "../state/cluster.ts";
-import type { AppliedWrite } from "../state/observers.ts";
+import type { AppliedCommand } from "../state/observers.ts";
 import type { RawChange } from "../state/raw_log.ts";
 import { checkRegion, peerMessage, regionMessage } from "../state/region_check.ts";
 import { clampToRegion, peerOn, type Region, type RegionChange } from "../state/regions.ts";
@@ -198,7 +198,7 @@ class CdcEndpoint {
     const { cluster } = this.#host;
     let isWatching = true;
     const observer = {
-      onWrite: (write: AppliedWrite) => this.#onWrite(write),
+      onWrite: (write: AppliedCommand) => this.#onWrite(write),
       onRawWrite: (region: Region, changes: readonly RawChange[]) => this.#onRawWrite(region, changes),
     };
     const onRegion = (change: RegionChange): void => this.#onRegion(change);
@@ -218,7 +218,7 @@ class CdcEndpoint {
     };
   }
 
-  #onWrite({ region, changes: applied, isOnePc }: AppliedWrite): void {
+  #onWrite({ region, changes: applied, isOnePc }: AppliedCommand): void {
     const changes = applied.filter((change) => !isUnseenRawKey(change));
     if (!isOnePc) this.#trackers.get(region.id)?.apply(changes);
     const found = this.#downstreamsOf(region.id).filter(({ downstream }) => !downstream.options.isRaw);
@@ -335,7 +335,7 @@ class CdcEndpoint {
 }
 
 /** CDC ignores CF deletes, and parses an `r` key's write record as raw if it ends in valid raw flags. */
-function isUnseenRawKey(change: AppliedWrite["changes"][number]): boolean {
+function isUnseenRawKey(change: AppliedCommand["changes"][number]): boolean {
   if (change.key[0] !== RAW_MODE) return false;
   if (change.column === "lock") return change.lock === undefined;
   return change.column === "write" && (change.write?.shortValue?.at(-1) ?? Infinity) <= RAW_FLAGS;

@@ -33,7 +33,7 @@ export interface Leadership {
 
 interface StoreMemory {
   readonly maxTs: MaxTimestamp;
-  readonly statuses: TxnStatusCache;
+  readonly statuses: StoreTxnStatusCache;
   /** The leader term of each region for which `maxTs` was last synced. */
   readonly synced: Map<bigint, Leadership>;
 }
@@ -93,7 +93,7 @@ export class MvccEngine {
     maxTs.raise(this.#nextTs());
   }
 
-  statuses(storeId: bigint): TxnStatusCache {
+  statuses(storeId: bigint): StoreTxnStatusCache {
     return this.#storeOf(storeId).statuses;
   }
 
@@ -124,7 +124,7 @@ export class MvccEngine {
     if (state === undefined) {
       state = {
         maxTs: new MaxTimestamp(this.#checkMaxTs),
-        statuses: new TxnStatusCache(this.#clock),
+        statuses: new StoreTxnStatusCache(this.#clock),
         synced: new Map(),
       };
       this.#stores.set(storeId, state);
@@ -140,7 +140,7 @@ const KEEP_MS = 30_000;
  * The transactions that a store has recently seen commit. A late duplicate prewrite of one is treated as a
  * retry, so that it does not skip the constraint check.
  */
-export class TxnStatusCache {
+export class StoreTxnStatusCache {
   readonly #clock: Clock;
   readonly #committed = new Map<bigint, { readonly commitTs: bigint; readonly at: number }>();
 

@@ -28,7 +28,7 @@ export interface LockManagerOptions {
 export class LockManager {
   readonly #clock: Clock;
   readonly #detector: () => string | undefined;
-  readonly #stores = new Map<bigint, KeyMap<WaitQueue>>();
+  readonly #stores = new Map<bigint, KeyMap<LockWaitQueue>>();
   readonly #graph = new DetectTable(WAIT_FOR_LOCK_TIMEOUT_MS);
   #detectorName: string | undefined;
 
@@ -43,7 +43,7 @@ export class LockManager {
    */
   wait(request: WaitRequest, lock: LockInfoInit): Promise<LockResult> {
     return new Promise((resolve, reject) => {
-      const waiter: Waiter = {
+      const waiter: LockWaiter = {
         request,
         keyHash: farmFingerprint64(rawKey(request.target.key)),
         resolve,
@@ -68,7 +68,7 @@ export class LockManager {
   onReleased(storeId: bigint, released: readonly ReleasedLock[]): void {
     const queues = this.#stores.get(storeId);
     if (queues === undefined || queues.size === 0) return;
-    const resumed: Waiter[] = [];
+    const resumed: LockWaiter[] = [];
     for (const { key, startTs, commitTs } of released) {
       const queue = queues.get(key);
       if (queue === undefined) continue;
@@ -124,7 +124,7 @@ export class LockManager {
     this.#graph.clear();
   }
 
-  #queueOf({ storeId, target }: WaitRequest): WaitQueue {
+  #queueOf({ storeId, target }: WaitRequest): LockWaitQueue {
     let queues = this.#stores.get(storeId);
     if (queues === undefined) {
       queues = new KeyMap();
@@ -132,20 +132,20 @@ export class LockManager {
     }
     let queue = queues.get(target.key);
     if (queue === undefined) {
-      queue = new WaitQueue();
+      queue = new LockWaitQueue();
       queues.set(target.key, queue);
     }
     return queue;
   }
 
-  #dropIfEmpty(storeId: bigint, key: Uint8Array, queue: WaitQueue): void {
+  #dropIfEmpty(storeId: bigint, key: Uint8Array, queue: LockWaitQueue): void {
     if (!queue.isEmpty) return;
     queue.delayed?.cancel();
     this.#stores.get(storeId)?.delete(key);
   }
 
   /** Removes a waiter from its queue and from the wait-for graph, then settles it. */
-  #finish(waiter: Waiter, settle: () => void): void {
+  #finish(waiter: LockWaiter, settle: () => void): void {
     const { storeId, target } = waiter.request;
     waiter.timer?.cancel();
     const queue = this.#stores.get(storeId)?.get(target.key);
@@ -154,7 +154,7 @@ export class LockManager {
     settle();
   }
 
-  #wakeWithConflict(waiter: Waiter, queue: WaitQueue): void {
+  #wakeWithConflict(waiter: LockWaiter, queue: LockWaitQueue): void {
     const { params, target } = waiter.request;
     const error = writeConflict(params, target.key, {
       startTs: queue.conflictStartTs,
@@ -163,7 +163,7 @@ export class LockManager {
     this.#finish(waiter, () => waiter.reject(error));
   }
 
-  #resume(waiter: Waiter): void {
+  #resume(waiter: LockWaiter): void {
     try {
       const outcome = waiter.request.resume();
       if (outcome.kind === "locked") return this.#finish(waiter, () => waiter.resolve(outcome.result));
@@ -179,7 +179,7 @@ export class LockManager {
    * A woken legacy waiter may never retry, so the others are woken after `wake-up-delay-duration`. Each
    * further wake-up on the key restarts the delay.
    */
-  #scheduleDelayedWakeUp(queue: WaitQueue, storeId: bigint, key: Uint8Array): void {
+  #scheduleDelayedWakeUp(queue: LockWaitQueue, storeId: bigint, key: Uint8Array): void {
     queue.delayed?.cancel();
     queue.delayed = this.#clock.timer(WAKE_UP_DELAY_MS, () => {
       queue.delayed = undefined;
@@ -192,7 +192,7 @@ export class LockManager {
     }, { background: true });
   }
 
-  #onBlockerChanged(waiter: Waiter, lock: LockInfoInit): void {
+  #onBlockerChanged(waiter: LockWaiter, lock: LockInfoInit): void {
     const before = waiter.lock;
     waiter.updatedAt = this.#clock.now();
     const areBothShared = isSharedInfo(before) && isSharedInfo(lock);
@@ -204,7 +204,7 @@ export class LockManager {
     this.#detect(waiter);
   }
 
-  #detect(waiter: Waiter): void {
+  #detect(waiter: LockWaiter): void {
     const name = this.#detector();
     if (name !== this.#detectorName) this.#graph.clear();
     this.#detectorName = name;
@@ -224,7 +224,7 @@ export class LockManager {
     }
   }
 
-  #removeEdges(waiter: Waiter, lock: LockInfoInit): void {
+  #removeEdges(waiter: LockWaiter, lock: LockInfoInit): void {
     for (const { txn, waitFor, keyHash } of edgesOf(waiter, lock)) this.#graph.remove(txn, waitFor, keyHash);
   }
 }
@@ -234,13 +234,13 @@ function isSharedInfo({ sharedLockInfos }: LockInfoInit): boolean {
 }
 
 /** The wait-for edges of a waiter: one per holder if the lock is shared. */
-function edgesOf(waiter: Waiter, lock: LockInfoInit): WaitEdge[] {
+function edgesOf(waiter: LockWaiter, lock: LockInfoInit): WaitEdge[] {
   return isSharedInfo(lock)
     ? (lock.sharedLockInfos ?? []).map((inner) => edgeOf(waiter, inner))
     : [edgeOf(waiter, lock)];
 }
 
-function edgeOf({ request, keyHash }: Waiter, lock: LockInfoInit): WaitEdge {
+function edgeOf({ request, keyHash }: LockWaiter, lock: LockInfoInit): WaitEdge {
   return {
     txn: request.params.startTs,
     waitFor: lock.lockVersion ?? 0n,
@@ -266,7 +266,7 @@ export interface WaitRequest {
   readonly resume: () => ResumeOutcome;
 }
 
-export interface Waiter {
+export interface LockWaiter {
   readonly request: WaitRequest;
   readonly keyHash: bigint;
   readonly resolve: (result: LockResult) => void;
@@ -283,8 +283,8 @@ export interface Waiter {
  * The waiters of one key (`KeyLockWaitState`). Legacy waiters, which do not use fair locking, are woken with
  * a WriteConflict and must retry.
  */
-export class WaitQueue {
-  readonly #waiters: Waiter[] = [];
+export class LockWaitQueue {
+  readonly #waiters: LockWaiter[] = [];
   /** `legacy_wake_up_index`: the number of legacy waiters woken so far. */
   #legacyWakeUpIndex = 0;
   conflictStartTs = 0n;
@@ -297,25 +297,25 @@ export class WaitQueue {
   }
 
   /** Oldest transaction first. */
-  get waiters(): readonly Waiter[] {
+  get waiters(): readonly LockWaiter[] {
     return this.#waiters;
   }
 
-  push(waiter: Waiter): void {
+  push(waiter: LockWaiter): void {
     waiter.legacyWakeUpIndex ??= this.#legacyWakeUpIndex;
     const { startTs } = waiter.request.params;
     const index = this.#waiters.findIndex((other) => other.request.params.startTs > startTs);
     this.#waiters.splice(index < 0 ? this.#waiters.length : index, 0, waiter);
   }
 
-  remove(waiter: Waiter): boolean {
+  remove(waiter: LockWaiter): boolean {
     const index = this.#waiters.indexOf(waiter);
     if (index >= 0) this.#waiters.splice(index, 1);
     return index >= 0;
   }
 
   /** Pops the first waiter; if it requests a shared lock, also the shared waiters that directly follow it. */
-  pop(): Waiter[] {
+  pop(): LockWaiter[] {
     const first = this.#shift();
     if (first === undefined) return [];
     const group = [first];
@@ -330,8 +330,8 @@ export class WaitQueue {
    * Pops the legacy waiters that arrived before the last wake-up. Stops after a fair locking waiter, which
    * will acquire the key and wake the rest on release.
    */
-  popOverdue(): Waiter[] {
-    const overdue: Waiter[] = [];
+  popOverdue(): LockWaiter[] {
+    const overdue: LockWaiter[] = [];
     for (let front = this.#waiters[0]; front !== undefined; front = this.#waiters[0]) {
       if ((front.legacyWakeUpIndex ?? 0) >= this.#legacyWakeUpIndex) break;
       this.#waiters.shift();
@@ -341,7 +341,7 @@ export class WaitQueue {
     return overdue;
   }
 
-  #shift(): Waiter | undefined {
+  #shift(): LockWaiter | undefined {
     const waiter = this.#waiters.shift();
     if (waiter !== undefined && !waiter.request.params.allowsConflict) this.#legacyWakeUpIndex++;
     return waiter;

@@ -25,7 +25,7 @@ export type ScanItem =
   | { readonly kind: "pair"; readonly key: Uint8Array; readonly value: Uint8Array }
   | { readonly kind: "error"; readonly error: ErrorInner };
 
-export interface ScanRequest {
+export interface MvccScanRequest {
   readonly range: KeyRange;
   readonly limit: number;
   readonly isReverse: boolean;
@@ -50,7 +50,7 @@ export function readKey(
 }
 
 /** Scans a range in order. A locked key counts toward the limit. */
-export function scanKeys(cfs: ColumnFamilies, request: ScanRequest, view: ReadView): ScanItem[] {
+export function scanKeys(cfs: ColumnFamilies, request: MvccScanRequest, view: ReadView): ScanItem[] {
   const items: ScanItem[] = [];
   let rows = 0;
   if (request.limit === 0) return items;

@@ -18,7 +18,7 @@ import {
 import { type CommitRecord, commitRecordOf } from "./versions.ts";
 
 /** The status of a transaction according to its primary key. */
-export type TxnStatus =
+export type MvccTxnStatus =
   | MissingLockStatus
   | { readonly kind: "alive"; readonly lock: Lock; readonly isMinCommitTsPushed: boolean }
   /** The lock had expired, and this request rolled it back. */
@@ -37,7 +37,7 @@ export interface StatusRequest {
 }
 
 /** Returns the status of `txn.startTs` from its primary key, and rolls it back if its lock has expired. */
-export function checkTxnStatus(txn: MvccTxn, key: Uint8Array, request: StatusRequest): TxnStatus {
+export function checkTxnStatus(txn: MvccTxn, key: Uint8Array, request: StatusRequest): MvccTxnStatus {
   const { currentTs, callerStartTs } = request;
   for (const ts of [txn.startTs, currentTs, callerStartTs]) txn.raiseMaxTs(ts, "check_txn_status");
   const record = txn.cfs.lock(key);
@@ -52,7 +52,7 @@ export function checkTxnStatus(txn: MvccTxn, key: Uint8Array, request: StatusReq
   });
 }
 
-function statusOfLock(txn: MvccTxn, key: Uint8Array, lock: Lock, request: StatusRequest): TxnStatus {
+function statusOfLock(txn: MvccTxn, key: Uint8Array, lock: Lock, request: StatusRequest): MvccTxnStatus {
   if (request.verifiesPrimary && !isPrimary(key, lock.primary)) return mismatch(txn, key, lock, request);
   if (lock.usesAsyncCommit && !request.forcesSyncCommit) {
     return { kind: "alive", lock, isMinCommitTsPushed: false };
@@ -90,7 +90,7 @@ function statusOfLock(txn: MvccTxn, key: Uint8Array, lock: Lock, request: Status
 }
 
 /** Handles a lock whose primary is another key, as after a primary change. */
-function mismatch(txn: MvccTxn, key: Uint8Array, lock: Lock, request: StatusRequest): TxnStatus {
+function mismatch(txn: MvccTxn, key: Uint8Array, lock: Lock, request: StatusRequest): MvccTxnStatus {
   if (request.isResolvingPessimisticLock || lock.kind !== "pessimistic") {
     throw new MvccError({ kind: "primary-mismatch", lock: lockInfoOf(key, lock) });
   }

@@ -45,11 +45,11 @@ const FORWARDED_HOST = "pd-forwarded-host";
 /** The metadata key with which a client accepts a follower's response. Its value is ignored. */
 const ALLOWS_FOLLOWER = "pd-allow-follower-handle";
 
-interface HeaderFields {
+interface PdHeaderFields {
   readonly clusterId: bigint;
 }
 
-export function okHeader({ clusterId }: Cluster): HeaderFields {
+export function okHeader({ clusterId }: Cluster): PdHeaderFields {
   return { clusterId };
 }
 
@@ -57,7 +57,7 @@ export function errorHeader(
   { clusterId }: Cluster,
   type: ErrorType,
   message: string,
-): HeaderFields & { readonly error: { readonly type: ErrorType; readonly message: string } } {
+): PdHeaderFields & { readonly error: { readonly type: ErrorType; readonly message: string } } {
   return { clusterId, error: { type, message } };
 }
 

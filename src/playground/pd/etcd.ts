@@ -4,8 +4,8 @@
 
 import { EMPTY } from "../../bytes/concat.ts";
 import { keyAfter } from "../../bytes/key_range.ts";
-import { Reader } from "../../bytes/reader.ts";
-import { Writer } from "../../bytes/writer.ts";
+import { ProtoReader } from "../../bytes/reader.ts";
+import { ProtoWriter } from "../../bytes/writer.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerCall, Service } from "../../rpc/server.ts";
 import { statusOf } from "../service/table.ts";
@@ -53,7 +53,7 @@ function unary(call: ServerCall, handler: (request: Uint8Array) => Uint8Array): 
 function memberList(cluster: Cluster): Uint8Array {
   const reply = header(cluster);
   for (const { id, name, url } of cluster.members) {
-    const member = new Writer(MESSAGE_BYTES);
+    const member = new ProtoWriter(MESSAGE_BYTES);
     member.tag(1, VARINT).varint64(id);
     member.tag(2, LENGTH_DELIMITED).string(name);
     member.tag(3, LENGTH_DELIMITED).string(url);
@@ -70,7 +70,7 @@ function range(cluster: Cluster, request: Uint8Array): Uint8Array {
   const reply = header(cluster);
   let count = 0;
   for (const { key: found, value } of cluster.meta.range({ start: key, end })) {
-    const pair = new Writer(MESSAGE_BYTES);
+    const pair = new ProtoWriter(MESSAGE_BYTES);
     pair.tag(1, LENGTH_DELIMITED).bytes(found);
     pair.tag(5, LENGTH_DELIMITED).bytes(value);
     reply.tag(2, LENGTH_DELIMITED).bytes(pair.finish());
@@ -85,11 +85,11 @@ function put(cluster: Cluster, request: Uint8Array): Uint8Array {
   return header(cluster).finish();
 }
 
-function header(cluster: Cluster): Writer {
-  const inner = new Writer(MESSAGE_BYTES);
+function header(cluster: Cluster): ProtoWriter {
+  const inner = new ProtoWriter(MESSAGE_BYTES);
   inner.tag(1, VARINT).varint64(cluster.clusterId);
   inner.tag(3, VARINT).varint(1);
-  return new Writer(MESSAGE_BYTES).tag(1, LENGTH_DELIMITED).bytes(inner.finish());
+  return new ProtoWriter(MESSAGE_BYTES).tag(1, LENGTH_DELIMITED).bytes(inner.finish());
 }
 
 function isZero(bytes: Uint8Array): boolean {
@@ -98,7 +98,7 @@ function isZero(bytes: Uint8Array): boolean {
 
 /** The length-delimited fields of a message, by field number. */
 function bytesFields(message: Uint8Array): Record<number, Uint8Array> {
-  const reader = new Reader(message);
+  const reader = new ProtoReader(message);
   const fields: Record<number, Uint8Array> = {};
   while (reader.pos < message.length) {
     const tag = reader.tag();

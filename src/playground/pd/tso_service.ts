@@ -17,11 +17,11 @@ import type { Service } from "../../rpc/server.ts";
 import { addHealth } from "../service/health.ts";
 import { GrpcStatusError, ServiceTable } from "../service/table.ts";
 import type { Cluster } from "../state/cluster.ts";
-import type { Oracle, OracleTimestamp } from "../state/oracle.ts";
+import type { OracleTimestamp, TsoAllocator } from "../state/oracle.ts";
 import type { KeyspaceGroup } from "../state/services.ts";
 import { checkCluster, type PdScope, pdStream, pdUnary } from "./call.ts";
 
-type GroupWithOracle = KeyspaceGroup & { readonly oracle: Oracle };
+type GroupWithOracle = KeyspaceGroup & { readonly oracle: TsoAllocator };
 
 /** The gRPC services of one TSO server. */
 export function tsoService(scope: PdScope): Service {
@@ -66,7 +66,7 @@ export function tsoService(scope: PdScope): Service {
       if (modRevision > services.revision) return reject(ErrorType.INVALID_VALUE, STALE);
       const group = services.groupOf(keyspace.case === "keyspaceId" ? keyspace.value : 0);
       // A server outside the group does not observe its elections.
-      const knowsPrimary = group.members.includes(member.name);
+      const isGroupMember = group.members.includes(member.name);
       return create(FindGroupByKeyspaceIDResponseSchema, {
         header: headerOf(cluster, group.id),
         keyspaceGroup: {
@@ -76,7 +76,7 @@ export function tsoService(scope: PdScope): Service {
             { name, url },
           ) => ({
             address: url,
-            isPrimary: knowsPrimary && name === group.primary,
+            isPrimary: isGroupMember && name === group.primary,
           })),
         },
         modRevision: services.revision,
@@ -88,11 +88,11 @@ export function tsoService(scope: PdScope): Service {
     role: "any",
     handler: () => {
       const { groups } = cluster.services;
-      const mine = groups.filter(({ primary }) => primary === member.name);
+      const ownGroups = groups.filter(({ primary }) => primary === member.name);
       return create(GetMinTSResponseSchema, {
         header: headerOf(cluster, 0),
-        timestamp: minNextTimestamp(cluster, mine) ?? {},
-        keyspaceGroupsServing: mine.length,
+        timestamp: minNextTimestamp(cluster, ownGroups) ?? {},
+        keyspaceGroupsServing: ownGroups.length,
         keyspaceGroupsTotal: groups.length,
       });
     },
@@ -120,21 +120,21 @@ export function checkTsoService({ services }: Cluster, count: number): void {
 /** Returns a function that delays responses during a TSO stall, preserving request order. */
 export function orderedResponder<T>(
   cluster: Cluster,
-  oracle: () => Oracle,
+  oracle: () => TsoAllocator,
 ): (take: () => T) => T | Promise<T> {
   let last: Promise<unknown> | undefined;
   return (take) => {
     const waitMs = oracle().waitMs();
     if (waitMs === 0 && last === undefined) return take();
     const before = last;
-    const mine: Promise<T> = new Promise<void>((resolve) => cluster.after(waitMs, resolve))
+    const ownGroups: Promise<T> = new Promise<void>((resolve) => cluster.after(waitMs, resolve))
       .then(() => before)
       .then(() => {
-        if (last === mine) last = undefined;
+        if (last === ownGroups) last = undefined;
         return take();
       });
-    last = mine;
-    return mine;
+    last = ownGroups;
+    return ownGroups;
   };
 }
 

@@ -3,7 +3,7 @@
 
 import { create, type DescMessage, type Message, type MessageInitShape } from "@bufbuild/protobuf";
 import { isPromise } from "../../async/runtime.ts";
-import { Writer } from "../../bytes/writer.ts";
+import { ProtoWriter } from "../../bytes/writer.ts";
 import { GRPC } from "../../rpc/grpc_status.ts";
 import type { ServerStatus } from "../../rpc/server.ts";
 import type { FaultEffect, FaultTarget } from "../faults.ts";
@@ -131,7 +131,7 @@ const PADDING_FIELD = 100_000;
 const LENGTH_DELIMITED = 2;
 
 function padded(reply: Message, bytes: number): Message {
-  const data = new Writer().bytes(new Uint8Array(bytes)).finish();
+  const data = new ProtoWriter().bytes(new Uint8Array(bytes)).finish();
   reply.$unknown = [...reply.$unknown ?? [], { no: PADDING_FIELD, wireType: LENGTH_DELIMITED, data }];
   return reply;
 }

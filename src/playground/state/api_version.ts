@@ -28,7 +28,7 @@ export interface RequestRange {
 
 export type CommandMode = "raw" | "txn";
 
-type KeyMode = "raw" | "txn" | "tidb" | "unknown";
+type ParsedKeyMode = "raw" | "txn" | "tidb" | "unknown";
 
 /** `kvrpcpb.APIVersion` by number, as TiKV prints it. */
 const VERSION_NAMES: Readonly<Record<number, string>> = { 0: "V1", 1: "V1ttl", 2: "V2", 3: "V3" };
@@ -101,7 +101,7 @@ export class ApiRules {
   }
 
   /** The required key mode; undefined if any key is allowed. Throws on an API version mismatch. */
-  #requiredMode(command: string, mode: CommandMode, requested: number): KeyMode | undefined {
+  #requiredMode(command: string, mode: CommandMode, requested: number): ParsedKeyMode | undefined {
     const request = VERSION_NAMES[requested] ?? String(requested);
     if (this.version === "v1" && request === "V1") return undefined;
     if (this.version === "v1ttl" && request === "V1" && mode === "raw") return undefined;
@@ -124,7 +124,7 @@ export class ApiRules {
   }
 }
 
-function keyModeOf(key: Uint8Array): KeyMode {
+function keyModeOf(key: Uint8Array): ParsedKeyMode {
   switch (key[0]) {
     case RAW_PREFIX:
       return "raw";
@@ -139,7 +139,7 @@ function keyModeOf(key: Uint8Array): KeyMode {
 }
 
 /** A range has a mode if both bounds share it, or the end is the upper bound of the mode's prefix. */
-function rangeModeOf({ start, end }: RequestRange): KeyMode {
+function rangeModeOf({ start, end }: RequestRange): ParsedKeyMode {
   const first = start[0];
   const last = end?.[0];
   if (first === undefined || last === undefined || end === undefined) return "unknown";

@@ -19,7 +19,7 @@ import { type Keyspace, Keyspaces } from "./keyspaces.ts";
 import { checkMaxTs, type MaxTsAction, type MaxTsLimit } from "./max_ts_limit.ts";
 import { MetaStorage } from "./meta_storage.ts";
 import type { WriteObserver } from "./observers.ts";
-import { Oracle } from "./oracle.ts";
+import { TsoAllocator } from "./oracle.ts";
 import { RawEngine } from "./raw_engine.ts";
 import { RawLog } from "./raw_log.ts";
 import { byStore, type Region, RegionMap } from "./regions.ts";
@@ -125,17 +125,17 @@ export class CallCounts {
   readonly #counts = new Map<string, Map<string, number>>();
 
   /** Counts one call. */
-  add(method: string, place: string): void {
-    let places = this.#counts.get(method);
-    if (places === undefined) this.#counts.set(method, places = new Map());
-    places.set(place, (places.get(place) ?? 0) + 1);
+  add(method: string, node: string): void {
+    let nodes = this.#counts.get(method);
+    if (nodes === undefined) this.#counts.set(method, nodes = new Map());
+    nodes.set(node, (nodes.get(node) ?? 0) + 1);
   }
 
   /** The number of calls to an RPC, in total or on one server such as `store-1` or `pd-1`. */
-  get(method: string, place?: string): number {
-    const places = this.#counts.get(method);
-    if (place !== undefined) return places?.get(place) ?? 0;
-    return [...places?.values() ?? []].reduce((sum, count) => sum + count, 0);
+  get(method: string, node?: string): number {
+    const nodes = this.#counts.get(method);
+    if (node !== undefined) return nodes?.get(node) ?? 0;
+    return [...nodes?.values() ?? []].reduce((sum, count) => sum + count, 0);
   }
 
   /** Resets the counts. */
@@ -161,7 +161,7 @@ export class Cluster {
   readonly crashes: StoreCrash[] = [];
   readonly crashAction: CrashAction;
   readonly onCrash: ((crash: StoreCrash) => void) | undefined;
-  readonly oracle: Oracle;
+  readonly oracle: TsoAllocator;
   readonly keyspaces: Keyspaces;
   readonly meta: MetaStorage = new MetaStorage();
   readonly resourceGroups: ResourceGroups = new ResourceGroups(this.meta);
@@ -211,7 +211,7 @@ export class Cluster {
     this.regions = new RegionMap(() => this.allocateId(), storeIds.slice(0, options.replicas));
     this.raw = new RawEngine(clock);
     this.faults = new Faults(random);
-    this.oracle = new Oracle(clock);
+    this.oracle = new TsoAllocator(clock);
     const { clusterId, meta, oracle } = this;
     this.services = new Services({ clock, clusterId, meta, oracle, version: options.pdVersion });
     const limit: MaxTsLimit = {

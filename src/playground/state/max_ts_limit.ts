@@ -4,7 +4,7 @@
 
 import { Panic, RaftStoreError } from "../errors.ts";
 import type { MaxTsUpdate } from "../mvcc/max_timestamp.ts";
-import type { Oracle } from "./oracle.ts";
+import type { TsoAllocator } from "./oracle.ts";
 
 /** `storage.max-ts.action-on-invalid-update` of TiKV. */
 export type MaxTsAction = "panic" | "error" | "log";
@@ -16,7 +16,7 @@ const MAX_DRIFT_MS = 60_000n;
 const TSO_TIMEOUT_MS = 5_000;
 
 export interface MaxTsLimit {
-  readonly oracle: Oracle;
+  readonly oracle: TsoAllocator;
   readonly action: MaxTsAction;
   /** Whether PD has a running leader. */
   readonly isPdReachable: () => boolean;

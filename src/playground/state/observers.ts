@@ -5,13 +5,13 @@ import type { Modify } from "../mvcc/column_families.ts";
 import type { RawChange } from "./raw_log.ts";
 import type { Region } from "./regions.ts";
 
-export interface AppliedWrite {
+export interface AppliedCommand {
   readonly region: Region;
   readonly changes: readonly Modify[];
   readonly isOnePc: boolean;
 }
 
 export interface WriteObserver {
-  onWrite(write: AppliedWrite): void;
+  onWrite(write: AppliedCommand): void;
   onRawWrite(region: Region, changes: readonly RawChange[]): void;
 }

@@ -12,7 +12,7 @@ export interface OracleTimestamp {
 const LOGICAL_LIMIT = 1n << 18n;
 
 /** The timestamp oracle (TSO). */
-export class Oracle {
+export class TsoAllocator {
   readonly #clock: Clock;
   #offsetMs = 0n;
   #stalledUntil = -Infinity;

@@ -26,13 +26,13 @@ export interface RawScan {
 }
 
 /** Checksums of disjoint ranges are combined by XOR. */
-export interface RawChecksum {
+export interface EngineChecksum {
   readonly checksum: bigint;
   readonly pairs: bigint;
   readonly bytes: bigint;
 }
 
-export interface SwapResult {
+export interface EngineSwapResult {
   readonly previous: Uint8Array | undefined;
   readonly hasSwapped: boolean;
 }
@@ -113,7 +113,7 @@ export class RawEngine {
       readonly ttlSeconds: bigint;
       readonly deletes: boolean;
     },
-  ): SwapResult {
+  ): EngineSwapResult {
     const previous = this.get(family, pair.key);
     const isSame = previous === undefined || options.expected === undefined
       ? previous === options.expected
@@ -125,7 +125,7 @@ export class RawEngine {
   }
 
   /** The XOR of the CRC-64 of each key and value. TiKV checksums user keys, which `decodeKey` returns. */
-  checksum(range: KeyRange, decodeKey: (key: Uint8Array) => Uint8Array): RawChecksum {
+  checksum(range: KeyRange, decodeKey: (key: Uint8Array) => Uint8Array): EngineChecksum {
     let checksum = 0n;
     let pairs = 0n;
     let bytes = 0;

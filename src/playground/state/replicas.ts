@@ -11,7 +11,7 @@ import type { Cluster, StoreState } from "./cluster.ts";
 import { notLeader } from "./region_check.ts";
 import type { Region } from "./regions.ts";
 
-export interface ReplicaRead {
+export interface ReplicaReadRequest {
   readonly region: Region;
   readonly storeId: bigint;
   readonly ts: bigint;
@@ -56,7 +56,7 @@ export function storeSafeTs(cluster: Cluster, storeId: bigint, range: KeyRange):
  * Emulates ReadIndex for a follower read: waits until the follower has applied what the leader had when the
  * read arrived, or throws a region error. Returns undefined if no wait is needed.
  */
-export function waitForReadIndex(cluster: Cluster, read: ReplicaRead): Promise<void> | undefined {
+export function waitForReadIndex(cluster: Cluster, read: ReplicaReadRequest): Promise<void> | undefined {
   const { region, storeId, ts, context } = read;
   if (context?.replicaRead !== true || context.staleRead || region.leader?.storeId === storeId) {
     return undefined;
@@ -74,7 +74,7 @@ export function waitForReadIndex(cluster: Cluster, read: ReplicaRead): Promise<v
 }
 
 /** Whether the leader is reachable and the follower has applied up to the read index. */
-function isReady(cluster: Cluster, { region, storeId }: ReplicaRead, requestedAt: number): boolean {
+function isReady(cluster: Cluster, { region, storeId }: ReplicaReadRequest, requestedAt: number): boolean {
   const leader = cluster.regions.byId(region.id)?.leader;
   if (leader === undefined || cluster.stores.get(leader.storeId)?.isRunning !== true) return false;
   return appliedMs(cluster, cluster.stores.get(storeId)) >= requestedAt;
@@ -86,7 +86,11 @@ function appliedMs(cluster: Cluster, store: StoreState | undefined): number {
 }
 
 // The follower retries ReadIndex until the request's `max_execution_duration_ms` expires.
-async function waitUntilReady(cluster: Cluster, read: ReplicaRead, requestedAt: number): Promise<void> {
+async function waitUntilReady(
+  cluster: Cluster,
+  read: ReplicaReadRequest,
+  requestedAt: number,
+): Promise<void> {
   const { clock } = cluster.environment;
   const limitMs = Number(read.context?.maxExecutionDurationMs ?? 0);
   const until = requestedAt + (limitMs === 0 ? DEFAULT_LIMIT_MS : limitMs);

@@ -54,7 +54,7 @@ export interface FinishedOperator {
 }
 
 /** The sections of PD's configuration that requests may change. */
-export type PdSettings = Record<string, Record<string, unknown>>;
+export type PdServerConfig = Record<string, Record<string, unknown>>;
 
 /** The state that a data directory stores, as JSON. Maps are lists of entries. */
 export interface SavedScheduling {
@@ -62,7 +62,7 @@ export interface SavedScheduling {
   readonly groups: readonly (readonly [string, RuleGroup])[];
   readonly labels: readonly (readonly [string, LabelRule])[];
   readonly schedulers: readonly (readonly [string, Scheduler])[];
-  readonly settings: PdSettings;
+  readonly settings: PdServerConfig;
 }
 
 /** Rules, labels, schedulers and settings. */
@@ -73,7 +73,7 @@ export class Scheduling {
   readonly schedulers: Map<string, Scheduler>;
   /** By region ID. */
   readonly operators: Map<bigint, FinishedOperator> = new Map();
-  readonly settings: PdSettings;
+  readonly settings: PdServerConfig;
   readonly #clock: Clock;
 
   constructor(clock: Clock, replicas: number) {

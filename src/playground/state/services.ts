@@ -3,9 +3,9 @@
 
 import type { Clock } from "../../async/time/clock.ts";
 import { utf8Encode } from "../../bytes/utf8.ts";
-import { Writer } from "../../bytes/writer.ts";
+import { ProtoWriter } from "../../bytes/writer.ts";
 import type { MetaStorage } from "./meta_storage.ts";
-import { Oracle } from "./oracle.ts";
+import { TsoAllocator } from "./oracle.ts";
 
 /** A PD microservice: TSO, resource manager or router. */
 export type ServiceKind = "tso" | "resource_manager" | "router";
@@ -40,12 +40,12 @@ export interface KeyspaceGroup {
   readonly isMerging: boolean;
 }
 
-interface Group extends KeyspaceGroup {
+interface TsoGroupRecord extends KeyspaceGroup {
   keyspaces: Set<number>;
   members: string[];
   primary: string | undefined;
   isMerging: boolean;
-  readonly oracle: Oracle;
+  readonly oracle: TsoAllocator;
 }
 
 export interface ServicesOptions {
@@ -55,14 +55,14 @@ export interface ServicesOptions {
   /** The version that the servers register. */
   readonly version: string;
   /** PD's TSO, which the default keyspace group continues. */
-  readonly oracle: Oracle;
+  readonly oracle: TsoAllocator;
 }
 
 /** The microservice servers, their primaries, and the TSO keyspace groups. */
 export class Services {
   readonly servers: ServiceServer[] = [];
   readonly #options: ServicesOptions;
-  readonly #groups = new Map<number, Group>();
+  readonly #groups = new Map<number, TsoGroupRecord>();
   #resourceManager: string | undefined;
   #nextGroup = 1;
   /** Incremented by each change to the keyspace groups. */
@@ -93,12 +93,12 @@ export class Services {
     return [...this.#groups.values()];
   }
 
-  groupOf(keyspaceId: number): KeyspaceGroup & { readonly oracle: Oracle } {
+  groupOf(keyspaceId: number): KeyspaceGroup & { readonly oracle: TsoAllocator } {
     for (const group of this.#groups.values()) if (group.keyspaces.has(keyspaceId)) return group;
     return this.#groupOfId(0);
   }
 
-  group(id: number): (KeyspaceGroup & { readonly oracle: Oracle }) | undefined {
+  group(id: number): (KeyspaceGroup & { readonly oracle: TsoAllocator }) | undefined {
     return this.#groups.get(id);
   }
 
@@ -169,7 +169,7 @@ export class Services {
   /** Moves keyspaces to a new group, whose TSO continues after their old ones. Returns its ID. */
   split(keyspaces: readonly number[]): number {
     const id = this.#nextGroup++;
-    const oracle = new Oracle(this.#options.clock);
+    const oracle = new TsoAllocator(this.#options.clock);
     const all = this.servers.filter(({ kind }) => kind === "tso").map(({ name }) => name);
     for (const keyspace of keyspaces) {
       const source = this.#groups.get(this.groupOf(keyspace).id);
@@ -235,7 +235,7 @@ export class Services {
     if (this.#resourceManager === undefined) this.#electManager(this.running("resource_manager")[0]?.name);
   }
 
-  #elect(group: Group, name: string | undefined): void {
+  #elect(group: TsoGroupRecord, name: string | undefined): void {
     group.primary = name;
     const id = String(group.id).padStart(5, "0");
     this.#writePrimary(group.id === 0 ? `tso/${id}` : `tso/keyspace_groups/election/${id}`, name);
@@ -249,7 +249,7 @@ export class Services {
   #writePrimary(prefix: string, name: string | undefined): void {
     const server = this.#server(name);
     if (server === undefined) return this.#write(`${prefix}/primary`);
-    const participant = new Writer(64);
+    const participant = new ProtoWriter(64);
     participant.tag(1, LENGTH_DELIMITED).string(server.name);
     participant.tag(2, VARINT).varint64(server.id);
     participant.tag(3, LENGTH_DELIMITED).string(server.url);
@@ -265,7 +265,7 @@ export class Services {
     return this.servers.find((server) => server.name === name);
   }
 
-  #groupOfId(id: number): Group {
+  #groupOfId(id: number): TsoGroupRecord {
     const group = this.#groups.get(id);
     if (group === undefined) throw new RangeError(`Cannot find keyspace group ${id}`);
     return group;

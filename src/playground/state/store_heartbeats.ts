@@ -19,7 +19,7 @@ interface Reporter {
 
 /** Call counts by RPC and store name. */
 interface Counts {
-  get(method: string, place: string): number;
+  get(method: string, node: string): number;
 }
 
 /** The total key and value bytes since the store started. */
@@ -40,7 +40,7 @@ type QueryKind =
 
 type Queries = Record<QueryKind, bigint>;
 
-interface Heartbeat {
+interface HeartbeatRecord {
   readonly atSeconds: bigint;
   /** Since the start of the store. */
   readonly totals: Queries;
@@ -53,7 +53,7 @@ export class StoreHeartbeats {
   readonly #counts: Counts;
   readonly #regions: RegionMap;
   readonly #startSeconds: bigint;
-  readonly #last = new Map<bigint, Heartbeat>();
+  readonly #last = new Map<bigint, HeartbeatRecord>();
   readonly #bytes = new Map<bigint, Bytes>();
 
   constructor({ clock, counts, regions }: {
@@ -74,7 +74,7 @@ export class StoreHeartbeats {
   }
 
   /** The latest heartbeat of a store. A stopped store sends no new ones. */
-  of(store: Reporter): Heartbeat["stats"] | undefined {
+  of(store: Reporter): HeartbeatRecord["stats"] | undefined {
     const last = this.#last.get(store.id);
     const now = unixSeconds(this.#clock);
     if (!store.isRunning || (last !== undefined && now - last.atSeconds < HEARTBEAT_SECONDS)) {

@@ -11,8 +11,8 @@ import { concatBytes, EMPTY } from "../../bytes/concat.ts";
 import { crc64 } from "../../bytes/crc64.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
 import { encodeBytes } from "../../bytes/memcomparable.ts";
-import { Reader } from "../../bytes/reader.ts";
-import { Writer } from "../../bytes/writer.ts";
+import { ProtoReader } from "../../bytes/reader.ts";
+import { ProtoWriter } from "../../bytes/writer.ts";
 import { RaftStoreError } from "../errors.ts";
 import { MvccError } from "../mvcc/mvcc_error.ts";
 import { scanKeys } from "../mvcc/read.ts";
@@ -31,7 +31,7 @@ export const COPROCESSOR: readonly StoreCommand[] = [
 ];
 
 /** `tipb.ChecksumRewriteRule`: keys with `newPrefix` are checksummed as if they had `oldPrefix`. */
-interface Rule {
+interface RewriteRule {
   readonly oldPrefix: Uint8Array;
   readonly newPrefix: Uint8Array;
 }
@@ -40,7 +40,7 @@ function checksum(
   scope: StoreScope,
   context: Context | undefined,
   { rule, ranges, startTs }: {
-    readonly rule: Rule;
+    readonly rule: RewriteRule;
     readonly ranges: readonly KeyRange[];
     readonly startTs: bigint;
   },
@@ -81,14 +81,14 @@ function checksum(
       inner.kind === "locked" ? { locked: inner.lock } : { otherError: error.message },
     );
   }
-  const data = new Writer(32).tag(1, 0).varint64(sum).tag(2, 0).varint(entries).tag(3, 0).varint(size)
+  const data = new ProtoWriter(32).tag(1, 0).varint64(sum).tag(2, 0).varint(entries).tag(3, 0).varint(size)
     .finish();
   return create(ResponseSchema, { data, latestBucketsVersion: buckets?.version ?? 0n });
 }
 
 /** Field 4 of `tipb.ChecksumRequest`. */
-function ruleOf(data: Uint8Array): Rule {
-  const reader = new Reader(data);
+function ruleOf(data: Uint8Array): RewriteRule {
+  const reader = new ProtoReader(data);
   let [oldPrefix, newPrefix] = [EMPTY, EMPTY];
   while (reader.pos < reader.end) {
     const tag = reader.tag();

@@ -47,7 +47,7 @@ export const RAW_READS: readonly StoreCommand[] = [
     rules.checkKeys("raw_batch_get", "raw", context?.apiVersion ?? 0, keys);
     const region = read(scope, context);
     const family = rules.columnFamily(cf);
-    const pairs: PairInit[] = [];
+    const pairs: RawPairInit[] = [];
     for (const key of keys) {
       const encoded = rules.encodeRawKey(key);
       try {
@@ -131,7 +131,7 @@ export const RAW_READS: readonly StoreCommand[] = [
   ),
 ];
 
-interface PairInit {
+interface RawPairInit {
   readonly key?: Uint8Array;
   readonly value?: Uint8Array;
   readonly error?: { readonly abort: string };

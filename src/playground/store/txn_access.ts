@@ -80,7 +80,7 @@ export function encodeKeys(keys: readonly Uint8Array[]): Uint8Array[] {
   return keys.map((key) => encodeBytes(key));
 }
 
-export interface ReadOptions extends MaxTsUpdate {
+export interface ReadAccessOptions extends MaxTsUpdate {
   /** The read is allowed during a flashback. */
   readonly isAllowedInFlashback?: boolean | undefined;
 }
@@ -89,7 +89,7 @@ export interface ReadOptions extends MaxTsUpdate {
 export function openForRead(
   scope: StoreScope,
   context: Context | undefined,
-  read: ReadOptions,
+  read: ReadAccessOptions,
 ): RegionScope {
   const { cluster, storeId } = scope;
   const { ts } = read;

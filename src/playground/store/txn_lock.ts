@@ -34,7 +34,7 @@ import {
   rollbackPessimistic,
   rollbackPessimisticRange,
 } from "../mvcc/pessimistic_lock.ts";
-import { checkSecondaryLocks, checkTxnStatus, heartBeat, type TxnStatus } from "../mvcc/txn_status.ts";
+import { checkSecondaryLocks, checkTxnStatus, heartBeat, type MvccTxnStatus } from "../mvcc/txn_status.ts";
 import { checkKeySizes, type StoreCommand, type StoreScope } from "./command.ts";
 import {
   applyWrites,
@@ -247,7 +247,7 @@ function failedReply({ allowsConflict }: LockParameters, error: unknown): Pessim
   return create(PessimisticLockResponseSchema, { results, errors: [extractKeyError(error.inner)] });
 }
 
-function statusReply(status: TxnStatus): CheckTxnStatusResponse {
+function statusReply(status: MvccTxnStatus): CheckTxnStatusResponse {
   switch (status.kind) {
     case "committed":
       return create(CheckTxnStatusResponseSchema, { commitVersion: status.commitTs });
@@ -263,7 +263,7 @@ function statusReply(status: TxnStatus): CheckTxnStatusResponse {
   }
 }
 
-const ACTIONS: Readonly<Record<Exclude<TxnStatus["kind"], "committed" | "alive">, Action>> = {
+const ACTIONS: Readonly<Record<Exclude<MvccTxnStatus["kind"], "committed" | "alive">, Action>> = {
   "rolled-back": Action.NoAction,
   "expired": Action.TTLExpireRollback,
   "lock-not-exist": Action.LockNotExistRollback,

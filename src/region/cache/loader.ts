@@ -19,7 +19,7 @@ export interface RegionLoaderOptions {
   readonly observe: Observer;
 }
 
-export interface LoadOptions {
+export interface RegionLoadOptions {
   /** Aborts when the last waiter cancels. */
   readonly signal: AbortSignal;
   /** Bypasses PD followers. */
@@ -42,14 +42,14 @@ export class RegionLoader {
     this.#options = options;
   }
 
-  async byKey(key: Uint8Array, options: LoadOptions): Promise<Region> {
+  async byKey(key: Uint8Array, options: RegionLoadOptions): Promise<Region> {
     const meta = await this.#observedLoad("key", options, (o) => this.#options.meta.regionByKey(key, o));
     if (meta === undefined || !contains(meta, key)) throw notFound("no region that contains the key");
     return await this.build(meta, this.#metaOptions(options).deadline);
   }
 
   /** Loads the region that contains an exclusive end key. An empty key selects the last region. */
-  async byEnd(key: Uint8Array, options: LoadOptions): Promise<Region> {
+  async byEnd(key: Uint8Array, options: RegionLoadOptions): Promise<Region> {
     const { meta: source } = this.#options;
     const meta = await this.#observedLoad("end key", options, async (o) => {
       if (key.length === 0) return await lastRegion(source, o);
@@ -82,7 +82,11 @@ export class RegionLoader {
   }
 
   /** Loads the first `limit` regions of sorted, disjoint ranges. */
-  async byRanges(ranges: readonly KeyRange[], limit: number, options: LoadOptions): Promise<LoadedRanges> {
+  async byRanges(
+    ranges: readonly KeyRange[],
+    limit: number,
+    options: RegionLoadOptions,
+  ): Promise<LoadedRanges> {
     const scan = { limit, needBuckets: true, containAllKeyRange: true };
     const metas = await this.#observedLoad(
       "ranges",
@@ -155,7 +159,7 @@ export class RegionLoader {
 
   #observedLoad<T extends RegionMeta | readonly RegionMeta[] | undefined>(
     reason: string,
-    options: LoadOptions,
+    options: RegionLoadOptions,
     load: (options: MetaOptions) => Promise<T>,
   ): Promise<T> {
     return this.#observed(reason, () => load(this.#metaOptions(options)), options.why);
@@ -182,7 +186,7 @@ export class RegionLoader {
   }
 
   // Each waiter has a deadline; this one bounds the shared request.
-  #metaOptions({ signal, leaderOnly }: LoadOptions): MetaOptions {
+  #metaOptions({ signal, leaderOnly }: RegionLoadOptions): MetaOptions {
     const { environment, settings } = this.#options;
     const deadline = Deadline.after(environment.clock, PD_ATTEMPTS * settings.pdTimeoutMs, signal);
     return { deadline, leaderOnly, needBuckets: true };

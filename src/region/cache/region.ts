@@ -397,7 +397,7 @@ export function leaderIndexIn(peers: readonly NewPeer[], leader: PeerMeta | unde
 }
 
 /** Explains, for an error message, why no replica could be tried. */
-export function whyUnusable(region: Region): string {
+export function unusableReason(region: Region): string {
   const { liveness, id, address } = region.leader.store;
   const why = region.isValid && liveness !== "reachable"
     ? `store ${id} is ${liveness} at ${address}`

@@ -11,7 +11,7 @@ import type { Observer } from "../../observe/events.ts";
 import { CachedRegions, type CachedRegionsOptions } from "./cached.ts";
 import { type BucketsMeta, isFinalMetaError } from "./meta.ts";
 import type { InvalidReason, PeerContext, Region } from "./region.ts";
-import type { LoadOptions, RegionLoader } from "./loader.ts";
+import type { RegionLoader, RegionLoadOptions } from "./loader.ts";
 
 export interface RegionCacheOptions extends CachedRegionsOptions {
   readonly loader: RegionLoader;
@@ -256,8 +256,8 @@ export class RegionCache {
 
   // PD followers may lag. If a response misses the key or is older than the cache, retry once on the PD
   // leader, and use its response even if it cannot be cached.
-  async #load(lookup: Lookup, given: LoadOptions, keepsReplaced: boolean): Promise<Region> {
-    const options: LoadOptions = { ...given, why: whyLoaded(lookup.known) };
+  async #load(lookup: Lookup, given: RegionLoadOptions, keepsReplaced: boolean): Promise<Region> {
+    const options: RegionLoadOptions = { ...given, why: loadReason(lookup.known) };
     if (!options.leaderOnly) {
       try {
         const region = await lookup.load(options);
@@ -339,13 +339,13 @@ interface Lookup {
   readonly known: Region | undefined;
   peek(): Region | undefined;
   has(region: Region): boolean;
-  load(options: LoadOptions): Promise<Region>;
+  load(options: RegionLoadOptions): Promise<Region>;
   /** Unset for lookups by end key. */
   readonly key?: Uint8Array | undefined;
 }
 
 /** The `why` of the `region-load` event. */
-function whyLoaded(known: Region | undefined): string {
+function loadReason(known: Region | undefined): string {
   if (known === undefined) return "missing";
   if (!known.isValid) return known.invalidReason ?? "other";
   return known.reload === "none" ? "expired" : "reload";

@@ -104,7 +104,7 @@ export const SELECTOR_TRANSITIONS = {
 } as const satisfies Record<SelectorState, readonly SelectorState[]>;
 
 /** The destination of an attempt. */
-export interface Target {
+export interface ReplicaTarget {
   readonly state: Exclude<SelectorState, "exhausted">;
   readonly replica: Replica;
   readonly kind: ReadKind;
@@ -168,14 +168,14 @@ export class ReplicaSelector {
   }
 
   /** Records the first attempt, which the fast path sent to the leader without a selector. */
-  adopt(): Target {
+  adopt(): ReplicaTarget {
     const { leader } = this;
     leader.attempts++;
     return { state: "leader", replica: leader, kind: "plain", busyThresholdMs: 0, proxy: undefined };
   }
 
   /** Returns the next target, or undefined if the replicas are exhausted. */
-  next(): Target | undefined {
+  next(): ReplicaTarget | undefined {
     const { leader } = this;
     const { route } = this.#options;
     if (this.#replicas.some((replica) => isOutdated(replica, leader))) this.#region.reloadLater();
@@ -208,7 +208,7 @@ export class ReplicaSelector {
   }
 
   /** Retries the same replica if it has attempts left; otherwise calls `next()`. */
-  again(target: Target): Target | undefined {
+  again(target: ReplicaTarget): ReplicaTarget | undefined {
     if (!hasAttemptsLeft(target.replica) || isStale(target.replica.peer)) return this.next();
     target.replica.attempts++;
     return target;
@@ -262,7 +262,7 @@ export class ReplicaSelector {
   }
 
   // Every mode eventually tries all replicas, in order of score.
-  #nextForRead(route: ReadRoute): Target | undefined {
+  #nextForRead(route: ReadRoute): ReplicaTarget | undefined {
     const { leader } = this;
     this.#reads++;
     // Retry a failed stale read on the leader: a lagging follower may keep lagging.
@@ -271,15 +271,15 @@ export class ReplicaSelector {
     }
     // Once the leader has been tried, retry lagging followers with ReadIndex. If it timed out or is busy,
     // ReadIndex would be slow too, so continue with stale reads.
-    const staysStale = route.isStale && (leader.attempts === 0 || leader.isTimedOut || leader.isBusy);
-    const untried = staysStale ? this.#replicas.filter(({ attempts }) => attempts === 0) : this.#replicas;
+    const keepsStaleRead = route.isStale && (leader.attempts === 0 || leader.isTimedOut || leader.isBusy);
+    const untried = keepsStaleRead ? this.#replicas.filter(({ attempts }) => attempts === 0) : this.#replicas;
     let chosen = this.#choose(route, untried) ?? this.#choose(route);
     if (chosen === undefined && this.#liftThreshold()) chosen = this.#choose(route);
     if (chosen === undefined) return this.#exhaust();
     // Unlike client-go, send the leader a normal read. A stale read would not advance its max_ts, so a later
     // commit could change the snapshot.
     if (chosen === leader) return this.#transition("leader", leader);
-    return this.#transition(staysStale ? "stale-read" : "replica-read", chosen);
+    return this.#transition(keepsStaleRead ? "stale-read" : "replica-read", chosen);
   }
 
   #choose(route: ReadRoute, among: readonly Replica[] = this.#replicas): Replica | undefined {
@@ -313,7 +313,7 @@ export class ReplicaSelector {
     return idle;
   }
 
-  #transition(state: Target["state"], replica: Replica, proxy?: Replica): Target | undefined {
+  #transition(state: ReplicaTarget["state"], replica: Replica, proxy?: Replica): ReplicaTarget | undefined {
     const allowed: readonly SelectorState[] = SELECTOR_TRANSITIONS[this.#state];
     if (!allowed.includes(state)) return this.#exhaust();
     this.#state = state;
@@ -414,7 +414,7 @@ function isMatch(store: CachedStore, { labels, storeIds }: ReadRoute): boolean {
   return store.matches(labels) && (storeIds.size === 0 || storeIds.has(store.id));
 }
 
-function kindOf(state: Target["state"]): ReadKind {
+function kindOf(state: ReplicaTarget["state"]): ReadKind {
   if (state === "stale-read") return "stale";
   return state === "replica-read" ? "replica" : "plain";
 }

@@ -2,7 +2,7 @@
 
 import { type AbortListener, listenToAbort, onListenerDone } from "../../async/sync/abort.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
-import type { Encoding } from "../../bytes/chunks.ts";
+import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { GRPC, RpcError } from "../grpc_status.ts";
 import type { Descriptor } from "../commands/descriptor.ts";
 import type { RequestPurpose } from "../attempt_record.ts";
@@ -24,7 +24,7 @@ export interface EntryHolder {
 export interface EntryRequest {
   readonly command: Descriptor<unknown, unknown>;
   readonly context: Uint8Array;
-  readonly body: Encoding;
+  readonly body: EncodedMessage;
   readonly plain?: unknown;
   readonly deadline: Deadline;
   /** Priority in the queue; higher goes first. */
@@ -41,7 +41,7 @@ export class BatchEntry implements BatchItem, AbortListener {
   readonly command: Descriptor<unknown, unknown>;
   readonly tag: number;
   readonly context: Uint8Array;
-  readonly body: Encoding;
+  readonly body: EncodedMessage;
   /** The body before serialization. */
   readonly plain: unknown;
   readonly size: number;
@@ -225,7 +225,7 @@ export class EntryTable {
     for (let at = (hole + 1) & mask;; at = (at + 1) & mask) {
       const entry = slots[at];
       if (entry === undefined) break;
-      if (((at - homeOf(entry.id, mask)) & mask) < ((at - hole) & mask)) continue;
+      if (((at - idealSlotOf(entry.id, mask)) & mask) < ((at - hole) & mask)) continue;
       slots[hole] = entry;
       hole = at;
     }
@@ -247,7 +247,7 @@ export class EntryTable {
   #slotOf(id: number): number {
     const slots = this.#slots;
     const mask = slots.length - 1;
-    let at = homeOf(id, mask);
+    let at = idealSlotOf(id, mask);
     for (let entry = slots[at]; entry !== undefined && entry.id !== id; entry = slots[at]) {
       at = (at + 1) & mask;
     }
@@ -267,7 +267,7 @@ export class EntryTable {
 }
 
 /** Fibonacci hashing. Sequential IDs would otherwise form one cluster, which every deletion would scan. */
-function homeOf(id: number, mask: number): number {
+function idealSlotOf(id: number, mask: number): number {
   return Math.imul(id, 0x9e3779b9) >>> Math.clz32(mask);
 }
 

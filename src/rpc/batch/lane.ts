@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import type { Clock } from "../../async/time/clock.ts";
-import { Writer } from "../../bytes/writer.ts";
+import { ProtoWriter } from "../../bytes/writer.ts";
 import type { TikvError } from "../../errors.ts";
 import { errorOfStatus, GRPC, type RpcError } from "../grpc_status.ts";
 import type { Metadata, Transport, WireStatus } from "../transport.ts";
@@ -80,7 +80,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
   readonly #queue = new EntryQueue();
   readonly #watch: DeadlineWatch;
   readonly #wait: BatchWait | undefined;
-  readonly #writer = new Writer(64 * 1024);
+  readonly #writer = new ProtoWriter(64 * 1024);
   // Unique across streams, so that a response on the wrong stream is detected.
   #lastId = 0;
   #live = 0;

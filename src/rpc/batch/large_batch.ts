@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { TikvError } from "../../errors.ts";
-import { Writer } from "../../bytes/writer.ts";
+import { ProtoWriter } from "../../bytes/writer.ts";
 
 /** A `BatchCommandsResponse` with its oversized responses removed. */
 export interface ReducedBatch {
@@ -19,7 +19,7 @@ export interface ReducedBatch {
 export class LargeBatch {
   readonly #maxResponseBytes: number;
   readonly #onEnd: (batch: ReducedBatch) => void;
-  readonly #kept = new Writer(64 * 1024);
+  readonly #kept = new ProtoWriter(64 * 1024);
   readonly #skipped = new Map<number, number>();
   #responses = 0;
   /** Remaining bytes of the message. */

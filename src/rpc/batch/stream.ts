@@ -2,9 +2,9 @@
 
 import type { Clock } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
-import { Chunks, type Encoding, flatten } from "../../bytes/chunks.ts";
-import { Reader } from "../../bytes/reader.ts";
-import type { Writer } from "../../bytes/writer.ts";
+import { Chunks, type EncodedMessage, flatten } from "../../bytes/chunks.ts";
+import { ProtoReader } from "../../bytes/reader.ts";
+import type { ProtoWriter } from "../../bytes/writer.ts";
 import { TikvError } from "../../errors.ts";
 import type { Endpoint, Metadata, Transport, WireStatus, WireStream } from "../transport.ts";
 import { type BatchEntry, type EntryHolder, EntryTable } from "./entry.ts";
@@ -121,7 +121,7 @@ export class BatchStream implements EntryHolder {
     return this.#pending.values();
   }
 
-  send(entries: readonly BatchEntry[], writer: Writer): void {
+  send(entries: readonly BatchEntry[], writer: ProtoWriter): void {
     const now = this.#clock.now();
     for (const entry of entries) {
       entry.holder = this;
@@ -174,7 +174,7 @@ export class BatchStream implements EntryHolder {
   #receive(message: Uint8Array, skipped?: ReadonlyMap<number, number>): void {
     if (this.#isClosed && this.#pending.size === 0) return;
     const responses = this.#responses;
-    const reader = new Reader(message);
+    const reader = new ProtoReader(message);
     try {
       responses.read(reader);
     } catch (cause) {
@@ -243,7 +243,7 @@ export class BatchStream implements EntryHolder {
 }
 
 /** Sends a message, without joining its chunks if the transport can. Returns false if the stream is full. */
-export function sendMessage(wire: WireStream, message: Encoding): boolean {
+export function sendMessage(wire: WireStream, message: EncodedMessage): boolean {
   return message instanceof Chunks && wire.sendChunks !== undefined
     ? wire.sendChunks(message.list)
     : wire.send(flatten(message));
@@ -255,7 +255,7 @@ class PendingResponse {
   readonly start: number;
   readonly end: number;
 
-  constructor(entry: BatchEntry, { pos, end }: Reader) {
+  constructor(entry: BatchEntry, { pos, end }: ProtoReader) {
     this.entry = entry;
     this.start = pos;
     this.end = end;
@@ -269,7 +269,7 @@ const SLICE_BYTES = 256 * 1024;
  * Lets the callers of each slice resume before the next one is decoded. Decoded all at once, the rows of a hundred
  * scans survive a scavenge, and V8 then pretenures what refers to them. Only microtasks run in between.
  */
-async function deliverInSlices(responses: readonly PendingResponse[], reader: Reader): Promise<void> {
+async function deliverInSlices(responses: readonly PendingResponse[], reader: ProtoReader): Promise<void> {
   let sliceStart = 0;
   for (const { entry, start, end } of responses) {
     if (start - sliceStart >= SLICE_BYTES) {
@@ -283,7 +283,7 @@ async function deliverInSlices(responses: readonly PendingResponse[], reader: Re
 }
 
 /** Decodes a `BatchCommandsResponse.Response` and settles its entry. */
-function deliver(entry: BatchEntry, reader: Reader): void {
+function deliver(entry: BatchEntry, reader: ProtoReader): void {
   const expected = (entry.tag << 3 | BYTES) >>> 0;
   let reply: unknown;
   let hasReply = false;

@@ -3,10 +3,10 @@
 // without decoding them. Field numbers are from tikvpb.proto.
 
 import { TikvError } from "../../errors.ts";
-import { Chunks, chunksOf, type Encoding, flatten, MIN_CHUNK_BYTES } from "../../bytes/chunks.ts";
+import { Chunks, chunksOf, type EncodedMessage, flatten, MIN_CHUNK_BYTES } from "../../bytes/chunks.ts";
 import { concatBytes } from "../../bytes/concat.ts";
-import { Reader } from "../../bytes/reader.ts";
-import { varintSize, Writer } from "../../bytes/writer.ts";
+import { ProtoReader } from "../../bytes/reader.ts";
+import { ProtoWriter, varintSize } from "../../bytes/writer.ts";
 
 export interface BatchItem {
   readonly id: number;
@@ -14,24 +14,28 @@ export interface BatchItem {
   readonly tag: number;
   /** The encoded `Context`; empty if the command has none. */
   readonly context: Uint8Array;
-  readonly body: Encoding;
+  readonly body: EncodedMessage;
 }
 
 /** Returns the size of a request message: the context as field 1, then the body. */
-export function messageSize(context: Uint8Array, body: Encoding): number {
+export function messageSize(context: Uint8Array, body: EncodedMessage): number {
   return context.length === 0 ? body.length : 1 + varintSize(context.length) + context.length + body.length;
 }
 
 /** Encodes a request message for a unary call. */
-export function wholeMessage(context: Uint8Array, body: Encoding): Uint8Array {
+export function wholeMessage(context: Uint8Array, body: EncodedMessage): Uint8Array {
   if (context.length === 0) return flatten(body);
-  const head = new Writer(1 + 10 + context.length);
+  const head = new ProtoWriter(1 + 10 + context.length);
   head.varint(CONTEXT).bytes(context);
   return concatBytes(head.finish(), ...chunksOf(body));
 }
 
 /** Writes `requests` 1, `request_ids` 2 and `client_send_time_ns` 3. Large bodies are not copied. */
-export function writeBatchRequest(writer: Writer, items: readonly BatchItem[], wallMs: number): Encoding {
+export function writeBatchRequest(
+  writer: ProtoWriter,
+  items: readonly BatchItem[],
+  wallMs: number,
+): EncodedMessage {
   writer.reset();
   writer.expect(items.reduce((sum, item) => sum + copiedBytes(item), 0));
   const chunks: Uint8Array[] = [];
@@ -53,7 +57,7 @@ export function writeBatchRequest(writer: Writer, items: readonly BatchItem[], w
   return chunks.length === 0 ? writer.finish() : new Chunks([...chunks, writer.finish()]);
 }
 
-function isCopied(body: Encoding): body is Uint8Array {
+function isCopied(body: EncodedMessage): body is Uint8Array {
   return body.length < MIN_CHUNK_BYTES && !(body instanceof Chunks);
 }
 
@@ -85,7 +89,7 @@ export class BatchResponses {
   health: Uint8Array | undefined;
 
   /** Parses a `BatchCommandsResponse`. Throws a `protocol` error if it is malformed. */
-  read(reader: Reader): void {
+  read(reader: ProtoReader): void {
     let responses = 0;
     let ids = 0;
     this.count = 0;
@@ -117,7 +121,7 @@ export class BatchResponses {
 
 /** store_id 1, feedback_seq_no 2, slow_score 3. */
 export function readHealthFeedback(bytes: Uint8Array): HealthFeedback {
-  const reader = new Reader(bytes);
+  const reader = new ProtoReader(bytes);
   let storeId = 0n;
   let sequence = 0n;
   let slowScore = 0;

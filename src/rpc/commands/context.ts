@@ -3,7 +3,7 @@
 // caches, and those that vary per attempt.
 
 import { EMPTY } from "../../bytes/concat.ts";
-import { Writer } from "../../bytes/writer.ts";
+import { ProtoWriter } from "../../bytes/writer.ts";
 import {
   BYTES,
   VARINT,
@@ -92,7 +92,7 @@ export interface ContextFields {
 
 /** Encodes the fixed part, which stays valid until the region's epoch or peer changes. */
 export function encodeRegionContext(region: RegionContext): Uint8Array {
-  const writer = new Writer(128);
+  const writer = new ProtoWriter(128);
   writeUint64(writer, 1 << 3 | VARINT, region.regionId);
   const epoch = writer.tag(2, BYTES).fork();
   writeUint64(writer, 1 << 3 | VARINT, region.confVer);
@@ -140,7 +140,7 @@ export function encodeFields(fields: ContextFields): Uint8Array {
   return writer.length === 0 ? EMPTY : writer.finish();
 }
 
-function putResourceGroup(writer: Writer, fields: ContextFields): void {
+function putResourceGroup(writer: ProtoWriter, fields: ContextFields): void {
   const { resourceGroup: name, resourceGroupPriority, resourceGroupPenalty } = fields;
   if (name === undefined) return;
   const mark = writer.tag(28, BYTES).fork();
@@ -151,7 +151,7 @@ function putResourceGroup(writer: Writer, fields: ContextFields): void {
 }
 
 // Write-only scratch space, so clients can share it.
-const SCRATCH = new Writer(4 * 1024);
+const SCRATCH = new ProtoWriter(4 * 1024);
 
 const PEER_ROLES: Readonly<Record<PeerRoleName, number>> = {
   "voter": 0,

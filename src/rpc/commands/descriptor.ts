@@ -12,7 +12,7 @@ import {
 import type { GenMessage } from "@bufbuild/protobuf/codegenv2";
 import type { Chunks } from "../../bytes/chunks.ts";
 import { copyBytes } from "../../bytes/concat.ts";
-import type { Reader } from "../../bytes/reader.ts";
+import type { ProtoReader } from "../../bytes/reader.ts";
 import type { ApiKeyCodec, ApiVersionName } from "../../codec/keyspace.ts";
 import { TIKV_BASELINE } from "../capabilities.ts";
 import type { Capability } from "../server_version.ts";
@@ -24,7 +24,7 @@ export interface MessageCodec<I, O> {
   /** Decodes the response. The result does not share memory with `bytes`. */
   decode(bytes: Uint8Array): O;
   /** Decodes in place from `reader.pos` to `reader.end`. Present only for hot-path commands. */
-  readonly decodeFrom?: ((reader: Reader) => O) | undefined;
+  readonly decodeFrom?: ((reader: ProtoReader) => O) | undefined;
 }
 
 /** The public properties of a store RPC. */

@@ -2,7 +2,7 @@
 // Scan descriptors that decode each pair directly into the `{ key, value }` entry returned to the caller.
 // Those in `descriptors.ts` would allocate two objects per row.
 
-import { Reader } from "../../bytes/reader.ts";
+import { ProtoReader } from "../../bytes/reader.ts";
 import type { RawScanBody, RawScanReply, ScanBody, ScannedEntry, ScanReply } from "./bodies.ts";
 import type { Descriptor } from "./descriptor.ts";
 import { kvs, pairsAndError } from "./keyspace_fields.ts";
@@ -15,14 +15,14 @@ export type EntriesReply = ScanReply<ScannedEntry>;
 
 export const SCAN_RAW_ENTRIES: Descriptor<RawScanBody, RawScanReply<ScannedEntry>> = {
   ...COMMANDS.RawScan,
-  decode: (bytes) => readKvs(new Reader(bytes), "entry"),
+  decode: (bytes) => readKvs(new ProtoReader(bytes), "entry"),
   decodeFrom: (reader) => readKvs(reader, "entry"),
   decodeKeys: kvs,
 };
 
 export const SCAN_ENTRIES: Descriptor<ScanBody, EntriesReply> = {
   ...COMMANDS.KvScan,
-  decode: (bytes) => readPairs(new Reader(bytes), "entry"),
+  decode: (bytes) => readPairs(new ProtoReader(bytes), "entry"),
   decodeFrom: (reader) => readPairs(reader, "entry"),
   decodeKeys: pairsAndError,
 };

@@ -6,7 +6,7 @@
 import { fromBinary } from "@bufbuild/protobuf";
 import * as compact from "../../../gen/compact.ts";
 import type { ExecDetailsV2 } from "../../../gen/kvrpcpb_pb.ts";
-import { Reader } from "../../bytes/reader.ts";
+import { ProtoReader } from "../../bytes/reader.ts";
 
 /** A response with execution details, encoded or decoded. */
 export interface MeasuredReply {
@@ -46,13 +46,13 @@ export function readCostOf(
 type Path = readonly [message: number, field: number];
 
 function numberAt(bytes: Uint8Array, path: Path): number {
-  const reader = new Reader(bytes);
+  const reader = new ProtoReader(bytes);
   if (!seek(reader, path[0] << 3 | BYTES)) return 0;
   reader.enter();
   return seek(reader, path[1] << 3 | VARINT) ? reader.varintNumber() : 0;
 }
 
-function seek(reader: Reader, wanted: number): boolean {
+function seek(reader: ProtoReader, wanted: number): boolean {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === wanted) return true;

@@ -21,7 +21,7 @@ type Keys = readonly Uint8Array[] | undefined;
 type Bounds = { readonly startKey?: Key; readonly endKey?: Key };
 type Reversible = { readonly reverse?: boolean | undefined };
 type Fallible = { error?: KeyError | undefined };
-type Pair = Fallible & { key: Uint8Array };
+type KeyedResult = Fallible & { key: Uint8Array };
 
 /** For a message without keys. */
 export function same<T>(message: T): T {
@@ -94,15 +94,15 @@ export function locksAndError<R extends Fallible & { locks: LockInfo[] }>(reply:
   return { ...oneError(reply, keys), locks: reply.locks.map((lock) => decodeLock(lock, keys)) };
 }
 
-export function pairs<R extends { pairs: Pair[] }>(reply: R, keys: ApiKeyCodec): R {
+export function pairs<R extends { pairs: KeyedResult[] }>(reply: R, keys: ApiKeyCodec): R {
   return { ...reply, pairs: decodePairs(reply.pairs, keys) };
 }
 
-export function pairsAndError<R extends Fallible & { pairs: Pair[] }>(reply: R, keys: ApiKeyCodec): R {
+export function pairsAndError<R extends Fallible & { pairs: KeyedResult[] }>(reply: R, keys: ApiKeyCodec): R {
   return pairs(oneError(reply, keys), keys);
 }
 
-export function kvs<R extends { kvs: Pair[] }>(reply: R, keys: ApiKeyCodec): R {
+export function kvs<R extends { kvs: KeyedResult[] }>(reply: R, keys: ApiKeyCodec): R {
   return { ...reply, kvs: decodePairs(reply.kvs, keys) };
 }
 
@@ -182,7 +182,7 @@ export function encodeEach<T extends { readonly key?: Key }>(list: readonly T[],
   return list.map((item) => ({ ...item, key: keys.encodeKey(item.key ?? EMPTY) }));
 }
 
-function decodePairs(list: readonly Pair[], keys: ApiKeyCodec): Pair[] {
+function decodePairs(list: readonly KeyedResult[], keys: ApiKeyCodec): KeyedResult[] {
   return list.map((pair) =>
     pair.error === undefined
       ? { ...pair, key: keys.decodeKey(pair.key) }

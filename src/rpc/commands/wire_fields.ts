@@ -8,8 +8,8 @@ import * as compact from "../../../gen/compact.ts";
 import { type KeyError, type WriteConflict, WriteConflict_Reason } from "../../../gen/kvrpcpb_pb.ts";
 import { EMPTY } from "../../bytes/concat.ts";
 import { decodeBytes } from "../../bytes/memcomparable.ts";
-import { Reader } from "../../bytes/reader.ts";
-import { varintSize, Writer } from "../../bytes/writer.ts";
+import { ProtoReader } from "../../bytes/reader.ts";
+import { ProtoWriter, varintSize } from "../../bytes/writer.ts";
 import type {
   KvPairBody,
   KvPairReply,
@@ -29,12 +29,12 @@ interface PairShapes {
 }
 
 // Write-only scratch space, so clients can share it.
-const BODIES = new Writer(64 * 1024);
+const BODIES = new ProtoWriter(64 * 1024);
 
 /* @__NO_SIDE_EFFECTS__ */
 export function handCodec<I, O>(
-  write: (writer: Writer, body: I) => void,
-  read: (reader: Reader) => O,
+  write: (writer: ProtoWriter, body: I) => void,
+  read: (reader: ProtoReader) => O,
 ): MessageCodec<I, O> {
   return {
     encode(body: I): Uint8Array {
@@ -43,28 +43,28 @@ export function handCodec<I, O>(
       write(BODIES, body);
       return BODIES.finish();
     },
-    decode: (bytes) => read(new Reader(bytes)),
+    decode: (bytes) => read(new ProtoReader(bytes)),
     decodeFrom: read,
   };
 }
 
-export function writeBytes(writer: Writer, tag: number, bytes: Uint8Array | undefined): void {
+export function writeBytes(writer: ProtoWriter, tag: number, bytes: Uint8Array | undefined): void {
   if (bytes !== undefined && bytes.length > 0) writer.varint(tag).bytes(bytes);
 }
 
-export function writeText(writer: Writer, tag: number, text: string | undefined): void {
+export function writeText(writer: ProtoWriter, tag: number, text: string | undefined): void {
   if (text !== undefined && text !== "") writer.varint(tag).string(text);
 }
 
-export function writeFlag(writer: Writer, tag: number, flag: boolean | undefined): void {
+export function writeFlag(writer: ProtoWriter, tag: number, flag: boolean | undefined): void {
   if (flag === true) writer.varint(tag).varint(1);
 }
 
-export function writeUint64(writer: Writer, tag: number, value: bigint | undefined): void {
+export function writeUint64(writer: ProtoWriter, tag: number, value: bigint | undefined): void {
   if (value !== undefined && value !== 0n) writer.varint(tag).varint64(value);
 }
 
-export function writeUint32(writer: Writer, tag: number, value: number | undefined): void {
+export function writeUint32(writer: ProtoWriter, tag: number, value: number | undefined): void {
   if (value === undefined || value === 0) return;
   if (value >>> 0 !== value) {
     throw new RangeError(`Cannot write ${value} as a uint32: expected an integer from 0 to 2^32 - 1`);
@@ -72,18 +72,18 @@ export function writeUint32(writer: Writer, tag: number, value: number | undefin
   writer.varint(tag).varint(value);
 }
 
-export function writeEnum(writer: Writer, tag: number, value: number | undefined): void {
+export function writeEnum(writer: ProtoWriter, tag: number, value: number | undefined): void {
   if (value !== undefined && value !== 0) writer.varint(tag).int32(value);
 }
 
 /** Writes a repeated `bytes` field, including empty elements. */
-export function writeEach(writer: Writer, tag: number, list: readonly Uint8Array[] | undefined): void {
+export function writeEach(writer: ProtoWriter, tag: number, list: readonly Uint8Array[] | undefined): void {
   if (list === undefined) return;
   for (const bytes of list) writer.varint(tag).bytes(bytes);
 }
 
 /** A repeated `uint64` field, packed. */
-export function writePacked(writer: Writer, tag: number, list: readonly bigint[] | undefined): void {
+export function writePacked(writer: ProtoWriter, tag: number, list: readonly bigint[] | undefined): void {
   if (list === undefined || list.length === 0) return;
   const mark = writer.varint(tag).fork(list.length);
   for (const value of list) writer.varint64(value);
@@ -95,7 +95,7 @@ function bytesSize(bytes: Uint8Array): number {
 }
 
 /** A repeated `KvPair`: key 2, value 3. */
-export function writePairs(writer: Writer, tag: number, pairs: readonly KvPairBody[]): void {
+export function writePairs(writer: ProtoWriter, tag: number, pairs: readonly KvPairBody[]): void {
   for (const { key, value } of pairs) {
     writer.varint(tag).varint(bytesSize(key) + bytesSize(value));
     writeBytes(writer, 2 << 3 | BYTES, key);
@@ -104,7 +104,7 @@ export function writePairs(writer: Writer, tag: number, pairs: readonly KvPairBo
 }
 
 /** A repeated `Mutation`: op 1, key 2, value 3, assertion 4. */
-export function writeMutations(writer: Writer, tag: number, mutations: readonly MutationBody[]): void {
+export function writeMutations(writer: ProtoWriter, tag: number, mutations: readonly MutationBody[]): void {
   for (const { op, key, value = EMPTY, assertion } of mutations) {
     const mark = writer.varint(tag).fork(8 + key.length + value.length);
     writeEnum(writer, 1 << 3 | VARINT, op);
@@ -119,7 +119,7 @@ export function writeMutations(writer: Writer, tag: number, mutations: readonly 
  * A `KvPair`: error 1, key 2, value 3, commit_ts 4. Call `reader.startSharing()` first: the pairs of one
  * response share memory blocks. An `"entry"` has only the fields that a scan returns to its caller.
  */
-export function readPair<S extends keyof PairShapes>(reader: Reader, shape: S): PairShapes[S] {
+export function readPair<S extends keyof PairShapes>(reader: ProtoReader, shape: S): PairShapes[S] {
   const outer = reader.enter();
   let error: KeyError | undefined;
   let key = EMPTY;
@@ -139,7 +139,10 @@ export function readPair<S extends keyof PairShapes>(reader: Reader, shape: S): 
 }
 
 /** A scan or a raw batch get: region_error 1, pairs 2, and in `ScanResponse` error 3. */
-export function readPairs<S extends keyof PairShapes>(reader: Reader, shape: S): ScanReply<PairShapes[S]> {
+export function readPairs<S extends keyof PairShapes>(
+  reader: ProtoReader,
+  shape: S,
+): ScanReply<PairShapes[S]> {
   let regionError: RegionError | undefined;
   let error: KeyError | undefined;
   const pairs: PairShapes[S][] = [];
@@ -155,18 +158,21 @@ export function readPairs<S extends keyof PairShapes>(reader: Reader, shape: S):
 }
 
 /** Like {@linkcode readPairs}, with the field name of `RawScanResponse`. */
-export function readKvs<S extends keyof PairShapes>(reader: Reader, shape: S): RawScanReply<PairShapes[S]> {
+export function readKvs<S extends keyof PairShapes>(
+  reader: ProtoReader,
+  shape: S,
+): RawScanReply<PairShapes[S]> {
   const { regionError, pairs } = readPairs(reader, shape);
   return { regionError, kvs: pairs };
 }
 
 // Errors are rare, so the generated code decodes them.
 
-export function readRegionError(reader: Reader): RegionError {
+export function readRegionError(reader: ProtoReader): RegionError {
   return fromBinary(compact.errorpb_Error, reader.ownBytes());
 }
 
-export function readKeyError(reader: Reader): KeyError {
+export function readKeyError(reader: ProtoReader): KeyError {
   const error = fromBinary(compact.kvrpcpb_KeyError, reader.ownBytes());
   const { conflict } = error;
   if (conflict?.reason === WriteConflict_Reason.RcCheckTs) conflict.key = plainKeyOf(conflict);

@@ -4,8 +4,8 @@
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import { Chunks, MIN_CHUNK_BYTES } from "../../bytes/chunks.ts";
 import { EMPTY } from "../../bytes/concat.ts";
-import type { Reader } from "../../bytes/reader.ts";
-import type { Writer } from "../../bytes/writer.ts";
+import type { ProtoReader } from "../../bytes/reader.ts";
+import type { ProtoWriter } from "../../bytes/writer.ts";
 import type * as hot from "./bodies.ts";
 import type { MessageCodec } from "./descriptor.ts";
 import {
@@ -32,7 +32,7 @@ export const rawGet: MessageCodec<hot.RawGetBody, hot.RawGetReply> = handCodec((
 
 export const rawPut: MessageCodec<hot.RawPutBody, hot.RawReply> = handCodec(writePut, readRawReply);
 
-function writePut(writer: Writer, body: hot.RawPutBody): void {
+function writePut(writer: ProtoWriter, body: hot.RawPutBody): void {
   writeBytes(writer, 2 << 3 | BYTES, body.key);
   writeBytes(writer, 3 << 3 | BYTES, body.value);
   writeText(writer, 4 << 3 | BYTES, body.cf);
@@ -96,7 +96,7 @@ export const rawScan: MessageCodec<hot.RawScanBody, hot.RawScanReply> = handCode
 }, (reader) => readKvs(reader, "pair"));
 
 /** region_error 1, error 2, value 3, not_found 4. */
-function readRawGet(reader: Reader): hot.RawGetReply {
+function readRawGet(reader: ProtoReader): hot.RawGetReply {
   let regionError: RegionError | undefined;
   let error = "";
   let value = EMPTY;
@@ -113,7 +113,7 @@ function readRawGet(reader: Reader): hot.RawGetReply {
 }
 
 /** region_error 1, error 2: the layout of every raw write response. */
-function readRawReply(reader: Reader): hot.RawReply {
+function readRawReply(reader: ProtoReader): hot.RawReply {
   let regionError: RegionError | undefined;
   let error = "";
   while (reader.pos < reader.end) {

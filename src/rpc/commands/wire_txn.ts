@@ -5,8 +5,8 @@
 import type { Error as RegionError } from "../../../gen/errorpb_pb.ts";
 import type { KeyError, PessimisticLockKeyResultType } from "../../../gen/kvrpcpb_pb.ts";
 import { EMPTY } from "../../bytes/concat.ts";
-import type { Reader } from "../../bytes/reader.ts";
-import type { Writer } from "../../bytes/writer.ts";
+import type { ProtoReader } from "../../bytes/reader.ts";
+import type { ProtoWriter } from "../../bytes/writer.ts";
 import type * as hot from "./bodies.ts";
 import type { MessageCodec } from "./descriptor.ts";
 import {
@@ -70,7 +70,7 @@ export const pessimisticLock: MessageCodec<hot.PessimisticLockBody, hot.Pessimis
   readPessimisticLock,
 );
 
-function writePrewrite(writer: Writer, body: hot.PrewriteBody): void {
+function writePrewrite(writer: ProtoWriter, body: hot.PrewriteBody): void {
   writeMutations(writer, 2 << 3 | BYTES, body.mutations);
   writeBytes(writer, 3 << 3 | BYTES, body.primaryLock);
   writeUint64(writer, 4 << 3 | VARINT, body.startVersion);
@@ -99,7 +99,7 @@ function writePrewrite(writer: Writer, body: hot.PrewriteBody): void {
   writePacked(writer, 100 << 3 | BYTES, body.txnFileChunks);
 }
 
-function writePessimisticLock(writer: Writer, body: hot.PessimisticLockBody): void {
+function writePessimisticLock(writer: ProtoWriter, body: hot.PessimisticLockBody): void {
   writeMutations(writer, 2 << 3 | BYTES, body.mutations);
   writeBytes(writer, 3 << 3 | BYTES, body.primaryLock);
   writeUint64(writer, 4 << 3 | VARINT, body.startVersion);
@@ -118,7 +118,7 @@ function writePessimisticLock(writer: Writer, body: hot.PessimisticLockBody): vo
 }
 
 /** region_error 1, error 2, value 3, not_found 4, exec_details_v2 6, commit_ts 7. */
-function readGet(reader: Reader): hot.GetReply {
+function readGet(reader: ProtoReader): hot.GetReply {
   let regionError: RegionError | undefined;
   let error: KeyError | undefined;
   let value = EMPTY;
@@ -139,7 +139,7 @@ function readGet(reader: Reader): hot.GetReply {
 }
 
 /** region_error 1, pairs 2, exec_details_v2 4, error 5. */
-function readBatchGet(reader: Reader): hot.BatchGetReply {
+function readBatchGet(reader: ProtoReader): hot.BatchGetReply {
   let regionError: RegionError | undefined;
   let error: KeyError | undefined;
   let execDetailsV2Bytes: Uint8Array | undefined;
@@ -157,7 +157,7 @@ function readBatchGet(reader: Reader): hot.BatchGetReply {
 }
 
 /** region_error 1, errors 2, min_commit_ts 3, one_pc_commit_ts 4, exec_details_v2 5. */
-function readPrewrite(reader: Reader): hot.PrewriteReply {
+function readPrewrite(reader: ProtoReader): hot.PrewriteReply {
   let regionError: RegionError | undefined;
   const errors: KeyError[] = [];
   let minCommitTs = 0n;
@@ -176,7 +176,7 @@ function readPrewrite(reader: Reader): hot.PrewriteReply {
 }
 
 /** region_error 1, error 2, commit_version 3, exec_details_v2 4. */
-function readCommit(reader: Reader): hot.CommitReply {
+function readCommit(reader: ProtoReader): hot.CommitReply {
   let regionError: RegionError | undefined;
   let error: KeyError | undefined;
   let commitVersion = 0n;
@@ -196,7 +196,7 @@ function readCommit(reader: Reader): hot.CommitReply {
  * region_error 1, errors 2, commit_ts 3, value 4, values 5, not_founds 6, exec_details_v2 7,
  * results 8.
  */
-function readPessimisticLock(reader: Reader): PessimisticLockReply {
+function readPessimisticLock(reader: ProtoReader): PessimisticLockReply {
   const reply: PessimisticLockReply = {
     regionError: undefined as RegionError | undefined,
     errors: [] as KeyError[],
@@ -223,14 +223,14 @@ function readPessimisticLock(reader: Reader): PessimisticLockReply {
   return reply;
 }
 
-function readFlags(reader: Reader, flags: boolean[]): void {
+function readFlags(reader: ProtoReader, flags: boolean[]): void {
   const outer = reader.enter();
   while (reader.pos < reader.end) flags.push(reader.bool());
   reader.leave(outer);
 }
 
 /** type 1, value 2, existence 3, locked_with_conflict_ts 4, skip_resolving_lock 11. */
-function readKeyResult(reader: Reader): PessimisticLockKeyResultReply {
+function readKeyResult(reader: ProtoReader): PessimisticLockKeyResultReply {
   const outer = reader.enter();
   let type: PessimisticLockKeyResultType = 0;
   let value = EMPTY;

@@ -21,7 +21,7 @@ import {
 import { assertHeadersWithin, encodeHeaders, HpackDecoder, MAX_HEADER_BYTES } from "./hpack.ts";
 import { Stream, type StreamHost } from "./stream.ts";
 
-interface Listeners {
+interface ConnectionListeners {
   remoteSettings(): void;
   goaway(code: number, lastStreamId: number): void;
 }
@@ -39,7 +39,7 @@ export class Connection implements Http2Peer, StreamHost {
   destroyed = false;
   readonly #onOutput: () => void;
   readonly #windowBytes: number;
-  readonly #listeners: Partial<Listeners> = {};
+  readonly #listeners: Partial<ConnectionListeners> = {};
   readonly #reader = new FrameReader();
   readonly #hpack = new HpackDecoder();
   readonly #streams = new Map<number, Stream>();
@@ -71,7 +71,7 @@ export class Connection implements Http2Peer, StreamHost {
   }
 
   /** Sets the one listener of an event. */
-  on<E extends keyof Listeners>(event: E, listener: Listeners[E]): void {
+  on<E extends keyof ConnectionListeners>(event: E, listener: ConnectionListeners[E]): void {
     this.#listeners[event] = listener;
   }
 
@@ -303,13 +303,13 @@ function checkedWindow(bytes: number): number {
   throw new ProtocolViolation("a flow-control window overflows", H2_ERROR.FLOW_CONTROL_ERROR);
 }
 
-interface Rule {
+interface FrameRule {
   readonly on: "connection" | "stream" | "both";
   readonly fits?: (length: number, flags: number) => boolean;
 }
 
 /** Where a frame of each type may occur, and its valid lengths. */
-const RULES: Readonly<Record<number, Rule>> = {
+const RULES: Readonly<Record<number, FrameRule>> = {
   [FRAME.DATA]: { on: "stream" },
   [FRAME.HEADERS]: { on: "stream" },
   [FRAME.CONTINUATION]: { on: "stream" },

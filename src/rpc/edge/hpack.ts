@@ -188,20 +188,20 @@ function decodeHuffman(bytes: Uint8Array): string | undefined {
   return length < 8 && code === (1 << length) - 1 ? text : undefined;
 }
 
-interface Table {
+interface HpackTable {
   /** The number of codes of each length. */
   readonly counts: readonly number[];
   /** In the order of their codes. */
   readonly symbols: readonly number[];
 }
 
-function buildTable(): Table {
+function buildTable(): HpackTable {
   const byLength: number[][] = Array.from({ length: 31 }, () => []);
   for (let symbol = 0; symbol <= EOS; symbol++) byLength[parseInt(LENGTHS.charAt(symbol), 36)]?.push(symbol);
   return { counts: byLength.map(({ length }) => length), symbols: byLength.flat() };
 }
 
-let table: Table | undefined;
+let table: HpackTable | undefined;
 
 const EOS = 256;
 

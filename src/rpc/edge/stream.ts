@@ -12,7 +12,7 @@ export interface StreamHost {
   remove(stream: Stream, resetCode: number | undefined): void;
 }
 
-interface Listeners {
+interface StreamListeners {
   response(headers: ResponseHeaders, flags: number): void;
   trailers(trailers: ResponseHeaders): void;
   data(chunk: Uint8Array): void;
@@ -32,7 +32,7 @@ export class Stream implements Http2Stream {
   /** Received bytes for which no WINDOW_UPDATE was sent yet. */
   unacknowledgedBytes = 0;
   readonly #owner: StreamHost;
-  readonly #listeners: Partial<Listeners> = {};
+  readonly #listeners: Partial<StreamListeners> = {};
   #queue: Uint8Array[] = [];
   #queueStart = 0;
   #sending: "open" | "ending" | "ended" = "open";
@@ -46,7 +46,7 @@ export class Stream implements Http2Stream {
   }
 
   /** Sets the one listener of an event. */
-  on<E extends keyof Listeners>(event: E, listener: Listeners[E]): void {
+  on<E extends keyof StreamListeners>(event: E, listener: StreamListeners[E]): void {
     this.#listeners[event] = listener;
   }
 

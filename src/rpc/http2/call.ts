@@ -2,7 +2,7 @@
 
 import { microtask } from "../../async/time/clock.ts";
 import { captureContext, type ContextRunner, runDetached } from "../../async/context.ts";
-import { Chunks, chunksOf, type Encoding, flatten, MIN_CHUNK_BYTES } from "../../bytes/chunks.ts";
+import { Chunks, chunksOf, type EncodedMessage, flatten, MIN_CHUNK_BYTES } from "../../bytes/chunks.ts";
 import { TikvError } from "../../errors.ts";
 import { encodeFrame, FRAME_HEADER_BYTES, FrameDecoder, frameHeader } from "../grpc_frame.ts";
 import type { Gzip } from "../grpc_gzip.ts";
@@ -42,7 +42,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   readonly #decoder: FrameDecoder;
   readonly #stopDeadline: () => void;
   /** Messages sent before the stream opened. */
-  #backlog: Encoding[] = [];
+  #backlog: EncodedMessage[] = [];
   #backlogBytes = 0;
   #session: Http2ClientSession | undefined;
   #stream: Http2Stream | undefined;
@@ -95,7 +95,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
     return this.send(new Chunks(chunks));
   }
 
-  send(message: Encoding): boolean {
+  send(message: EncodedMessage): boolean {
     if (this.#isFinished || this.#isHalfClosed) return false;
     const stream = this.#stream;
     if (stream === undefined) {
@@ -376,7 +376,7 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
 }
 
 /** Writes a small message together with its header, and a large one without copying it. */
-function writeFrame(stream: Http2Stream, message: Encoding, gzip: Gzip | undefined): boolean {
+function writeFrame(stream: Http2Stream, message: EncodedMessage, gzip: Gzip | undefined): boolean {
   if (message.length <= COALESCE_BYTES || gzip !== undefined) {
     return stream.write(encodeFrame(flatten(message), gzip));
   }

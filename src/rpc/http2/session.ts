@@ -55,9 +55,9 @@ interface Closed {
   readonly loss: ConnectionLost;
 }
 
-type State = Connecting | Ready | Draining | Closed;
+type SessionPhase = Connecting | Ready | Draining | Closed;
 
-export type SessionState = State["t"];
+export type SessionState = SessionPhase["t"];
 
 export const SESSION_TRANSITIONS: Readonly<Record<SessionState, readonly SessionState[]>> = {
   connecting: ["ready", "closed"],
@@ -73,7 +73,7 @@ export class Http2ClientSession {
   readonly #owner: SessionOwner;
   readonly #clock: Clock;
   readonly #calls: Set<SessionCall> = new Set();
-  #state: State;
+  #state: SessionPhase;
   /** Negative before the SETTINGS. */
   #maxStreams = -1;
   /** The peer's initial flow-control window for streams. */
@@ -275,7 +275,7 @@ export class Http2ClientSession {
   }
 
   /** All state changes happen here. */
-  #transition(next: State, reason: string | undefined): void {
+  #transition(next: SessionPhase, reason: string | undefined): void {
     const from = this.#state.t;
     if (!SESSION_TRANSITIONS[from].includes(next.t)) throw new Error(`Cannot move from ${from} to ${next.t}`);
     this.#state = next;

@@ -53,14 +53,14 @@ export async function openTransport(
   const transport = isOwn ? await given(optionsOfSettings(settings, isTls)) : given;
   if (isOwn) checkMethods("transport", transport ?? null, METHODS);
   const idleness = new IdleDetector(settings.environment, settings.idleCloseMs);
-  let letProcessExit: (() => void) | undefined;
+  let releaseKeepAlive: (() => void) | undefined;
   idleness.onIdle(() => {
-    if (transport.keepsProcessAlive?.()) letProcessExit ??= keepProcessAlive();
+    if (transport.keepsProcessAlive?.()) releaseKeepAlive ??= keepProcessAlive();
     if (isOwn) transport.drain?.();
   });
   const close = (): Promise<void> | undefined => {
     idleness.close();
-    letProcessExit?.();
+    releaseKeepAlive?.();
     return isOwn ? transport.close() : undefined;
   };
   return { transport, idleness, close };

@@ -9,7 +9,7 @@ import { codeOf, ConnectionLost } from "./connection_lost.ts";
 import { readPem } from "./pem.ts";
 
 /** TLS certificates and keys in PEM format, as strings or bytes. */
-export interface TlsMaterial {
+export interface TransportTlsMaterial {
   /** Trusted CA certificates. Defaults to the runtime's. */
   readonly ca?: string | Uint8Array | undefined;
   /** The client's certificate chain; needs `key`. */
@@ -22,8 +22,8 @@ export interface TlsMaterial {
   readonly dangerouslyDisableVerification?: boolean | undefined;
 }
 
-/** {@linkcode TlsMaterial} as canonical PEM strings. */
-export interface PemMaterial extends TlsMaterial {
+/** {@linkcode TransportTlsMaterial} as canonical PEM strings. */
+export interface PemMaterial extends TransportTlsMaterial {
   readonly ca?: string;
   readonly cert?: string;
   readonly key?: string;
@@ -33,19 +33,19 @@ export interface PemMaterial extends TlsMaterial {
 export type TlsSource = () => PemMaterial | Promise<PemMaterial>;
 
 /** TLS settings for all connections. */
-export interface TlsOptions extends TlsMaterial {
+export interface TransportTlsOptions extends TransportTlsMaterial {
   /**
    * Called for each new connection. The fields it returns override those above, so renewed certificates,
    * including the CA, take effect without a restart.
    */
-  readonly reload?: (() => TlsMaterial | Promise<TlsMaterial>) | undefined;
+  readonly reload?: (() => TransportTlsMaterial | Promise<TransportTlsMaterial>) | undefined;
 }
 
 /**
  * Validates and canonicalizes TLS material. Throws a `TypeError` that names the invalid option.
  * @param from the prefix of option names in messages
  */
-export function readTlsMaterial(material: TlsMaterial, from: string = "tls"): PemMaterial {
+export function readTlsMaterial(material: TransportTlsMaterial, from: string = "tls"): PemMaterial {
   const { ca, cert, key, ...names } = material;
   if ((cert === undefined) !== (key === undefined)) {
     throw new TypeError(`Cannot use one of "${from}.cert" and "${from}.key": expected both or none`);
@@ -91,15 +91,15 @@ function certificatesOf(pem: string): (X509Certificate | undefined)[] {
 }
 
 /** Validates fixed material immediately, and reloaded material on each connection. */
-export function tlsSourceOf({ reload, ...fixed }: TlsOptions): TlsSource {
+export function tlsSourceOf({ reload, ...fixed }: TransportTlsOptions): TlsSource {
   if (reload !== undefined) return () => loadAgain(fixed, reload);
   const material = readTlsMaterial(fixed);
   return () => material;
 }
 
 async function loadAgain(
-  fixed: TlsMaterial,
-  reload: () => TlsMaterial | Promise<TlsMaterial>,
+  fixed: TransportTlsMaterial,
+  reload: () => TransportTlsMaterial | Promise<TransportTlsMaterial>,
 ): Promise<PemMaterial> {
   try {
     const loaded = await reload();
@@ -119,7 +119,7 @@ const MATERIAL_NAMES: ReadonlySet<string> = new Set(
     "key",
     "serverName",
     "dangerouslyDisableVerification",
-  ] satisfies (keyof TlsMaterial)[],
+  ] satisfies (keyof TransportTlsMaterial)[],
 );
 
 export function tlsConnectOptions(target: DialTarget, material: PemMaterial): ConnectionOptions {
@@ -190,7 +190,7 @@ function dayOf(date: Date): string {
   return date.toISOString().slice(0, 10);
 }
 
-type Explain = (name: string, error: unknown, material: TlsMaterial) => string;
+type Explain = (name: string, error: unknown, material: TransportTlsMaterial) => string;
 
 const UNTRUSTED: Explain = (_name, _error, material) =>
   material.ca === undefined

@@ -29,7 +29,7 @@ import { dial, type LinkMaker, linkOfRuntime } from "./dial.ts";
 import { callHttp, exchangeOverSocket } from "./http1_call.ts";
 import { Lane } from "./lane.ts";
 import type { SessionPlan, SessionState } from "./session.ts";
-import { type TlsOptions, type TlsSource, tlsSourceOf } from "./tls.ts";
+import { type TlsSource, tlsSourceOf, type TransportTlsOptions } from "./tls.ts";
 
 /** Resolves an advertised address to an endpoint. Called for each dial. */
 export type ResolveEndpoint = (
@@ -45,7 +45,7 @@ export interface Http2TransportOptions {
   readonly environment?: Environment | undefined;
   readonly observer?: Observer | undefined;
   /** Encrypts every connection. */
-  readonly tls?: TlsOptions | undefined;
+  readonly tls?: TransportTlsOptions | undefined;
   /** Maps advertised addresses. By default they are dialed unchanged. */
   readonly resolve?: ResolveEndpoint | undefined;
   /**

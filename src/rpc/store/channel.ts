@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { Deadline } from "../../async/time/deadline.ts";
-import type { Encoding } from "../../bytes/chunks.ts";
+import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { kindOf, TikvError } from "../../errors.ts";
 import type { BatchEntry } from "../batch/entry.ts";
 import {
@@ -39,7 +39,7 @@ export interface ChannelShared extends Recorders {
 export interface ChannelRequest {
   readonly command: Descriptor<unknown, unknown>;
   readonly context: Uint8Array;
-  readonly body: Encoding;
+  readonly body: EncodedMessage;
   /** The body before serialization. */
   readonly plain?: unknown;
   readonly deadline: Deadline;

@@ -4,7 +4,7 @@ import type { Environment, Timer } from "../../async/time/clock.ts";
 import { Deadline } from "../../async/time/deadline.ts";
 import type { IdleDetector } from "../../async/time/idle_detector.ts";
 import { SingleFlight } from "../../async/sync/single_flight.ts";
-import type { Encoding } from "../../bytes/chunks.ts";
+import type { EncodedMessage } from "../../bytes/chunks.ts";
 import { TikvError } from "../../errors.ts";
 import type { DialTimes } from "../../observe/dial_times.ts";
 import { noObserver, type Observer } from "../../observe/events.ts";
@@ -68,7 +68,7 @@ export interface StoreRequest<I> {
   /** The encoded `Context`. Ignored by commands without one. */
   readonly context: Uint8Array;
   /** The result of `command.encode(plain)`, reusable across attempts. */
-  readonly body: Encoding;
+  readonly body: EncodedMessage;
   /** The body before serialization, for guards and interceptors. */
   readonly plain: I;
 }

@@ -115,12 +115,12 @@ export class PipelinedSource implements SnapshotSource {
 /** The implementation of pipelined transactions. It is injected, to keep it out of the core bundle. */
 export interface Pipelining {
   create(parts: PipelineParts): Pipeline;
-  sourceOver(pipeline: Pipeline, below: SnapshotSource): SnapshotSource;
+  wrapSource(pipeline: Pipeline, below: SnapshotSource): SnapshotSource;
 }
 
 export const PIPELINING: Pipelining = {
   create: (parts) => new Pipeline(parts),
-  sourceOver: (pipeline, below) => new PipelinedSource(pipeline, below),
+  wrapSource: (pipeline, below) => new PipelinedSource(pipeline, below),
 };
 
 /** Up to this limit, a scan uses the limit as its page size. */

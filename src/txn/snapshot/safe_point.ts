@@ -91,9 +91,9 @@ export class SafePoint {
       this.#retryAt = -Infinity;
       try {
         const until = isOptional || this.#isValid ? deadline.within(FALLBACK_TIMEOUT_MS) : deadline;
-        return await until.race(this.#refresh(), WHAT);
+        return await until.race(this.#refresh(), ACTION);
       } catch (error) {
-        deadline.throwIfExpired(WHAT);
+        deadline.throwIfExpired(ACTION);
         if (isOptional || this.#isValid) return;
         if (!TikvError.is(error) || !TRANSIENT.includes(error.kind)) throw error;
         await backoffs.wait("pdRPC", error, { maxMs: RETRY_MS });
@@ -195,7 +195,7 @@ function commitError(ts: Timestamp, detail: string): string {
 }
 
 const NAME = "txn.safePoint";
-const WHAT = "read the GC safe point";
+const ACTION = "read the GC safe point";
 /**
  * Matches client-go: `pollTxnSafePointInterval`, and `gcSafePointCacheInterval` minus one poll. GC waits at
  * least that long after publishing a safe point.

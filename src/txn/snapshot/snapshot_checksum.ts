@@ -4,8 +4,8 @@
 import type { Response } from "../../../gen/coprocessor_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import type { KeyRange } from "../../bytes/key_range.ts";
-import { Reader } from "../../bytes/reader.ts";
-import { Writer } from "../../bytes/writer.ts";
+import { ProtoReader } from "../../bytes/reader.ts";
+import { ProtoWriter } from "../../bytes/writer.ts";
 import { TikvError } from "../../errors.ts";
 import { runByRegion, runSubranges } from "../../plan/range_task.ts";
 import { requestBounds } from "../../plan/scan.ts";
@@ -59,7 +59,7 @@ export async function computeChecksum(
     regionsPerTask: 1,
     isByBucket: true,
     concurrency,
-    lookUpMs: settings.timeoutMs,
+    lookupMs: settings.timeoutMs,
     work: ({ range: share }, ofShare) => runByRegion(regions, { range: share, work }, ofShare),
   }, operation);
   const checking = snapshot.parts.safePoint.check(snapshot.ts, operation);
@@ -148,7 +148,7 @@ function checksumError(text: string): TikvError {
 
 /** Encodes a `tipb.ChecksumRequest` with a rewrite rule that strips the keyspace prefix. */
 function encodeRequest(keyPrefix: Uint8Array): Uint8Array {
-  const writer = new Writer(32);
+  const writer = new ProtoWriter(32);
   if (keyPrefix.length === 0) return writer.finish();
   writer.tag(4, 2);
   const rule = writer.fork();
@@ -158,7 +158,7 @@ function encodeRequest(keyPrefix: Uint8Array): Uint8Array {
 
 /** Decodes a `tipb.ChecksumResponse`. */
 function readTotals(data: Uint8Array): RangeTotals {
-  const reader = new Reader(data);
+  const reader = new ProtoReader(data);
   let [checksum, keys, bytes] = [0n, 0, 0];
   while (reader.pos < reader.end) {
     const tag = reader.tag();

@@ -38,7 +38,7 @@ export interface ReadHints {
 export interface ReadAttempt extends RoutedRequest {
   readonly isFirst: boolean;
   /** Defaults to the snapshot's resolved locks. */
-  readonly resolved?: ResolvedLocks | undefined;
+  readonly resolved?: ResolvedLockSet | undefined;
 }
 
 /** The state shared by all reads at one timestamp: settings, resolved locks and request options. */
@@ -46,14 +46,14 @@ export class SnapshotContext {
   readonly ts: Timestamp;
   readonly parts: SnapshotDependencies;
   readonly settings: SnapshotSettings;
-  readonly #resolved: ResolvedLocks;
+  readonly #resolved: ResolvedLockSet;
   #isPast = false;
 
   constructor(parts: SnapshotDependencies, ts: Timestamp, settings: SnapshotSettings) {
     this.ts = ts;
     this.parts = parts;
     this.settings = settings;
-    this.#resolved = new ResolvedLocks(settings.context);
+    this.#resolved = new ResolvedLockSet(settings.context);
   }
 
   /** Whether each read returns the latest committed version. */
@@ -78,8 +78,8 @@ export class SnapshotContext {
    * The resolved locks for a new read. At `"latest"` each read starts with none, because a transaction that
    * one read ignored may commit before the next.
    */
-  get resolved(): ResolvedLocks {
-    return this.isLatest ? new ResolvedLocks(this.settings.context) : this.#resolved;
+  get resolved(): ResolvedLockSet {
+    return this.isLatest ? new ResolvedLockSet(this.settings.context) : this.#resolved;
   }
 
   requestOptions(attempt: ReadAttempt): RequestOptions {
@@ -145,7 +145,7 @@ async function sendRecorded<R>(
  * The transactions whose locks a read may ignore (`resolved_locks`) or read through (`committed_locks`).
  * Valid for one read timestamp only.
  */
-export class ResolvedLocks {
+export class ResolvedLockSet {
   readonly #fields: ContextFields | undefined;
   // Allocated lazily: most reads encounter no lock.
   #ignored: Set<bigint> | undefined;

@@ -4,12 +4,12 @@ import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
 import { shortKey } from "../../bytes/redact.ts";
 import { TikvError } from "../../errors.ts";
-import type { ResolvedLocks, SnapshotContext } from "./snapshot_context.ts";
+import type { ResolvedLockSet, SnapshotContext } from "./snapshot_context.ts";
 import { formatOwner, type LockWatch } from "../locks/lock.ts";
 
 export interface LockedReadOptions {
   /** The resolved locks that the read's requests carry. */
-  readonly resolved: ResolvedLocks;
+  readonly resolved: ResolvedLockSet;
   /** Resolves only the encountered keys, not all of the transaction's locks in the region. */
   readonly isLite: boolean;
   /**

@@ -107,7 +107,7 @@ export class TransactionCore implements TransactionData {
       readTs,
       readSet: settings.isSerializable ? new ReadSet(settings.maxReadSetBytes) : undefined,
       snapshotAt: pipeline && pipelining
-        ? (ts) => pipelining.sourceOver(pipeline, snapshotAt(ts))
+        ? (ts) => pipelining.wrapSource(pipeline, snapshotAt(ts))
         : snapshotAt,
     });
     this.#defaults = defaults;

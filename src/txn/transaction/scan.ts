@@ -52,7 +52,7 @@ async function* lazyPages(
   yield* pagesOf(await source());
 }
 
-interface Layers {
+interface ScanSources {
   readonly writes: BufferView;
   /** Scans the snapshot. */
   readonly read: (part: ScanRequest) => Pages;
@@ -67,7 +67,7 @@ interface Layers {
 async function* unionPages(
   core: TransactionCore,
   scan: ScanRequest,
-  { writes, read, record }: Layers,
+  { writes, read, record }: ScanSources,
 ): Pages {
   let rest: KeyRange | undefined = scan.range;
   let fetchLimit = scan.limit;
@@ -117,7 +117,7 @@ interface PageAndWrites {
 async function withLocked(
   core: TransactionCore,
   scan: ScanRequest,
-  { page, writes, record }: PageAndWrites & Pick<Layers, "record">,
+  { page, writes, record }: PageAndWrites & Pick<ScanSources, "record">,
 ): Promise<readonly Entry[]> {
   const { name, range, reverse } = scan;
   const locked = newerByLock(core, range);

@@ -9,7 +9,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { Action, ExecDetailsV2Schema } from "../../../gen/kvrpcpb_pb.ts";
 import { TikvError } from "../../../src/errors.ts";
 import { STALE } from "../../../src/region/send.ts";
-import { ResolvedLocks } from "../../../src/txn/snapshot/snapshot_context.ts";
+import { ResolvedLockSet } from "../../../src/txn/snapshot/snapshot_context.ts";
 import { ReadDetails } from "../../../src/txn/snapshot/read_details.ts";
 import { type Timestamp, timestampOf } from "../../../src/types.ts";
 import { bytes, text } from "../../helpers/fake_store.ts";
@@ -88,7 +88,7 @@ test('[T-48] [T-50] [TXN-149] locks ignored by one "latest" read are not ignored
 });
 
 test("[TXN-149] ResolvedLocks is bounded and evicts the oldest entry", () => {
-  const known = new ResolvedLocks({ priority: 2 });
+  const known = new ResolvedLockSet({ priority: 2 });
   assert.deepEqual({ ...known.context }, { priority: 2 });
   known.ignore(Array.from({ length: 1_030 }, (_, index) => BigInt(index)));
   known.readThrough([5n]);

@@ -5,10 +5,10 @@ import { test } from "node:test";
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as fc from "fast-check";
 import { parseHex } from "../../../src/bytes/hex.ts";
-import { Reader } from "../../../src/bytes/reader.ts";
+import { ProtoReader } from "../../../src/bytes/reader.ts";
 import { throwsKind } from "../../helpers/error_kind.ts";
 
-const reader = (digits: string) => new Reader(parseHex(digits));
+const reader = (digits: string) => new ProtoReader(parseHex(digits));
 const uint64s = () => fc.oneof(fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }), edges());
 
 // 2^n and 2^n ± 1, where the varint length changes and 32-bit halves carry.
@@ -24,10 +24,10 @@ test("varint64(), varintNumber() and varint32() read what protobuf writes", () =
     fc.property(uint64s(), (value) => {
       const bytes = new BinaryWriter().uint64(value).finish();
       const [wide, exact, low, skipped] = [
-        new Reader(bytes),
-        new Reader(bytes),
-        new Reader(bytes),
-        new Reader(bytes),
+        new ProtoReader(bytes),
+        new ProtoReader(bytes),
+        new ProtoReader(bytes),
+        new ProtoReader(bytes),
       ];
       assert.equal(wide.varint64(), value);
       assert.equal(low.varint32(), Number(value & 0xffffffffn));
@@ -47,12 +47,12 @@ test("varint64(), varintNumber() and varint32() read what protobuf writes", () =
 test("varint32() reads a negative int32 of 10 bytes", () => {
   const bytes = new BinaryWriter().int32(-2).finish();
   assert.equal(bytes.length, 10);
-  assert.equal(new Reader(bytes).varint32() | 0, -2);
+  assert.equal(new ProtoReader(bytes).varint32() | 0, -2);
 });
 
 test("int64() reads signed values", () => {
   fc.assert(fc.property(fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }), (value) => {
-    assert.equal(new Reader(new BinaryWriter().int64(value).finish()).int64(), value);
+    assert.equal(new ProtoReader(new BinaryWriter().int64(value).finish()).int64(), value);
   }));
 });
 
@@ -95,7 +95,7 @@ test("tag() returns the field number and wire type, and rejects field 0", () => 
 });
 
 test("fixed32(), fixed64() and double() are little endian, at any offset", () => {
-  const at = new Reader(parseHex("ff04030281080706050403028100000000000004c0ff").subarray(1));
+  const at = new ProtoReader(parseHex("ff04030281080706050403028100000000000004c0ff").subarray(1));
   assert.equal(at.fixed32(), 0x81020304);
   assert.equal(at.fixed64(), 0x8102030405060708n);
   assert.equal(at.double(), -2.5);
@@ -106,7 +106,7 @@ test("fixed32(), fixed64() and double() are little endian, at any offset", () =>
 
 test("bytes() returns a view of the field", () => {
   const source = parseHex("03aabbcc00");
-  const at = new Reader(source);
+  const at = new ProtoReader(source);
   const bytes = at.bytes();
   assert.deepEqual(bytes, Uint8Array.of(0xaa, 0xbb, 0xcc));
   assert.equal(bytes.buffer, source.buffer);
@@ -117,7 +117,7 @@ test("bytes() returns a view of the field", () => {
 test("ownBytes() returns an exact-size copy for any length", () => {
   for (const length of [0, 1, 32, 33, 5_000]) {
     const written = bytesField(length);
-    const own = new Reader(written).ownBytes();
+    const own = new ProtoReader(written).ownBytes();
     written.fill(0xee);
     assert.deepEqual([...own], pattern(length));
     assert.equal(own.buffer.byteLength, length);
@@ -130,7 +130,7 @@ test("sharedBytes() copies fields into shared blocks of at most 8 KiB", () => {
   });
   fc.assert(fc.property(lengths, fc.boolean(), (all, isSharing) => {
     const written = joined(all.map(bytesField));
-    const shared = new Reader(written);
+    const shared = new ProtoReader(written);
     if (isSharing) shared.startSharing();
     const fields = all.map(() => shared.sharedBytes());
     written.fill(0xee);
@@ -145,7 +145,9 @@ test("sharedBytes() copies fields into shared blocks of at most 8 KiB", () => {
 
 test("sharedBytes() never shares a block between messages", () => {
   const inner = joined([bytesField(10), bytesField(20)]);
-  const two = new Reader(joined([Uint8Array.of(inner.length), inner, Uint8Array.of(inner.length), inner]));
+  const two = new ProtoReader(
+    joined([Uint8Array.of(inner.length), inner, Uint8Array.of(inner.length), inner]),
+  );
   const blocks = [0, 1].map(() => {
     const outer = two.enter();
     two.startSharing();
@@ -161,7 +163,7 @@ test("sharedBytes() never shares a block between messages", () => {
 });
 
 test("sharedBytes() reads correctly after seeking backward", () => {
-  const jumping = new Reader(joined([bytesField(10), bytesField(20)]));
+  const jumping = new ProtoReader(joined([bytesField(10), bytesField(20)]));
   jumping.pos = 11;
   jumping.startSharing();
   assert.deepEqual([...jumping.sharedBytes()], pattern(20));
@@ -196,7 +198,7 @@ test("reads fail at the end of a nested message even if the buffer continues", (
 test("bytes() of a subclass, such as a Buffer, is a plain Uint8Array", () => {
   class Chunk extends Uint8Array {}
   const chunk = Chunk.from([0, 2, 7, 8, 9]).subarray(1);
-  const bytes = new Reader(chunk).bytes();
+  const bytes = new ProtoReader(chunk).bytes();
   assert.equal(bytes.constructor, Uint8Array);
   assert.deepEqual(bytes, Uint8Array.of(7, 8));
   assert.equal(bytes.buffer, chunk.buffer);
@@ -249,7 +251,7 @@ test("skip() skips every wire type", () => {
     .tag(4, 3).tag(5, 2).string("in a group").tag(6, 3).tag(6, 4).tag(4, 4).tag(7, 5).fixed32(1).tag(8, 0)
     .bool(true)
     .finish();
-  const at = new Reader(bytes);
+  const at = new ProtoReader(bytes);
   const fields: number[] = [];
   while (at.pos < at.end) {
     const tag = at.tag();
@@ -274,7 +276,7 @@ test("a truncated message throws a protocol error unless it ends at a field boun
     .tag(4, 5).fixed32(6).finish();
   const boundaries: number[] = [];
   for (let length = 0; length <= whole.length; length++) {
-    const at = new Reader(whole.subarray(0, length));
+    const at = new ProtoReader(whole.subarray(0, length));
     const read = () => {
       while (at.pos < at.end) at.skip(at.tag());
     };

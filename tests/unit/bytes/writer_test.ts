@@ -6,11 +6,11 @@ import { BinaryWriter } from "@bufbuild/protobuf/wire";
 import * as fc from "fast-check";
 import { equalBytes } from "../../../src/bytes/compare.ts";
 import { hex } from "../../../src/bytes/hex.ts";
-import { varintSize, Writer } from "../../../src/bytes/writer.ts";
+import { ProtoWriter, varintSize } from "../../../src/bytes/writer.ts";
 import { keys, texts } from "../../helpers/arbitraries.ts";
 
 /** The same write applied to `Writer` and to the reference `BinaryWriter`. */
-type Step = { readonly ours: (w: Writer) => unknown; readonly theirs: (w: BinaryWriter) => unknown };
+type Step = { readonly ours: (w: ProtoWriter) => unknown; readonly theirs: (w: BinaryWriter) => unknown };
 
 function steps(): fc.Arbitrary<Step> {
   const uint64 = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n });
@@ -71,7 +71,7 @@ test("Writer matches BinaryWriter for any chunk size", () => {
   const chunkBytes = fc.constantFrom(1, 7, 64, 16 * 1024);
   fc.assert(
     fc.property(fc.array(messages(), { maxLength: 4 }), chunkBytes, (parts, size) => {
-      const writer = new Writer(size);
+      const writer = new ProtoWriter(size);
       const finished: Uint8Array[] = [];
       const expected: Uint8Array[] = [];
       for (const part of parts) {
@@ -93,7 +93,7 @@ test("Writer matches BinaryWriter for any chunk size", () => {
 test("join() writes the length prefix for any size and length hint", () => {
   for (const length of [0, 1, 127, 128, 129, 16_383, 16_384, 16_385, 2_097_151, 2_097_152]) {
     for (const expected of [0, 127, 128, 16_384, 2_097_152]) {
-      const writer = new Writer(64);
+      const writer = new ProtoWriter(64);
       writer.raw(Uint8Array.of(0xee));
       const mark = writer.fork(expected);
       writer.raw(new Uint8Array(length).fill(0xcd));
@@ -106,7 +106,7 @@ test("join() writes the length prefix for any size and length hint", () => {
 });
 
 test("later writes never modify a finished message", () => {
-  const writer = new Writer(64);
+  const writer = new ProtoWriter(64);
   const first = writer.varint(1).finish();
   const second = writer.varint(2).finish();
   assert.equal(first.buffer, second.buffer); // one chunk, no copy
@@ -117,7 +117,7 @@ test("later writes never modify a finished message", () => {
 });
 
 test("reset() discards only the unfinished message", () => {
-  const writer = new Writer();
+  const writer = new ProtoWriter();
   const kept = writer.varint(1).finish();
   writer.bytes(new Uint8Array(100)).reset();
   assert.equal(writer.length, 0);
@@ -126,7 +126,7 @@ test("reset() discards only the unfinished message", () => {
 });
 
 test("Writer rejects out-of-range values without writing anything", () => {
-  const writer = new Writer();
+  const writer = new ProtoWriter();
   const wrong: (() => unknown)[] = [
     ...[-1, 0.5, NaN, Infinity, 2 ** 53].map((v) => () => writer.varint(v)),
     ...[-1n, 2n ** 64n].flatMap((v) => [() => writer.varint64(v), () => writer.fixed64(v)]),
@@ -141,6 +141,6 @@ test("Writer rejects out-of-range values without writing anything", () => {
 
 test("varintSize() is the number of bytes that varint() writes", () => {
   fc.assert(fc.property(fc.oneof(fc.maxSafeNat(), fc.nat(70_000)), (value) => {
-    assert.equal(new Writer().varint(value).length, varintSize(value));
+    assert.equal(new ProtoWriter().varint(value).length, varintSize(value));
   }));
 });

@@ -18,7 +18,7 @@ import { parseEscaped } from "../../../src/bytes/escaped.ts";
 import { parseHex } from "../../../src/bytes/hex.ts";
 import { concatBytes } from "../../../src/bytes/concat.ts";
 import { decodeBytes, encodeBytes } from "../../../src/bytes/memcomparable.ts";
-import { Reader } from "../../../src/bytes/reader.ts";
+import { ProtoReader } from "../../../src/bytes/reader.ts";
 import { splitTikvUrl } from "../../../src/client/url.ts";
 import { v2Codec } from "../../../src/codec/keyspace.ts";
 import * as codec from "../../../src/codec/mod.ts";
@@ -114,7 +114,7 @@ const TARGETS: Readonly<Record<string, Target>> = {
         }),
       )
     ),
-    read: (bytes) => new BatchResponses().read(new Reader(bytes)),
+    read: (bytes) => new BatchResponses().read(new ProtoReader(bytes)),
   },
   "KvGet responses": responses(kvrpc.GetResponseSchema, COMMANDS.KvGet.decode),
   "KvScan responses": responses(kvrpc.ScanResponseSchema, COMMANDS.KvScan.decode),

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Client, connect, TikvError, UndeterminedError } from "../../../mod.ts";
-import { Writer } from "../../../src/bytes/writer.ts";
+import { ProtoWriter } from "../../../src/bytes/writer.ts";
 import { openKv } from "../../../src/kv/mod.ts";
 import { createKvHandler } from "../../../src/kv_connect/mod.ts";
 import { Playground } from "../../../src/playground/mod.ts";
@@ -37,7 +37,7 @@ async function call(handler: Handler, method: string, message: Uint8Array): Prom
 
 /** Encodes an AtomicWrite with one mutation. */
 function mutation(type: number, key: string, value?: Uint8Array, encoding = 3): Uint8Array {
-  const out = new Writer();
+  const out = new ProtoWriter();
   const message = out.tag(2, 2).fork();
   out.tag(1, 2).string(key);
   if (value !== undefined) {

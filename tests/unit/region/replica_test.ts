@@ -5,9 +5,9 @@ import { describe, it } from "node:test";
 import { peerOf, Region } from "../../../src/region/cache/region.ts";
 import {
   ReplicaSelector,
+  type ReplicaTarget,
   SELECTOR_TRANSITIONS,
   type SelectorState,
-  type Target,
 } from "../../../src/region/replica/selector.ts";
 import { CachedStore } from "../../../src/region/cache/store.ts";
 import { SeededRandom } from "../../../src/testing/seeded_random.ts";
@@ -43,10 +43,10 @@ function storeOf(region: Region, index: number): CachedStore {
   return region.peers[index]?.store as CachedStore;
 }
 
-const shown = (target: Target | undefined): string =>
+const shown = (target: ReplicaTarget | undefined): string =>
   target === undefined ? "none" : `${target.state} ${target.replica.peer.storeId}`;
 
-function next(selector: ReplicaSelector): Target {
+function next(selector: ReplicaSelector): ReplicaTarget {
   const target = selector.next();
   assert.ok(target !== undefined);
   return target;

@@ -7,7 +7,7 @@ import { type DescMessage, fromBinary, type Message, toBinary } from "@bufbuild/
 import * as fc from "fast-check";
 import * as kvrpc from "../../../../gen/kvrpcpb_pb.ts";
 import { concatBytes } from "../../../../src/bytes/concat.ts";
-import { Reader } from "../../../../src/bytes/reader.ts";
+import { ProtoReader } from "../../../../src/bytes/reader.ts";
 import type { Descriptor } from "../../../../src/rpc/commands/descriptor.ts";
 import { type CommandName, COMMANDS } from "../../../../src/rpc/commands/table.ts";
 import type { DetailedReply } from "../../../../src/rpc/commands/bodies.ts";
@@ -79,7 +79,7 @@ for (const { command, request, reply } of hot) {
   test(`decodeFrom() of ${command.name} stays within its message`, () => {
     fc.assert(fc.property(arbitraryMessage(reply), (message) => {
       const bytes = toBinary(reply, message);
-      const reader = new Reader(concatBytes(new Uint8Array(3), bytes, new Uint8Array([0xff, 0xff])));
+      const reader = new ProtoReader(concatBytes(new Uint8Array(3), bytes, new Uint8Array([0xff, 0xff])));
       reader.pos = 3;
       reader.end = 3 + bytes.length;
       assert.deepEqual(command.decodeFrom?.(reader), command.decode(bytes));

@@ -9,8 +9,8 @@ import * as kvrpc from "../../../../gen/kvrpcpb_pb.ts";
 import * as tikv from "../../../../gen/tikvpb_pb.ts";
 import { chunksOf, flatten } from "../../../../src/bytes/chunks.ts";
 import { concatBytes } from "../../../../src/bytes/concat.ts";
-import { Reader } from "../../../../src/bytes/reader.ts";
-import { Writer } from "../../../../src/bytes/writer.ts";
+import { ProtoReader } from "../../../../src/bytes/reader.ts";
+import { ProtoWriter } from "../../../../src/bytes/writer.ts";
 import {
   BatchResponses,
   messageSize,
@@ -39,7 +39,7 @@ const requests = fc.array(
 );
 
 test("[RPC-014] writeBatchRequest() matches the generated encoder for every command", () => {
-  const writer = new Writer();
+  const writer = new ProtoWriter();
   fc.assert(fc.property(requests, fc.constantFrom(0, 1_790_000_000_123), (items, wallMs) => {
     const message = create(tikv.BatchCommandsRequestSchema, {
       requests: items.map(({ field, message, context }) => {
@@ -86,7 +86,7 @@ test("large values are included in a batch without copying", () => {
     toBinary(kvrpc.RawPutRequestSchema, create(kvrpc.RawPutRequestSchema, put));
   const context = toBinary(kvrpc.ContextSchema, create(kvrpc.ContextSchema, { regionId: 4n }));
   const items = puts.map((put, id) => ({ id, tag: 15, context, body: encodeLargePut(put) ?? encode(put) }));
-  const written = writeBatchRequest(new Writer(64), items, 1);
+  const written = writeBatchRequest(new ProtoWriter(64), items, 1);
   assert.deepEqual(puts.map(({ value }) => chunksOf(written).includes(value)), [
     false,
     true,
@@ -119,7 +119,7 @@ test("wholeMessage() prepends the Context to the body", () => {
 });
 
 function read(bytes: Uint8Array, batch: BatchResponses = new BatchResponses()): BatchResponses {
-  batch.read(new Reader(bytes));
+  batch.read(new ProtoReader(bytes));
   return batch;
 }
 
