@@ -48,7 +48,8 @@ export function schemaCodec<I, O>(
   schema: StandardSchema<I, O>,
   options: SchemaOptions<O> = {},
 ): SchemaCodec<I, O> {
-  const { upgrades, downgrade } = checkArguments(schema, options);
+  checkArguments(schema, options);
+  const [upgrades, downgrade] = [[...options.upgrades ?? []], options.downgrade];
   const version = upgrades.length + 1;
 
   function* formsOf(encoded: Uint8Array): Iterable<unknown> {
@@ -69,10 +70,8 @@ export function schemaCodec<I, O>(
       return validate(schema, [...formsOf(encoded)].at(-1));
     } catch (cause) {
       if (TikvError.is(cause)) throw cause;
-      const message = `Cannot decode a value of version ${
-        versionOf(encoded)
-      }: the schema or an upgrade failed`;
-      throw new TikvError("codec", message, { cause });
+      const message = `Cannot decode a value of version ${versionOf(encoded)}`;
+      throw new TikvError("codec", `${message}: the schema or an upgrade failed`, { cause });
     }
   }
 
@@ -158,10 +157,7 @@ function withVersion(version: number, payload: Uint8Array): Uint8Array {
   return version === 1 ? payload : concatBytes(utf8Encode(`v${version}:`), payload);
 }
 
-function checkArguments<O>(
-  schema: StandardSchema<unknown, O>,
-  options: SchemaOptions<O>,
-): SchemaOptions<O> & { readonly upgrades: readonly ((old: never) => unknown)[] } {
+function checkArguments(schema: StandardSchema, options: SchemaOptions<never>): void {
   if (typeof schema?.["~standard"]?.validate !== "function") {
     throw new TypeError(
       `Cannot use ${nameOf(schema)} as a schema: expected a Standard Schema, such as Zod's`,
@@ -175,7 +171,6 @@ function checkArguments<O>(
   if (downgrade !== undefined && (typeof downgrade !== "function" || upgrades.length === 0)) {
     throw new TypeError('Invalid "downgrade": expected a function that reverses the last of "upgrades"');
   }
-  return { upgrades: [...upgrades], downgrade };
 }
 
 // Registered globally, because the codec and the collection may come from different copies of the package.

@@ -8,7 +8,7 @@
 //   release may derive it.
 
 import { equalBytes } from "../bytes/compare.ts";
-import { kindOf, TikvError } from "../errors.ts";
+import { TikvError } from "../errors.ts";
 import type { Transaction, UpdateOptions } from "../txn/transaction/api.ts";
 import { type DerivedEntries, hasEntry, type IndexEntry, type IndexSpec } from "./layout.ts";
 import { ReadCache } from "./read_cache.ts";
@@ -112,12 +112,8 @@ export class IndexUpdate {
   apply({ removed, added }: IndexChanges): void {
     for (const { key } of removed) this.#txn.delete(key);
     for (const { spec, key, value } of added) {
-      try {
-        if (spec.isUnique && this.#reads.get(key) === undefined) this.#txn.insert(key, value);
-        else this.#txn.put(key, value);
-      } catch (error) {
-        throw kindOf(error) === "key-exists" ? this.#layout.uniqueViolation({ spec, key }) : error;
-      }
+      if (spec.isUnique && this.#reads.get(key) === undefined) this.#txn.insert(key, value);
+      else this.#txn.put(key, value);
     }
   }
 

@@ -159,7 +159,7 @@ export class Layout<K extends KeyCodec<unknown>, V extends Codec<unknown>> {
   }
 
   /** `isStale` means that the current codec does not derive the entry from the record that it points to. */
-  uniqueViolation({ spec: { name }, key }: Omit<IndexEntry, "value">, isStale = false): UniqueIndexError {
+  uniqueViolation({ spec: { name }, key }: IndexEntry, isStale: boolean): UniqueIndexError {
     const hint = isStale
       ? ", or had it when it was indexed; reindex() of the latest release frees stale values"
       : "";
