@@ -160,7 +160,7 @@ class CborReader {
       const name = this.#string();
       if (Object.hasOwn(object, name)) throw this.#malformed("duplicate field");
       const value = this.#value();
-      // An assignment would set the prototype.
+      // Assigning to "__proto__" would set the prototype instead of creating a field.
       if (name === "__proto__") {
         Object.defineProperty(object, name, { value, enumerable: true, writable: true, configurable: true });
       } else {
@@ -317,8 +317,8 @@ class CborReader {
   }
 
   /**
-   * Also bounds item counts: each item takes at least one byte, so a forged count cannot cause a large
-   * allocation.
+   * Throws unless `length` bytes remain. Callers also pass item counts: each item takes at least one byte, so a
+   * forged count cannot cause a large allocation.
    */
   #assertRemaining(length: number): void {
     if (length > this.#buf.length - this.#pos) throw this.#malformed("unexpected end of input");

@@ -4,7 +4,7 @@
 /** The format version, stored as the first byte. It is also the CBOR integer 1. */
 export const VERSION = 1;
 
-/** Deeper nesting would overflow the stack in some runtimes. */
+/** The maximum nesting depth. Deeper nesting would overflow the stack in some runtimes. */
 export const MAX_DEPTH = 1_000;
 
 export const MAJOR = {

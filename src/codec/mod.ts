@@ -27,7 +27,7 @@
 export type {
   /** The type of the bounds of a range over keys of a codec. */
   BoundOf,
-  /** Turns values into bytes and back. */
+  /** Converts values to and from bytes. */
   Codec,
   /** A codec that can be used for keys. */
   KeyCodec,

@@ -63,7 +63,8 @@ export class IndexUpdate {
   plan(current: Uint8Array | undefined): IndexChanges | undefined {
     const [reads, { entries: desired, failures }] = [this.#reads, this.#desired];
     const old = new StoredRecord(this.#layout, this.#id, current);
-    // An index function may fail on the new value only if it also failed on the stored one.
+    // A record that predates an index must stay writable, so an index function may fail on the new value if it
+    // also fails on the stored one.
     for (const { spec, error } of failures) {
       if (spec === undefined || !old.isDecodable || !old.fails(spec)) throw error;
     }
@@ -90,7 +91,7 @@ export class IndexUpdate {
       if (this.#searches.length > 0) return undefined;
     }
     for (const entry of conflicts) {
-      // A duplicate that predates the index stays writable.
+      // A duplicate that predates the index has no entry. It stays writable if it keeps the value.
       if (!isPresent(entry.spec) && hasEntry(derived, entry)) continue;
       const owner = this.#ownerOf(entry);
       throw this.#layout.uniqueViolation(
@@ -100,6 +101,7 @@ export class IndexUpdate {
     }
     // Absent entries are deleted too, to force a write conflict with a concurrent reindex() that adds them.
     const absent = isAssumedPresent ? [] : derived.filter(({ key }) => reads.get(key) === undefined);
+    // If the index function fails on the new value, its unique value is unknown, so the old entry is kept.
     const isKept = ({ spec }: IndexEntry): boolean =>
       spec.isUnique && failures.some((failure) => failure.spec === spec);
     return {

@@ -96,7 +96,8 @@ class BoundIndex<K extends KeyCodec<unknown>, V extends Codec<unknown>>
   find(value: TupleItem, options?: ScanOptions): ScanResult<Entry<KeyOut<K>, ValueOut<V>>> {
     const parts = this.#parts(value);
     const { isUnique } = this.#spec;
-    // In tuple order null comes first, then bytes (the record's key), then strings.
+    // Tuple items sort as null, bytes, strings. So a unique range ends before any longer tuple, and a non-unique
+    // range covers the tuples whose next item is bytes (the record's key).
     const range = isUnique
       ? { start: parts, end: [...parts, null] }
       : { start: [...parts, EMPTY], end: [...parts, ""] };

@@ -134,8 +134,8 @@ export async function removeStale(
     }
     const { spec, id } = hit;
     const { entries, failures } = layout.deriveEntries(id, encoded);
-    // Keeps the entry if the record's current value is unknown. Otherwise it is deleted once its successor
-    // exists.
+    // The entry is kept if the record's index value cannot be computed. Otherwise a stale entry is deleted
+    // only after the entry for the current value (its successor) exists.
     const isUnknown = failures.some((failure) =>
       failure.spec === undefined || (failure.spec === spec && spec.isUnique)
     );
@@ -145,6 +145,7 @@ export async function removeStale(
   await reads.load(stale.flatMap(({ successor }) => successor === undefined ? [] : [successor.key]));
   for (const { key, owner, successor } of stale) {
     if (successor !== undefined && !reads.has(successor)) {
+      // A dry run has rolled its successors back, so it relies on the reservations instead.
       if (reserved === undefined || (successor.spec.isUnique && reserved.isOwner(successor) !== true)) {
         continue;
       }

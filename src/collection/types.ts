@@ -252,10 +252,11 @@ export interface Collection<K extends KeyCodec<unknown>, V extends Codec<unknown
   /**
    * Adds missing index entries and deletes stale ones, in transactions of up to 256 records. It runs alongside
    * other writers, can be restarted, and never modifies records. Deploy the new definition to all writers
-   * first, and query the index only afterwards.
+   * first, and query the index only afterwards. Do not run it with an earlier release, which would delete the
+   * entries that only the latest one derives.
    *
-   * Records that cannot be indexed are returned in `skipped`, and keep their unique values. If a unique index has duplicates, it finishes
-   * the pass and throws a {@linkcode UniqueIndexError} with that list.
+   * Records that cannot be indexed are returned in `skipped`, and keep their unique values. If a unique index
+   * has duplicates, it finishes the pass and throws a {@linkcode UniqueIndexError} with that list.
    */
   reindex(client: TransactionRunner, options?: ReindexOptions): Promise<ReindexResult<KeyOut<K>>>;
 
