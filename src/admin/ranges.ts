@@ -126,7 +126,7 @@ export interface Ranges {
    *   for (let n = 10; n < 50; n++) txn.put(`order/${n}`, "open");
    * });
    * const { boundaries } = await client.ranges.split({ prefix: "order/" }, { regions: 4 });
-   * const texts = borders.map((key) => new TextDecoder().decode(key));
+   * const texts = boundaries.map((key) => new TextDecoder().decode(key));
    * assert.deepEqual(texts, ["order/", "order/20", "order/30", "order/40", "order0"]);
    * await client.close();
    * ```

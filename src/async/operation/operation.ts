@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The per-call state that is passed through all layers, including whether a write is undetermined. See
-// "Undetermined writes" in docs/contributing/architecture.md.
+// the overview in `region/call.ts`.
 
 import type { ErrorContext, ErrorKind, RetryCause } from "../../errors.ts";
 import { copyOf, TikvError, TimeoutError, UndeterminedError, withContext } from "../../errors.ts";
