@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// A range deletion erases MVCC history, and no change feed reports it. It therefore waits until the backups
-// of the range have logged that history, and records itself in their registry.
+// A range deletion erases MVCC history, and no change feed reports it. Before deleting, the client therefore
+// waits until every backup of the range has logged that history, and records the deletion in the backup
+// registry.
 
 import { Deadline } from "../async/time/deadline.ts";
 import type { Operation } from "../async/operation/operation.ts";
@@ -70,7 +71,7 @@ class BackupGuard {
     if (backups.length === 0) return;
     const id = `${nowTs}`;
     await Promise.all(
-      // Without a checkpoint, a backup has no log to complete.
+      // A backup without a checkpoint has not started its log, so there is nothing to wait for.
       backups.filter(({ heldUntilTs, checkpointTs }) => heldUntilTs > nowTs && checkpointTs > 0n).map(
         async (backup) => {
           this.#deletions.set(backup.name, { id, range, fromTs: await this.#safeTs(backup, nowTs) });
@@ -80,11 +81,15 @@ class BackupGuard {
     await this.announce(LEASE_MS);
   }
 
-  /** Records the deletion for each backup. Lists the backups again, since one may have started. */
+  /**
+   * Records the deletion for each backup. The backups are listed on every call, since a new one may have
+   * started.
+   */
   async announce(leaseMs: number): Promise<void> {
     for (const { name, checkpointTs } of await this.#backups()) {
       const fromTs = checkpointTs < this.#startTs ? checkpointTs : this.#startTs;
-      // An abandoned backup never acknowledges deletions, so they all share one key.
+      // An abandoned backup never acknowledges deletions. Use one fixed ID for them, so that records do not
+      // accumulate.
       const deletion = this.#deletions.get(name) ?? { id: "any", range: ALL_KEYS, fromTs };
       this.#deletions.set(name, deletion);
       const untilTs = await this.#now() + timestampOf(leaseMs) as Timestamp;

@@ -10,20 +10,23 @@ import { runnerOf } from "../pd/runner.ts";
 import { PdStorage } from "../pd/api/storage.ts";
 import type { CallOptions, Timestamp } from "../types.ts";
 
-/** The position of a backup. Only that backup writes it. */
+/** The progress of a backup. Only that backup writes this record. */
 export interface BackupRegistration {
-  /** The name of its GC barrier. */
+  /** The name of the backup's GC barrier. */
   readonly name: string;
   /** Undefined on API V1. */
   readonly keyspace: string | undefined;
   readonly range: KeyRange;
   /** The log is durable up to this timestamp. */
   readonly checkpointTs: Timestamp;
-  /** Written before each checkpoint, so it is never behind the log unless PD has lost writes. */
+  /**
+   * The highest timestamp that the backup has reported. It is written before each checkpoint, so a value
+   * behind the log means that PD has lost writes.
+   */
   readonly seenTs: Timestamp;
   /** After this timestamp the backup counts as abandoned, and no longer delays a deletion. */
   readonly heldUntilTs: Timestamp;
-  /** The latest gap, for a run that continues from an older copy of the directory. */
+  /** The latest gap in the log, kept here for a backup that resumes from an older copy of its directory. */
   readonly gap: { readonly fromTs: Timestamp; readonly toTs: Timestamp } | undefined;
 }
 
@@ -55,7 +58,10 @@ export class BackupRegistry {
     this.#storage = storage;
   }
 
-  /** Skips empty records, since PD 7.5 cannot delete one, and reports those that do not parse. */
+  /**
+   * Lists the backups. Skips empty records, which represent deleted ones on PD 7.5, and reports unparsable
+   * records.
+   */
   async list(
     call: CallOptions,
     onDamaged: (key: string, cause: unknown) => void,
@@ -98,7 +104,7 @@ export class BackupRegistry {
   async acknowledge(name: string, { id }: Deletion, call: CallOptions): Promise<void> {
     const key = `${DELETIONS}${name}/${id}`;
     await this.#storage.delete(key, call).catch((error) => {
-      // PD 7.5 cannot delete.
+      // PD 7.5 has no Delete RPC, so overwrite the record with an empty value.
       if (!TikvError.is(error) || error.kind !== "unsupported") throw error;
       return this.#storage.put(key, "", call);
     });

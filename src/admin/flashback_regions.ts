@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// The per-region steps of a flashback: close (PrepareFlashbackToVersion), restore (FlashbackToVersion) and
-// reopen.
+// The per-region steps of a flashback: enter the flashback state and prewrite (both
+// PrepareFlashbackToVersion), then finish or cancel (both FlashbackToVersion). A region in the flashback
+// state is called prepared.
 
 import { Deadline } from "../async/time/deadline.ts";
 import type { Operation } from "../async/operation/operation.ts";
@@ -41,15 +42,17 @@ export interface FlashbackTimestamps {
   readonly commitTs: Timestamp;
 }
 
-/** Enters the flashback state, in which regions reject writes and all reads not before `startTs`. */
+/**
+ * Puts the regions into the flashback state, in which they reject writes, and reads at or after `startTs`.
+ */
 export async function closeRegions(
   regions: FlashbackRegions,
   startTs: Timestamp,
   operation: Operation,
 ): Promise<void> {
   await forEachRegion(regions, async (region, { start }, regionOperation) => {
-    // The whole region closes regardless of the range. TiKV rolls back the locks in the range, so it is
-    // empty.
+    // The whole region enters the flashback state regardless of the range. Pass an empty range, because TiKV
+    // rolls back the locks in it.
     const body = { startKey: start, endKey: start, version: startTs, startTs };
     return await sendWithRetry(
       regions,
@@ -59,7 +62,7 @@ export async function closeRegions(
   }, operation);
 }
 
-/** Whether any closed region has a write lock with startTs at or before `ts`. */
+/** Whether any prepared region has a write lock with startTs <= `ts`. */
 export async function haveLocks(
   regions: FlashbackRegions,
   ts: Timestamp,
@@ -81,9 +84,9 @@ export async function haveLocks(
 }
 
 /**
- * Runs the flashback's prewrite: each closed region locks its first changed key. Returns false if a response
- * was lost. That request may still arrive and lock a key, and if its startTs has committed by then, resolving
- * the lock crashes TiKV (`rollback_lock` in `check_txn_status.rs`).
+ * Runs the flashback's prewrite: each prepared region locks its first changed key. Returns false if a
+ * response was lost. That request may still arrive and lock a key, and if its startTs has committed by then,
+ * resolving the lock crashes TiKV (`rollback_lock` in `check_txn_status.rs`).
  */
 export async function prepareRegions(
   regions: FlashbackRegions,
@@ -106,10 +109,13 @@ export async function prepareRegions(
   return isCertain;
 }
 
-/** A region was reopened before it was restored, so the flashback can never finish. */
+/** A region left the flashback state before it was restored, so the flashback cannot finish. */
 export class AbandonedFlashback extends TikvError {}
 
-/** Rewrites the old data and reopens the regions, which must all have closed before commitTs. */
+/**
+ * Sends FlashbackToVersion, which rewrites the old data and clears the flashback state. All regions must have
+ * entered that state before commitTs.
+ */
 export async function restoreRegions(
   regions: FlashbackRegions,
   { to, startTs, commitTs }: FlashbackTimestamps,
@@ -117,7 +123,8 @@ export async function restoreRegions(
 ): Promise<void> {
   await forEachRegion(regions, async (region, range, regionOperation) => {
     // TiKV panics if it finds the flashback's lock next to a newer write (`flashback_to_version_read_write`),
-    // so a region that was reopened gets no request. An older closedTs comes from a delayed close request.
+    // so skip regions that have left the flashback state. An older flashback startTs comes from a delayed
+    // Prepare request.
     const closedTs = await closedAt(regions, { region, range }, regionOperation);
     if (closedTs === STALE) return STALE;
     if (closedTs === undefined) await rollBackFlashbackLocks(regions, range, regionOperation);
@@ -133,7 +140,7 @@ export async function restoreRegions(
         if (!isRegionError(error, "FlashbackNotPrepared")) throw error;
       }
     }
-    // The region was either restored earlier or reopened; compare its data to distinguish the two.
+    // The region was either restored earlier or had its flashback cancelled; compare the data to find out.
     const reads = { signal: operation.deadline.signal, timeoutMs: REGION_TIMEOUT_MS };
     const isRestored = await hasSameEntries(regions.parts, { range, at: [to, commitTs] }, reads).catch(
       (error) => {
@@ -150,7 +157,7 @@ export async function restoreRegions(
   }, operation);
 }
 
-/** Reopens closed regions without changing data, and returns their number. */
+/** Takes regions out of the flashback state without changing data. Returns their count. */
 export async function openRegions(
   regions: FlashbackRegions & { readonly onClosedBy?: ((startTs: bigint) => void) | undefined },
   operation: Operation,
@@ -172,8 +179,8 @@ export async function openRegions(
       }
       regions.onClosedBy?.(closedTs);
       opened.add(region.id);
-      // FlashbackToVersion on an empty range reopens the region and changes no data. The bounds need a
-      // non-empty key, since empty ones would mean the whole region.
+      // FlashbackToVersion on an empty range clears the flashback state and changes no data. The bounds need
+      // a non-empty key, since empty ones would mean the whole region.
       const start = range.start.length > 0 ? range.start : Uint8Array.of(0);
       const startTs = await oracle.timestamp(regionOperation);
       const commitTs = await oracle.timestamp(regionOperation);
@@ -191,7 +198,7 @@ export async function openRegions(
   return opened.size;
 }
 
-/** The start timestamp of the flashback that has closed a region; undefined if it is open. */
+/** Returns the startTs of the region's in-progress flashback, or undefined if there is none. */
 async function closedAt(
   { parts: { session: { oracle, routing: { sender } } } }: FlashbackRegions,
   { region, range: { start } }: { readonly region: Region; readonly range: KeyRange },
@@ -204,7 +211,8 @@ async function closedAt(
       const reply = await sender.send(region, sender.request(COMMANDS.KvScanLock, body), operation);
       if (reply === STALE) return STALE;
       if (reply.error === undefined) return undefined;
-      // An in-memory lock is reported before the region's state is checked.
+      // TiKV reports an in-memory lock before it checks the flashback state, so this error is inconclusive.
+      // Retry.
       await operation.backoffs.wait(
         "txnLock",
         serverError("KvScanLock", reply.error.abort || "key is locked"),
@@ -218,8 +226,9 @@ async function closedAt(
 }
 
 /**
- * Rolls back the locks that a flashback left in an open range, each by its own key. Such a lock names its
- * *encoded* key as the primary (`prewrite_flashback_key` in TiKV), which may lie in a region that is still closed.
+ * Rolls back, key by key, the flashback locks in a range that has left the flashback state. Normal lock
+ * resolution cannot be used: such a lock names its *encoded* key as the primary (`prewrite_flashback_key` in
+ * TiKV), and that key's region may still be in the flashback state.
  */
 async function rollBackFlashbackLocks(
   { parts: { session: { oracle, routing }, locks }, keyPrefix }: FlashbackRegions,
@@ -244,8 +253,8 @@ async function rollBackFlashbackLocks(
 }
 
 /**
- * Runs `work` on each region's part of the range. In-flight requests are awaited even if the caller aborts:
- * an abandoned request could close a region after all others were reopened.
+ * Runs `work` on each region's subrange. In-flight requests are awaited even if the caller aborts: an
+ * abandoned Prepare request could put a region back into the flashback state after the cleanup.
  */
 async function forEachRegion(
   { parts: { session }, range, concurrency, onDone }: FlashbackRegions,
@@ -272,7 +281,10 @@ async function forEachRegion(
   }, operation);
 }
 
-/** Retries a request until it succeeds. TiKV resumes where the failed attempt stopped. */
+/**
+ * Retries on an error string until the deadline, and returns `STALE` if the region has changed. TiKV resumes
+ * where the failed attempt stopped.
+ */
 async function sendWithRetry<I, O extends { readonly error: string }>(
   { parts: { session: { routing: { sender } } } }: FlashbackRegions,
   { region, command, body }: {
@@ -290,7 +302,10 @@ async function sendWithRetry<I, O extends { readonly error: string }>(
   }
 }
 
-/** Compares a range at two timestamps entry by entry. In TiKV's XOR checksum, equal changes cancel out. */
+/**
+ * Compares a range at two timestamps entry by entry. TiKV's checksum is not sufficient: it is an XOR, so
+ * equal changes cancel out.
+ */
 async function hasSameEntries(
   parts: TxnLayers,
   { range, at }: { readonly range: KeyRange; readonly at: readonly [Timestamp, Timestamp] },

@@ -43,7 +43,7 @@ export interface KeyLock {
   readonly kind: "put" | "delete" | "lock" | "pessimistic" | "shared";
   /** The transaction's start timestamp. */
   readonly startTs: Timestamp;
-  /** The transaction's primary key; see {@linkcode Locks.endOf}. */
+  /** The transaction's primary key; see {@linkcode Locks.outcome}. */
   readonly primary: Uint8Array;
   /** The prewritten value of a `put`. */
   readonly value: Uint8Array | undefined;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Restores a range to an earlier timestamp. All regions are closed before any is restored and reopened, so a
-// reader never sees a mix of old and new data.
+// Flashes a range back to an earlier timestamp. All regions enter the flashback state before any is restored,
+// so readers never see a mix of old and new data.
 
 import { Deadline } from "../async/time/deadline.ts";
 import { Operation } from "../async/operation/operation.ts";
@@ -61,9 +61,9 @@ export interface FlashbackOptions extends ReopenRangeOptions {
 
 /** Progress of {@linkcode Ranges.flashback}. */
 export interface FlashbackProgress {
-  /** Closing the regions, or restoring and reopening them. */
+  /** The current phase: `close` is PrepareFlashbackToVersion, and `restore` is FlashbackToVersion. */
   readonly step: "close" | "restore";
-  /** Regions that are done in this step. */
+  /** Number of regions completed in this phase. */
   readonly regions: number;
   /** Resumes the flashback, also in another process; undefined before the restore step. */
   readonly cursor: string | undefined;
@@ -79,7 +79,7 @@ export interface FlashbackResult {
 
 /** Result of {@linkcode Ranges.reopen}. */
 export interface ReopenedRange {
-  /** Regions that were closed. */
+  /** Number of regions that were in the flashback state. */
   readonly regions: number;
 }
 
@@ -101,7 +101,10 @@ interface FlashbackRun extends FlashbackContext {
 
 /** The state that a cursor stores. */
 interface Resumable extends FlashbackTimestamps {
-  /** Names the GC barrier. It equals `startTs`, which closed regions report, except in cursors of older versions. */
+  /**
+   * The GC barrier's ID. Equals `startTs` (reported in FlashbackInProgress), except in cursors from older
+   * versions.
+   */
   readonly id: Timestamp;
 }
 
@@ -121,7 +124,7 @@ export async function flashbackRange(
   const resumed = cursor === undefined ? undefined : readCursor({ ...context, range, to }, cursor);
   const start = startOfLongCall(session, { name: "ranges.flashback", options, defaults });
   return await runOperation(session, start, async (parent) => {
-    // The caller gets the outcome for the whole range, not the undetermined state of single requests.
+    // Isolate the undetermined state of single requests: errors report the outcome for the whole range.
     const operation = parent.fork({ isolatesUndetermined: true });
     await clock.assertPast(to, operation, "flash a range back to");
     if (isEmptyRange(range)) return withJsonWithin({ regions: 0, beforeTs: to });
@@ -145,7 +148,7 @@ export async function reopenRange(
   const range = toRange(input);
   const start = startOfLongCall(session, { name: "ranges.reopen", options, defaults });
   return await runOperation(session, start, async (parent) => {
-    // Reopening is idempotent and changes no data, so it is never undetermined.
+    // Cancelling a flashback is idempotent and changes no data, so it is never undetermined.
     const operation = parent.fork({ isolatesUndetermined: true });
     const abandoned = new Set<bigint>();
     const onClosedBy = (startTs: bigint): void => void abandoned.add(startTs);
@@ -157,7 +160,7 @@ export async function reopenRange(
   });
 }
 
-/** Closes the range. Until then there is nothing to resume, so the client's shared barrier holds the history. */
+/** The prepare phase. It cannot be resumed, so the client's shared GC barrier is enough to block GC. */
 async function prepare(run: FlashbackRun, operation: Operation): Promise<Prepared> {
   const hold = await acquire(run, { name: undefined, ts: run.to, ttlMs: CLOSING_BARRIER_TTL_MS }, operation);
   try {
@@ -190,9 +193,10 @@ function barrierName(id: bigint): string {
 }
 
 /**
- * Closes the range, retrying until it has no write locks. PrepareFlashbackToVersion rolls back all locks,
- * including secondaries of committed transactions. That would lose committed writes: of a transaction with
- * keys outside the range, of one that committed before `to`, or of any if the flashback is abandoned.
+ * Puts the range into the flashback state, retrying until it has no write locks. The flashback's prewrite
+ * rolls back all locks, including secondaries of committed transactions. Such a committed write would be lost
+ * if its transaction has keys outside the range, if it committed before `to`, or if the flashback is
+ * cancelled.
  */
 async function close(run: FlashbackRun, operation: Operation): Promise<Prepared> {
   const { parts: { session: { oracle } }, range } = run;
@@ -208,8 +212,9 @@ async function close(run: FlashbackRun, operation: Operation): Promise<Prepared>
       };
       report(0);
       await closeRegions(run, await oracle.timestamp(operation), operation);
-      // Every existing lock has an earlier startTs. A read ignores locks whose min_commit_ts exceeds its
-      // timestamp, and min_commit_ts can be the latest timestamp plus 1, so skip one timestamp.
+      // Every existing lock has a startTs before the next timestamp. The lock check is a read, which ignores
+      // locks whose min_commit_ts exceeds its timestamp. min_commit_ts can be the latest timestamp plus 1, so
+      // skip one timestamp.
       await oracle.timestamp(operation);
       const now = await oracle.timestamp(operation);
       await closeRegions(run, now, operation);
@@ -230,7 +235,7 @@ async function close(run: FlashbackRun, operation: Operation): Promise<Prepared>
   );
 }
 
-/** Runs the flashback's prewrite on the closed regions, and returns its timestamps. */
+/** Runs the flashback's prewrite on the prepared regions, and returns its timestamps. */
 async function begin(run: FlashbackRun, operation: Operation): Promise<Prepared> {
   const { to, parts: { session: { oracle } } } = run;
   for (let round = 0; round < MAX_ROUNDS; round++) {
@@ -272,7 +277,9 @@ async function resolveRangeLocks(
   }
 }
 
-/** Reopens the regions unchanged. Uses a separate deadline, because the caller's may have expired. */
+/**
+ * Cancels the flashback without changing data. Uses a new deadline, because the caller's may have expired.
+ */
 async function abandon(run: FlashbackRun, reason: unknown): Promise<void> {
   const { environment, observe } = run.parts.session.settings;
   const deadline = Deadline.after(environment.clock, ABANDON_TIMEOUT_MS);
@@ -366,7 +373,9 @@ function scopeHash(scopeId: string): bigint {
   return crc64(utf8Encode(`flashback/${scopeId}`));
 }
 
-/** Each round uses new timestamps. */
+/**
+ * The attempt limit for entering the flashback state, and for the prewrite. Each attempt uses new timestamps.
+ */
 const MAX_ROUNDS = 16;
 const CURSOR_BYTES = 40;
 /** Long enough for an operator to notice an unfinished flashback. */

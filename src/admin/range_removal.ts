@@ -33,8 +33,8 @@ export interface DestroyRangeOptions extends CallOptions {
    */
   readonly concurrency?: number | undefined;
   /**
-   * Proceeds even if a `tikv backup` has not logged the range's latest commits. The backup then cannot restore
-   * the time from the first of them until its next snapshot.
+   * Proceeds even if a `tikv backup` has not logged the range's latest commits. That backup then cannot
+   * restore to any time between the first unlogged commit and its next snapshot.
    *
    * @default {false}
    */
@@ -44,7 +44,7 @@ export interface DestroyRangeOptions extends CallOptions {
 /** Options of {@linkcode Ranges.delete}. */
 export interface DeleteRangeOptions extends DestroyRangeOptions {
   /**
-   * Deletes nothing, and only has the regions recompute their size after a deletion by other means.
+   * Deletes nothing, and only notifies the regions to recompute their size after a deletion by other means.
    * {@linkcode Ranges.unsafeDestroy} does this automatically.
    *
    * @default {false}
@@ -60,7 +60,7 @@ export interface DeletedRange {
 
 /** Result of {@linkcode Ranges.unsafeDestroy}. */
 export interface DestroyedRange extends DeletedRange {
-  /** The number of stores that removed the range: all that hold data. */
+  /** The number of stores that removed the range, which is every store that holds data. */
   readonly stores: number;
 }
 
@@ -132,7 +132,7 @@ async function destroyOnAll(
     }
     return undefined;
   }, { operation, concurrency });
-  // `runParts` clears the undetermined state of tasks that do not throw, so restore it.
+  // `runShards` clears the undetermined state of tasks that do not throw, so restore it.
   for (const state of undetermined) operation.markUndetermined(state);
   if (failures.length > 0) throw failureOf(failures, all.length);
   return all.length;
@@ -201,8 +201,8 @@ async function deleteInRegions(
 
 /**
  * Requires both bounds. TiKV rejects an unbounded range or panics (`unsafe_destroy_range` in
- * `src/server/service/kv.rs`). A keyspace would bound it, but the check applies there too because the
- * operation is irreversible.
+ * `src/server/service/kv.rs`). In a keyspace the prefix would supply the bounds, but they are still required
+ * because the operation is irreversible.
  */
 export function boundedRange(input: RangeInput, what: "delete" | "destroy" | "flash back"): KeyRange {
   const range = toRange(input);

@@ -271,7 +271,7 @@ function joinPairs(segments: readonly Segment[]): Segment[] {
   return joined;
 }
 
-/** Returns split keys for `parts` parts of similar weight; fewer if there are too few segments. */
+/** Returns split keys for `count` subranges of similar weight; fewer if there are too few segments. */
 function cutEvenly(segments: readonly Segment[], parts: number): Uint8Array[] {
   const all = segments.reduce((sum, { weight }) => sum + weight, 0);
   const cuts: Uint8Array[] = [];
@@ -288,7 +288,7 @@ function cutEvenly(segments: readonly Segment[], parts: number): Uint8Array[] {
   return cuts;
 }
 
-/** Returns split keys such that no part exceeds `most`, unless a single segment does. */
+/** Returns split keys such that no subrange exceeds `maxWeight`, unless a single segment does. */
 function cutByWeight(segments: readonly Segment[], maxWeight: number): Uint8Array[] {
   const cuts: Uint8Array[] = [];
   let since = 0;

@@ -36,14 +36,17 @@ import {
   type SplitTarget,
 } from "./range_split.ts";
 
-/** Operations on whole key ranges. Keys follow the client's `dataMode`, or the kind of data it used first. */
+/**
+ * Operations on whole key ranges. Keys are raw or transactional according to the client's `dataMode` or, if
+ * that is unset, the API that the client used first.
+ */
 export interface Ranges {
   /**
-   * Divides a range at region boundaries and runs a callback on the parts in parallel. The parts cover every
-   * key once, even while regions change. The first failure cancels the rest and is thrown.
+   * Divides a range at region boundaries and runs a callback on the subranges in parallel. They cover every
+   * key once, even while regions change. The first failure cancels the other tasks and is thrown.
    *
-   * The latest progress cursor resumes an interrupted run. Parts that had started run again, so the callback
-   * must be idempotent.
+   * The latest progress cursor resumes an interrupted run. Subranges that had started run again, so the
+   * callback must be idempotent.
    *
    * @example Process a range and resume from a cursor
    * ```ts
@@ -170,7 +173,7 @@ export interface Ranges {
    * `to` must not be in the future (`RangeError`) or before the GC safe point (`snapshot-too-old`). The range
    * needs both ends.
    *
-   * A failure before any data has changed reopens the range. A later one is an
+   * A failure before any data has changed takes the range out of the flashback state. A later one is an
    * {@linkcode UnfinishedFlashbackError}, whose `cursor` resumes the flashback within a day.
    *
    * @example Revert bad writes
@@ -191,15 +194,15 @@ export interface Ranges {
   flashback(range: RangeInput, options: FlashbackOptions): Promise<FlashbackResult>;
 
   /**
-   * Abandons an unfinished flashback: opens the regions it left closed and deletes its GC barrier. No data
-   * changes, so the range may be partly restored.
+   * Cancels an unfinished flashback: takes its regions out of the flashback state and deletes its GC barrier.
+   * No data changes, so the range may be partly restored.
    *
    * Never call it while that flashback is running.
    */
   reopen(range: RangeInput, options?: ReopenRangeOptions): Promise<ReopenedRange>;
 }
 
-/** The parts of a client that range operations use. */
+/** The client components that range operations use. */
 export interface RangesParts {
   readonly clusterId: bigint;
   readonly storeTargets: StoreTargets;

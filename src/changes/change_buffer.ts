@@ -22,7 +22,7 @@ export interface BufferOptions {
 /** The transactions up to a resolved timestamp. */
 interface ResolvedBatch {
   ts: bigint;
-  /** Latest first. */
+  /** In descending commit order, so that `pop()` returns the oldest. */
   txns: CommittedRows[];
   /** `txns` is refilled from disk. */
   readonly isSpilled: boolean;
@@ -53,7 +53,7 @@ export class ChangeBuffer {
       : 0;
   }
 
-  /** The reader is the bottleneck, and fetching more would only fill the disk. */
+  /** Whether the reader is the bottleneck, so that fetching more would only fill the disk. */
   get isBackedUp(): boolean {
     return this.#spilled !== undefined &&
       (this.#readyBytes > this.#options.maxBytes / 4 || this.#ready.some(({ isSpilled }) => isSpilled));
@@ -64,7 +64,10 @@ export class ChangeBuffer {
     if (this.#pending.bytes > this.#options.maxBytes / 2) this.#spilled?.write(this.#pending.takeAll());
   }
 
-  /** Frees half of the memory by dropping the newest unresolved changes. Returns the horizon. */
+  /**
+   * Drops the newest unresolved changes until at most half of `maxBytes` is in use. Returns the horizon: the
+   * timestamp after which changes were dropped.
+   */
   shed(resolvedTs: bigint): bigint {
     const room = this.#options.maxBytes / 2 - this.#readyBytes;
     const last = this.#readyBytes > 0 && room <= 0 ? undefined : this.#pending.shrinkTo(room);
@@ -139,7 +142,9 @@ export class PendingChanges {
     this.#bytes += memoryOf(change);
   }
 
-  /** Removes and returns the transactions up to `ts` in order, omitting those at or before `seen`. */
+  /**
+   * Removes and returns the transactions up to `ts` in order, omitting those at or before `startPosition`.
+   */
   takeUpTo(ts: bigint, seen: Position): CommittedRows[] {
     const done: CommittedRows[] = [];
     for (const commitTs of this.#sorted()) {

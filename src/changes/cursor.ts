@@ -14,7 +14,10 @@ export interface Position {
   readonly startTs: bigint;
 }
 
-/** The data that a cursor is valid for. Resuming with a cursor of other data would skip changes. */
+/**
+ * The cluster and ranges that a cursor is valid for. Resuming with a cursor from another scope would skip
+ * changes.
+ */
 export interface FeedCursorScope {
   readonly clusterId: bigint;
   readonly ranges: readonly KeyRange[];

@@ -51,7 +51,10 @@ import type { RowChange } from "./row_matcher.ts";
 export interface FeedOptions extends BufferOptions {
   /** Sorted and disjoint. */
   readonly ranges: readonly KeyRange[];
-  /** The reader can poll snapshots instead, so a TiKV version that feeds can crash is not subscribed to. */
+  /**
+   * Whether the reader can poll snapshots. If so, the feed does not subscribe to TiKV versions that a
+   * subscription can crash.
+   */
   readonly canPoll: boolean;
   /** Receives each committed row as it arrives: before it is resolved, in any order, and at least once. */
   readonly onCommit?: ((row: RowChange) => void) | undefined;
@@ -108,7 +111,7 @@ export class ChangeFeed {
     return this.#buffer.hasReady;
   }
 
-  /** Whether the feed has stopped subscribing permanently, and only prompts its reader to poll. */
+  /** Whether the feed has stopped subscribing permanently, and only signals its reader to poll. */
   get isAbandoned(): boolean {
     return this.#state === "abandoned";
   }
@@ -134,7 +137,7 @@ export class ChangeFeed {
     this.#notify();
   }
 
-  /** Ends the feed and discards what is buffered; a call that waits rejects with the reason. Idempotent. */
+  /** Ends the feed and discards buffered changes; a pending `next()` rejects with `reason`. Idempotent. */
   close(reason: unknown): void {
     if (this.#failure !== undefined) return;
     this.#failure = { error: reason };
@@ -215,7 +218,7 @@ export class ChangeFeed {
       range: { start: span.start, end: span.end },
       checkpointTs: span.ts,
       requestId: this.#requestId,
-      // Only timeouts extend the timeout; other errors do not indicate a slow scan.
+      // Double the timeout only after a timeout; other errors do not indicate a slow scan.
       timeoutScale: 2 ** Math.min(span.timeouts, MAX_TIMEOUT_DOUBLINGS),
       onChanges: (changes) => this.#onChanges(changes, region),
       onScanned: () => {
@@ -265,8 +268,8 @@ export class ChangeFeed {
       else regions.invalidate(region, "no-leader");
     }
     if (failure.kind === "timeout") span.timeouts++;
-    // Reset the backoff: a frequently interrupted region must resubscribe before the store's next resolved
-    // timestamp.
+    // Reset the backoff. A region whose subscription is reset frequently advances only if it resubscribes
+    // before the store sends the next resolved timestamp.
     if (failure.kind === "stale-region" && !this.#scanning.has(span)) span.failures = 0;
     this.#retryLater(span, failure.cause, failure.kind === "busy" ? failure.waitMs : 0);
   }
@@ -362,7 +365,7 @@ export class ChangeFeed {
     const message =
       `Change feed backlog exceeds "maxBufferedBytes" (${this.#options.maxBytes}): the excess is ` +
       "fetched repeatedly, and the feed may never catch up. " +
-      // A Worker's files are in memory.
+      // A Worker's file system is in memory, so spilling would not help.
       (HAS_REQUEST_SCOPES
         ? "Raise the limit, or follow a smaller range"
         : 'Set "spillDirectory" or raise the limit');
@@ -418,7 +421,7 @@ export class ChangeFeed {
     const stuck = this.#frontier.all().filter(({ state, advancedAt }) =>
       state !== "parked" && now - advancedAt >= STUCK_MS
     );
-    // TiKV does not resolve the locks of crashed clients.
+    // TiKV does not resolve the locks of crashed clients, and they block the resolved timestamp.
     for (const { subscription } of stuck) subscription?.unblock();
     const { minTs } = this.#frontier;
     const stalled = stuck.filter(({ ts, advancedAt }) => ts === minTs && now - advancedAt >= STALLED_MS);

@@ -18,7 +18,10 @@ export type SnapshotReason = "first" | "prompt" | "poll";
 /** Shared by all feeds of a client and data mode, so that cluster load does not grow with their number. */
 export class FeedHub {
   readonly timers: AlignedTimers;
-  /** Bounds the snapshot reads of watches. Polls of a stalled region must not delay the start of other watches. */
+  /**
+   * Limits the concurrent snapshot reads of watches. Each kind has a separate limit, so that polls of a
+   * stalled region do not delay the start of other watches.
+   */
   readonly reads: Readonly<Record<SnapshotReason, Semaphore>> = {
     first: new Semaphore(MAX_READS),
     prompt: new Semaphore(MAX_READS),

@@ -9,7 +9,7 @@ import type { LockResolver } from "../txn/locks/lock_resolver.ts";
 import type { TxnSession } from "../txn/session.ts";
 import type { FeedStreams } from "./feed_streams.ts";
 
-/** The layers of a client that its feeds use. */
+/** The client components that change feeds use. */
 export interface FeedParts {
   readonly session: TxnSession;
   readonly streams: FeedStreams;

@@ -21,19 +21,19 @@ export class KeySpan {
   /** All changes up to this timestamp have been received. */
   ts: bigint;
   state: SpanState = "idle";
-  /** Failures since it last advanced. */
+  /** Consecutive failures since `ts` last advanced. */
   failures = 0;
-  /** How many of those were timeouts. */
+  /** The number of timeouts among `failures`. */
   timeouts = 0;
   /** The end of the backoff, on the local clock. */
   notBefore = 0;
-  /** When it last advanced or was resumed. */
+  /** When `ts` last advanced or the span was resumed. */
   advancedAt = 0;
-  /** The last failure; cleared when it advances. */
+  /** The last failure; cleared when `ts` advances. */
   lastError: string | undefined;
-  /** Its last known region. */
+  /** The span's last known region. */
   region: Region | undefined;
-  /** Set while it is active. */
+  /** Set while the span is active. */
   subscription: RegionSubscription | undefined;
 
   constructor({ start, end }: KeyRange, ts: bigint) {

@@ -3,7 +3,7 @@
 import { withCallerFrames } from "../async/operation/caller_frames.ts";
 import type { InFlightCalls } from "../async/operation/in_flight_calls.ts";
 
-/** Rejects use from another Worker request than the client's. */
+/** In Cloudflare Workers, rejects use outside the request that created the client. */
 export type ScopeGuard = Pick<InFlightCalls, "assertInScope">;
 
 /** An endless stream of items. */
@@ -20,7 +20,7 @@ export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
   readonly #closed = new AbortController();
   readonly #map: (item: S) => T;
   #source: Promise<ItemSource<S>> | undefined;
-  /** Never rejects. */
+  /** The previous `next()` call. Never rejects. */
   #last: Promise<unknown> = Promise.resolve();
   #isDone = false;
 
@@ -37,7 +37,7 @@ export class LazyIterator<S, T> implements AsyncIterableIterator<T> {
 
   /** Concurrent calls are serialized. */
   async next(): Promise<IteratorResult<T>> {
-    // Outside `#next()`, whose errors would end the iteration for its owner too.
+    // Checked outside `#next()`, where an error would also end the iteration for the request that owns it.
     this.#guard.assertInScope();
     const next = this.#last.then(() => this.#next());
     this.#last = next.catch(() => {});

@@ -25,7 +25,7 @@ export interface ChangesContext {
   readonly clusterId: bigint;
   readonly defaults: CallOptions;
   readonly safePoint: SafePointQuery;
-  /** Acquires a GC hold, which the client's default signal does not cancel. */
+  /** Acquires a GC barrier. The client's default signal does not cancel it. */
   readonly hold: (options: HoldHistoryOptions) => Promise<HeldHistory>;
 }
 
@@ -51,13 +51,16 @@ export interface ReaderOptions extends ChangesOptions {
    * `ts`, but a row may be repeated, and only the cursors of `resolved` events are valid.
    */
   readonly splitsTransactions?: boolean | undefined;
-  /** The caller has its own GC barrier, so a feed with a `since` sets none. It still fails if GC passes it. */
+  /**
+   * The caller has its own GC barrier, so a feed with `since` sets none. The feed still fails if GC passes
+   * its position.
+   */
   readonly hasOwnBarrier?: boolean | undefined;
 }
 
 type FeedHistory = Pick<HeldHistory, "ts" | "signal" | "advance" | typeof Symbol.asyncDispose>;
 
-/** The entry to the lazily loaded change feed code. */
+/** The entry point of the lazily loaded change feed code. */
 export interface FeedStart {
   /** `ranges` must be sorted and disjoint. `startSignal` cancels only the start, not later reads. */
   startReader(
@@ -104,7 +107,7 @@ async function startReader(
     held = await new Deadline(environment.clock, Infinity, startAbort).race(holding, "hold history");
   } catch (error) {
     if (startAbort?.aborted) {
-      // The request may still reach PD, so release the hold once it resolves.
+      // The request may still reach PD, so release the GC barrier once it is acquired.
       const drop = async (late: FeedHistory): Promise<void> => await late[Symbol.asyncDispose]();
       background.start("release the history of changes", () => holding.then(drop, () => {}));
     }
@@ -121,7 +124,7 @@ async function startReader(
   });
 }
 
-/** One pass over a change feed, which holds back GC at its position. */
+/** One iteration over a change feed. It keeps a GC barrier at its position. */
 export class ChangeReader implements ItemSource<ReaderEvent> {
   readonly #feed: ChangeFeed;
   readonly #history: FeedHistory;

@@ -26,10 +26,13 @@ import * as COMMANDS from "../rpc/commands/descriptors.ts";
 import { scanWholeKeys } from "../txn/locks/lock_scan.ts";
 import { keyErrorOf } from "../txn/locks/key_error.ts";
 
-/** A reader of a part of a region. No callback runs during `subscribe()`, or after `onFailure` or `cancel()`. */
+/**
+ * A subscriber to a subrange of a region. No callback runs during `subscribe()`, or after `onFailure` or
+ * `cancel()`.
+ */
 export interface Subscriber {
   readonly range: KeyRange;
-  /** Receives every change committed after this, possibly more than once. */
+  /** The subscriber receives every change committed after this timestamp, possibly more than once. */
   readonly checkpointTs: bigint;
   /** Stores batch the resolved timestamps of regions that are registered under one ID. */
   readonly requestId: bigint;
@@ -90,7 +93,9 @@ export class RegionFeed {
   #initialMember: Member | undefined;
   #timer: Timer | undefined;
   #resolvedTs = 0n;
-  /** The earliest commit that a registration has missed because its transaction exceeded the budget. */
+  /**
+   * The earliest commitTs that a registration has missed because the transaction exceeded the memory quota.
+   */
   #missedTs: bigint = MAX_TS;
   #advancedAt = Infinity;
   #nextLockScanAt = -Infinity;
@@ -164,7 +169,7 @@ export class RegionFeed {
     const { address } = this.#store;
     const isLive = members === this.#members;
     const changes: RowChange[] = [];
-    // Later subscribers of the live registration may have earlier checkpoints.
+    // The live registration filters nothing, because later subscribers may have earlier checkpoints.
     const matcher = new RowMatcher(
       isLive ? 0n : checkpointTs,
       (change) => changes.push(change),
@@ -202,7 +207,7 @@ export class RegionFeed {
       },
       onError: (error) => this.#fail(members, failureOf(error)),
       onLost: (status) => {
-        // Only probes the store, so that its regions are looked up again if it is down.
+        // Trigger a health check of the store, so that its regions are reloaded if it is down.
         stores.onSendFailure(this.#store, feedOperation(this.#parts, session.closing).deadline).catch(
           () => {},
         );
@@ -223,7 +228,10 @@ export class RegionFeed {
     return registration;
   }
 
-  /** The store's own range filter is not trusted: it is off for an unbounded range and for raw scans. */
+  /**
+   * Filters changes by each subscriber's range. TiKV's range filter is insufficient: it is off for an
+   * unbounded range and for raw scans.
+   */
   #deliver(changes: readonly RowChange[], members: ReadonlySet<Member>): void {
     const batches = new Map<Member, RowChange[]>();
     for (const change of changes) {
@@ -240,8 +248,9 @@ export class RegionFeed {
   }
 
   /**
-   * A store sends a scan's rows after all earlier live rows on the stream (the barrier in `initializer.rs`), so
-   * whichever registration took its snapshot first has covered the time up to the other's.
+   * Ends the backfills whose scans have finished, once the live registration's has too. This leaves no gap: a
+   * store sends a scan's rows after all earlier live rows on the stream (the barrier in `initializer.rs`), so
+   * the registration that took its snapshot first has delivered all changes up to the other's snapshot.
    */
   #finishScans(): void {
     if (this.#live?.matcher.isInitialized !== true) return;
@@ -258,7 +267,7 @@ export class RegionFeed {
   }
 
   #resolve(ts: bigint): void {
-    // A batch of regions gets the timestamp of its slowest, so it can regress.
+    // A store sends the minimum resolved timestamp of a batch of regions, so a region's value can regress.
     if (ts > this.#resolvedTs) {
       this.#resolvedTs = ts;
       this.#advancedAt = this.#now;
@@ -266,7 +275,8 @@ export class RegionFeed {
     }
     const completeTs = ts < this.#missedTs ? ts : this.#missedTs - 1n;
     for (const { isScanned, subscriber } of this.#members) if (isScanned) subscriber.onResolved(completeTs);
-    // Only now are the transaction's locks gone, so that one scan returns all of it as committed rows.
+    // The resolved timestamp has passed the missed transaction, so its locks are gone. Resubscribe: the new
+    // scan returns it as committed rows, which need no matching.
     if (completeTs < ts) {
       this.#fail(this.#members, { kind: "busy", waitMs: 0, cause: "a large transaction is fetched again" });
     }
@@ -300,7 +310,10 @@ export class RegionFeed {
     backfill.cancel();
   }
 
-  /** A registration can stop without an error. Ending the last one also resets the store's lock tracker. */
+  /**
+   * Schedules the periodic timeout check, because a registration can stop without an error. Deregistering a
+   * region's last registration also resets the store's lock tracker.
+   */
   #checkLater(): void {
     const { timers } = this.#options;
     this.#timer = timers.at(timers.next(CHECK_MS), () => {
@@ -399,9 +412,10 @@ async function clearLocksIn(
     if (found.locks.length > 0) await locks.resolveLocks(found.locks, { startTs: 0n }, operation);
     rest = found.rest;
   }
-  // The tracker drops a lock only on a write record (`pop_lock` in `delegate.rs`), and an unprotected rollback
-  // that overlaps a commit writes none, nor does a range deletion. CheckSecondaryLocks writes the missing rollback
-  // record. It changes nothing if the key is still prewritten or has been committed.
+  // TiKV's lock tracker drops a lock only when it sees a write record (`pop_lock` in `delegate.rs`). None is
+  // written by a range deletion, or by an unprotected rollback that overlaps a commit. CheckSecondaryLocks
+  // writes the missing rollback record, and changes nothing if the key is still prewritten or has been
+  // committed.
   for (const [key, starts] of vanished) {
     // In API V1 the tracker also misses commits of `r` keys, which it treats as raw data. A rollback record
     // at an unused timestamp does not decode as raw data, so the store resets the region's feeds and their

@@ -23,7 +23,7 @@ export interface RowChange {
 /** The result of processing a row. After `lost-prewrite` the region must be rescanned. */
 export type RowOutcome = "ok" | "initialized" | "lost-prewrite";
 
-/** The memory that a client's matchers may still use for unmatched rows. */
+/** The memory quota that a client's matchers share for unmatched rows. */
 export interface MatchBudget {
   freeBytes: number;
 }
@@ -33,11 +33,14 @@ export class RowMatcher {
   readonly #checkpointTs: bigint;
   readonly #emit: (change: RowChange) => void;
   readonly #prewrites = new Map<bigint, KeyMap<Event_Row>>();
-  /** Commits and rollbacks received during the scan, which may still deliver their prewrites. */
+  /**
+   * Commits and rollbacks that are deferred until the incremental scan ends, because the scan may still
+   * deliver their prewrites.
+   */
   #early: Event_Row[] | undefined = [];
   readonly #budget: MatchBudget;
   #bytes = 0;
-  /** Start timestamps of transactions that exceeded the budget. None of their rows are kept. */
+  /** Start timestamps of transactions that exceeded the memory quota. None of their rows are kept. */
   readonly #dropped = new Set<bigint>();
   /** The earliest commitTs of a dropped transaction. Changes from that timestamp need another scan. */
   missedTs: bigint | undefined;
@@ -79,7 +82,7 @@ export class RowMatcher {
     return outcome;
   }
 
-  /** Returns its memory to the budget. No rows may follow. */
+  /** Returns this matcher's memory to the quota. No rows may follow. */
   close(): void {
     this.#charge(-this.#bytes);
   }

@@ -18,7 +18,7 @@ interface SortedRun {
 
 export class SpilledChanges {
   readonly #createFile: () => SpillFile;
-  /** Latest first. */
+  /** In descending order of their next commitTs. */
   readonly #runs: SortedRun[] = [];
   /** Oldest first. A file is closed, which frees its space, when its runs have been read. */
   readonly #files = new Set<SpillFile>();
@@ -63,8 +63,8 @@ export class SpilledChanges {
   }
 
   /**
-   * Removes and returns the rows of the earliest commit timestamp; none if that is after `maxTs`. With `isPartial`
-   * it returns only those of one run.
+   * Removes and returns the rows of the earliest commit timestamp; none if that is after `maxTs`. With
+   * `isPartial`, only one run is read.
    */
   takeOldest(maxTs: bigint, { isPartial }: { readonly isPartial: boolean }): RowChange[] {
     const rows: RowChange[] = [];

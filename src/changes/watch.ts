@@ -69,7 +69,7 @@ export function createWatch<V extends Codec<unknown> = ByteValues>(
         async (startSignal) => {
           const { startReader } = await context.load();
           let watch: Watch<ValueOut<V>> | undefined = undefined;
-          // Rows arrive in later tasks than the one that starts the reader.
+          // `watch` is assigned before the first row arrives, which happens in a later event loop task.
           const onCommit = (row: RowChange): void => watch?.hint(row);
           const reader = await startReader(watched.ranges, { signal, canPoll: true, onCommit }, startSignal);
           return watch = new Watch({ reader, watched, decode, context, signal });
@@ -120,7 +120,7 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
   readonly #stored = new KeyMap<Uint8Array>();
   #changed = new KeyMap<true>();
   #storedBytes = 0;
-  /** Hinted keys, with a commit that the state does not include yet. */
+  /** The commitTs of each key's latest unresolved commit that the state does not include yet. */
   readonly #hints = new KeyMap<bigint>();
   #isReadDue = false;
   /** The timestamp of the last snapshot or resolved event; the state includes all commits up to it. */
@@ -134,7 +134,7 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
     const { reader } = this.#options;
     if (this.#ts === undefined) return this.#state(await this.#read("first"));
     for (;;) {
-      // Events come first: reading them frees the buffer and advances the GC barrier.
+      // Drain buffered events before a snapshot read: that frees the buffer and advances the GC barrier.
       const event = this.#isReadDue && !reader.hasMore ? undefined : await reader.nextOrStall();
       if (event === undefined) await this.#poll();
       else if (event.ts > this.#ts) {
@@ -204,7 +204,8 @@ class Watch<V> implements ItemSource<WatchedState<V>> {
     for (const [key, commitTs] of [...this.#hints]) {
       if (commitTs > ts) continue;
       this.#hints.delete(key);
-      // A snapshot does not show a write that repeats the value.
+      // Mark the key as changed even if the write repeated its value, which comparing snapshots cannot
+      // detect.
       this.#changed.set(key, true);
     }
     this.#isReadDue &&= this.#hints.size > 0;

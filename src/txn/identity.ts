@@ -17,22 +17,28 @@ export interface TxnIdentity {
   readonly startTs: Timestamp;
   /** The start time on the local clock. */
   readonly beganAt: number;
-  /** The request context, except for data writes. */
+  /** The request context of all requests except data writes. */
   readonly context: ContextFields | undefined;
   /** The request context of data writes, which adds the write options. */
   readonly writeContext: ContextFields | undefined;
   /** Shared with the heartbeat. */
   readonly minCommitTs: MinCommitTs;
-  /** Its pessimistic locks have no `min_commit_ts`; see `CommitterOptions.validate`. */
+  /** If set, pessimistic locks have no `min_commit_ts`; see `CommitterOptions.validate`. */
   readonly isSerializable?: boolean | undefined;
   readonly onBackground?: ((task: BackgroundTask) => void) | undefined;
   /** Throws if GC may have removed versions that conflict detection needs. */
   readonly checkSafePoint?: ((operation: Operation) => void | Promise<void>) | undefined;
-  /** Runs a separate transaction of the same client. `txn` is a `Transaction`, whose module imports this one. */
+  /**
+   * Runs a separate transaction of the same client. `txn` is a `Transaction`, typed as `object` to avoid an
+   * import cycle.
+   */
   readonly runSeparately?: ((body: (txn: object) => Promise<void>) => Promise<void>) | undefined;
-  /** Queries the outcome of an undetermined commit. */
+  /** Implements `UndeterminedError.resolve()`: runs `forceOutcome()` as a public call. */
   readonly outcome: (primary: Uint8Array, options?: CallOptions) => Promise<WriteOutcome>;
-  /** Forces a final outcome after the owner has abandoned the transaction, without waiting for the TTL. */
+  /**
+   * Makes the outcome of an undetermined commit final, without waiting for the lock TTL: the transaction is
+   * rolled back unless it has reached its commit point. Calls `LockResolver.outcomeOf()` with `isAbandoned`.
+   */
   readonly abandon: (primary: Uint8Array, operation: Operation) => Promise<WriteOutcome>;
 }
 

@@ -57,7 +57,7 @@ export async function sendKeys(
       const reply = await send(batch, child);
       return reply === STALE ? await groupKeys(txn, batch.items, child) : undefined;
     } catch (error) {
-      // The other batches share this deadline.
+      // The other batches share the expired deadline, so stop here.
       if (operation.deadline.isExpired()) throw error;
       failure ??= { error };
       return undefined;
@@ -97,7 +97,7 @@ export function windowAround<T>(items: readonly T[], at: number): readonly T[] {
 
 const WINDOW_RADIUS = 512;
 /**
- * Per request. A commit copies each value of up to 255 bytes into its write record, so a request with short
- * keys becomes a far larger Raft entry, which TiKV rejects above 8 MiB.
+ * The key limit of a request. Commit copies each value of up to 255 bytes into its write record, so a request
+ * with many short keys becomes a far larger Raft entry, which TiKV rejects above 8 MiB.
  */
 const MAX_KEYS = 4_096;

@@ -43,8 +43,8 @@ interface Pending<W, R> {
 }
 
 /**
- * The timeout of a batch. Its successors up to `lastSequence` have waited as long, and fail with the same
- * error.
+ * A retryable failure of a batch, such as a timeout. Successors up to `lastSequence` were queued during that
+ * attempt, so they fail with the same error.
  */
 interface Outage {
   readonly error: TikvError;
@@ -198,7 +198,7 @@ export async function queryOutcome(error: UndeterminedError): Promise<WriteOutco
   try {
     return (await error.resolve()).state;
   } catch {
-    // The error of the status check would wrongly suggest that nothing was written.
+    // Do not rethrow: the caller would take a failed status check to mean that nothing was written.
     return "unknown";
   }
 }

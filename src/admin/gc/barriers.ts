@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The GC barriers of one client. Barriers are a cluster-wide resource, so any number of holds share one, which
-// stays at the oldest timestamp and the longest TTL among them.
+// The GC barriers (service safe points) of one client. Barriers are a cluster-wide resource, so they are
+// shared and reference-counted: a barrier has the oldest timestamp and the longest TTL of its references.
 
 import type { Background } from "../../async/operation/background.ts";
 import { type Environment, Instant, type Timer } from "../../async/time/clock.ts";
@@ -32,12 +32,12 @@ export interface HoldRequest {
   readonly outlivesClient?: boolean | undefined;
 }
 
-/** One holder's claim on a barrier. */
+/** A reference to a barrier, which protects one timestamp from GC. */
 export interface Hold extends HoldRequest {
   readonly name: string;
   ts: Timestamp;
   outlivesClient?: boolean | undefined;
-  /** Aborted when GC has passed the hold or the client is closed. */
+  /** Aborted when GC has passed `ts`, the reference is released, or the client is closed. */
   readonly ended: AbortController;
 }
 
@@ -48,7 +48,7 @@ interface Barrier {
   readonly lock: Semaphore;
   /** The last value written to PD; undefined during a write and after a failed one. */
   stored: { readonly ts: Timestamp; readonly ttlMs: number; readonly at: Instant } | undefined;
-  /** The barrier in PD may be older than the holds require. */
+  /** The barrier in PD may be older than its references require, so it can be advanced or deleted. */
   isBehind: boolean;
   renewal: Timer | undefined;
 }
@@ -79,13 +79,14 @@ export class GcBarriers {
       return hold;
     } catch (error) {
       this.drop(hold);
-      // The write may have reached PD. A named barrier stays: it may protect an earlier run's checkpoint.
+      // The write may have reached PD, so delete the shared barrier. Keep a named one: it may protect an
+      // earlier run's checkpoint.
       if (request.name === undefined && barrier.holds.size === 0) this.#deleteInBackground(barrier.name);
       throw error;
     }
   }
 
-  /** Advances a hold. PD is updated at the next renewal. */
+  /** Advances a reference's timestamp. PD is updated at the next renewal. */
   advance(hold: Hold, ts: Timestamp): void {
     const barrier = this.#barriers.get(hold.name);
     if (ts <= hold.ts || !barrier?.holds.has(hold)) return;
@@ -93,7 +94,7 @@ export class GcBarriers {
     hold.ts = ts;
   }
 
-  /** Removes a hold without writing to PD. Returns whether the barrier has other holds. */
+  /** Removes a reference without writing to PD. Returns whether the barrier has other references. */
   drop(hold: Hold): boolean {
     const barrier = this.#barriers.get(hold.name);
     if (barrier === undefined) return false;
@@ -106,7 +107,7 @@ export class GcBarriers {
     return (this.#barriers.get(name)?.holds.size ?? 0) > 0;
   }
 
-  /** Advances a barrier to its oldest remaining hold, or deletes it if there is none. */
+  /** Advances a barrier to its oldest remaining reference, or deletes it if there is none. */
   async sync(name: string, operation: Operation): Promise<void> {
     const barrier = this.#named(name);
     await this.#locked(barrier, operation, async () => {
@@ -131,7 +132,7 @@ export class GcBarriers {
     }
   }
 
-  /** Rewrites a held barrier with a full TTL. */
+  /** Renews a referenced barrier with a full TTL. */
   async renew(name: string, operation: Operation): Promise<void> {
     const barrier = this.#named(name);
     await this.#locked(barrier, operation, () => this.#store(barrier, operation));
@@ -174,7 +175,10 @@ export class GcBarriers {
     if (barrier.lock.free > 0) this.#barriers.delete(barrier.name);
   }
 
-  /** Writes the barrier. Holds that GC has passed are ended, and do not affect the others. */
+  /**
+   * Writes the barrier to PD. References that GC has passed are aborted, and the write is retried for the
+   * others.
+   */
   async #store(barrier: Barrier, operation: Operation): Promise<void> {
     const { gc: { calls }, environment: { clock } } = this.#options;
     const call = { operation, deadline: operation.deadline };

@@ -74,7 +74,7 @@ export interface GcOptions extends CallOptions {
 
 /** Progress of `client.gc()`. */
 export interface GcProgress {
-  /** Waiting for readers to learn the safe point, resolving locks, or finished. */
+  /** Waiting for clients to refresh their cached safe point, resolving locks, or finished. */
   readonly step: "wait" | "locks" | "done";
   /** The safe point that was granted. */
   readonly safePoint: Timestamp;
@@ -88,7 +88,7 @@ export interface GcProgress {
 export interface GcResult {
   /** The granted safe point: the requested one, or earlier if blocked. */
   readonly safePoint: Timestamp;
-  /** Describes what held the safe point back, such as a backup's barrier. */
+  /** Describes what blocked the safe point, such as a backup's GC barrier. */
   readonly blocker: string | undefined;
   /** Locks of older transactions that were resolved. */
   readonly locks: number;
@@ -156,7 +156,8 @@ export async function collectGarbage(
         await callPd((call) => calls.restoreTxnSafePoint(safePoint, scope, call))
       );
       report("locks");
-      // A transaction that started exactly at the safe point is valid, and is often what blocks it.
+      // Exclude the safe point itself: a transaction with that startTs is still valid, and is often the one
+      // that blocked the safe point.
       const maxTs = safePoint - 1n;
       const space = spaceOf(state);
       try {
@@ -228,9 +229,10 @@ export interface ExpiredBarriers {
 }
 
 /**
- * Deletes expired barriers, oldest first, until PD can delete the rest. PD deletes them in the etcd
- * transaction that advances the safe point (`advanceTxnSafePointImpl` in `pkg/gc/gc_state_manager.go`), and
- * etcd allows 128 operations, so too many would block GC permanently.
+ * Deletes the oldest expired barriers, leaving at most `MAX_EXPIRED_BARRIERS`. PD deletes expired barriers in
+ * the etcd transaction that advances the safe point (`advanceTxnSafePointImpl` in
+ * `pkg/gc/gc_state_manager.go`). etcd allows 128 operations per transaction, so too many would block GC
+ * permanently.
  */
 async function clearExpiredBarriers(
   { calls, scope: ownScope }: GcSteps,
@@ -245,7 +247,8 @@ async function clearExpiredBarriers(
     const results = await Promise.allSettled(
       excess.slice(at, at + DELETE_CONCURRENCY).map(async ({ name, scope }) => {
         const deleted = await callPd((call) => calls.deleteBarrier(name, scope, call));
-        // PD has no conditional delete, and the owner may have renewed it since it was listed.
+        // The owner may have renewed the barrier since it was listed. PD has no conditional delete, so
+        // restore it.
         if (deleted !== undefined && deleted.ttlMs > 0) {
           await callPd((call) => calls.setBarrier(deleted, scope, call));
         }
@@ -282,7 +285,10 @@ const SHARED_RANGES: readonly KeyRange[] = [["m", "n"], ["t", "u"], ["x", "y"]].
   [start = "", end = ""],
 ) => ({ start: utf8Encode(start), end: utf8Encode(end) }));
 
-/** PD's atomic deletion is preferred. This limit leaves room for barriers that expire during the run. */
+/**
+ * Expired barriers that are left for PD to delete atomically. Well below etcd's limit, since more may expire
+ * during the run.
+ */
 const LEFT_TO_PD = 32;
 const DELETE_CONCURRENCY = 16;
 

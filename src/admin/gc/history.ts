@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `client.holdHistory()`: the public handle of a hold on a GC barrier.
+// `client.holdHistory()`: the public handle of a GC barrier reference.
 
 import { SnapshotTooOldError, TikvError } from "../../errors.ts";
 import { checkCallOptions } from "../../config/checks.ts";
@@ -66,7 +66,10 @@ export interface HistoryContext {
   readonly clock: Pick<LockClock, "assertPast">;
   readonly defaults: CallOptions;
   readonly barriers: GcBarriers;
-  /** For numerous holds: while others remain, a release reaches PD only at the next renewal. */
+  /**
+   * While the barrier has other references, defer the PD update of a release to the next renewal. Saves
+   * requests when there are many.
+   */
   readonly releasesLazily?: boolean | undefined;
 }
 
@@ -82,7 +85,8 @@ export async function holdHistory(
     const ts = givenTs ?? await session.oracle.timestamp(operation);
     if (givenTs !== undefined) await clock.assertPast(givenTs, operation, "hold history at");
     const hold = await barriers.acquire({ name, ts, ttlMs }, operation);
-    // An idle client stops refreshing the PD members, so its renewals could lose track of PD.
+    // Keep the client from becoming idle: it would stop refreshing the PD members, and renewals could miss a
+    // leader change.
     const idleness = session.running?.idleness;
     if (idleness !== undefined && !hold.ended.signal.aborted) {
       idleness.hold();
@@ -142,7 +146,7 @@ class HistoryHandle implements HeldHistory {
     try {
       await this.release();
     } catch (cause) {
-      // The work that needed the history has succeeded, and the barrier expires with its TTL.
+      // Only warn: the caller's work is complete, and the barrier expires with its TTL.
       warnBarrierLeaked(this.#context.session.settings.observe, this.name, cause);
     }
   }
@@ -174,7 +178,7 @@ class HistoryHandle implements HeldHistory {
     if (hasOthers && releasesLazily) return;
     const start = { name: "history.release", options, defaults };
     await runOperation(admittedSession(session), start, async (operation) => {
-      // If the other holds were released concurrently, the last of them deletes the barrier.
+      // If the other references were released concurrently, the last release deletes the barrier.
       if (!hasOthers || barriers.isHeld(this.name)) await barriers.sync(this.name, operation);
     });
   }

@@ -14,7 +14,10 @@ export function createSafePointQuery(
   { gc: { calls, scope }, closing, environment, observe }: GcBarriersOptions,
 ): SafePointQuery {
   const { clock } = environment;
-  /** The next request, not sent yet. Joining one in flight could return a value from before the call. */
+  /**
+   * The next request, not sent yet. Callers never join an in-flight request, whose result could predate their
+   * call.
+   */
   let next: Promise<Timestamp> | undefined;
   let previous: Promise<unknown> = Promise.resolve();
   let sentAt = -Infinity;
@@ -33,7 +36,7 @@ export function createSafePointQuery(
   return ({ deadline }) => {
     if (next === undefined) {
       next = runDetached(send);
-      // The callers get the error.
+      // Only orders the requests; the callers receive the error through `next`.
       previous = next.catch(() => {});
     }
     return deadline.race(next, ACTION);

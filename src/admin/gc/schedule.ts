@@ -32,7 +32,10 @@ export interface GcSchedule extends GcKeep {
 export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Promise<void> {
   const { keepMs, everyMs, waitMs, environment: { clock, random }, signal } = schedule;
   let hasDeferred = false;
-  /** The oldest announced safe point that no run has completed, and when this process first saw it. */
+  /**
+   * The oldest transaction safe point that the GC safe point has not reached, and when this process first saw
+   * it.
+   */
   let pending: { readonly ts: Timestamp; readonly seenAt: number } | undefined;
   const pause = new Pause(clock, { background: true });
   for (let { delayMs } = schedule;;) {
@@ -54,7 +57,8 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
       if (pending === undefined || gcSafePoint >= pending.ts) {
         pending = gcSafePoint < txnSafePoint ? { ts: txnSafePoint, seenAt: clock.now() } : undefined;
       }
-      // Short-lived processes can keep the announced safe point fresh, and exit before they collect anything.
+      // Short-lived processes can keep advancing the transaction safe point and exit before they advance the
+      // GC safe point. Run GC if it stays incomplete.
       const isAbandoned = pending !== undefined && clock.now() - pending.seenAt >= ABANDONED_MS;
       if (ageMs < keepMs + everyMs && !isAbandoned) {
         delayMs = Math.min(everyMs, keepMs + everyMs - ageMs) + jitterMs;
@@ -75,8 +79,8 @@ export async function runGcSchedule(client: GcClient, schedule: GcSchedule): Pro
 }
 
 /**
- * Whether a TiDB depends on the safe point of a keyspace, or on the shared one. TiDB keeps its schema version in
- * PD's etcd without a lease, so it is also found while it is down.
+ * Whether a TiDB depends on the safe point of a keyspace, or on the shared one. TiDB keeps its schema version
+ * in PD's etcd without a lease, so a stopped TiDB is detected too.
  */
 export async function isManagedByTidb(
   pd: Pd,
@@ -99,5 +103,8 @@ export async function isManagedByTidb(
 const SCHEMA_VERSION = "/tidb/ddl/global_schema_version";
 const KEYSPACES = "/keyspaces/tidb/";
 const PAGE_ENTRIES = 256;
-/** Three times the wait of a run. Overtaking a slower run only repeats its work. */
+/**
+ * About three times the default `waitMs`. If the other run is merely slow, running GC again only repeats its
+ * work.
+ */
 const ABANDONED_MS = 300_000;

@@ -86,7 +86,7 @@ export class WriteBuffer implements BufferView {
     return this.#sizeBytes + this.#stampedBytes;
   }
 
-  /** The stamped writes in call order. `entries()` does not include them. */
+  /** The versionstamped writes in call order. `entries()` does not include them. */
   get stamped(): readonly StampedWrite[] {
     return this.#log.stamped;
   }
@@ -141,7 +141,7 @@ export class WriteBuffer implements BufferView {
     this.#write(key, new Uint8Array(0), NO_CHANGES);
   }
 
-  /** Adds a stamped write, without copying its bytes. */
+  /** Adds a versionstamped write, without copying its bytes. */
   putStamped(write: StampedWrite): void {
     this.#assertNotHeld("write");
     this.#assertValues("write a value");
@@ -464,7 +464,8 @@ export class BufferSnapshot implements BufferView {
   }
 
   /**
-   * A reopened stage has either a different position, or the same position and therefore the same contents.
+   * The position identifies the stage: if a handle is reused at the same position, the snapshot's contents
+   * are the same too.
    */
   #assertOpen(): void {
     if (this.#log.startOf(this.#handle) === this.#position) return;

@@ -54,8 +54,8 @@ export function applyFlagChanges(flags: KeyFlags, changes: readonly FlagChange[]
 }
 
 /**
- * Returns a key's flags after an undo: persistent flags from `now`, the others from `then`. client-go never
- * restores flags, so it loses a delete when a later insert, which set `newlyInserted`, is undone.
+ * Returns a key's flags after an undo: persistent flags from `current`, the others from `previous`. client-go
+ * never restores flags, so it loses a delete when a later insert, which set `newlyInserted`, is undone.
  */
 export function flagsAfterUndo(current: KeyFlags, previous: KeyFlags, hadValue: boolean): KeyFlags {
   const kept = (current & PERSISTENT_FLAGS) | (previous & ~PERSISTENT_FLAGS);

@@ -99,12 +99,13 @@ class KeyHashTable {
   #slots: Int32Array<ArrayBuffer> = NO_SLOTS;
   // `hash >>> #shift` is the slot index.
   #shift = 32 - FIRST_BITS;
-  // The first `#ordered` keys were inserted in ascending or descending order; `#filled` of them are hashed.
+  // The first `#sortedCount` keys were inserted in ascending or descending order; `#hashedCount` of them are
+  // hashed.
   #ordered = 0;
   #isAscending = true;
   #filled = 0;
   #lastFoundId = 0;
-  // Replaces the slots after hash flooding.
+  // Replaces the hash table once hash flooding is detected.
   #flooded: Map<string, number> | undefined;
   #hasLongProbe = false;
   // Saved by a failed `find()` for `add()`: whether the key extends the sorted run, or else its hash and free
@@ -188,7 +189,7 @@ class KeyHashTable {
     return 0;
   }
 
-  /** Hashes the next batch of unhashed keys, including at least the first `FEW_KEYS`. */
+  /** Hashes the next batch of unhashed keys, including at least the first `MAX_LINEAR_KEYS`. */
   #fill(): void {
     const end = Math.max(MAX_LINEAR_KEYS, Math.min(this.#ordered, this.#filled + FILL_BATCH_KEYS));
     while (this.#filled < end) {

@@ -21,7 +21,9 @@ export type RestoreEntry = (entry: number, states: EntryStates, record: number) 
  * of any length are logged, so that a checkpoint is also safe outside a stage.
  */
 export class UndoLog {
-  /** Append-only, so an undo truncates it. `totalBytes` includes the earlier writes. */
+  /**
+   * The versionstamped writes. Append-only, so an undo truncates the list. `totalBytes` is a running total.
+   */
   readonly stamped: (StampedWrite & { readonly totalBytes: number })[] = [];
   readonly #states: EntryStates;
   readonly #restore: RestoreEntry;
@@ -192,12 +194,12 @@ export class UndoLog {
       const entry = this.#entries[record] as number;
       const older = this.#older[record] as number;
       this.#newest[entry] = older;
-      // An older record holds the entry's state at the position.
+      // Skip this record: an older one holds the entry's state at `position`.
       if (older >= position) continue;
       if (!this.#restore(entry, this.#records, record)) kept.push(record);
     }
-    // Keep the records of entries with surviving persistent flags: they still differ from the remaining
-    // marks.
+    // Keep the records of entries whose persistent flags survived: those entries still differ from their
+    // state at the remaining marks.
     let end = start;
     for (const record of kept.reverse()) {
       const entry = this.#entries[record] as number;
@@ -237,15 +239,16 @@ function wrongStage(verb: string, handle: number, depth: number): TikvError<"mis
 }
 
 /**
- * An insert whose key is completed at commit by `stampWrites()`. Until then it has no key, so it takes no
- * lock and is invisible to reads. Savepoints and statements undo it like any other write.
+ * A versionstamped insert: `versionstampWrites()` appends a timestamp to `prefix` at commit. Until then the
+ * write has no key, so it takes no lock and is invisible to reads. Savepoints and statements undo it like any
+ * other write.
  */
 export interface StampedWrite {
   readonly prefix: Uint8Array;
   readonly value: Uint8Array;
-  /** The maximum time from the stamp to the commit timestamp. */
+  /** The maximum time from allocating the versionstamp to the commit timestamp. */
   readonly windowMs: number;
-  /** Called before the stamp is taken. A rejection fails the commit. */
+  /** Called before the versionstamp is allocated. A rejection fails the commit. */
   readonly prepare: () => Promise<void>;
 }
 

@@ -26,7 +26,8 @@
 // Invariants:
 // - An undetermined transaction is neither rolled back nor retried: a rollback could remove secondaries of a
 //   committed transaction, and a retry could apply it twice. Lock resolution (`locks/lock_resolver.ts`)
-//   decides it, when another transaction encounters a lock or the caller uses `UndeterminedError.resolve()`.
+//   decides it: when another transaction encounters a lock, or through `TxnIdentity.forceOutcome()`, which
+//   runs for `UndeterminedError.resolve()` and in the background after a delay.
 // - In 2PC the primary is committed before any other batch. A rollback also starts with the primary.
 // - All keys have the same commitTs. Only the primary's Commit may be retried with a later one, after a reader
 //   has pushed its min_commit_ts.
@@ -325,9 +326,9 @@ async function prepareTimestamps(run: CommitRun, operation: Operation): Promise<
 async function fetchCommitTs(run: CommitRun, operation: Operation): Promise<Timestamp> {
   const { acceptsCommitTs, checkSchema, validate, txn } = run.options;
   let commitTs = await timestampAfterWait(run, operation);
-  // These locks have no min_commit_ts, so TiKV does not enforce it. A fair lock can follow a version whose
-  // commitTs TiKV calculated and PD has not allocated yet; committing at that timestamp would overwrite the
-  // version.
+  // A validated commit's locks have no min_commit_ts, so the client must enforce the bound. A fair lock can
+  // be granted over a version whose commitTs TiKV calculated and PD has not allocated yet; committing at that
+  // same timestamp would overwrite the version.
   while (validate !== undefined && commitTs < run.minCommitTs) {
     const cause = new TikvError("timeout", "Cannot commit: the TSO is behind a version that was read");
     await operation.backoffs.wait("commitTSLag", cause);

@@ -11,8 +11,7 @@ import { physicalMsOf, type Timestamp } from "../../types.ts";
 export interface LatchHold {
   /**
    * Releases the latches; only the first call has an effect. With `commitTs`, transactions that started
-   * before it fail on these keys. Omit it if the commit failed or is undetermined. `unwritten` lists the keys
-   * that the commit only checked.
+   * before it fail on these keys. Omit it if the commit failed or is undetermined.
    *
    * @param unwritten keys of which the commit has left nothing
    */
@@ -40,7 +39,7 @@ export class Latches {
   #recycledMs = 0;
 
   /**
-   * `slots` is rounded up to a power of two. Each slot holds the latches of a few keys.
+   * Each slot holds the latches of a few keys.
    *
    * @param slots rounded up to a power of two; each remembers a few keys
    */

@@ -78,7 +78,10 @@ export class MinCommitTs {
 
 /** Timestamps, flags, key padding and protobuf framing of one lock. */
 const LOCK_OVERHEAD_BYTES = 128;
-/** A very small `maxEntryBytes` is an application's limit on values, not a store's. */
+/**
+ * The minimum request size. A smaller `maxEntryBytes` is an application's limit on values, not TiKV's Raft
+ * entry limit.
+ */
 const MIN_BUDGET_BYTES = 32 * 1024;
 /** Half of TiKV's default `raft-entry-max-size`. */
 const MAX_BUDGET_BYTES = 4 * 1024 * 1024;

@@ -48,9 +48,11 @@ export async function prewriteAll(run: CommitRun, operation: Operation): Promise
     // A key that failed its assertion has no lock, so the transaction cannot have committed.
     const { assertionError } = run;
     if (assertionError !== undefined) throw isUndeterminedError(error, child) ? assertionError : error;
-    // Nor can it have committed if some key was never sent.
+    // The transaction may be committed only if a prewrite is undetermined, the prewrite is the commit point
+    // (1PC or async commit), and every key was sent.
     if (child.isUndetermined && run.isDecidedByPrewrite && run.unsentKeys === 0) {
-      // The 1PC request is no longer in flight, so CheckTxnStatus gives the final outcome.
+      // After a lost proposal, the 1PC request cannot be applied later than a new request, so CheckTxnStatus
+      // gives the final outcome. That does not hold for a request that may still be in flight.
       if (run.triesOnePc && child.uncertainty === "decided" && !operation.deadline.isExpired()) {
         run.onePcCommitTs = await queryOnePcCommitTs(run, operation);
         if (run.onePcCommitTs !== 0n) return;
@@ -173,7 +175,7 @@ async function prewriteBatch(
       const reply = await sendPrewrite(run, batch, operation);
       if (reply === STALE) {
         const batches = await buildBatches(run, { mutations: batch.mutations, origin: batch }, operation);
-        // Each new batch inherits the undetermined state, and its response clears it.
+        // Each new batch inherits the undetermined state, and clears it when it gets a response.
         if (batches.length > 1) operation.clearUndetermined();
         return batches;
       }
@@ -183,7 +185,9 @@ async function prewriteBatch(
       }
       const { failure, assertion, locks: found, isFinal, isUnapplied } = classifyKeyErrors(run, reply.errors);
       const { pastUncertainty } = operation;
-      // An earlier attempt that is still in flight may not hit this error, unless the error is permanent.
+      // This response has cleared the undetermined state of any earlier attempt. Restore it unless the key
+      // error rules that attempt out. An attempt in flight can still succeed unless the error is permanent. A
+      // lost proposal is already applied or dropped, so it is enough that the error shows it was not applied.
       const isRuledOut = pastUncertainty === "open" ? isFinal : isUnapplied;
       if (pastUncertainty !== undefined && !isRuledOut) operation.markUndetermined(pastUncertainty);
       if (failure !== undefined) throw failure;
@@ -201,9 +205,10 @@ async function prewriteBatch(
       watch.update(found);
       const waitMs = await locks.resolveLocks(found, { startTs, context, releasesRegion: true }, operation);
       if (waitMs > 0) {
-        // If this is the only batch, the transaction has no prewrite lock that blocks others.
+        // With other batches, the transaction may hold prewrite locks that block others while it waits.
         const hasOtherBatches = batch.mutations.length < run.options.mutations.length;
-        // A new holder means that pessimistic waiters are queued, and a prewrite cannot join the queue.
+        // If the lock has changed owner, pessimistic transactions are queued for it. A prewrite cannot join
+        // that queue and would starve.
         const isQueued = run.options.isContended === true ||
           (holderTs ??= blocker.lockVersion) !== blocker.lockVersion;
         if (run.options.yieldsToLocks === true && (hasOtherBatches || isQueued)) {
@@ -343,7 +348,7 @@ export interface PrewriteBatch {
   isSent: boolean;
   /** An earlier attempt may have been applied. */
   isRetry: boolean;
-  /** Inherited from an earlier attempt that may have committed the transaction. */
+  /** The undetermined state of the batch that this one was regrouped from. */
   readonly uncertainty: Uncertainty | undefined;
 }
 

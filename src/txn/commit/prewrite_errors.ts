@@ -15,9 +15,12 @@ export interface PrewriteErrors {
   readonly assertion: TikvError | undefined;
   /** Locks to resolve before the request is retried. */
   readonly locks: readonly LockInfo[];
-  /** The error is permanent: no attempt with these keys can succeed, even one still in flight. */
+  /** Whether the error is permanent: no attempt with these keys can succeed, even one still in flight. */
   readonly isFinal: boolean;
-  /** No earlier attempt was applied, or TiKV would have found its lock or commit record. */
+  /**
+   * Whether the error proves that no earlier attempt has been applied: TiKV would have found its lock or
+   * commit record instead.
+   */
   readonly isUnapplied: boolean;
 }
 

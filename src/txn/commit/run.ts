@@ -31,9 +31,9 @@ export interface CommitLag {
   readonly waitedMs: number;
 }
 
-/** The timestamp that ordered a transaction's stamped writes; see `txn/transaction/plan.ts`. */
+/** The versionstamp of a transaction's versionstamped writes; see `txn/transaction/plan.ts`. */
 export interface CommitStamp {
-  /** Allocated after the commit was called. */
+  /** A timestamp allocated after `commit()` was called. */
   readonly ts: Timestamp;
   /** The latest allowed commit timestamp. */
   readonly deadlineTs: Timestamp;
@@ -46,7 +46,7 @@ export interface CommitterOptions {
   readonly mutations: readonly CommitMutation[];
   readonly primary: Uint8Array;
   readonly isPessimistic: boolean;
-  /** The largest for-update timestamp of its locks; 0 in an optimistic transaction. */
+  /** The largest forUpdateTs of the transaction's locks; 0 in an optimistic transaction. */
   readonly forUpdateTs: bigint;
   /** The read timestamp, if it differs from startTs. */
   readonly readTs?: Timestamp | undefined;
@@ -94,8 +94,8 @@ export class CommitRun {
   /** The total size of keys and values. */
   readonly sizeBytes: number;
   /**
-   * A nonzero value makes the prewrite pessimistic, which a constraint check requires even if no lock is
-   * held. That check conflicts with versions newer than this, so it is readTs if readTs is before startTs.
+   * The prewrite's for_update_ts. It must be nonzero for a constraint check, even if no lock is held. That
+   * check fails on versions newer than for_update_ts, so readTs is used if it is before startTs.
    */
   readonly forUpdateTs: bigint;
   triesOnePc: boolean;
@@ -115,7 +115,10 @@ export class CommitRun {
   regions = 0;
   /** The number of prewrite batches that are waiting for locks. */
   blockedBatches = 0;
-  /** Deferred, because any other failure may be its cause and takes precedence. */
+  /**
+   * An assertion failure. It is thrown after all batches, because any other failure may be its cause and
+   * takes precedence.
+   */
   assertionError: TikvError | undefined;
   /** Set if the commit wait had to back off. */
   lag: CommitLag | undefined;
@@ -177,7 +180,10 @@ export class CommitRun {
     this.usesAsyncCommit = false;
   }
 
-  /** Marks the commit as undetermined and returns the error for the caller. */
+  /**
+   * Marks the commit as undetermined, and returns the error for the caller, whose `resolve()` calls
+   * `TxnIdentity.resolveOutcome()`.
+   */
   markUndetermined(error: unknown, operation?: Operation): UndeterminedError {
     const { txn, primary } = this.options;
     // Unwrap an UndeterminedError from a lower layer, but keep the caller's abort reason as it is.

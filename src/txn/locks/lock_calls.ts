@@ -178,11 +178,14 @@ export class LockCalls {
     }
   }
 
-  /** Rolls back one pessimistic lock, or its owner's in the region, up to the lock's for_update_ts. */
+  /**
+   * Sends PessimisticRollback for one lock, or for all of its transaction's locks in the region, up to the
+   * lock's for_update_ts.
+   */
   async release(
     lock: LockInfo,
     { operation, context, clean }: LockRequestContext & {
-      /** If absent, only this lock is rolled back. */
+      /** If set, the whole region is rolled back and added here. Otherwise only this lock is rolled back. */
       readonly clean?: CleanRegions | undefined;
     },
   ): Promise<void> {

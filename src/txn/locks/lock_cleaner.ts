@@ -12,7 +12,10 @@ import type { ContextFields } from "../../rpc/commands/context.ts";
 export interface CleanUpJob {
   /** The operation that encountered the locks. */
   readonly operation: Operation;
-  /** Run in the background; a failure does not affect the caller. */
+  /**
+   * Run in the background, where a failure does not affect the caller. At `MAX_BACKGROUND_JOBS` the job runs
+   * inline instead, and can throw the caller's timeout.
+   */
   readonly isDetached: boolean;
   readonly context: ContextFields | undefined;
   /** Identifies the transaction and the action, for deduplication. */

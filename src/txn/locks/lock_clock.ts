@@ -60,7 +60,10 @@ export class LockClock implements Oracle {
     return this.#assertPastNow(ts, operation, what);
   }
 
-  /** As a timestamp, Unix time in seconds or milliseconds is January 1, 1970, when all data is absent. */
+  /**
+   * Rejects Unix time in seconds or milliseconds. Read as a TSO timestamp, it falls on January 1, 1970, so
+   * the read would silently find no data.
+   */
   #assertNotUnixTime(ts: Timestamp, what: string): void {
     if (ts < YEAR_2001_SECONDS || ts >= YEAR_2286_MS) return;
     // A simulated clock may really be in 1970.
@@ -93,7 +96,8 @@ export class LockClock implements Oracle {
       return await this.timestamp(operation.fork({ deadline: operation.deadline.within(TSO_TIMEOUT_MS) }));
     } catch (error) {
       operation.deadline.throwIfExpired("get a timestamp");
-      // Locks of finished transactions can still be resolved; others only expire later.
+      // An old timestamp is safe: locks of finished transactions are still resolved, and other locks only
+      // expire later.
       const message = "Failed to get a timestamp for lock TTL checks; using an older one";
       this.#observe({ type: "warning", message, cause: error });
       return last.ts;

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// One call of the lock resolver: checks each transaction's status, applies `LOCK_STEPS`, and resolves the
-// locks.
+// One call of `LockResolver.resolve()`: checks each transaction's status, applies `LOCK_STEPS`, and resolves
+// the locks. See `lock_resolver.ts` for the protocol.
 
 import type { LockInfo } from "../../../gen/kvrpcpb_pb.ts";
 import type { Operation } from "../../async/operation/operation.ts";
@@ -30,9 +30,11 @@ export interface ResolveOptions {
   /** Roll back all of a finished transaction's pessimistic locks in the region. */
   readonly releasesRegion?: boolean | undefined;
   readonly context?: ContextFields | undefined;
-  /** The caller repeats its request after a wait, so a missing primary is polled for only briefly. */
+  /**
+   * The caller retries its request after a wait, so a missing primary is polled at most `MAX_POLLS` times.
+   */
   readonly isRepeated?: boolean | undefined;
-  /** Limits how long a read waits. With it, a missing primary is reported as a wait and not polled for. */
+  /** Limits how long a read waits. If set, a missing primary results in a wait instead of polling. */
   readonly limitWait?: LockWaitLimit | undefined;
 }
 
@@ -155,7 +157,7 @@ export class LockResolution {
       const status = response.state === "missing" || response.state === "mismatch" ? undefined : response;
       switch (step) {
         case "wait":
-          // Heartbeats extend only the primary's TTL, so that one applies.
+          // Use the primary's TTL, not the encountered lock's: heartbeats extend only the primary.
           return { step, status, waitMs: Math.max(1, primaryMs), isFresh: true, allKeys: [] };
         case "wait-own":
           return { step: "wait", status, waitMs: Math.max(1, ownMs), isFresh: true, allKeys: [] };
@@ -336,8 +338,9 @@ function unknownStatusError(lock: LockInfo, lockCase: string): TikvError {
 }
 
 /**
- * Polls of a missing primary before the caller repeats its own request, which shows whether the lock still exists.
- * On a hot key the next rollback removes the primary's rollback record (`collapse_prev_rollback` in TiKV), so a
- * transaction that has long cleaned up would look pending for its whole TTL.
+ * How often a missing primary is polled before the caller retries its request, which shows whether the lock
+ * still exists. On a hot key, the next rollback removes the primary's rollback record
+ * (`collapse_prev_rollback` in TiKV). Without this limit, a transaction that was rolled back long ago would
+ * appear pending for its whole TTL.
  */
 const MAX_POLLS = 3;

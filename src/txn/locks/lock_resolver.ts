@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Lock resolution: finishing the transaction of another client, whose lock blocks a read or a write.
+// Lock resolution: finishing another transaction whose lock blocks a read or a write.
 //
 // Every lock names its transaction's primary key, which holds the authoritative status. The resolver sends
 // CheckTxnStatus to the primary, once per group of locks, and acts on the result (`lock_decision.ts`):
@@ -106,7 +106,10 @@ export class LockResolver {
     };
   }
 
-  /** Resolves the locks of finished or expired transactions. */
+  /**
+   * Resolves the locks of finished or expired transactions, for a read or a write; client-go's
+   * `ResolveLocksWithOpts`.
+   */
   async resolve(
     locks: readonly LockInfo[],
     options: ResolveOptions,
@@ -122,7 +125,9 @@ export class LockResolver {
     return await (tracing === undefined ? work() : tracing.run("resolve locks", { attributes, work }));
   }
 
-  /** Like `resolve()`, for writers. Returns the milliseconds to wait; 0 to retry immediately. */
+  /**
+   * Shorthand for `resolve()` in write mode. Returns only the milliseconds to wait; 0 to retry immediately.
+   */
   async resolveLocks(
     locks: readonly LockInfo[],
     caller: LockCaller,
@@ -134,9 +139,9 @@ export class LockResolver {
   }
 
   /**
-   * Returns a transaction's final outcome, waiting for a live one unless it is abandoned. A missing primary
-   * is rolled back, so that the result cannot change. Once GC has passed startTs, a missing record proves
-   * nothing, and the outcome is `unknown`.
+   * Returns a transaction's final outcome, waiting for a live one unless it is abandoned. This implements
+   * `locks.outcome()` and `UndeterminedError.resolve()`. A missing primary is rolled back, so that the result
+   * cannot change. Once GC has passed startTs, a missing record proves nothing, and the outcome is `unknown`.
    */
   async outcomeOf(txn: OutcomeQuery, operation: Operation, context?: ContextFields): Promise<TxnOutcome> {
     return await isolated(operation, (child) => this.#outcomeOf(txn, child, context));
@@ -244,7 +249,8 @@ async function batchResolveLocks(
   const outcomes = new Map<string, { readonly ending: ResolvedTxn; readonly keys: Uint8Array[] }>();
   for (const lock of locks) {
     if (isPessimisticLock(lock)) {
-      // CheckTxnStatus must come first: the primary lock may protect newer locks.
+      // Send CheckTxnStatus first. If this lock is the primary, removing it directly would leave the
+      // transaction's other locks without one.
       await forceStatus(parts, { lock, forcesSyncCommit: false, context }, operation);
       // Use PessimisticRollback, not the transaction's status: this lock may name a stale primary.
       await parts.calls.release(lock, { operation, context });

@@ -22,8 +22,8 @@ export interface FairLockOptions {
 }
 
 /**
- * The provisional locks of one statement: those of the current run, and those of the previous run that it has
- * not requested yet. The latter are released when the current run ends.
+ * The provisional locks of one statement: those of the current run, and those of the previous run that the
+ * current one has not requested yet. The latter get a pessimistic rollback when the current run ends.
  */
 export class StatementLocks {
   readonly #formatKey: (key: Uint8Array) => string;
@@ -69,7 +69,10 @@ export class StatementLocks {
     return [...this.#previous.keys()];
   }
 
-  /** Returns the previous run's primary if it is in `targets`; keeping it makes those locks reusable. */
+  /**
+   * Returns the previous run's primary if it is in `targets`. The previous run's locks can be reused only
+   * with the same primary.
+   */
   lastPrimaryIn(targets: readonly LockTarget[]): Uint8Array | undefined {
     const last = this.#previousPrimary;
     return last !== undefined && targets.some(({ key }) => equalBytes(key, last)) ? last : undefined;
@@ -111,13 +114,16 @@ export class StatementLocks {
     this.#current.set(key, { ...lock, locked: withOwnValue(lock.locked) });
   }
 
-  /** Removes a key that is being released. */
+  /** Removes a key whose lock is being rolled back. */
   drop(key: Uint8Array): void {
     this.#previous.delete(key);
     this.#current.delete(key);
   }
 
-  /** Starts the next run. Returns the keys to release: those that the finished run did not request again. */
+  /**
+   * Starts the next run. Returns the keys to roll back: locks of the run before that the finished run did not
+   * request again.
+   */
   next(now: number): Uint8Array[] {
     const unused = this.unused();
     this.#previous = this.#current;
@@ -140,7 +146,7 @@ export class StatementLocks {
   }
 }
 
-/** Each run of the statement owns the value that it gets, and may modify it. */
+/** Copies the value, because each run of the statement may modify the one that it receives. */
 function withOwnValue(locked: LockedKey): LockedKey {
   return { ...locked, value: locked.value && copyBytes(locked.value) };
 }

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Releases pessimistic locks, including those that TiKV grants to an abandoned request.
+// Pessimistic rollback, including of locks that TiKV grants to an abandoned request.
 
 import type { Operation } from "../../async/operation/operation.ts";
 import { KeyMap, KeySet } from "../../bytes/key_map.ts";
@@ -36,7 +36,7 @@ export class LockReleases {
     this.#txn = txn;
   }
 
-  /** Releases locks within `operation`, or in the background without one. Never rejects. */
+  /** Rolls back locks within `operation`, or in the background without one. Never rejects. */
   async start(rollback: PessimisticRollback, operation?: Operation): Promise<void> {
     const { keys } = rollback;
     if (keys.length === 0) return;
@@ -72,12 +72,12 @@ export interface LateLocksParts {
   readonly settled: () => Promise<void>;
 }
 
-/** `committed` if the transaction may have committed; `undone` if it certainly has not. */
+/** `committed` if the transaction may have committed; `undone` if it is certainly rolled back. */
 export type LocksOutcome = "committed" | "undone";
 
 /**
  * Cleans up after abandoned lock requests. A lock granted to one would block others until its TTL expires, so
- * the response is awaited in the background and the lock is released.
+ * the response is awaited in the background and the lock is rolled back.
  *
  * Without a response, the request may still be in flight. A rolled-back transaction then writes a rollback
  * record on the key, which makes TiKV reject the request (`actions/acquire_pessimistic_lock.rs`). A committed
@@ -122,7 +122,7 @@ export class LateLocks {
   }
 
   /**
-   * Waits for pending releases of `keys`, and briefly for pending responses. A late request would change the
+   * Waits for pending rollbacks of `keys`, and briefly for pending responses. A late request would change the
    * for_update_ts of a newly acquired lock, and the prewrite would treat that lock as lost.
    */
   async wait(keys: readonly Uint8Array[], operation: Operation): Promise<void> {
@@ -136,7 +136,10 @@ export class LateLocks {
     await this.releases.wait(keys, operation);
   }
 
-  /** Releases `keys` when the transaction ends. A rollback also fences off requests still in flight. */
+  /**
+   * Sends PessimisticRollback for `keys` when the transaction ends. If it did not commit, also fences off
+   * requests still in flight.
+   */
   async end(outcome: LocksOutcome, keys: readonly Uint8Array[], operation: Operation): Promise<void> {
     this.#end = outcome;
     if (keys.length > 0) await releaseLocks(this.#txn, { keys }, operation);
@@ -171,7 +174,7 @@ export class LateLocks {
   ): Promise<void> {
     let ts: bigint | undefined;
     try {
-      // Stop waiting when the client closes; the keys then count as lost.
+      // Stop waiting when the client closes; the request then counts as having no response.
       const { deadline } = operation;
       const reply = await deadline.withSignal(this.#txn.session.closing).race(
         response,
@@ -191,7 +194,10 @@ export class LateLocks {
     else await releaseLocks(this.#txn, { keys }, operation);
   }
 
-  /** Releases the late locks of a running transaction, except those that it now holds. */
+  /**
+   * Rolls back the locks that an abandoned request acquired, except those that the running transaction now
+   * holds.
+   */
   async #releaseUnused(
     { keys, forUpdateTs }: Required<PessimisticRollback>,
     operation: Operation,
@@ -209,8 +215,8 @@ export class LateLocks {
 }
 
 /**
- * Writes protected rollback records, using CheckSecondaryLocks. The next rollback on a key collapses an
- * unprotected record, which happens almost immediately on a hot key.
+ * Writes protected rollback records, using CheckSecondaryLocks. An unprotected record would not do: the next
+ * rollback on the key collapses it, which happens almost immediately on a hot key.
  */
 async function writeRollbacks(
   txn: TxnIdentity,
@@ -239,7 +245,7 @@ async function writeRollbacks(
 /** client-go's `cleanupMaxBackoff`. */
 export const CLEANUP_MS = 20_000;
 
-/** Releases pessimistic locks in the background, even if the caller has aborted. Never rejects. */
+/** Sends PessimisticRollback in the background, even if the caller has aborted. Never rejects. */
 export function releaseInBackground(txn: TxnIdentity, rollback: PessimisticRollback): Promise<void> {
   if (rollback.keys.length === 0) return Promise.resolve();
   return startInBackground(

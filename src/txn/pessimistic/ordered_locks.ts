@@ -20,11 +20,17 @@ export interface LockSteps {
     onBlocked: (key: Uint8Array) => void,
   ) => Promise<LockedKey[]>;
   readonly release: (keys: readonly Uint8Array[]) => Promise<void>;
-  /** Whether the first key would be sent in a request of its own, before all others. */
+  /**
+   * Whether the first key would be sent in a separate request before all others, as a new primary in another
+   * region is.
+   */
   readonly isFirstAlone: boolean;
 }
 
-/** Each contended key costs round trips for all later ones, so larger calls wait in batches. */
+/**
+ * Calls with more keys use unordered, waiting batches, because each contended key costs round trips for all
+ * later keys.
+ */
 export const MAX_ORDERED_KEYS = 256;
 
 /** Locks `targets`, which are in key order. Without contention it sends the same batches as an unordered call. */
@@ -57,5 +63,8 @@ export async function lockInOrder(targets: readonly LockTarget[], steps: LockSte
   return locked;
 }
 
-/** Under contention, further probes of so few keys cost more round trips than they save. */
+/**
+ * Up to this many remaining keys are locked one by one after a conflict: further no-wait batches would cost
+ * more round trips than they save.
+ */
 const FEW_KEYS = 5;

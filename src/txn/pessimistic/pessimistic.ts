@@ -8,7 +8,7 @@
 // A key is in one of these states:
 //
 // - Undetermined: a request was sent, and the key may or may not be locked. If the caller stops waiting,
-//   `LateLocks` awaits the response and releases the lock (`lock_releases.ts`).
+//   `AbandonedLockRequests` awaits the response and rolls the lock back (`lock_releases.ts`).
 // - Provisional: locked by a statement that may run again (`fair_locking.ts`). A retry reuses the lock.
 //   `doneFair()` makes it held; `cancelFair()`, or a run that does not request it, releases it.
 // - Held: locked until the transaction ends.
@@ -110,12 +110,12 @@ export class PessimisticLocks {
     return this.#held.size + (this.#fair?.size ?? 0);
   }
 
-  /** Whether any lock may need to be released. */
+  /** Whether any key may need a pessimistic rollback. */
   get mayHold(): boolean {
     return this.size > 0 || this.#undetermined.size > 0 || this.#late.hasLost;
   }
 
-  /** Excludes the running statement's provisional locks. */
+  /** The locks held until the transaction ends, without the running statement's provisional locks. */
   get held(): ReadonlyKeyMap<HeldLock> {
     return this.#held.all;
   }
@@ -146,7 +146,7 @@ export class PessimisticLocks {
 
   /**
    * Locks `targets`, which are sorted and distinct. Keys that are already locked are omitted from the result.
-   * On failure, the locks that this call acquired are released.
+   * On failure, the locks that this call acquired are rolled back.
    */
   async lock(
     targets: readonly LockTarget[],
@@ -178,7 +178,7 @@ export class PessimisticLocks {
     this.#fair = new StatementLocks(this.#now(), (key) => this.#formatKey(key));
   }
 
-  /** Starts the statement's next run, and releases the locks that the finished run did not reuse. */
+  /** Starts the statement's next run, and rolls back the locks that the finished run did not reuse. */
   retryFair(): void {
     const fair = this.#fair;
     if (fair === undefined) return;
@@ -188,7 +188,7 @@ export class PessimisticLocks {
     this.#startRelease(fair.next(this.#now()));
   }
 
-  /** Releases the locks of a failed statement. No-op outside fair locking. */
+  /** Rolls back the locks of a failed statement. No-op outside fair locking. */
   cancelFair(): void {
     const fair = this.#fair;
     if (fair === undefined) return;
@@ -209,7 +209,10 @@ export class PessimisticLocks {
     this.#hold(Array.from(fair.current.values(), ({ locked }) => locked), false);
   }
 
-  /** Releases all locks, including undetermined ones, and stops the heartbeat permanently. */
+  /**
+   * Sends PessimisticRollback for all locks, including undetermined ones, and stops the heartbeat
+   * permanently.
+   */
   async release(operation: Operation): Promise<void> {
     this.#heartbeat.close();
     (await this.#mutex.acquire(operation.deadline, WAIT_FOR_CALLS)).release();
@@ -223,13 +226,13 @@ export class PessimisticLocks {
     }
   }
 
-  /** Like {@linkcode release}, in the background. Prewritten locks are not affected. */
+  /** Like {@linkcode rollBack}, in the background. Prewritten locks are not affected. */
   releaseInBackground(outcome: LocksOutcome): void {
     this.#heartbeat.close();
     this.#late.endInBackground(outcome, this.#takeAll());
   }
 
-  /** After a commit, releases the undetermined locks, which its mutations did not cover. */
+  /** After a commit attempt, rolls back the undetermined locks, which its mutations did not cover. */
   releaseUndetermined(outcome: LocksOutcome): void {
     const keys = [...this.#undetermined].filter((key) => !this.#held.has(key));
     this.#undetermined.clear();
@@ -284,14 +287,16 @@ export class PessimisticLocks {
     operation: Operation,
   ): Promise<LockedKey[]> {
     const [first, second] = targets as [LockTarget, ...LockTarget[]];
-    // A fixed timestamp fails after any wait for a writer, and a rerun reuses the locks of its previous run.
+    // Ordered locking does not help with a fixed forUpdateTs, which conflicts after any wait for a writer, or
+    // in a statement retry, which already holds the locks of its previous run.
     const isOrdered = options.isFair && !options.isShared && options.waitMs > 0 &&
       options.forUpdateTs === undefined &&
       (this.#fair?.size ?? 0) === 0 && targets.length <= MAX_ORDERED_KEYS;
     if (second === undefined || !isOrdered) return await this.#lockBatch(targets, options, operation);
     const waitUntil = this.#now() + options.waitMs;
     const { routing: { regions }, oracle } = this.#txn.session;
-    // Each orphaned lock costs a full server-side wait, and only a waiting batch resolves many together.
+    // Once an orphaned lock was found, stop using no-wait batches: each orphan costs a full server-side wait,
+    // and only a waiting batch resolves many together.
     const owners = { startTs: new Set<bigint>(), hasResolved: false };
     let recentTs: bigint | undefined = await oracle.timestamp(operation);
     const step = async (
@@ -354,7 +359,7 @@ export class PessimisticLocks {
     const isFirstLock = targets.length === 1 && this.size === 0 && this.#undetermined.size === 0 &&
       options.isInCommit !== true;
     const [first] = targets as [LockTarget];
-    // An error response proves that a key is not locked only for a single-key request or a probe.
+    // An error response proves that a key is not locked only for a single-key request or a no-wait batch.
     const settled = targets.length === 1 || options.onBlocked !== undefined
       ? targets.filter(({ key }) => !this.#undetermined.has(key))
       : [];
@@ -413,19 +418,20 @@ export class PessimisticLocks {
     }
   }
 
-  /** Releases the locks of a failed call. */
+  /** Rolls back the locks of a failed call. */
   async #undo(targets: readonly LockTarget[], error: unknown, operation: Operation): Promise<void> {
     const keys = targets.map(({ key }) => key)
       .filter((key) => this.#undetermined.has(key) || this.#fair?.current.has(key) === true);
     const released = this.#startRelease(keys);
-    // The other transactions in the deadlock are waiting for these locks.
+    // After a deadlock, wait for the rollback: the other transactions in the cycle are blocked on these
+    // locks.
     const isDeadlock = TikvError.is(error) && error.kind === "deadlock";
     if (isDeadlock) await operation.deadline.race(released, "release locks").catch(() => {});
   }
 
   /**
    * Starts a pessimistic rollback. An in-flight request may lock a key afterwards, so undetermined keys are
-   * released again when the transaction ends.
+   * rolled back again when the transaction ends.
    */
   #startRelease(keys: readonly Uint8Array[]): Promise<void> {
     for (const key of keys) this.#fair?.drop(key);

@@ -43,9 +43,12 @@ export interface LockCallOptions {
   readonly isInCommit?: boolean | undefined;
   /** If set, a batch that encounters a lock or a newer version is skipped, and the key is reported here. */
   readonly onBlocked?: ((key: Uint8Array) => void) | undefined;
-  /** Without `forUpdateTs`, the timestamp to try first: one that an earlier step of the call has used. */
+  /**
+   * Without `forUpdateTs`, the timestamp to try first. An earlier request of the same call used it, so no TSO
+   * request is needed.
+   */
   readonly recentTs?: bigint | undefined;
-  /** Shared by the steps of an ordered call. */
+  /** Shared by all requests of a `lockInOrder()` call. */
   readonly owners?: LockOwners | undefined;
 }
 
@@ -178,9 +181,9 @@ async function buildBatches(
 
 /** The locks that have blocked a batch. */
 interface Blockers {
-  /** Their owners. */
+  /** The start timestamps of the lock owners. */
   readonly startTs: Set<bigint>;
-  /** The most recent one. */
+  /** The most recent blocking lock. */
   blocker: LockInfo | undefined;
   readonly watch: LockWatch;
 }
@@ -221,7 +224,7 @@ async function lockUntilDone(
 ): Promise<LockBatch[] | undefined> {
   const { session, context } = call.txn;
   const late: LateResponses = {
-    // After that the lock has expired, and other transactions can resolve it.
+    // A lock granted to the request expires after this time, and other transactions can then resolve it.
     withinMs: MANAGED_LOCK_TTL_MS,
     take: (response) => call.onAbandon(batch.targets, response as Promise<PessimisticLockReply>),
   };
@@ -391,7 +394,8 @@ export function lockBody(call: LockCall, { targets }: LockBatch, waitMs: bigint)
     returnValues: call.returnsValues,
     checkExistence: call.checksExistence,
     lockOnlyIfExists: call.locksOnlyIfExists,
-    // A prewrite inherits it, and readers can push any value but 0.
+    // The prewrite inherits min_commit_ts, and readers can push any nonzero value. A serializable commit must
+    // not be pushed, so it uses 0.
     minCommitTs: txn.isSerializable === true
       ? 0n
       : (forUpdateTs > txn.startTs ? forUpdateTs : txn.startTs) + 1n,

@@ -122,8 +122,9 @@ async function flushBatch(
 }
 
 /**
- * GC removes a rollback record even at the safe point itself. Writing the primary again would then revive a
- * transaction whose other keys were rolled back, so its lock is checked and extended first.
+ * Verifies and extends the primary lock before it is rewritten. If the transaction was rolled back, GC may
+ * have removed the rollback record, even at the safe point itself. Rewriting the primary would then revive a
+ * transaction whose other keys were rolled back.
  */
 async function assertPrimaryLocked(
   { txn, primary }: Flush,

@@ -35,7 +35,7 @@ export interface PipelineParts {
   readonly assertionLevel: AssertionLevel;
   /** Called as writes leave the buffer. A rejection fails the transaction. */
   readonly beforeFlush?: (writes: BufferView, operation: Operation) => Promise<void> | undefined;
-  /** Called when the first flush starts, after which the transaction needs cleanup. */
+  /** Called when the first flush starts; from then on the transaction has locks to clean up. */
   readonly onStart: () => void;
   /** Called when a flush ends and frees its memory. */
   readonly onMemoryChange: () => void;
@@ -315,7 +315,10 @@ const MAX_AGE_MS = 24 * 3_600_000;
 const BACKOFF_BUDGET_MS = 60_000;
 /** The timeout for resolving all regions. Other transactions resolve any remaining locks. */
 const RESOLVE_MS = 600_000;
-/** In-flight requests may still need the cached status (client-go's `pipelined_flush.go`). */
+/**
+ * The delay before the completion broadcast, which evicts the status from the stores' caches. In-flight
+ * requests may still need it (client-go's `pipelined_flush.go`).
+ */
 const COMPLETION_DELAY_MS = 5_000;
 /** The weight of the latest flush in the moving average of flush durations. */
 const EWMA_WEIGHT = 2 / 11;

@@ -15,7 +15,7 @@ import { writeErrorOf } from "../locks/write_error.ts";
 
 export interface FlushedLocks {
   readonly txn: TxnIdentity;
-  /** Cover all flushed keys. */
+  /** Ranges that cover all flushed keys. */
   readonly ranges: readonly KeyRange[];
   /** 0 rolls the locks back. */
   readonly commitTs: bigint;
@@ -41,7 +41,8 @@ export async function resolveFlushed(
   };
   const all = ranges.map((range): RangeShard => ({ region: undefined, range }));
   await runShards(all, async (part, child) => {
-    // One timeout covers a region and any that it splits into, so that it cannot hold a slot indefinitely.
+    // One timeout covers a region and any regions that it splits into, so that an unavailable region cannot
+    // occupy a concurrency slot indefinitely.
     const regionOperation = child.fork({ deadline: child.deadline.within(REGION_TIMEOUT_MS) });
     try {
       if (part.region === undefined) return await resolve(part, regionOperation);

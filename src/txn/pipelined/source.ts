@@ -15,7 +15,7 @@ import { Pipeline, type PipelineParts } from "./pipeline.ts";
 
 /**
  * The read layers below a pipelined transaction's buffer: the in-flight flush, the flushed locks, then the
- * snapshot. A write only moves down, so reading from the top never misses it.
+ * snapshot. A write only moves to later layers, so reading them in this order never misses it.
  */
 export class PipelinedSource implements SnapshotSource {
   readonly ts: Timestamp;
@@ -56,7 +56,8 @@ export class PipelinedSource implements SnapshotSource {
     if (scan.reverse) return yield* this.#scanBackwards(scan, calls);
     const pipeline = this.#pipeline;
     const { range, isKeysOnly, limit } = scan;
-    // Own deletes can hide rows, so the snapshot scan has no limit; a small limit still sets the page size.
+    // The transaction's deletes can hide rows, so the snapshot scan has no limit; a small limit still sets
+    // the page size.
     const { batchSize = limit <= SHORT_SCAN_KEYS ? limit : undefined } = scan;
     const unlimited = { ...scan, batchSize, limit: Infinity };
     const below = new PageLayer(this.#below.scanPages(unlimited, calls));

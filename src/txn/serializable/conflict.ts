@@ -13,8 +13,8 @@ export interface ReadConflict {
   /** The scanned range that contains the key; undefined for a point read. */
   readonly range: KeyRange | undefined;
   /**
-   * What happened to the key, or the start timestamp of the transaction that has locked it. After a changed
-   * `count` the key is unknown, and the start of the range is used instead.
+   * The kind of change, or the startTs of the transaction that has locked the key. For `count`, the changed
+   * key is unknown, so `key` is the start of the range.
    */
   readonly change: "inserted" | "updated" | "deleted" | "count" | bigint;
 }

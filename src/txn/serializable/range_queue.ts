@@ -18,8 +18,8 @@ import { readConflictError } from "./conflict.ts";
 import type { Reads } from "./read_set.ts";
 
 /**
- * The role of an attempt of `client.transaction()`: it `holds` the locks that it has queued for, or it `yields`
- * and can queue in its next attempt.
+ * An attempt's role in the range queues. `holds`: it has locked the sentinel keys. `yields`: it fails if
+ * another transaction has locked one, and can queue for it in the next attempt.
  */
 export type QueueRole = "holds" | "yields";
 
@@ -28,12 +28,15 @@ export function queueKeyOf({ start }: KeyRange): Uint8Array {
   return concatBytes(start.subarray(0, MAX_START_BYTES), SUFFIX);
 }
 
-/** Whether a transaction has failed because it yielded to a queue. */
+/** Whether a conflict was caused by another transaction's lock on the range's sentinel key. */
 export function hasYielded({ key, range }: WriteConflictError): boolean {
   return range !== undefined && equalBytes(key, queueKeyOf(range));
 }
 
-/** Returns the first few scanned or counted ranges that the mutations, which are in key order, write to. */
+/**
+ * Returns up to `MAX_QUEUES` scanned or counted ranges that contain a mutation. `mutations` must be sorted by
+ * key.
+ */
 export function rangesWrittenTo(
   reads: Reads,
   mutations: readonly CommitMutation[],
@@ -47,7 +50,7 @@ export function rangesWrittenTo(
   return [...ranges.values()];
 }
 
-/** Throws a conflict if a transaction that started at or before `ts` holds the queue of the range. */
+/** Throws a conflict if a transaction that started at or before `ts` has locked the range's sentinel key. */
 export async function yieldToQueue(
   txn: TxnIdentity,
   { range, ts }: { readonly range: KeyRange; readonly ts: bigint },
@@ -64,7 +67,7 @@ export async function yieldToQueue(
 }
 
 const SUFFIX = utf8Encode("\0queue");
-/** A bound of a range can be longer than a key may be. */
+/** The range's start is truncated to this length, because it can exceed the key size limit. */
 const MAX_START_BYTES = 256;
 /** Each queue check costs a request. */
 const MAX_QUEUES = 16;

@@ -126,7 +126,7 @@ export class ReadSet {
     for (const log of this.#logs) log.clear();
   }
 
-  // The limit fails the commit and not the read: a read-only transaction may read any amount.
+  // Exceeding the limit fails the commit, not the read, because a read-only transaction may read any amount.
   #admit(ts: bigint, bytes: number): boolean {
     if (ts === 0n || ts !== (this.#ts ??= ts)) this.#isOneSnapshot = false;
     if (this.#isDropped) return false;
@@ -180,7 +180,7 @@ export class ReadLog {
   /** Records that `range`, a part of the scan's range, contained exactly the rows of a page. */
   addPage(scan: ScanRequest, { range, rows: entries, except, ts }: ScannedPage): void {
     const last = this.ranges.at(-1);
-    // The empty rest of a scan extends its last page, which saves a request at validation.
+    // An empty final page only extends the previous page's range, which saves a request at validation.
     if (entries.length === 0 && except === undefined && last?.scan === scan) {
       const joined = join(last.range, copyRange(range));
       if (joined !== undefined) {
@@ -201,8 +201,8 @@ export class ReadLog {
   }
 
   /**
-   * Removes the reads that `later` has made at least as often, and returns their size. A surplus read may be a
-   * concurrent caller's, whose result is still in use.
+   * Removes the reads that `laterLog` has repeated at least as often, and returns their size. If a key was
+   * read more often here, the extra read may belong to a concurrent caller that still uses its result.
    */
   removeRepeated(later: ReadLog): number {
     const before = this.sizeBytes;

@@ -35,9 +35,12 @@ export interface Validation extends Reads {
   readonly txn: TxnIdentity;
   readonly sourceAt: ValidationSource;
   readonly sizeBytes: number;
-  /** Ranges whose queue has priority over this transaction. */
+  /**
+   * Ranges whose sentinel key is checked; validation fails if another transaction has locked one. See
+   * `range_queue.ts`.
+   */
   readonly yieldsTo: readonly KeyRange[];
-  /** Whether this attempt has queued for its locks. */
+  /** Whether this attempt holds the sentinel locks of its ranges. */
   readonly hasQueued: boolean;
 }
 
@@ -57,7 +60,7 @@ export async function validate(validation: Validation, ts: Timestamp, operation:
       durationMs: clock.now() - beganAt,
       error,
     });
-  // Resolving other transactions' locks is no write of this one.
+  // Lock resolution during validation must not make this transaction undetermined.
   const child = operation.fork({ isolatesUndetermined: true });
   const work = (): Promise<void> => new Validator(validation, ts).run(child);
   const attributes = { "tikv.validation.keys": keys, "tikv.validation.ranges": ranges };
@@ -117,7 +120,10 @@ class Validator {
     throw readConflictError(this.#validation.txn, { key: range.start, range, change: "count" });
   }
 
-  /** A page comes from one region, but may follow many regions without entries. */
+  /**
+   * Splits a page's range by region. Its rows come from one region, but the range may also span many empty
+   * regions.
+   */
   async #shard(read: RangeRead, operation: Operation): Promise<ValidationTask[] | undefined> {
     const parts = await shardRange(read.range, this.#validation.txn.session.routing.regions, operation);
     const all = read.rows.unpack();
@@ -161,9 +167,10 @@ class Validator {
   }
 
   /**
-   * TiKV's deadlock detector does not see these waits. Waiting only for older transactions, as prewrites do,
-   * prevents cycles among commits. The timeout breaks cycles that include a pessimistic lock. An attempt that
-   * has queued also waits briefly for younger ones, which are usually about to yield to it.
+   * Returns how long validation may wait for a lock, or throws a conflict. TiKV's deadlock detector does not
+   * see these waits. Waiting only for older transactions, as prewrites do, prevents cycles among commits, and
+   * the timeout breaks cycles that include a pessimistic lock. An attempt that holds sentinel locks also
+   * waits briefly for younger transactions, which usually abort when they find those locks.
    */
   #limitLockWait({ key, lockVersion }: LockInfo): number {
     const { txn, ranges, counts, hasQueued } = this.#validation;

@@ -55,8 +55,8 @@ export class SafePoint {
    * deleted key leaves no version behind (TiKV's `actions/gc.rs`). `ageMs` is the transaction's age.
    *
    * A short transaction never waits for PD. A longer one requires a safe point loaded in the second half of
-   * its lifetime, which is cheap by comparison. If PD is unavailable, the cached value is valid for as long
-   * as it is for reads.
+   * its lifetime, which adds little to its duration. If PD is unavailable, the cached value is accepted up to
+   * the same age as for reads.
    */
   checkCommit(ts: Timestamp, ageMs: number, operation: Operation): void | Promise<void> {
     const isShort = ageMs < SHORT_TXN_MS;
@@ -83,8 +83,8 @@ export class SafePoint {
   }
 
   /**
-   * Waits for a load, but only briefly if it is optional or the cached value is valid. A load is shared and has
-   * its own timeout, so it is repeated until the caller's deadline.
+   * Waits for a load, but only briefly if it is optional or the cached value is valid. A load is shared and
+   * can time out before the caller's deadline, in which case it is retried.
    */
   async #reload({ deadline, backoffs }: Operation, isOptional = false): Promise<void> {
     for (;;) {

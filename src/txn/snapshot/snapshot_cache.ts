@@ -103,7 +103,10 @@ export class SnapshotCache {
     this.#packed = undefined;
   }
 
-  /** `pendingBytes`, the size of this entry and the rest of its batch, sizes the next block. */
+  /**
+   * `pendingBytes` is the size of this entry plus the rest of its batch, and determines the size of a new
+   * block.
+   */
   #set(key: Uint8Array, read: Versioned | undefined, pendingBytes: number): void {
     const size = sizeOfRead(key, read?.value);
     // One large entry must not evict all the others.
@@ -200,10 +203,10 @@ export class PackedReads {
 }
 
 const OVERHEAD_BYTES = 256;
-/** Bounds the memory that one surviving entry retains. */
+/** The size limit of a shared block, because one entry that is not evicted keeps the whole block alive. */
 const BLOCK_BYTES = 4 * 1024;
 /** Larger values get a separate allocation. */
 const MAX_SHARED_BYTES = 512;
-/** One surviving entry retains the whole packed batch. */
+/** The size limit of a packed batch, because one entry that is not evicted keeps the whole buffer alive. */
 const MAX_PACKED_BYTES = 64 * 1024;
 const EMPTY = new Uint8Array(0);

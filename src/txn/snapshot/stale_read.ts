@@ -56,7 +56,8 @@ export class StaleTime {
     const oldest = await this.ago(maxMs, operation);
     const safe = await safeTs.minimum(labels, operation);
     const { last } = clock;
-    // A safe timestamp never exceeds the TSO, but trust only a timestamp received from PD.
+    // A safe timestamp should never exceed the TSO. Cap it at the last timestamp from PD in case a store
+    // reports a bad value.
     const newest = last !== undefined && safe > last.ts ? last.ts : safe;
     return newest > oldest ? newest as Timestamp : oldest;
   }

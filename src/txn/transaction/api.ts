@@ -405,8 +405,9 @@ export interface Transaction<K extends KeyCodec<unknown> = ByteKeys, V extends C
   /**
    * Commits, and resolves once the writes are visible to transactions that begin afterwards. Idempotent.
    *
-   * Rejects with `undetermined` if the deciding response is lost, including by an abort; any other error
-   * means the transaction is rolled back. `client.transaction()` commits when its callback finishes.
+   * Rejects with `undetermined` if the outcome of the request that reaches the commit point is unknown,
+   * including after an abort; any other error means the transaction is rolled back. `client.transaction()`
+   * commits when its callback finishes.
    */
   commit(options?: CallOptions): Promise<CommitResult>;
   /** Discards the writes and releases the locks. Idempotent. */

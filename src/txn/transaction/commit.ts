@@ -37,7 +37,8 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
   const isContended = await data.hooks?.beforeCommit(data, operation);
   const plan = await planOf(data, operation, { isContended });
   if (plan === undefined) {
-    // Locking reads and `current` statements read at different timestamps, also without writes.
+    // Validate even without writes: locking reads and `current` statements may have read at different
+    // timestamps.
     await validatorOf(data, [])?.(await txn.session.oracle.timestamp(operation), operation);
     await locks.release(operation.fork({ isolatesUndetermined: true }));
     return { commitTs: undefined, path: "none" };
@@ -65,7 +66,7 @@ export async function commitWrites(source: CommitSource, operation: Operation): 
   });
 }
 
-/** Reads the values that the buffered writes replace. */
+/** Returns a reader of the stored values, which bypasses the write buffer. */
 function storedOf({ reads }: TransactionData): Pick<SnapshotSource, "batchGet"> {
   const writes = { get: () => undefined, entries: () => [] };
   return { batchGet: (keys, operation) => reads.batchGet(keys, { operation, writes, validates: "nothing" }) };

@@ -342,9 +342,9 @@ export class TransactionCore implements TransactionData {
     } catch (error) {
       if (this.#run?.undeterminedError !== undefined && error === this.#run.undeterminedError) {
         this.#transition(states.undetermined(error));
-        // Prewritten locks are unaffected. Release the remaining pessimistic locks, which would block others
-        // until their TTL expires. An in-flight prewrite still succeeds without its lock if there is no newer
-        // write.
+        // PessimisticRollback does not affect prewritten locks, so it is safe here. It removes the remaining
+        // pessimistic locks, which would block others until their TTL expires. An in-flight prewrite still
+        // succeeds without its lock if there is no newer write.
         this.locks.releaseInBackground("committed");
         this.#resolveUndetermined(this.#run.options.primary);
       } else {
@@ -423,7 +423,7 @@ export class TransactionCore implements TransactionData {
     this.#calls.detach();
     // Creating an error would dominate the cost of ending, so share one if no call is in flight.
     this.#ended?.abort(this.#calls.isIdle ? ENDED : notActiveError("go on", this.#state));
-    // A retained handle of a finished transaction must not retain its values.
+    // Free the values, in case the caller keeps a reference to the finished transaction.
     this.buffer.discardValues();
     this.#guards = undefined;
     this.reads.readSet?.drop();
@@ -534,9 +534,9 @@ class TransactionCalls {
   }
 }
 
-/** Requests of an abandoned commit rarely arrive later than this. */
+/** The delay before an undetermined commit is resolved. Its in-flight requests rarely arrive later. */
 const RESOLVE_DELAY_MS = 5_000;
-/** client-go's `PessimisticRollback` budget. */
+/** client-go's backoff budget for PessimisticRollback. */
 const ROLLBACK_TIMEOUT_MS = 20_000;
 
 /** The abort reason for prefetches, which the caller never sees. */

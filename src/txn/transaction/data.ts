@@ -39,11 +39,11 @@ export interface TransactionData {
 /** Hooks by which the retry loop observes each attempt. */
 export interface AttemptHooks {
   /**
-   * Throws a write conflict if the commit is bound to fail. Returns whether it must fail instead of waiting
-   * for a lock.
+   * Throws a write conflict if the commit is certain to fail. Returns true if the commit must fail on a lock
+   * instead of waiting.
    */
   beforeCommit(data: TransactionData, operation: Operation): Promise<boolean>;
-  /** Called while the writes and the read set still exist. */
+  /** Called on rollback, before the writes and the read set are discarded. */
   onRollback(data: TransactionData, cause: unknown): void;
   onBackground(task: BackgroundTask): void;
 }

@@ -35,7 +35,7 @@ export async function lockKeys(
   request: LockRequest,
   operation: Operation,
 ): Promise<KeyMap<LockedValue>> {
-  // Copies: the locks outlive the call, and scanForUpdate() hands these keys out.
+  // Copy the keys: the locks outlive the call, and scanForUpdate() returns the originals to the caller.
   const keys = Array.from(new KeySet(request.keys), copyBytes).sort(compareBytes);
   return data.settings.isPessimistic
     ? await lockPessimistic(data, { ...request, keys }, operation)
@@ -88,7 +88,7 @@ async function lockPessimistic(
     waitMs,
     isShared,
     returnsValues: values,
-    // A later insert needs the key's existence, and a held lock is not requested again.
+    // Always request existence: a later insert needs it, and a held lock is not requested again.
     checksExistence: !values,
     locksOnlyIfExists: onlyIfExists,
     isFair: data.settings.fairLocking,
@@ -98,7 +98,7 @@ async function lockPessimistic(
     locked = await locks.lock(targets, options, operation);
   } catch (error) {
     if (!operation.deadline.isAbortReason(error)) statement?.onLockFailure(error, targets);
-    // The caller may catch the error and depend on the key's existence.
+    // Record the read: the caller may catch the error and rely on the key's existence.
     if (error instanceof KeyExistsError) {
       log?.addKey({ key: error.key, exists: true, value: undefined, ts: 0n });
     }
@@ -108,7 +108,8 @@ async function lockPessimistic(
   const result = new KeyMap<LockedValue>();
   for (const { target: { key, shouldNotExist }, exists = false, value, forUpdateTs: ts } of locked) {
     result.set(key, { exists, value });
-    // The absence of `key-exists` is a result too, which outlives the insert and the lock.
+    // Locking without `key-exists` reveals that the key is absent. Record that as a read, since the caller
+    // may rely on it even if the insert is undone.
     if (shouldNotExist) log?.addKey({ key, exists: false, value: undefined, ts });
     if (validates === "nothing" || log === undefined || isWritten(data, key)) continue;
     log.addKey({ key, exists, value: validates === "values" ? value : undefined, ts });

@@ -84,7 +84,8 @@ export async function planOf(
     mutations.push(mutation);
     stashedError ??= assertionErrorOf(data, mutation);
   }
-  // Stamped writes do not count: their keys are unique, so no other transaction holds a lock on them.
+  // Computed before versionstamped writes are added: their keys are unique, so no other transaction holds a
+  // lock on them.
   const hasLazyInsert = mutations.some(({ key, check }) =>
     check === "constraint" && !data.locks.held.has(key)
   );
@@ -103,10 +104,11 @@ export async function planOf(
     validate === undefined;
   // A failed CheckNotExists writes nothing, so async commit recovery would find all locks and commit.
   const isRecoverable = mutations.every(({ op }) => op !== "check-not-exists");
-  // Bound the wait: readers block on a validated commit's prewrite locks, invisibly to the deadlock detector,
-  // and the lock holder may be such a reader.
+  // Bound the lock wait of a validated commit. Readers block on its prewrite locks, which the deadlock
+  // detector does not see, and the lock holder may be such a reader.
   const waitMs = isContended === true ? 0 : validate === undefined ? Infinity : MAX_LOCK_WAIT_MS;
-  // Readers block on async commit locks too, so an unbounded wait needs 2PC, whose min_commit_ts they can push.
+  // Readers also block on async commit locks. If the prewrite may wait for a lock, use 2PC, where readers can
+  // push min_commit_ts instead.
   const mayWait = waitMs > 0 && mutations.length > 1 && hasLazyInsert;
   const primary = primaryOf(data, mutations);
   if (data.commitsLocked) data.locks.usePrimary(primary);
@@ -149,8 +151,8 @@ function filteredKeys(data: TransactionData): KeySet | undefined {
 
 /**
  * Pessimistically locks the keys of lazy inserts that another transaction has locked, so that the wait is
- * queued and deadlocks are detected. For such keys TiKV makes a pessimistic prewrite resolve the lock even
- * if its owner is alive, which is meant for keys that are never locked directly.
+ * queued and deadlocks are detected. Otherwise TiKV would report the lock with TTL 0, and the prewrite would
+ * roll back its owner even if it is alive. TiKV intends that for keys that are never locked directly.
  */
 async function lockLazyInserts(
   { buffer, locks, reads, txn }: TransactionData,
@@ -195,7 +197,8 @@ async function lockMissing(
     const isLazy = !reads.isPast && hasFlag(flags, KEY_FLAG.needConstraintCheckInPrewrite);
     const held = locks.heldLock(key);
     if (held === undefined && needsLock && !isLazy) targets.push({ key, shouldNotExist });
-    // An optimistic insert is checked at commit, also if its key was locked ahead.
+    // An optimistic insert reports an existing key at commit, even if `lockAhead()` has already locked the
+    // key.
     if (!settings.isPessimistic && shouldNotExist && !facts.isFiltered && held?.exists === true) {
       const value = entry.write.kind === "value" ? entry.write.value : undefined;
       throw new KeyExistsError(keyExistsMessage(key, txn.session.settings.revealKeys), { key, value });
@@ -216,7 +219,10 @@ async function lockMissing(
   return new KeySet(targets.map(({ key }) => key));
 }
 
-/** No more keys are in flight concurrently anyway, and preparing more would block the event loop. */
+/**
+ * Keys per lock call. A larger call would not have more keys in flight, and preparing it would block the
+ * event loop.
+ */
 const LOCK_BATCH_KEYS = 16_384;
 
 function isInsert(flags: number): boolean {
@@ -339,18 +345,18 @@ function fitsAsyncCommit({ txn }: TransactionData, mutations: readonly CommitMut
 }
 
 /**
- * Completes the keys of stamped writes with a deadline: a timestamp that the commit timestamp cannot exceed. No key
- * with a deadline at or below a snapshot's timestamp can therefore appear after that snapshot.
+ * Allocates the versionstamp and returns the mutations of the versionstamped writes. Must follow all reads
+ * and pessimistic locks of the transaction, so that the versionstamp exceeds that of every transaction it
+ * depends on.
  *
- * Every protocol enforces the deadline (TiKV v8.5.7):
- * - In 1PC and async commit it is the prewrite's `max_commit_ts`. A store that would choose a later timestamp writes
- *   a two-phase lock instead (`async_commit_timestamps` in `actions/prewrite.rs`).
- * - Recovery of an async commit uses the largest `min_commit_ts` of its locks. Each passed that check, and readers do
- *   not push it (`actions/check_txn_status.rs`). If one lock fell back, only the owner can commit.
- * - In two phases the owner checks each commit timestamp, including the new one after a reader's push.
- *
- * Takes the stamp and returns the mutations of the stamped writes. Must follow all reads and pessimistic locks of the
- * transaction, so that its stamp is above that of every transaction it depends on.
+ * Each key ends with a deadline: a timestamp that the commit timestamp cannot exceed. A key whose deadline is
+ * at or below a snapshot's timestamp can therefore never appear after that snapshot. Every protocol enforces
+ * the deadline (TiKV v8.5.7):
+ * - In 1PC and async commit it is the prewrite's `max_commit_ts`. A store that would choose a later timestamp
+ *   writes a 2PC lock instead (`async_commit_timestamps` in `actions/prewrite.rs`).
+ * - Recovery of an async commit uses the largest `min_commit_ts` of its locks. Each passed that check, and
+ *   readers do not push it (`actions/check_txn_status.rs`). If one lock fell back, only the owner can commit.
+ * - In 2PC the owner checks each commit timestamp, including the new one after a reader's push.
  */
 export async function stampWrites(
   { buffer, txn, commitsLocked }: TransactionData,
@@ -368,7 +374,8 @@ export async function stampWrites(
     const suffix = new DataView(key.buffer, prefix.length);
     suffix.setBigUint64(0, deadlineOf(windowMs));
     suffix.setUint32(8, index);
-    // As for a lazy insert: without the check, a late prewrite would ignore its own rollback record.
+    // Use the constraint check, as for a lazy insert. Without it, a delayed pessimistic prewrite would ignore
+    // the transaction's rollback record.
     return { op: "insert", key, value, assertion: "none", check: commitsLocked ? "constraint" : "none" };
   });
   const windowMs = writes.reduce((least, { windowMs }) => Math.min(least, windowMs), Infinity);
@@ -406,7 +413,8 @@ function unprotectedReads(
   { readSet, mutations }: { readonly readSet: ReadSet; readonly mutations: readonly CommitMutation[] },
 ): Reads | undefined {
   const { buffer, locks, reads, txn } = data;
-  // A key that was inserted and deleted again must be absent, but the commit does not lock it.
+  // A key that was inserted and then deleted must be absent. The commit does not lock it, so validate it as a
+  // read.
   const addAbsent = (key: Uint8Array, ts: bigint): void =>
     readSet.main.addKey({ key, exists: false, value: undefined, ts });
   for (const { op, key } of mutations) if (op === "check-not-exists") addAbsent(key, reads.ts);
@@ -417,7 +425,8 @@ function unprotectedReads(
   // Without writes, the transaction is ordered at the timestamp of its reads.
   if (readSet.isOneSnapshot && mutations.every(({ op }) => op === "check-not-exists")) return undefined;
   const { keys: all, ranges, counts } = readSet.reads();
-  // A commit fails if a key that it locks has a version after this timestamp.
+  // For each key that the commit locks, the timestamp after which a new version fails the commit. A read at
+  // or after it needs no validation.
   const unchangedSince = new KeyMap<bigint>();
   for (const { op, key } of all.length === 0 ? [] : mutations) {
     if (op !== "check-not-exists") unchangedSince.set(key, locks.heldLock(key)?.forUpdateTs ?? txn.startTs);

@@ -56,7 +56,8 @@ export class TransactionSource implements ByteSource {
   ): Promise<KeyMap<Uint8Array>> {
     checkCallOptions(options);
     const core = this.#core;
-    // Not in time slices: the read must not see writes that follow the call.
+    // Encode synchronously, without yielding to the event loop: the read must not see writes made after the
+    // call.
     const encoded = Array.from(keys, (key) => assertKeySize(core.txn.session.settings, encode(key)));
     const { writes, isUnvalidated } = this.#view;
     const validates = isUnvalidated ? "nothing" : "values";
@@ -75,7 +76,7 @@ export class TransactionSource implements ByteSource {
   async count(range: KeyRange, options: CallOptions | undefined): Promise<number | undefined> {
     checkCallOptions(options);
     const core = this.#core;
-    // Flushed writes are locks in the stores, which only a scan merges.
+    // Fall back to a scan: flushed writes are locks in TiKV, which the coprocessor does not count.
     if (core.pipeline?.hasWritten === true) return undefined;
     const { writes, isUnvalidated } = this.#view;
     const validates = isUnvalidated ? "nothing" : "existence";
@@ -120,7 +121,7 @@ export async function countKeys(
   range: KeyRange,
   { operation, writes, validates }: TransactionRead,
 ): Promise<number> {
-  // Before the first await, so that writes that follow the call do not count.
+  // Collect the buffered keys before the first await, so that writes made after the call are not counted.
   const written: Uint8Array[] = [];
   const locked: Uint8Array[] = [];
   let total = 0;
@@ -150,7 +151,7 @@ export async function countKeys(
   return locked.length === 0 ? total : total + await existing(reads.atLocks(), locked);
 }
 
-/** Values are transferred too, so a batch bounds the memory. */
+/** BatchGet also returns the values, so the keys are read in batches to bound memory. */
 function* batchesOf(keys: readonly Uint8Array[]): Generator<readonly Uint8Array[]> {
   for (let at = 0; at < keys.length; at += BATCH_KEYS) yield keys.slice(at, at + BATCH_KEYS);
 }

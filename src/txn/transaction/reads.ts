@@ -43,7 +43,10 @@ export type Validated = "values" | "existence" | "nothing";
 export class TransactionReads {
   /** The running attempt of a `current` statement, if any. */
   statement: StatementRun | undefined;
-  /** The last scan of a snapshot isolation transaction, which has no read set to predict a retry's keys from. */
+  /**
+   * The last scan. Under snapshot isolation there is no read set, so the keys of a retry are predicted from
+   * this.
+   */
   lastScan: { readonly range: KeyRange; readonly limit: number } | undefined;
   readonly #options: TransactionReadsOptions;
   #snapshot: SnapshotSource;
@@ -86,7 +89,7 @@ export class TransactionReads {
     return this.#options.readSet;
   }
 
-  /** The log for a read that starts now. */
+  /** The read log that a read starting now is recorded in. */
   get log(): ReadLog | undefined {
     return this.statement?.log ?? this.#options.readSet?.main;
   }
@@ -207,7 +210,7 @@ export interface StatementConflict {
  * after that timestamp is a conflict, because the reads may have missed that write.
  */
 export class StatementRun {
-  /** Records its reads in a serializable transaction. */
+  /** Records the attempt's reads in a serializable transaction. */
   readonly log: ReadLog | undefined;
   readonly #txn: TxnIdentity;
   readonly #snapshotAt: (ts: Timestamp) => SnapshotSource;

@@ -200,7 +200,10 @@ function upTo(key: Uint8Array, { start, end }: KeyRange, isReverse: boolean): Ke
   return isReverse ? { start: key, end } : { start, end: keyAfter(key) };
 }
 
-/** A copy: the scan resumes from it after the page has been handed out. */
+/**
+ * Returns a copy, because the scan resumes from this key after the caller has received the page and may have
+ * modified it.
+ */
 function lastKeyOf(page: readonly Entry[]): Uint8Array | undefined {
   const last = page.at(-1);
   return last && copyBytes(last.key);

@@ -12,8 +12,9 @@ export interface ActiveState {
 }
 
 /**
- * The commit is in progress; only `commit()` may be called again. Ends when the primary's response arrives or
- * is lost, or on an earlier failure.
+ * The commit is in progress; only `commit()` may be called again. Ends at the commit point (the primary's
+ * Commit in 2PC, the last Prewrite in async commit and 1PC), on failure, or when the outcome becomes
+ * undetermined.
  */
 export interface CommittingState {
   /** Tag of the state. */
@@ -29,8 +30,10 @@ export interface CommittedState {
 }
 
 /**
- * Final state: the response to the primary's commit was lost. The outcome can be queried, but the transaction
- * must not roll back, since it may have committed.
+ * Final state: the outcome of a request that can reach the commit point is unknown, because its response was
+ * lost or was UndeterminedResult. That request is the primary's Commit in 2PC, and a Prewrite in async commit
+ * and 1PC. The transaction may have committed, so it must not roll back; `UndeterminedError.resolve()`
+ * determines the outcome.
  */
 export interface UndeterminedState {
   /** Tag of the state. */
@@ -131,7 +134,7 @@ export function notActiveError(what: string, state: TransactionState): TikvError
 /** A transaction whose callback is still running. */
 export interface UnfinishedTransaction {
   readonly startTs: Timestamp;
-  /** The lock waits in this client. */
+  /** All lock waits currently in progress in this client. */
   readonly waits: readonly ResolvingLock[];
   /** The names of its in-flight calls. */
   readonly calls: readonly string[];

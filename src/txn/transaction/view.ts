@@ -353,7 +353,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   commit(options?: CallOptions): Promise<CommitResult> {
     try {
       checkCallOptions(options);
-      // Before the state changes: a failed commit releases the locks in the background.
+      // Check before the state changes, because a failed commit would roll the transaction back.
       this.#core.txn.session.running?.assertInScope();
     } catch (error) {
       return Promise.reject(error);
@@ -426,7 +426,7 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
   }
 
   [COMPOSED]<T>(call: ComposedCall, work: () => Promise<T>): Promise<T> {
-    // Rollback waits for the nested calls individually.
+    // Marked as a user call, so that rollback waits only for the nested calls.
     return this.#core.call({ ...call, isUser: true }, work);
   }
 
@@ -486,7 +486,10 @@ class TransactionView<K extends KeyCodec<unknown>, V extends Codec<unknown>> ext
     return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKey(key), "txn");
   }
 
-  /** An assertion is sent only with a write or a lock of its key, and those check the stricter limit. */
+  /**
+   * Checks only the key size limit of reads. An assertion is sent only with a write or lock of its key, which
+   * checks the stricter limit.
+   */
   #assertedKeyOf(key: KeyIn<K>): Uint8Array {
     return assertKeySize(this.#core.txn.session.settings, this.#coding.encodeKey(key));
   }

@@ -19,7 +19,7 @@ export class WriteGuards {
     this.#guards.set(key, guard);
   }
 
-  /** Runs and drops the guards. Those whose write was rolled back to a savepoint do not run. */
+  /** Runs and drops the guards. A guard is skipped if its write was rolled back to a savepoint. */
   async check(
     writes: BufferView,
     source: Pick<SnapshotSource, "batchGet">,

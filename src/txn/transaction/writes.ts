@@ -52,7 +52,7 @@ function insertInto(data: TransactionData, { key, value, isLazy }: Insert): void
   if (isOverDelete) return buffer.put(key, value);
   if (hasFlag(flags, KEY_FLAG.assertExist)) throw contradiction(data, "insert", key, "exists");
   const held = data.settings.isPessimistic ? data.locks.heldLock(key) : undefined;
-  // Whether this throws shows the caller whether the key exists.
+  // Record a read: whether the insert throws reveals the key's existence to the caller.
   if (held?.exists !== undefined) {
     data.reads.log?.addKey({ key, exists: held.exists, value: undefined, ts: held.forUpdateTs });
   }
