@@ -194,7 +194,8 @@ async function lockMissing(
     // Keys without a mutation need no lock, nor do lazy inserts, which prewrite checks. An insert that was
     // later deleted still needs its existence check.
     const needsLock = opOf(facts) !== undefined || (shouldNotExist && !facts.isFiltered);
-    const isLazy = !reads.isPast && hasFlag(flags, KEY_FLAG.needConstraintCheckInPrewrite);
+    // DO_PESSIMISTIC_CHECK skips the existence check, so a key that is flagged as locked needs a real lock.
+    const isLazy = !reads.isPast && pessimisticActionOf(facts) === "constraint";
     const held = locks.heldLock(key);
     if (held === undefined && needsLock && !isLazy) targets.push({ key, shouldNotExist });
     // An optimistic insert reports an existing key at commit, even if `lockAhead()` has already locked the

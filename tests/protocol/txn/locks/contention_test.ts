@@ -166,6 +166,19 @@ test("inserting an existing key that was locked up front fails the commit, even 
     }
   }));
 
+for (const lazy of [false, true]) {
+  test(`an attempt that locks up front cannot insert an existing key that it locks (${lazy ? "lazily" : "in a scanned range"})`, () =>
+    whileHot(async (fixture) => {
+      await fixture.client.transaction((txn) => txn.put("row/1", "original"));
+      const inserting = lockedAhead(fixture, async (txn) => {
+        if (!lazy) await txn.scan({ prefix: "row/" }, { limit: 1 }).toArray();
+        await txn.lock(["row/1"]);
+        txn.insert("row/1", "overwritten", { lazy });
+      });
+      await assert.rejects(inserting, KeyExistsError);
+    }));
+}
+
 test("an attempt that locks up front and writes nothing commits nothing", () =>
   whileHot(async (fixture) => {
     let result: unknown;
