@@ -177,7 +177,7 @@ export class ResolvedLockSet {
       ...this.#fields,
       // Locks that the caller specified are never evicted.
       resolvedLocks: [...this.#fields?.resolvedLocks ?? [], ...this.#ignored ?? []],
-      committedLocks: [...this.#readThrough ?? []],
+      committedLocks: [...this.#fields?.committedLocks ?? [], ...this.#readThrough ?? []],
     };
   }
 }

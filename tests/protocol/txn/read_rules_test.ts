@@ -98,6 +98,13 @@ test("[TXN-149] ResolvedLocks is bounded and evicts the oldest entry", () => {
   assert.deepEqual([known.context?.committedLocks, known.context?.priority], [[5n, 6n], 2]);
 });
 
+test("ResolvedLocks keeps the initial committed_locks when it adds resolved locks", () => {
+  const locks = new ResolvedLocks({ committedLocks: [1n] });
+  locks.ignore([2n]);
+  locks.readThrough([3n]);
+  assert.deepEqual([locks.context?.resolvedLocks, locks.context?.committedLocks], [[2n], [1n, 3n]]);
+});
+
 test("[TXN-010] [ORA-009] a future timestamp is rejected when the snapshot opens or at its first read", async () => {
   const { snapshot, clock, timestamps, regions } = scriptedFixture(() => FOUND);
   const future = timestampOf(START_MS + 10_000n, 0n);
