@@ -19,7 +19,7 @@ const hooks = runtimeModule<AsyncHooks>("node:async_hooks")?.AsyncLocalStorage;
  * otherwise add spans to a finished trace and retain request-scoped state.
  *
  * In Cloudflare Workers a snapshot is valid only in the request that took it, and frameworks load modules
- * during a request. There it clears only the values of {@linkcode contextVariable}.
+ * during a request. So in Workers this function clears only the values of {@linkcode contextVariable}.
  */
 export const runDetached: ContextRunner = HAS_REQUEST_SCOPES ? withoutValues : captureContext();
 

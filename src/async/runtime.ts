@@ -20,7 +20,8 @@ export const HAS_REQUEST_SCOPES: boolean = WebSocketPair !== undefined;
 /** Returns a test for "still in the request that called this function"; undefined in other runtimes. */
 export function requestScope(): (() => boolean) | undefined {
   if (WebSocketPair === undefined) return undefined;
-  // There is no API for the current request, but any use of an I/O object throws outside its own.
+  // Workers have no API that identifies the current request, but an I/O object throws when another request
+  // uses it.
   const probe = new WebSocketPair()[0];
   return () => {
     try {
@@ -43,14 +44,17 @@ export function keepProcessAlive(): () => void {
 }
 
 /**
- * Whether `await` would wait for the value. `instanceof Promise` misses the promises of other realms and of
- * libraries, and those of all async functions once a library has replaced the global.
+ * Whether the value is a thenable. `instanceof Promise` misses promises from other realms and libraries, and
+ * also native ones once a library has replaced the global `Promise`.
  */
 export function isPromise(value: unknown): value is Promise<unknown> {
   return typeof (value as { readonly then?: unknown } | null | undefined)?.then === "function";
 }
 
-/** A default size in bytes, from MiB. In Cloudflare Workers, all requests of an isolate share 128 MB. */
+/**
+ * Returns the runtime's default for a memory limit, converted from MiB to bytes. Cloudflare Workers need a
+ * smaller one, because all requests of an isolate share 128 MB.
+ */
 export function memoryDefault(
   { usual, inWorkers }: { readonly usual: number; readonly inWorkers: number },
 ): number {

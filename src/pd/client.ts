@@ -66,7 +66,7 @@ export interface PdRegionsOptions extends CallOptions {
   /**
    * Regions per request.
    *
-   * @default {256} some 50 kB
+   * @default {256} about 50 kB
    */
   readonly pageSize?: number | undefined;
   /**
@@ -569,7 +569,7 @@ export class Pd {
     scan: { readonly limit: number; readonly needBuckets: boolean },
     options: CallOptions,
   ): AsyncGenerator<PdRegion, void> {
-    // A stack, so that the cost of a page depends only on the ranges that it covers.
+    // Keep the ranges on a stack, so that each page costs time only for the ranges it covers.
     const stack = ranges.toReversed();
     for (let first = stack.at(-1); first !== undefined; first = stack.at(-1)) {
       const [only, some] = [first, stack.slice(-MAX_RANGES).reverse()];

@@ -152,8 +152,9 @@ interface MessageRow {
  * for leader changes (`client/errs/errno.go` at a186e0cc).
  */
 const MESSAGES: Readonly<Record<PdMessageKind, MessageRow>> = {
-  // First, because the message includes the group name, which could match another pattern. The resource
-  // manager reports a keyspace without groups as nonexistent. The last pattern is from PD before 2025.
+  // Must be matched first, because the message includes the group name, which could match another pattern.
+  // The resource manager reports a keyspace without groups as nonexistent. The last pattern is from PD before
+  // 2025.
   "resource-group-not-found": {
     words: [
       ["[PD:resourcemanager:ErrGroupNotExists]"],
@@ -211,7 +212,7 @@ export function isUncoded(error: unknown): boolean {
   return ambiguousMessage(error) !== "" && !(error instanceof RpcError && error.code !== GRPC.UNKNOWN);
 }
 
-/** Returns the first pattern row that matches the error, if any. */
+/** Returns the first message rule that matches the error, if any. */
 function messageRowOf(error: unknown): MessageRow | undefined {
   const name = (Object.keys(MESSAGES) as PdMessageKind[]).find((about) => hasPdMessage(error, about));
   return name === undefined ? undefined : MESSAGES[name];
@@ -351,5 +352,5 @@ export function waitBeforeRetry(operation: Operation, cause: unknown): Promise<v
   return operation.backoffs.wait("pdRPC", cause, { maxMs });
 }
 
-/** The first delay of client-go's `BoPDRPC`, which grows to 3 s there. */
+/** Equals the first delay of client-go's `BoPDRPC`. Unlike there, it does not grow to 3 s. */
 const LONGEST = { baseMs: 500, capMs: 500, jitter: "equal", exhausted: "connection" } as const;

@@ -26,7 +26,7 @@ export interface PdCoreOptions {
   readonly transport: Transport;
   /** Counts in-flight public calls, and rejects new ones during shutdown. */
   readonly running?: InFlightCalls | undefined;
-  /** The caller looks up this keyspace and the service mode as soon as the client is open. */
+  /** A keyspace to load, along with the service mode, in parallel with member discovery. */
   readonly prefetchKeyspace?: string | undefined;
   /** Runs last on close, and if opening fails. */
   readonly onClose?: (() => Promise<void> | undefined) | undefined;
@@ -114,9 +114,10 @@ export async function openPdCore(options: PdCoreOptions, deadline: Deadline): Pr
 }
 
 /**
- * `LoadKeyspace` needs the cluster ID (`server/keyspace_service.go` of PD at a186e0cc), so it can accompany member
- * discovery only if the user has given it. The HTTP lookup needs none, but it also returns a keyspace whose regions
- * are not split yet, which PD hides from clients on purpose.
+ * Prefetches the keyspace and the service mode during member discovery, if the user has given the cluster ID,
+ * which `LoadKeyspace` requires (`server/keyspace_service.go` of PD at a186e0cc). The HTTP lookup needs no
+ * ID, but is unsuitable: it also returns keyspaces whose regions are not split yet, which PD hides from
+ * clients.
  */
 function prefetch(link: PdLink, options: PdCoreOptions, deadline: Deadline): void {
   const { prefetchKeyspace: name, endpoints, settings: { expectClusterId, pdTimeoutMs } } = options;

@@ -315,7 +315,8 @@ export class RegionCall<I, O> {
   async #probe({ replica, proxy }: ReplicaTarget): Promise<void> {
     const { stores, settings } = this.#options;
     const { store } = (proxy ?? replica).peer;
-    // With forwarding, an unreachable leader remains the target, so its peers must not become stale.
+    // With forwarding, an unreachable leader remains the target, so keep its store epoch: otherwise its peers
+    // would become stale.
     const keepsEpoch = settings.allowForwarding === true && proxy === undefined;
     await stores.onSendFailure(store, this.#args.operation.deadline, { keepsEpoch });
   }
@@ -476,7 +477,7 @@ function namesKeys({ keyNotInRegion, epochNotMatch, bucketVersionNotMatch }: Reg
     (epochNotMatch !== undefined && epochNotMatch.currentRegions.length > 0);
 }
 
-// True unless the request certainly never reached the store.
+// Returns false only if the request certainly did not reach the store.
 function isMaybeExecuted(error: unknown): boolean {
   if (error instanceof RpcError) return error.isMaybeExecuted;
   return !TikvError.is(error) || error.kind === "timeout" || error.kind === "connection";

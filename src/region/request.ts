@@ -36,7 +36,7 @@ export interface ServedRead {
   readonly isLeader: boolean;
   /** The route requested a stale read. */
   readonly isStale: boolean;
-  /** It was the first attempt. */
+  /** Whether the first attempt succeeded. */
   readonly isFirst: boolean;
 }
 
@@ -49,7 +49,7 @@ export interface RequestOptions {
   readonly route?: ReadRoute | undefined;
   /** Called when a read with a `route` succeeds. */
   readonly onServed?: ((response: ServedRead) => void) | undefined;
-  /** Some of its keys were sent before, for example before a region split. */
+  /** Whether some of the request's keys were already sent, for example before a region split. */
   readonly isRetry?: boolean | undefined;
   /** Receives responses that arrive after their attempt was abandoned. */
   readonly late?: LateResponses | undefined;
@@ -68,12 +68,12 @@ export interface LateResponses {
 /** A request to one region, across all its attempts. */
 export interface RegionRequest<I, O> {
   readonly command: Descriptor<I, O>;
-  /** With keyspace-encoded keys. */
+  /** The request body, with keyspace-encoded keys. */
   readonly body: I;
   readonly options: RequestOptions;
   /** The serialized body, cached by the first attempt. */
   encoded: EncodedMessage | undefined;
-  /** Whether it was sent before, regardless of the outcome. */
+  /** Whether the request was sent before, regardless of the outcome. */
   isRetry: boolean;
   /** Clock time of the last attempt. */
   sentAt: number;
@@ -116,7 +116,7 @@ export interface SenderOptions {
     readonly longAttemptTimeoutMs: number;
     /** Supplies the trace fields of the request context. */
     readonly requestTrace?: RequestTracer | undefined;
-    /** Includes TiKV messages that may contain keys in errors. */
+    /** Disables key redaction: errors include TiKV messages that may contain keys. */
     readonly revealKeys?: boolean | undefined;
     /** Lets another store forward requests to a leader that this client cannot reach. */
     readonly allowForwarding?: boolean | undefined;
@@ -130,7 +130,7 @@ export interface RegionAttempt<I, O> {
   readonly operation: Operation;
   readonly kind?: ReadKind | undefined;
   readonly busyThresholdMs?: number | undefined;
-  /** Forwards the request to the peer's store. */
+  /** The peer whose store forwards the request to `peer`. */
   readonly proxy?: RegionPeer | undefined;
   /** Set if the operation is traced. */
   readonly span?: ActiveSpan | undefined;

@@ -112,7 +112,7 @@ export class RegionSender {
   }
 }
 
-/** A class, because V8 pretenures literals that outlive a scavenge. */
+/** A class instead of an object literal, because V8 pretenures literals whose objects survive a scavenge. */
 class UnsentRequest<I, O> implements RegionRequest<I, O> {
   readonly command: Descriptor<I, O>;
   readonly body: I;

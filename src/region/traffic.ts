@@ -9,9 +9,9 @@ import type { AttemptRecord } from "../rpc/attempt_record.ts";
 export interface TrafficStats {
   readonly sentBytes: number;
   readonly receivedBytes: number;
-  /** The part of `sentBytes` that went to other zones. */
+  /** Cross-zone bytes sent, included in `sentBytes`. */
   readonly otherZoneSentBytes: number;
-  /** The part of `receivedBytes` that came from other zones. */
+  /** Cross-zone bytes received, included in `receivedBytes`. */
   readonly otherZoneReceivedBytes: number;
 }
 

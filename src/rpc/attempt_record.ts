@@ -14,7 +14,7 @@ export type RpcEvent = Extract<ClientEvent, { type: "rpc" }>;
  */
 export class AttemptRecord implements MeasuredReply {
   readonly event: RpcEvent;
-  /** With keyspace-encoded keys; undefined if there was no response. */
+  /** The response, with keyspace-encoded keys; undefined if there was none. */
   readonly reply: MeasuredReply | undefined;
   #details: ExecDetailsV2 | undefined;
 
@@ -45,17 +45,17 @@ export interface RequestPurpose {
   readonly storeId?: bigint | undefined;
   readonly storeLabels?: ReadonlyMap<string, string> | undefined;
   readonly regionId?: bigint | undefined;
-  /** The store to which it is forwarded. */
+  /** The address of the store that the request is forwarded to. */
   readonly forwardedHost?: string | undefined;
-  /** Its `request_source`. */
+  /** The request's `request_source`. */
   readonly source?: string | undefined;
   /** The role of the replica that serves the read; absent for writes. */
   readonly reader?: "leader" | "follower" | undefined;
   readonly isStaleRead?: boolean | undefined;
-  /** Accumulates the timings of its operation. */
+  /** Accumulates the timings of the request's operation. */
   readonly times?: CallTimes | undefined;
   /** Receives the attempt's record when it finishes. */
   readonly records?: AttemptRecord[] | undefined;
-  /** Called when it leaves the queue. */
+  /** Called when the request leaves the send queue. */
   readonly onSent?: (() => void) | undefined;
 }

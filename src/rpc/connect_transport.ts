@@ -70,7 +70,7 @@ export function createConnectTransport(
         stream: false,
         service: method.parent,
         method,
-        // Few callers read them.
+        // Built lazily, since few callers read the headers or trailers.
         get header(): Headers {
           return header ??= new Headers(reply.headers);
         },

@@ -46,7 +46,7 @@ export function loadGzip(): Gzip {
   };
 }
 
-/** A smaller message fits one packet anyway. */
+/** Smaller messages are not compressed, since they fit in one packet anyway. */
 const MIN_BYTES = 1024;
 
 /** TiKV's default `grpc-gzip-compression-level`. */

@@ -5,7 +5,7 @@ import type { ErrorKind, TikvErrorOptions } from "../errors.ts";
 import { TikvError } from "../errors.ts";
 import type { ConnectionId, WireStatus } from "./transport.ts";
 
-/** The gRPC status codes by name. */
+/** The gRPC status codes, as defined in doc/statuscodes.md of grpc. */
 export const GRPC = {
   OK: 0,
   CANCELLED: 1,
@@ -26,7 +26,9 @@ export const GRPC = {
   UNAUTHENTICATED: 16,
 } as const;
 
-/** For statuses sent by the peer. One that the transport synthesized is always `connection`. */
+/**
+ * Error kinds of statuses sent by the peer. Transport failures default to `connection`; see `kindOfStatus()`.
+ */
 const KIND_OF_CODE: Readonly<Record<number, ErrorKind>> = {
   [GRPC.CANCELLED]: "connection",
   [GRPC.UNKNOWN]: "server",
@@ -46,7 +48,7 @@ const KIND_OF_CODE: Readonly<Record<number, ErrorKind>> = {
   [GRPC.UNAUTHENTICATED]: "server",
 };
 
-/** Options of {@linkcode RpcError}. */
+/** How a call failed; the fields have the same meaning as in {@linkcode WireStatus}. */
 export interface RpcErrorOptions extends TikvErrorOptions {
   readonly code: number;
   readonly origin: WireStatus["origin"];
@@ -57,7 +59,7 @@ export interface RpcErrorOptions extends TikvErrorOptions {
 
 /** A gRPC or transport failure of a call to one server. */
 export class RpcError extends TikvError {
-  /** The gRPC status code. */
+  /** The gRPC status code, one of {@linkcode GRPC}. */
   readonly code: number;
   readonly origin: WireStatus["origin"];
   /** False only if the peer certainly did not execute the request. */

@@ -12,7 +12,8 @@ export interface Capability {
    */
   readonly since: readonly [string, ...string[]];
   /**
-   * Which stores must have it. By default, those that receive the request, unless their version is unknown.
+   * Which stores must support the feature. By default, only the store that receives the request; an unknown
+   * version passes.
    *
    * - `replicas`: every replica of the region, because each must be able to read what the request writes.
    * - `verified`: a store of unknown version counts as lacking it, because the request crashes older ones.
@@ -42,7 +43,10 @@ export function requirement(
     : `${needed}, but ${actual.node} runs ${actual.version || "an unknown version"}`;
 }
 
-/** Major, minor, patch, stage and its number. Other suffixes, such as those of hotfix builds, are ignored. */
+/**
+ * Parses a version into major, minor, patch, pre-release stage and pre-release number. Other suffixes, such
+ * as those of hotfix builds, are ignored.
+ */
 function parse(version: string): readonly [number, ...number[]] | undefined {
   const match = /^v?(\d+)\.(\d+)(?:\.(\d+))?(?:-(alpha|beta|rc)(?:\.(\d+))?)?/.exec(version);
   if (match === null) return undefined;

@@ -145,7 +145,10 @@ export interface Transport {
   mayStall?(address: string): boolean;
   /** Closes each connection after its last call. A client that owns the transport calls it when it becomes idle. */
   drain?(): void;
-  /** Whether an open connection keeps the process alive. An idle client then does so in its place. */
+  /**
+   * Whether an open connection keeps the process alive. If so, a client that closes its idle connections
+   * keeps the process alive by other means.
+   */
   keepsProcessAlive?(): boolean;
   /** Ends every call and resolves when all connections are closed. Idempotent. */
   close(): Promise<void>;

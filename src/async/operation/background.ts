@@ -15,7 +15,7 @@ export class Background {
 
   /**
    * @param onError receives failures, except those caused by `close()`
-   * @param idleness is held while work runs
+   * @param idleness keeps the client from becoming idle while a task runs
    */
   constructor(onError: (name: string, error: unknown) => void, idleness?: IdleDetector) {
     this.#idleness = idleness;

@@ -102,7 +102,7 @@ export class Backoffer {
   readonly #options: BackofferOptions;
   readonly #budgetMs: number;
   readonly #parent: Backoffer | undefined;
-  // The parent's total at the time of the fork.
+  // The parent's total backoff time when this backoffer was forked.
   readonly #parentWaitMs: number;
   readonly #attempts = new Map<BackoffName, number>();
   readonly #stats = new Map<BackoffName, BackoffStats>();

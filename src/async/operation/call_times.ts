@@ -38,11 +38,11 @@ export interface StoreTimes {
   /** Number of requests without a response. */
   readonly errors: number;
   readonly totalMs: number;
-  /** The part spent queued before sending. */
+  /** Time spent queued before sending, included in `totalMs`. */
   readonly queueMs: number;
-  /** The part spent connecting. */
+  /** Time spent connecting, included in `totalMs`. */
   readonly connectMs: number;
-  /** The part spent in the store, where reported. The remainder is network and client time. */
+  /** Processing time reported by the store. The remainder of `totalMs` is network and client time. */
   readonly storeMs: number;
 }
 

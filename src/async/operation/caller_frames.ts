@@ -27,7 +27,7 @@ export function markThrownByCaller(error: unknown): void {
 export function withCallerFrames<E>(error: E): E {
   if (!TikvError.is(error)) return error;
   const hasFrames = withFrames.has(error);
-  // Codecs run outside of operations.
+  // Codec errors are thrown outside of an operation and are never marked, so accept them unmarked.
   if (!pending.delete(error) && (hasFrames || error.kind !== "codec")) return error;
   if (hasFrames) appendFrames(error);
   else capture(error);

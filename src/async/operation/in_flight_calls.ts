@@ -7,7 +7,7 @@ import { requestScope } from "../runtime.ts";
 
 /** Counts a client's in-flight public calls, and rejects new ones during shutdown. */
 export class InFlightCalls {
-  /** Each call keeps the client awake. */
+  /** Each in-flight call keeps the client from becoming idle. */
   readonly idleness: IdleDetector | undefined;
   readonly #isInScope = requestScope();
   #size = 0;
@@ -92,5 +92,8 @@ async function yieldToEventLoop(clock: Clock): Promise<void> {
   for (let i = 0; i < MICROTASKS; i++) await undefined;
 }
 
-/** For fake clocks: more microtasks than separate a response from the caller's next call. */
+/**
+ * Microtasks to wait on a fake clock. Exceeds the number that run between a response and the caller's next
+ * call.
+ */
 const MICROTASKS = 64;

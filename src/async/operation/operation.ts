@@ -70,7 +70,8 @@ export class Operation {
     this.deadline = options.deadline;
     this.environment = options.environment;
     this.times = options.times;
-    // A copy, because V8 would pretenure the caller's literal.
+    // Copy the options: if the caller's object literal were retained, V8 would pretenure that allocation
+    // site.
     this.#options = { ...options };
     this.#parent = parent;
   }
@@ -102,8 +103,8 @@ export class Operation {
   }
 
   /**
-   * The most severe uncertainty so far, even if since cleared. For writes that a retry's response does not
-   * settle, because the lost request may still be in flight.
+   * The most severe uncertainty so far, even if it was cleared later. Needed where a successful retry does
+   * not determine the outcome, because the lost request may still be in flight.
    */
   get pastUncertainty(): Uncertainty | undefined {
     return this.#pastUncertainty;
@@ -124,7 +125,7 @@ export class Operation {
     this.#uncertainty = undefined;
   }
 
-  /** Created on first use. */
+  /** The operation's backoffer, created on first use. */
   get backoffs(): Backoffer {
     return this.#backoffs ??= this.#parent?.backoffs.fork(this.deadline) ?? new Backoffer({
       operation: this.name,
@@ -203,7 +204,7 @@ export class Operation {
   /** Adds the error that caused the longest backoff to a timeout, since that is the root cause. */
   #withBackoffCause(error: TikvError): TikvError {
     const wait = this.#backoffs?.longest;
-    // An error with `waits` already names it.
+    // An error with `waits` comes from the backoffer, and already includes the cause.
     if (!(error instanceof TimeoutError) || error.context.waits !== undefined) return error;
     if (wait === undefined || !(wait.lastCause instanceof Error)) return error;
     return new TimeoutError(`${error.message}; the last error was: ${wait.lastCause.message}`, {

@@ -84,7 +84,7 @@ export function onAborted(signal: AbortSignal, callback: () => void): () => void
 
 function noop(): void {}
 
-/** Caches the native signal of each foreign one, so that a foreign signal gets only one listener. */
+/** Maps each non-native signal to its native wrapper, so that it gets only one listener. */
 const NATIVE_SIGNALS = new WeakMap<AbortSignal, AbortSignal>();
 
 /**

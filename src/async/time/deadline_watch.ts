@@ -33,7 +33,8 @@ export class DeadlineWatch {
   }
 
   /**
-   * Unreferences the timer while no call is pending. Keeping it saves a sequential caller one timer per call.
+   * Unreferences the timer while no call is pending. It is not canceled, so that sequential calls can reuse
+   * it.
    */
   pause(): void {
     if (this.#timer?.keepAlive === undefined) return this.stop();

@@ -17,7 +17,8 @@ interface MaintenanceTimer {
 export class IdleDetector {
   /**
    * The environment for maintenance, such as cache refreshes. Its background timers are suspended while the
-   * client is idle. Overdue ones fire on wake-up, without blocking the call that woke the client.
+   * client is idle. Overdue timers fire when it becomes active again, without blocking the call that
+   * activated it.
    */
   readonly environment: Environment;
   readonly #clock: Clock;
@@ -45,7 +46,7 @@ export class IdleDetector {
     this.environment = { clock: pausing, random };
   }
 
-  /** Wakes the client and keeps it awake until the matching {@linkcode IdleDetector.release}. */
+  /** Marks the client active until the matching {@linkcode IdleDetector.release}. */
   hold(): void {
     this.#holds++;
     if (this.#isIdle) this.#wake();
@@ -55,7 +56,7 @@ export class IdleDetector {
     if (--this.#holds === 0) this.touch();
   }
 
-  /** Wakes the client and restarts the idle timeout. */
+  /** Marks the client active and restarts the idle timeout. */
   touch(): void {
     this.#usedAt = this.#clock.now();
     if (this.#isIdle) this.#wake();

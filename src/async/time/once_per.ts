@@ -20,5 +20,8 @@ export function oncePer(
   };
 }
 
-/** Per interval. Messages can contain a peer's address, so their number has no natural bound. */
+/**
+ * Maximum distinct messages per interval. Messages can contain a peer's address, so their number is otherwise
+ * unbounded.
+ */
 const MAX_MESSAGES = 100;

@@ -8,7 +8,10 @@ import { type Clock, microtask } from "./clock.ts";
  */
 export class TimeSlicer {
   readonly #clock: Clock;
-  /** End of the slice. Set at the first clock read, since most work finishes before the second. */
+  /**
+   * End time of the current slice. Set lazily at the first clock read, so that short work never reads the
+   * clock.
+   */
   #until: number | undefined;
   #steps = 0;
 
@@ -63,7 +66,8 @@ export function encodeAll<T, E>(items: Iterable<T>, encode: (item: T) => E, cloc
     return true;
   };
   if (encodeSlice()) return encoded;
-  // The caller may reuse its bytes as soon as the call returns.
+  // The caller may reuse its buffers as soon as the call returns, so encode all items with bytes
+  // synchronously.
   const last = list.findLastIndex(holdsBytes);
   while (encoded.length <= last) encoded.push(encode(list[encoded.length] as T));
   const rest = (async () => {
@@ -113,11 +117,14 @@ export class BurstLimiter {
   };
 }
 
-/** More than most programs start at a time; starting them takes a few milliseconds. */
+/**
+ * Calls admitted per burst without delay. Few programs exceed it, and starting this many takes a few
+ * milliseconds.
+ */
 const MAX_BURST = 1_024;
 const ADMITTED_PER_TURN = 512;
 
-/** Too short to notice, and much longer than the cost of an event loop turn. */
+/** Short enough to keep the event loop responsive, and much longer than the cost of yielding. */
 const SLICE_MS = 4;
-/** Steps per clock read, which costs as much as a few steps. */
+/** Reading the clock costs as much as a few steps, so it is read only once per this many. */
 const STEPS = 16;

@@ -131,7 +131,10 @@ export class GcCalls {
     return gcSafePoint > own.gcSafePoint ? gcSafePoint : own.gcSafePoint;
   }
 
-  /** Without barriers PD responds from its cache, and does not take the lock that barrier writes need. */
+  /**
+   * Excludes barriers by default: PD then responds from its cache, without taking the lock that barrier
+   * writes need.
+   */
   #state(scope: StateScope, call: PdCall): Promise<PdGcState> {
     return withFallback(() => this.#loadState(scope, call), () => this.#legacyState(call));
   }
@@ -276,7 +279,8 @@ export class GcCalls {
     }, async () => {
       await this.#assertShared(keyspaceId, call);
       for (let before = (await this.#legacyState(call)).txnSafePoint;;) {
-        // PD does not validate published safe points, so an existing one needs a grant too.
+        // PD does not validate the published safe point, so register it as `gc_worker` even if it is already
+        // past the target.
         const wanted = stays(before) ? before : target;
         const [grant] = await Promise.allSettled([grantSafePoint(this.#link, wanted, call)]);
         if (grant.status === "rejected" && !isLegacyRejection(grant.reason)) throw grant.reason;
@@ -295,8 +299,8 @@ export class GcCalls {
   }
 
   /**
-   * Republishes a granted safe point if another GC worker has overwritten it with an earlier one, which is
-   * possible only before PD 9. Returns whether it did.
+   * Republishes a transaction safe point if another GC worker has overwritten it with an earlier one, which
+   * is possible only before PD 9. Returns whether it was republished.
    */
   async restoreTxnSafePoint(granted: Timestamp, { keyspaceId }: GcScope, call: PdCall): Promise<boolean> {
     if ((await this.#state({ keyspaceId }, call)).txnSafePoint >= granted) return false;
@@ -343,7 +347,10 @@ export class GcCalls {
     return scopeOf(owner ?? NULL_KEYSPACE_ID);
   }
 
-  /** For an RPC without a fallback: rethrows, with the actual version of PD if it lacks the RPC. */
+  /**
+   * Returns an error handler for an RPC without a fallback. On UNIMPLEMENTED it adds the required and actual
+   * PD versions.
+   */
   #withVersions(method: string, call: PdCall): (error: unknown) => Promise<never> {
     return async (error) => {
       if (!isUnimplemented(error)) throw error;
@@ -415,7 +422,8 @@ function isRejection(error: unknown): boolean {
 }
 
 /**
- * A PD that was upgraded during the call rejects an outdated `gc_worker` update, which an older one ignores.
+ * Whether PD rejected an outdated `gc_worker` update. Older versions ignore such updates, so this happens
+ * only if PD was upgraded during the call.
  */
 function isLegacyRejection(error: unknown): boolean {
   return error instanceof RpcError && error.code === GRPC.UNKNOWN;

@@ -208,7 +208,8 @@ export class HttpCalls {
       const { start, end } = this.#keys.encodeRegionRange(toRange(range));
       return { start_key: hex(start), end_key: hex(end) };
     });
-    // PD splits regions at these bounds, so their encoding must be right. A cluster-wide rule has no bounds.
+    // PD splits regions at these bounds, so verify the data mode that determines their encoding. A
+    // cluster-wide rule has no bounds.
     if (written.some(({ start_key, end_key }) => start_key !== "" || end_key !== "")) {
       await this.#checkMode?.(call);
     }

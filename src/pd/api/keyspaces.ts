@@ -115,7 +115,7 @@ function readKeyspace(meta: KeyspaceMeta): PdKeyspace {
     );
   }
   return {
-    // A PD without that oneof omits ID 0, which is the "DEFAULT" keyspace.
+    // Older PD versions have a plain `id` field instead of the oneof, and omit ID 0 (the "DEFAULT" keyspace).
     id: meta.keyspace.value ?? 0,
     name: meta.name,
     state: STATES[meta.state] ?? "tombstone",

@@ -294,7 +294,7 @@ function writeConsumption(used: Partial<PdConsumption>): MessageInitShape<typeof
 function applySettings(group: ResourceGroup, settings: Partial<PdResourceGroupSettings>): void {
   const { unitsPerSecond, burst, priority, backgroundJobs } = settings;
   const { limits } = bucketOf(group);
-  // A burst limit of one second follows the fill rate.
+  // If the burst limit equals the fill rate (one second of tokens), keep them equal when the rate changes.
   const isOneSecond = limits.burstLimit === limits.fillRate;
   if (unitsPerSecond !== undefined) limits.fillRate = BigInt(unitsPerSecond);
   if (burst !== undefined) limits.burstLimit = BigInt(BURSTS[burst] ?? burst);
@@ -390,8 +390,8 @@ export class PdResourceGroups {
   }
 
   /**
-   * Updates the given settings and keeps the rest, including TiDB's. A `burst` of one second follows
-   * `unitsPerSecond`. An unknown group is a `misuse` error; of concurrent updates, the last wins.
+   * Updates the given settings and keeps the rest, including TiDB's. A `burst` that equals `unitsPerSecond`
+   * is updated with it. An unknown group is a `misuse` error; of concurrent updates, the last wins.
    */
   change(
     name: string,

@@ -12,8 +12,8 @@ export interface SnapshotBound {
   /** The transaction safe point. */
   readonly ts: Timestamp;
   /**
-   * True before PD 9, which does not enforce the transaction safe point: stores may collect without a
-   * published one.
+   * True before PD 9, which does not enforce the transaction safe point: GC may run although none was
+   * published.
    */
   readonly isCollecting: boolean;
 }
@@ -75,7 +75,8 @@ export async function loadSafePoints(link: PdLink, call: PdCall): Promise<SafePo
 }
 
 /**
- * Publishes a transaction safe point. PD has no conditional put, so an overwritten later value is restored.
+ * Publishes a transaction safe point. PD has no conditional put, so if this overwrites a later value, that
+ * value is written back.
  */
 export async function publishSafePoint(link: PdLink, ts: bigint, call: PdCall): Promise<void> {
   const request = { ...keyRequest(link), value: utf8Encode(String(ts)), prevKv: true };

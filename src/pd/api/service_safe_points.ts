@@ -17,7 +17,10 @@ export interface ServiceSafePoint {
   readonly ttlSeconds: bigint;
 }
 
-/** Sets a service safe point and returns the minimum. If that is later, PD has ignored the update. */
+/**
+ * Sets a service safe point and returns the minimum of all services. If the minimum is later than the
+ * requested timestamp, PD has ignored the update.
+ */
 export async function setServiceSafePoint(
   link: PdLink,
   point: ServiceSafePoint,
@@ -32,7 +35,8 @@ export async function deleteServiceSafePoint(link: PdLink, name: string, call: P
     update(link, { barrierId, barrierTs: 0n, ttlSeconds: 0n }, call);
   const id = escape(name);
   await remove(id);
-  // Another program may have stored the name unescaped. If PD lists it, its path is safe to delete.
+  // Another client may have stored the name unescaped. Delete that ID only if PD lists it, since its etcd
+  // path could otherwise resolve to a different key.
   if (id !== name && (await list(link, call)).some(({ service_id }) => service_id === name)) {
     await remove(name);
   }
@@ -99,7 +103,10 @@ interface ServiceJson {
   readonly expired_at: number | bigint;
 }
 
-/** Only the HTTP API lists them, and a custom transport or a proxy may not offer it. */
+/**
+ * Lists the service safe points through the HTTP API, since there is no gRPC method. Returns none if a custom
+ * transport or a proxy lacks that API.
+ */
 async function list(link: PdLink, call: PdCall): Promise<readonly ServiceJson[]> {
   try {
     const response = await link.http({ method: "GET", target: "/pd/api/v1/gc/safepoint" }, call);
@@ -122,8 +129,9 @@ async function nowSeconds(link: PdLink, call: PdCall): Promise<bigint> {
 }
 
 /**
- * PD joins the ID to an etcd path and cleans the result (`GCSafePointServicePath`): "a/" would be "a", and ".."
- * the key of the GC safe point. Names that cleaning leaves alone are not escaped, so other programs find them.
+ * Escapes a service ID. PD appends the ID to an etcd path and normalizes the result
+ * (`GCSafePointServicePath`): "a/" would become "a", and ".." the key of the GC safe point. Names that
+ * normalization preserves stay unescaped, so that other clients can find them.
  */
 function escape(name: string): string {
   const isClean = name.split("/").every((segment) => !["", ".", ".."].includes(segment));

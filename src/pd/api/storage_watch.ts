@@ -40,7 +40,7 @@ export async function* watchStorage(
     for (;;) {
       // Reset the backoff for each stream.
       const operation = parent.fork({ deadline });
-      // This call also finds a reachable leader.
+      // Reading the current revision also locates a reachable PD leader for the stream.
       const current = await calls.revision({ deadline, operation });
       const stream = new WatchStream(link, calls, { watch, deadline, after: after ?? current });
       try {
@@ -113,7 +113,7 @@ class WatchStream {
     this.#deadline = new Deadline(deadline.clock, Infinity, this.#controller.signal);
     this.#stops = [
       deadline.onExpired(ACTION, (reason) => this.#controller.abort(reason)),
-      // A former leader may be partitioned, and would then stay silent.
+      // Reopen on a leader change: the old leader may be partitioned, and would then send no more events.
       link.members.onLeader(({ address }) => {
         this.leaderChanged = true;
         this.#controller.abort(
@@ -165,8 +165,9 @@ class WatchStream {
   }
 
   /**
-   * Advances the resume revision of a quiet watch, so that it is not compacted. PD's revision from a full
-   * interval ago is safe to resume from if no change has arrived since.
+   * Periodically advances the resume revision of a watch without events, so that compaction does not pass it.
+   * A revision polled one interval ago is safe to resume from, because any earlier change would have arrived
+   * by now.
    */
   #trackRevision(): () => void {
     const { clock } = this.#link.environment;

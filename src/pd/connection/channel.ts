@@ -26,7 +26,7 @@ import type { CallScope } from "./call_scope.ts";
 /** A Connect transport for PD calls, or a function that returns one per address. */
 export type ControlTransport = ConnectTransport | ((address: string) => ConnectTransport);
 
-/** The settings and dependencies that the connection to PD and its parts share. */
+/** The settings and dependencies shared by `PdLink`, `PdChannel` and `Members`. */
 export interface PdLinkOptions extends Settings {
   readonly endpoints: PdAddresses;
   readonly isTls: boolean;
@@ -211,7 +211,8 @@ export function errorOfConnect(error: unknown, method: { readonly name: string }
 
 /** Most responses carry their error in the header; global config responses have a top-level field. */
 function responseErrorOf(message: object): PdHeaderError | undefined {
-  // The data mode probe goes to a store, whose `error` is a key error for the caller to read.
+  // The data mode probe sends KvScan to a store. That response's `error` is a key error, which the caller
+  // handles.
   if ("$typeName" in message && message.$typeName === "kvrpcpb.ScanResponse") return undefined;
   const headerError = headerErrorOf(message);
   // The TSO microservice numbers its error types differently, so classify by message.
@@ -227,8 +228,8 @@ function headerErrorOf(message: object): PdHeaderError | undefined {
 }
 
 /**
- * Wraps a user's Connect transport. The client calls with compact descriptors, but an interceptor may compare a
- * method with one of `@tikv/client/proto`, so the transport receives that one.
+ * Wraps a user's Connect transport and replaces compact method descriptors with the generated ones, because
+ * an interceptor may compare them with those of `@tikv/client/proto`.
  */
 function withGeneratedMethods(transport: ConnectTransport): ConnectTransport {
   return {
@@ -268,7 +269,10 @@ export class PrefetchedResponses {
     this.#replies.set(method, new Map(seeds.map((address) => [address, sendTo(address)])));
   }
 
-  /** Returns the leader's response, once, and discards the others. It resolves to undefined after a failure. */
+  /**
+   * Returns the leader's prefetched response and discards all responses for the method. The promise resolves
+   * to undefined if the request failed.
+   */
   take<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     leader: string,

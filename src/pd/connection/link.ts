@@ -42,7 +42,7 @@ export interface PdCall {
   readonly leaderOnly?: boolean | undefined;
   /** Overrides `pdTimeoutMs`. */
   readonly attemptTimeoutMs?: number | undefined;
-  /** Checked before each attempt. */
+  /** A circuit breaker, checked before each attempt. */
   readonly breaker?: CircuitBreaker | undefined;
   /** Disables retries. */
   readonly isOnce?: boolean | undefined;

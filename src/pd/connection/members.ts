@@ -78,7 +78,8 @@ export class Members {
     const results = new Map<string, SeedResult>();
     const cancel = new AbortController();
     let grace: Timer | undefined;
-    // Attempts time out with a specific error, but a custom transport may ignore the deadline.
+    // Extend the deadline slightly, so that attempts can report their own timeout errors. It still bounds a
+    // custom transport that ignores deadlines.
     const last = new Deadline(clock, deadline.at + ERROR_GRACE_MS, deadline.signal, deadline.startedAt);
     try {
       await last.race(
@@ -106,15 +107,15 @@ export class Members {
     );
   }
 
-  /** Adopts the discovered membership and starts the periodic refresh. */
+  /** Applies the discovered membership and starts the periodic refresh. */
   start(membership: Membership): void {
     this.#apply(membership);
     this.#schedule();
   }
 
   /**
-   * Queries all members in parallel and adopts the first response. A response that still names `suspect`, the
-   * member that just failed, as leader is used only as a last resort.
+   * Queries all members in parallel and uses the first response. A response that still reports
+   * `failedAddress` as the leader is used only as a last resort.
    */
   async refresh(deadline: Deadline, suspect?: string): Promise<Membership> {
     return await this.#flights.run("members", {
@@ -231,8 +232,8 @@ export class Members {
 }
 
 /**
- * Resolves to the first result that satisfies `isGood`, or else to the first result. If all promises reject,
- * rejects with the last error.
+ * Resolves to the first result that satisfies `predicate`, or else to the first result. If all promises
+ * reject, rejects with the last error.
  */
 export function firstGood<T>(promises: readonly Promise<T>[], isGood: (result: T) => boolean): Promise<T> {
   return new Promise<T>((resolve, reject) => {

@@ -8,7 +8,10 @@ import { type Capability, requirement, supports } from "../../rpc/server_version
 import type { Membership } from "./members.ts";
 import { isUnimplemented } from "../errors.ts";
 
-/** The RPCs that are newer than `PD_BASELINE`, by method name. A test lists all others that the client calls. */
+/**
+ * The RPCs that are newer than `PD_BASELINE`, by method name. A test lists the baseline RPCs, so a new RPC
+ * must be classified.
+ */
 export const NEWER_PD_RPCS: Readonly<Record<string, Capability>> = {
   Delete: needs.STORAGE_DELETE,
   BatchScanRegions: needs.BATCH_REGION_SCANS,
@@ -29,7 +32,8 @@ export function withRequiredVersion(error: unknown, method: string, membership: 
   if (!(error instanceof RpcError) || !isUnimplemented(error)) return error;
   const capability = NEWER_PD_RPCS[method] ?? needs.PD_BASELINE;
   const leader = leaderOf(membership);
-  // If the version is recent enough, omit it: a proxy rejected the call, or the build predates the RPC.
+  // Omit the actual version if it is recent enough: then a proxy rejected the call, or the build predates the
+  // RPC.
   const actual = supports(leader.version, capability) ? undefined : leader;
   const named = capability === needs.PD_BASELINE ? { ...capability, name: "this RPC" } : capability;
   const { code, origin, isMaybeExecuted, context } = error;

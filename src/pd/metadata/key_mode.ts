@@ -11,7 +11,7 @@ import type { PdMeta } from "./meta.ts";
 import type { PdLink, PdOperationCall } from "../connection/link.ts";
 import type { PdRegion } from "./region.ts";
 
-/** Rejects unless keys may be written to PD in the encoding of a view. */
+/** Rejects unless the view's key encoding is known to match the cluster's data mode. */
 export type KeyModeCheck = (call: PdOperationCall) => Promise<void>;
 
 /** For a PD client without `keys`, which defaults to raw: rejects if the cluster holds transactional data. */
@@ -36,8 +36,8 @@ export function isEncodedBoundary(key: Uint8Array): boolean {
 }
 
 /**
- * Decides by the first region boundary that is not a keyspace prefix. Regions before it are probed with a
- * one-key scan.
+ * Detects transactional data from the encoding of the first region boundary that is not a keyspace prefix.
+ * Regions before that boundary are probed with a one-key scan.
  */
 async function isTransactional(link: PdLink, meta: PdMeta, call: PdOperationCall): Promise<boolean> {
   for (let key: Uint8Array = EMPTY;;) {

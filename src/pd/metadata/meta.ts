@@ -20,7 +20,7 @@ export interface PdMetaCall extends PdCall {
 
 /** The region RPCs that this PD is known to support, and its router microservice. */
 export interface PdSupport {
-  /** See `BATCH_REGION_SCANS`. */
+  /** Whether PD supports `BatchScanRegions`. */
   hasBatchScan: boolean;
   /** The earliest time to use `QueryRegion` (`BATCH_REGION_LOOKUPS`); `Infinity` if unsupported. */
   queryRegionAt: number;
@@ -108,8 +108,8 @@ export class PdMeta {
 
   /**
    * Looks up the regions of many keys with one `QueryRegion`. The result is deduplicated and unordered, and
-   * may be stale if a follower serves it. It is empty if PD lacks the RPC, and for `PAUSE_MS` after a
-   * failure.
+   * may be stale if a follower serves it. It is empty if PD lacks the RPC, and for `QUERY_REGION_COOLDOWN_MS`
+   * after a failure.
    */
   async regionsByKeys(keys: readonly Uint8Array[], call: PdMetaCall): Promise<PdRegion[]> {
     const { clock } = this.#link.environment;
@@ -206,7 +206,8 @@ export class PdMeta {
     if (scan.needBuckets !== true || this.#support.hasBatchScan) return regions;
     for (const [index, { id, version }] of regions.entries()) {
       const loaded = await this.regionById(id, { ...call, needBuckets: true });
-      // After a split or merge its bounds would no longer match those of its neighbors.
+      // Skip a region that has since split or merged, because its bounds would no longer match its
+      // neighbors'.
       if (loaded?.version === version) regions[index] = loaded;
     }
     return regions;
@@ -362,7 +363,7 @@ const PAUSE_MS = 10_000;
 const MAX_INT32 = 0x7fff_ffff;
 /** PD responds only after the splits, which take a Raft round per region. */
 const SPLIT_TIMEOUT_MS = 30_000;
-/** How often PD retries failed splits or scatters; also its limit for splits. */
+/** The number of times PD retries a failed split or scatter. For splits this is also PD's maximum. */
 const PD_RETRIES = 5n;
 const STATUS: Readonly<Record<number, PdOperator["status"]>> = {
   0: "success",

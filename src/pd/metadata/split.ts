@@ -16,13 +16,14 @@ export async function splitAtKeys(
   keys: readonly Uint8Array[],
   call: PdOperationCall,
 ): Promise<PdSplit> {
-  // TiKV drops keys that do not ascend (`split_observer.rs`), and PD then waits a minute for them.
+  // Sort and deduplicate: TiKV drops keys that are not ascending (`split_observer.rs`), and PD then waits a
+  // minute for those splits.
   const sorted = [...keys].sort(compareBytes)
     .filter((key, at, all) => at === 0 || !equalBytes(key, all[at - 1] ?? key));
   const missing = await withoutBoundaries(meta, sorted, call);
   if (missing.length === 0) return { finishedPercentage: 100, regionIds: [] };
   const split = await meta.splitRegions(missing, { ...call, isWrite: true });
-  // PD rounds its percentage up.
+  // Count the new regions, because PD rounds its percentage up.
   const left = missing.length - split.regionIds.length;
   if (left <= 0) return split;
   // PD skips regions that lack a replica (`checkRegionValid` in `region_splitter.go`); stores do not.
@@ -46,7 +47,10 @@ export async function splitAndScatter(
   return split;
 }
 
-/** PD retries an existing boundary for several seconds and then reports it as failed. */
+/**
+ * Returns the keys that are not region boundaries yet. PD would retry an existing boundary for several
+ * seconds and then report it as failed.
+ */
 async function withoutBoundaries(
   meta: PdMeta,
   sorted: readonly Uint8Array[],

@@ -149,5 +149,5 @@ export class ServiceNodes {
 
 /** As in PD's Go client (`MemberUpdateInterval` in `servicediscovery/service_discovery.go`). */
 const REFRESH_MS = 60_000;
-/** The same as for PD followers. */
+/** How long a failed server is skipped; the same as for PD followers. */
 const AVOID_MS = 10_000;

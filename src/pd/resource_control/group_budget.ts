@@ -37,7 +37,8 @@ export interface BudgetOptions {
 }
 
 /**
- * The token bucket of one group. A request is admitted while the balance is positive, and may overdraw it.
+ * The resource controller of one group, a token bucket. A request is admitted while the balance is positive,
+ * and may overdraw it.
  */
 export class GroupBudget {
   readonly #options: BudgetOptions;
@@ -57,11 +58,16 @@ export class GroupBudget {
   #reportedAt = -Infinity;
   /** When consumption was last reported. */
   #usedAt: number;
-  /** The moving average of RUs per millisecond, and the total and time of its last sample. */
+  /**
+   * The moving average of RUs per millisecond. The next two fields are the total RUs and the time at the last
+   * sample.
+   */
   #rate = 0;
   #sampledUnits = 0;
   #sampledAt: number;
-  /** The cost of all completed requests, and its value at the last request to each store. */
+  /**
+   * The total cost of completed requests and, by store, that total when the store was last sent a request.
+   */
   readonly #completed = noConsumption();
   readonly #reportedTo = new Map<bigint, Consumption>();
 
@@ -171,7 +177,7 @@ export class GroupBudget {
     addTo(reported, used);
     this.#reported = reported;
     this.#fill();
-    // The rest of the previous trickle is added to the new grant.
+    // Add the unused tokens of the previous trickle to the new grant.
     const rest = Math.max(0, this.#trickleUntil - now) * this.#unitsPerMs;
     this.#isUnlimited = isUnlimited;
     if (trickleMs > 0) {

@@ -198,5 +198,5 @@ export function version2Of(
   return units * weights.scale;
 }
 
-/** The average share of the per-batch cost that one request pays. */
+/** The average proportion of the per-batch cost that is charged to one request. */
 const BATCH_SHARE = 0.7;

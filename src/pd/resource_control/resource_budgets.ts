@@ -23,15 +23,15 @@ export interface BudgetsOptions {
   readonly keyspaceId: number;
 }
 
-/** Creates the token buckets of resource groups; close them before the core. */
+/** Creates the resource groups controller. It must be closed before the `PdCore`. */
 export function budgetsOf({ core, keys: { keyspaceId } }: PdService): ResourceBudgets {
   const { link, resourceManagers: managers } = core;
   return new ResourceBudgets({ link, calls: groupCallsOf(core), managers, keyspaceId });
 }
 
 /**
- * The token buckets of the resource groups that a client uses. Requests tokens from PD about every five
- * seconds, and sooner when a bucket runs low. Unused groups cause no traffic.
+ * Manages the token buckets of the resource groups that a client uses. Requests tokens from PD about every
+ * five seconds, and sooner when a bucket runs low. Unused groups cause no traffic.
  */
 export class ResourceBudgets {
   readonly #options: BudgetsOptions;
@@ -255,7 +255,7 @@ export class ResourceBudgets {
         const group = await this.#groupOf(name);
         if (group !== undefined) budget.group = group;
         else {
-          // Admit the waiting requests; the next request fails its lookup.
+          // The group was deleted. Admit its waiting requests; later ones fail when they look it up.
           this.#budgets.delete(name);
           budget.release();
         }
@@ -266,7 +266,10 @@ export class ResourceBudgets {
   }
 }
 
-/** `alter user` and the like (`shouldBypass()` in client-go's `internal/resourcecontrol`). */
+/**
+ * The request source of internal TiDB statements such as `ALTER USER` (`shouldBypass()` in client-go's
+ * `internal/resourcecontrol`).
+ */
 const EXEMPT_SOURCE = "internal_others";
 const TICK_MS = 1_000;
 /** The minimum interval between token requests. */

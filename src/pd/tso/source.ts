@@ -77,7 +77,9 @@ export class TsoSource {
     return service !== undefined || (!isForwarding && (tsoFollowerProxy ? !isRandom : isFollower));
   }
 
-  /** Records a response from the microservice, which names the keyspace's current group. */
+  /**
+   * Handles a response from the microservice. Rediscovers the group if the keyspace has moved to another one.
+   */
   onResponse(groupId: number): void {
     this.#suspect = undefined;
     if (this.#group !== undefined && groupId !== this.#group.id) this.#discover();
@@ -87,7 +89,8 @@ export class TsoSource {
     if (route.service === undefined) this.#link.noteFailure(route, error);
     // Reconnect, so that the address is resolved again.
     else if (hasPdMessage(error, "wrong-server")) this.#link.options.transport.closeAddress(route.address);
-    // A second timeout would take too long, so count this one as the first failure.
+    // Mark the primary as failed now, so that the refresh counts this as its second failure instead of
+    // waiting for another timeout.
     else if (TikvError.is(error) && error.kind === "timeout") this.#suspect = route.address;
   }
 
@@ -114,7 +117,7 @@ export class TsoSource {
     const find = this.#find(deadline, suspect).then(({ primary }) =>
       primary !== suspect || this.#isUnreachable(primary)
     );
-    // Irrelevant if PD has left microservice mode.
+    // Avoid an unhandled rejection: the result is unused if PD has left microservice mode.
     find.catch(() => {});
     try {
       return await Promise.race([find, mode.then(({ isSeparate }) => isSeparate ? find : true, () => find)]);
@@ -124,7 +127,10 @@ export class TsoSource {
     }
   }
 
-  /** A server that fails twice in a row but remains primary may be unreachable only from this client. */
+  /**
+   * Records a failure of the primary, and returns whether the route changed. A server that fails twice in a
+   * row but remains primary may be unreachable only from this client, so PD then proxies the requests.
+   */
   #isUnreachable(primary: string): boolean {
     if (this.#suspect === primary) return this.#proxyThroughPd();
     this.#suspect = primary;
@@ -132,7 +138,8 @@ export class TsoSource {
   }
 
   /**
-   * Routes through PD for `THROUGH_PD_MS`, if PD can proxy this keyspace. The group is then discovered again.
+   * Routes through PD for `PD_PROXY_DURATION_MS`, if PD can proxy this keyspace. The group is then discovered
+   * again.
    */
   #proxyThroughPd(): boolean {
     if (!this.#isDefaultGroup) return false;
@@ -195,8 +202,8 @@ export class TsoGroupFinder {
   }
 
   /**
-   * Queries all servers in parallel. A response that still names `suspect`, the primary that just failed, is
-   * used only as a last resort. Rejects if no server reports a primary.
+   * Queries all servers in parallel. A response that still reports `failedAddress` as the primary is used
+   * only as a last resort. Rejects if no server reports a primary.
    */
   async find(
     addresses: readonly string[],

@@ -159,7 +159,10 @@ export class Tso {
     this.#deadlines.close();
   }
 
-  /** Drops the stream and the timer, unless a request is pending. The next one opens a new stream. */
+  /**
+   * Closes the stream and cancels the timer when the client is idle, unless a request is pending. The next
+   * request opens a new stream.
+   */
   #suspend(): void {
     if (this.#batches.length > 0 || this.#waiting.size > 0) return this.#link.options.idleness?.touch();
     this.#endStream();
@@ -177,8 +180,8 @@ export class Tso {
     // Drain an outdated stream before switching routes.
     const isDraining = this.#stream !== undefined && this.#source.isOutdated(this.#stream.route);
     const { tsoBatchWaitMs, tsoFollowerProxy, tsoConcurrency } = this.#link.options;
-    // Batch waiting and follower proxying both aim at fewer requests (`checkTSORPCConcurrency` of PD's Go
-    // client).
+    // Allow only one batch in flight with batch waiting or follower proxying, since both exist to reduce the
+    // request rate (`checkTSORPCConcurrency` of PD's Go client).
     const isSerial = isDraining || tsoBatchWaitMs > 0 || tsoFollowerProxy;
     if (this.#batches.length >= (isSerial ? 1 : tsoConcurrency) || this.#flush !== undefined) {
       return;
@@ -217,7 +220,7 @@ export class Tso {
 
   /** Returns the open stream, after dropping it if its route is outdated. */
   #currentStream(): OpenStream | undefined {
-    // Keep it while responses are pending.
+    // Keep an outdated stream while responses are pending on it.
     if (
       this.#stream !== undefined && this.#batches.length === 0 && this.#source.isOutdated(this.#stream.route)
     ) {
@@ -320,7 +323,8 @@ export class Tso {
   ): void {
     this.#requeue();
     this.#dropStream(error);
-    // PD reports allocation failures, above all a lost leadership, without a specific code, so retry those.
+    // PD reports allocation failures, usually caused by a leader change, without a specific code, so retry
+    // those.
     if (!isRepeatable && actionOf(error) === "fail" && !isUncoded(error)) {
       return this.#rejectAll(() =>
         TikvError.is(error) ? new TikvError(error.kind, error.message, { cause: error }) : error
@@ -463,7 +467,7 @@ const SLOW_EVENT_INTERVAL_MS = 60_000;
 const ACTION = "get a timestamp";
 /** As in PD's Go client (`clients/tso/dispatcher.go` at a186e0cc). */
 const MAX_BATCH = 10_000;
-/** 18 bits. */
+/** The logical part of a timestamp has 18 bits. */
 const MAX_LOGICAL = 0x3ffffn;
 const MAX_BACKWARDS = 3;
 const MAX_QUICK_RETRIES = 3;

@@ -13,7 +13,7 @@ export interface CachedRegionsOptions {
   readonly environment: Environment;
   readonly settings: {
     readonly regionCacheBytes: number;
-    /** Measured from the last access. */
+    /** The TTL of a cached region, measured from its last access. */
     readonly regionCacheTtlMs: number;
   };
   readonly observe: Observer;
@@ -69,8 +69,8 @@ export class CachedRegions {
   }
 
   /**
-   * Clears a region's `on-access` reload flag and returns it, so that other requests keep using it during the
-   * reload. Returns undefined if it is not flagged or has expired.
+   * Clears a region's `on-access` reload flag, so that other requests keep using the region during the
+   * reload. Returns the region, or undefined if it is not flagged or has expired.
    */
   takeFallback(region: Region | undefined): Region | undefined {
     this.#nowMs = this.#options.environment.clock.now();
@@ -84,7 +84,7 @@ export class CachedRegions {
     return this.#index.find(key);
   }
 
-  /** Like `known()`, for an exclusive end key. */
+  /** Like `peekAny()`, for an exclusive end key. */
   knownByEnd(key: Uint8Array): Region | undefined {
     return this.#index.findByEnd(key);
   }
@@ -143,8 +143,8 @@ export class CachedRegions {
   }
 
   /**
-   * Applies a background refresh. An unchanged region gets a new TTL. An uncached one must not evict regions
-   * in use: returns false if it does not fit.
+   * Applies a background refresh. An unchanged region gets a new TTL. An uncached region is inserted only if
+   * it fits without evicting others; otherwise returns false.
    */
   renew(region: Region): boolean {
     const known = this.#index.byId(region.id);
@@ -174,7 +174,7 @@ export class CachedRegions {
 
   updateBuckets(region: Region, buckets: BucketsMeta | undefined): void {
     const isListed = this.#list.has(region);
-    // Buckets change the region's size.
+    // Remove and re-add the region, because buckets change its size in the LRU list.
     if (isListed) this.#list.remove(region);
     region.updateBuckets(buckets);
     if (isListed) this.#list.add(region);
@@ -241,7 +241,7 @@ export class CachedRegions {
   // peer on an unreachable store, which access would otherwise keep cached forever.
   #sweepOnce(): void {
     this.#nowMs = this.#options.environment.clock.now();
-    // Fixed at the start of a pass, so that the sweep does not slow down as it drops regions.
+    // Compute the round size once per pass, so that the sweep does not slow down as it drops regions.
     if (this.#sweepFrom === EMPTY) this.#sweepSize = Math.ceil(this.#index.size / MAX_SWEEP_ROUNDS);
     const count = Math.max(SWEEP_REGIONS, this.#sweepSize);
     const regions = this.#index.from(this.#sweepFrom, count);
@@ -323,7 +323,9 @@ class RegionLru {
   }
 }
 
-/** Bounds the number of regions with a `HotState`, which takes more memory than the region itself. */
+/**
+ * Bounds the number of regions with a `RecentRegionState`, which takes more memory than the region itself.
+ */
 export class HotRegions {
   // A ring buffer: when it is full, a new region replaces the oldest.
   readonly #regions: Region[] = [];
@@ -361,5 +363,5 @@ const SWEEP_REGIONS = 50;
 const MAX_SWEEP_ROUNDS = 300;
 // client-go adds up to 60 s to its TTL of 600 s.
 const TTL_JITTER = 0.1;
-// Maximum number of regions that `holes()` visits.
+// Maximum number of regions that `gaps()` visits.
 const MAX_STEPS = 4_096;

@@ -42,7 +42,10 @@ export interface PeerContext {
   readonly store: CachedStore;
   /** The fields common to all requests. */
   readonly fixed: Uint8Array;
-  /** The complete context of a first attempt with the `kind`, `maxExecutionMs` and `bucketsVersion` below. */
+  /**
+   * The complete context of a first attempt with the `kind`, `maxExecutionMs` and `bucketsVersion` below. If
+   * `maxExecutionMs` is -1, none is cached and this holds only the fixed fields.
+   */
   readonly usual: Uint8Array;
   readonly kind: ReadKind;
   readonly maxExecutionMs: number;
@@ -53,7 +56,7 @@ export interface PeerContext {
 export interface HotState {
   readonly start: Uint8Array;
   readonly end: Uint8Array;
-  /** One for each peer that was sent a request. */
+  /** One context for each peer that has been sent a request. */
   readonly contexts: readonly PeerContext[];
 }
 
@@ -194,7 +197,7 @@ export class Region extends PackedRange {
   // Copy-on-write; most regions share the defaults.
   #rare: RareFields = RARE_DEFAULTS;
   leaderIndex: number;
-  /** Set only for recently used regions; see `HotRegions`. */
+  /** Set only for recently used regions; see `RecentRegions`. */
   hot: HotState | undefined;
 
   /** Clock time at which the entry expires. Access extends it. */
@@ -241,7 +244,7 @@ export class Region extends PackedRange {
     return this.hot?.end ?? super.end;
   }
 
-  /** In PD's order. */
+  /** The peers, in the order that PD returned them. */
   get peers(): RegionPeer[] {
     return Array.from({ length: this.peerCount }, (_, index) => this.peerAt(index) as RegionPeer);
   }
@@ -255,7 +258,6 @@ export class Region extends PackedRange {
     return this.peerAt(this.leaderIndex) as RegionPeer;
   }
 
-  /** The leader's peer ID. */
   get leaderId(): bigint {
     return this.peerIdAt(this.leaderIndex);
   }
@@ -339,8 +341,8 @@ export class Region extends PackedRange {
   }
 
   /**
-   * Switches the leader and returns whether it changed. Also adopts the store's current epoch, since the peer
-   * was just confirmed as leader.
+   * Switches the leader and returns whether it changed. Also refreshes the peer's cached store epoch, since
+   * the peer was just confirmed as leader.
    */
   setLeader(index: number): boolean {
     const peer = this.peerAt(index);
@@ -363,7 +365,7 @@ export class Region extends PackedRange {
     );
   }
 
-  /** Adopts the buckets if their version is newer, and returns whether it was. */
+  /** Updates the buckets if their version is newer. Returns whether they were updated. */
   updateBuckets(buckets: BucketsMeta | undefined): boolean {
     if (buckets === undefined || buckets.version <= (this.buckets?.version ?? -1n)) return false;
     this.#setRare({ buckets });
@@ -424,7 +426,7 @@ interface RareFields {
 /** A u64, stored as a number if that is exact. Unlike a bigint, a small number needs no heap allocation. */
 export type Compact = number | bigint;
 
-/** Equal values give `===` results. `BigInt()` converts back. */
+/** Converts a u64 so that equal values compare equal with `===`. `BigInt()` converts it back. */
 export function compact(value: bigint): Compact {
   return value <= Number.MAX_SAFE_INTEGER ? Number(value) : value;
 }

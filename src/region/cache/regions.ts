@@ -191,7 +191,7 @@ export class RegionCache {
     this.#cached.updateLeader(region, index);
   }
 
-  /** Adopts the buckets if their version is newer. */
+  /** Updates the buckets if their version is newer. */
   updateBuckets(region: Region, buckets: BucketsMeta | undefined): void {
     this.#cached.updateBuckets(region, buckets);
   }
@@ -254,8 +254,8 @@ export class RegionCache {
     }
   }
 
-  // PD followers may lag. If a response misses the key or is older than the cache, retry once on the PD
-  // leader, and use its response even if it cannot be cached.
+  // PD followers may lag. If the returned region does not contain the key or is older than the cached one,
+  // retry once on the PD leader, and use that response even if it cannot be cached.
   async #load(lookup: Lookup, given: RegionLoadOptions, keepsReplaced: boolean): Promise<Region> {
     const options: RegionLoadOptions = { ...given, why: loadReason(lookup.known) };
     if (!options.leaderOnly) {

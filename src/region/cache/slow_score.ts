@@ -29,7 +29,8 @@ export class SlowScores {
   }
 
   /**
-   * Returns true, at most once per tick, if a high reported score is old enough to request health feedback.
+   * Returns whether to request health feedback: the reported score is above 1 and was last updated or polled
+   * at least a tick ago.
    */
   shouldPoll(nowMs: number): boolean {
     return this.#reported.shouldPoll(nowMs);
@@ -62,7 +63,7 @@ class ReportedScore {
 
   set(score: number, nowMs: number): void {
     const isChange = score !== this.#score;
-    // Several connections deliver feedback at about the same time, in any order.
+    // Debounce: several connections deliver feedback at about the same time, in any order.
     if (isChange && this.#setAt !== undefined && nowMs - this.#setAt < DEBOUNCE_MS) return;
     this.#score = score;
     if (isChange || score > 1) this.#setAt = nowMs;

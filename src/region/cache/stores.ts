@@ -90,7 +90,7 @@ export class StoreCache {
     const isMany = ids.length > FEW_STORES;
     if (isMany || this.#listing.size > 0) {
       await this.#list(deadline).catch((error) => {
-        // A few can be looked up one by one instead.
+        // A small number of stores can still be resolved individually.
         if (isMany) throw error;
       });
       // GetAllStores omits tombstones.
@@ -99,7 +99,10 @@ export class StoreCache {
     await Promise.all(ids.map((id) => this.resolve(id, deadline)));
   }
 
-  /** Starts listing all stores, so that the first region's stores need no round trip of their own. */
+  /**
+   * Starts loading all stores, so that the first region lookup needs no extra round trip to resolve its
+   * stores.
+   */
   prefetch(): void {
     // The next lookup reports the error if it persists.
     this.#background.start("list the stores", (signal) => this.#list(this.#deadline(signal)).catch(() => {}));
@@ -111,7 +114,7 @@ export class StoreCache {
     const read = async (signal: AbortSignal): Promise<void> => {
       await this.#read(store.id, this.#deadline(signal));
     };
-    // Detached from the operation that triggered it.
+    // Run outside the async context of the operation that triggered the reload.
     runDetached(() => this.#background.start(`look up store ${store.id} again`, read));
   }
 
@@ -301,7 +304,7 @@ export class StoreCache {
     this.#watch(store, WATCH_MS);
   }
 
-  // Probes after `ms`, and repeats until the store is reachable or removed.
+  // Probes the store after `delayMs`, and repeats until it is reachable or removed.
   #watch(store: CachedStore, ms: number, rounds = 1): void {
     this.#stopWatching(store);
     if (this.#background.signal.aborted) return;

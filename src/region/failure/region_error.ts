@@ -80,7 +80,10 @@ export type Effect =
   | "record-load"
   /** Like `record-load`, and this request prefers other replicas. */
   | "flag-busy"
-  /** Marks the store slow. The second time, suspects the leader of being partitioned from its Raft group. */
+  /**
+   * Marks the store slow. On the second occurrence, flags the leader as possibly partitioned from its Raft
+   * group.
+   */
   | "count-busy"
   /** Closes the connections to the address and reloads the store from PD. */
   | "forget-address"
@@ -107,8 +110,8 @@ export interface RegionErrorRow {
   /**
    * TiKV also returns this error for proposed writes, which may still have been committed (`find_proposal`
    * and `ready_to_destroy` in raftstore's `peer.rs`; `apply.rs`). Their outcome is final by then, but
-   * unknown. `late`: usually the write was never proposed; it can have been committed only if a new leader
-   * was elected since it was sent.
+   * unknown. With `late`, the write was usually never proposed, and can have been committed only if the error
+   * arrives after an election timeout.
    */
   readonly mayBeCommitted?: "always" | "late";
   /** The error carries the current regions, so the lookup needs no backoff. */
@@ -214,8 +217,9 @@ export const REGION_ERRORS = {
     next: "relocate",
     kind: "region-unavailable",
   },
-  // TiKV checks the flashback state before leadership (`validate_request` in raftstore's `worker/read.rs`), so a
-  // lagging follower reports a finished flashback, also when it is only probed for the leader.
+  // TiKV checks the flashback state before leadership (`validate_request` in raftstore's `worker/read.rs`),
+  // so a lagging follower reports a finished flashback, even for a request that only probes it for the
+  // leader.
   flashbackOnReplica: {
     is: (e, f) => e.FlashbackInProgress !== undefined && f.isFollower,
     effect: "leader-mode",

@@ -162,7 +162,7 @@ export class ReplicaSelector {
     return this.#replicas.some((replica) => replica.isTimedOut);
   }
 
-  /** Whether replicas are selected by score, each once. */
+  /** Whether this is a replica read, which tries the replicas in order of score. */
   get readsReplicas(): boolean {
     return this.#readsReplicas;
   }
@@ -238,7 +238,10 @@ export class ReplicaSelector {
     this.leader.isTimedOut = false;
   }
 
-  /** Counts a timeout or ServerIsBusy. A healthy leader would not return them repeatedly. */
+  /**
+   * Counts a timeout or ServerIsBusy from the leader. Repeated ones suggest that it is partitioned from its
+   * Raft group.
+   */
   suspect(replica: Replica): void {
     if (replica !== this.leader || this.#hadSuspect) return;
     replica.strikes++;
@@ -419,7 +422,8 @@ function kindOf(state: ReplicaTarget["state"]): ReadKind {
   return state === "replica-read" ? "replica" : "plain";
 }
 
-// The store has recovered or the leader has probably changed. Either calls for a reload, but not urgently.
+// Whether a stale peer calls for a delayed region reload: its store has recovered, or it was the leader,
+// which has probably changed.
 function isOutdated(replica: Replica, leader: Replica): boolean {
   const { peer } = replica;
   return isStale(peer) && (peer.store.liveness === "reachable" || replica === leader);

@@ -85,7 +85,7 @@ export class BatchEntry implements BatchItem, AbortListener {
     if (this.#signal !== undefined) listenToAbort(this.#signal, this);
   }
 
-  /** The entry is its own `AbortListener`, which saves a closure. */
+  /** The entry implements `AbortListener` directly, which saves a closure. */
   get isDone(): boolean {
     return this.isSettled;
   }
@@ -177,8 +177,8 @@ export class BatchEntry implements BatchItem, AbortListener {
 
   #leave(isError: boolean, outcome: unknown): void {
     this.isSettled = true;
-    // These retain the promise and thus the response. An entry promoted to the old generation would keep both
-    // alive until the next full GC.
+    // Clear the resolvers, which retain the promise and thus the response. An entry promoted to the old
+    // generation would keep both alive until the next full GC.
     this.#resolve = noop;
     this.#reject = noop;
     if (this.#signal !== undefined) onListenerDone(this.#signal);
@@ -208,7 +208,7 @@ export class EntryTable {
     return this.#slots[this.#slotOf(id)];
   }
 
-  /** The entry's ID must be absent. */
+  /** Adds an entry. Its ID must not be in the table yet. */
   add(entry: BatchEntry): void {
     if (++this.#size * 2 > this.#slots.length) this.#grow();
     this.#slots[this.#slotOf(entry.id)] = entry;

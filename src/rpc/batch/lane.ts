@@ -221,8 +221,8 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     if (lane >= 0) this.#streams[lane] = undefined;
     const failed = brokenBy(status, stream);
     if (status.code === GRPC.UNIMPLEMENTED && status.origin === "peer") {
-      // A sole command caused the error and was not executed. Of several, some may have been, so resend only
-      // idempotent ones.
+      // If only one command was in flight, it caused the error and was not executed. Otherwise some may have
+      // been executed, so resend only the idempotent ones.
       const again: BatchEntry[] = [];
       for (const entry of entries) {
         if (isSingle || entry.command.isIdempotent) again.push(entry);
@@ -250,8 +250,8 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
   }
 
   /**
-   * Callers woken by the same response submit their next commands a few microtasks apart. Flushing on the
-   * first would fragment the batches further in every round.
+   * Waits a few microtasks before flushing. Callers woken by the same response submit their next commands a
+   * few microtasks apart, so flushing after the first would make the batches smaller in every round.
    */
   async #gatherAndFlush(): Promise<void> {
     for (let step = 0; step < GATHER_STEPS; step++) await undefined;
@@ -322,7 +322,7 @@ export class BatchLanes implements EntryOwner, BatchStreamOwner {
     return batch;
   }
 
-  /** Returns the first stream below `FULL_LANE`, or else the least loaded; undefined if none is ready. */
+  /** Returns the first stream below `LANE_CAPACITY`, or else the least loaded; undefined if none is ready. */
   #pickStream(): BatchStream | undefined {
     let best: BatchStream | undefined;
     for (let lane = 0; lane < this.#limits.lanes; lane++) {
@@ -389,8 +389,8 @@ function brokenBy(
 }
 
 /**
- * A store of another cluster ends a batch stream with these codes, and gives the reason only for a unary
- * call.
+ * Whether the status may indicate a cluster ID mismatch. TiKV ends a batch stream with these codes, and
+ * reports the reason only for a unary call.
  */
 function isUnexplained({ origin, code }: WireStatus): boolean {
   return origin === "peer" && (code === GRPC.CANCELLED || code === GRPC.INVALID_ARGUMENT);

@@ -56,7 +56,7 @@ export class LargeBatch {
     this.#onEnd({ message: this.#kept.finish(), skipped: this.#skipped });
   }
 
-  /** Starts a field once its head is complete. */
+  /** Starts a field once its tag and length are complete. */
   #readHead(): void {
     const head = this.#head;
     const last = head[head.length - 1] as number;

@@ -59,8 +59,8 @@ export class BatchStream implements EntryHolder {
   readonly #abandoned = new AbandonedCommands();
   readonly #responses = new BatchResponses();
   /**
-   * The buffer in which the transport is assembling a message. No other message may be read after `onMessage`
-   * returns.
+   * The pooled buffer in which the transport is assembling a message. It is reused once that message has been
+   * delivered.
    */
   #assembled: Uint8Array | undefined;
   #isBlocked = false;
@@ -220,7 +220,8 @@ export class BatchStream implements EntryHolder {
 
   #endIfDone(): void {
     if (!this.#isOutdated || this.#isClosed || this.#pending.size > 0) return;
-    // An abandoned command may be blocked by flow control forever, and a half-close with it.
+    // Cancel the stream: an abandoned command may be blocked by flow control forever, and a half-close would
+    // queue behind it.
     if (this.#abandoned.total > 0) {
       this.#wire.cancel(new TikvError("connection", "The stream was replaced"));
     } else this.retire();
@@ -266,8 +267,9 @@ class PendingResponse {
 const SLICE_BYTES = 256 * 1024;
 
 /**
- * Lets the callers of each slice resume before the next one is decoded. Decoded all at once, the rows of a hundred
- * scans survive a scavenge, and V8 then pretenures what refers to them. Only microtasks run in between.
+ * Delivers responses in slices, and lets each slice's callers resume before decoding the next. If all were
+ * decoded at once, the rows of a hundred scans would survive a scavenge, and V8 would start pretenuring the
+ * objects that hold them. Only microtasks run between slices.
  */
 async function deliverInSlices(responses: readonly PendingResponse[], reader: ProtoReader): Promise<void> {
   let sliceStart = 0;
@@ -400,9 +402,9 @@ export function returnBuffer({ buffer }: Uint8Array): void {
  * TiKV measures `max_execution_duration_ms` from the command's arrival, so it stops later than the client.
  */
 const GRACE_MS = 100;
-/** Applies to commands without a deadline. */
+/** The assumed maximum execution time of a command, which matters if it has no earlier deadline. */
 const MAX_EXECUTION_MS = 60_000;
-/** Responses to older commands are reported as unknown. */
+/** Maximum number of expired IDs to track. Responses to older commands are reported as unknown. */
 const MAX_LATE = 16_384;
 
 const BYTES = 2;

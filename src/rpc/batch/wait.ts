@@ -26,7 +26,7 @@ export class BatchWait {
   readonly #policy: Policy | undefined;
   /** Moving average of the time between arrivals, in units of `maxBatchWaitMs`. */
   #interval: number;
-  /** Moving average of the fraction of arrivals that a wait would have caught. */
+  /** Moving average of the fraction of arrivals within `maxBatchWaitMs` of the previous one. */
   #probability = 0;
   #size: number;
 

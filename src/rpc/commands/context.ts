@@ -50,7 +50,7 @@ export interface TaggedRequest {
 /** Returns the resource group tag of a request. */
 export type ResourceTagger = (request: TaggedRequest) => Uint8Array | undefined;
 
-/** The number of `kvrpcpb.CommandPri.High`. */
+/** The numeric value of `kvrpcpb.CommandPri.High`. */
 export const HIGH_PRIORITY = 2;
 
 /** The context fields that vary per request. An absent field has its default value. */
@@ -66,7 +66,7 @@ export interface ContextFields {
   readonly maxExecutionDurationMs?: number | undefined;
   readonly taskId?: bigint | undefined;
   readonly staleRead?: boolean | undefined;
-  /** A function is called when the request is created; see `RegionSender.request()`. */
+  /** The tag, or a tagger that is called when the request is created; see `RegionSender.request()`. */
   readonly resourceGroupTag?: Uint8Array | ResourceTagger | undefined;
   /** `kvrpcpb.DiskFullOpt`. */
   readonly diskFullOpt?: number | undefined;
@@ -150,7 +150,7 @@ function putResourceGroup(writer: ProtoWriter, fields: ContextFields): void {
   writer.join(mark);
 }
 
-// Write-only scratch space, so clients can share it.
+// Scratch buffer, reset on every call, so it is safe to share between clients.
 const SCRATCH = new ProtoWriter(4 * 1024);
 
 const PEER_ROLES: Readonly<Record<PeerRoleName, number>> = {

@@ -84,7 +84,7 @@ export interface Definition<I, O> extends Policies<I> {
     /** Any replica may serve a `replica-read`. A `write-once` is not idempotent. */
     readonly effect: "read" | "replica-read" | "write" | "write-once";
     readonly isLong: boolean;
-    /** The RPC's minimum version. For that of a field, see {@linkcode Quirks.fieldNeeds}. */
+    /** The capability that the RPC requires. For individual fields, see {@linkcode Quirks.fieldNeeds}. */
     readonly needs: Capability;
   };
   readonly keys: {
@@ -99,47 +99,59 @@ export interface Definition<I, O> extends Policies<I> {
 
 /** The checks before a request is sent, and its resource accounting. */
 export interface Policies<I> {
-  /** Returns the largest timestamp that PD must have issued already; see `store/timestamps.ts`. */
+  /**
+   * Returns the largest timestamp in the request, which PD must have issued already; see
+   * `store/preflight.ts`.
+   */
   readonly timestamp: Callback<[body: I], bigint | undefined> | undefined;
   /** Returns why the request would crash or hang TiKV, if it would; see `guards.ts`. */
   readonly guard: Callback<[body: I, apiVersion: ApiVersionName | undefined], string | undefined> | undefined;
   readonly cost: {
-    /** Its keys and values count as written bytes. As in PD's client, small lock records do not. */
+    /**
+     * Whether the request's keys and values count as written bytes. As in PD's client, small lock records do
+     * not.
+     */
     readonly writesData: boolean;
     /**
-     * It releases or renews locks that other transactions may wait for, so its resource group never throttles
-     * it.
+     * Whether the RPC releases or renews locks. Other transactions may be waiting for them, so resource
+     * control never throttles it.
      */
     readonly endsLocks: boolean;
   };
   /**
    * `"tidb"` for the commands with `require_request_origin_check` (TiKV at 8e964719,
-   * `components/concurrency_manager/src/lib.rs`). From any other origin, a store validates a timestamp that is
-   * newer than its own, which it refreshes every 15 s, by blocking a scheduler thread on PD for up to 5 s, and
-   * crashes if the timestamp is ahead. This client validates timestamps itself, and more strictly.
+   * `components/concurrency_manager/src/lib.rs`). For any other origin, a store compares the request's
+   * timestamp with a cached TSO that it refreshes every 15 s. If the request's is newer, the store blocks a
+   * scheduler thread for up to 5 s to query PD, and crashes if it is ahead of PD too. This client validates
+   * timestamps itself, and more strictly.
    */
   readonly origin: "tidb" | undefined;
 }
 
 /** Special cases, each of which applies to one or two RPCs. */
 export interface Quirks<I, O> {
-  /** It is sent as a unary call although it has a batch tag. */
+  /** The RPC is sent as a unary call although it has a batch tag. */
   readonly isUnary?: boolean;
-  /** It crashes a store that has TTL disabled; see `store/ttl_checks.ts`. */
+  /** The RPC crashes a store that has TTL disabled; see `store/preflight.ts`. */
   readonly needsTtl?: boolean;
-  /** It goes to a whole store, which reads its bounds as transactional keys; see `client/keys.ts`. */
+  /**
+   * The RPC is sent to a whole store, which interprets its bounds as transactional keys; see
+   * `client/keys.ts`.
+   */
   readonly destroysRange?: boolean;
-  /** Its response has region boundaries, which are encoded in API V1 too. */
+  /** The response has region boundaries, which are encoded in API V1 too. */
   readonly returnsRegions?: boolean;
-  /** Its response has `latestBucketsVersion`. */
+  /** The response has `latestBucketsVersion`. */
   readonly returnsBucketsVersion?: boolean;
-  /** Its error strings come from a plugin, and must not be interpreted. */
+  /** The response's error strings come from a plugin, and must not be interpreted. */
   readonly hasOpaqueErrors?: boolean;
-  /** Returns what a field, lock type or form of this request needs, if it is newer than the RPC. */
+  /**
+   * Returns the capability that a field or lock type of this request requires, if it is newer than the RPC.
+   */
   fieldNeeds?(body: I): Capability | undefined;
   /** Encodes a request with a large value without copying the value. Returns undefined for other requests. */
   encodeInChunks?(body: I): Chunks | undefined;
-  /** Concurrent requests to a region that have the same key share one RPC. */
+  /** Returns a deduplication key: concurrent requests to a region with the same key share one RPC. */
   collapseKey?(body: I): string | undefined;
   /** Returns the sizes that the `rpc` event reports. */
   entrySizes?(body: I): { readonly keyBytes: number; readonly valueBytes: number };

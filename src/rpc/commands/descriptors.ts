@@ -183,7 +183,7 @@ export const KvCheckTxnStatus: Generated<pb.CheckTxnStatusRequest, pb.CheckTxnSt
   "KvCheckTxnStatus",
   {
     codec: schemas(compact.kvrpcpb_CheckTxnStatusRequest, compact.kvrpcpb_CheckTxnStatusResponse),
-    // It can roll back the transaction that it checks.
+    // A write, because it can roll back the transaction that it checks.
     call: { batchTag: 25, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: {
       mode: "txn",
@@ -201,7 +201,7 @@ export const KvCheckTxnStatus: Generated<pb.CheckTxnStatusRequest, pb.CheckTxnSt
 export const KvCheckSecondaryLocks: Generated<pb.CheckSecondaryLocksRequest, pb.CheckSecondaryLocksResponse> =
   define("KvCheckSecondaryLocks", {
     codec: schemas(compact.kvrpcpb_CheckSecondaryLocksRequest, compact.kvrpcpb_CheckSecondaryLocksResponse),
-    // It can roll back the transaction that it checks.
+    // A write, because it can roll back the transaction that it checks.
     call: { batchTag: 33, effect: "write", isLong: false, needs: capability.TIKV_BASELINE },
     keys: { mode: "txn", encode: field.manyKeys, decode: field.locksAndError },
     timestamp: ({ startVersion }) => check.largest([startVersion]),
@@ -234,7 +234,8 @@ export const KvResolveLock: Generated<pb.ResolveLockRequest, pb.ResolveLockRespo
     cost: { writesData: false, endsLocks: true },
     origin: undefined,
     quirks: {
-      // Only the form that resolves a whole region. Unlike in client-go, the commit timestamp must match.
+      // Collapse only requests that resolve a whole region. Unlike in client-go, the commit timestamp must
+      // match.
       collapseKey: (
         { keys = [], txnInfos = [], startVersion = 0n, commitVersion = 0n, isAsync, isTxnFile },
       ) =>
@@ -417,7 +418,7 @@ export const RawGetKeyTTL: Generated<pb.RawGetKeyTTLRequest, pb.RawGetKeyTTLResp
 
 export const RawCompareAndSwap: Generated<pb.RawCASRequest, pb.RawCASResponse> = define("RawCompareAndSwap", {
   codec: schemas(compact.kvrpcpb_RawCASRequest, compact.kvrpcpb_RawCASResponse),
-  // A retry finds the value of the first attempt, and reports a mismatch.
+  // Not idempotent: a retry would see the value that the first attempt wrote, and report a mismatch.
   call: { batchTag: undefined, effect: "write-once", isLong: false, needs: capability.TIKV_BASELINE },
   keys: { mode: "raw", encode: field.oneKey, decode: field.same },
   timestamp: undefined,
@@ -444,7 +445,7 @@ export const RawCoprocessor: Generated<pb.RawCoprocessorRequest, pb.RawCoprocess
   "RawCoprocessor",
   {
     codec: schemas(compact.kvrpcpb_RawCoprocessorRequest, compact.kvrpcpb_RawCoprocessorResponse),
-    // A plugin can do anything, and take any time.
+    // A plugin may write and may run for a long time, so assume both.
     call: { batchTag: 34, effect: "write-once", isLong: true, needs: capability.TIKV_BASELINE },
     keys: { mode: "raw", encode: field.manyRanges, decode: field.same },
     timestamp: undefined,
@@ -514,7 +515,7 @@ export const UnsafeDestroyRange: Generated<pb.UnsafeDestroyRangeRequest, pb.Unsa
     call: { batchTag: undefined, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
     keys: { mode: "any", encode: field.bounds, decode: field.same },
     timestamp: undefined,
-    // `unsafe_destroy_range` in `src/server/service/kv.rs` asserts it.
+    // `unsafe_destroy_range` in `src/server/service/kv.rs` asserts that both bounds are set.
     guard: ({ startKey = EMPTY, endKey = EMPTY }) =>
       startKey.length === 0 || endKey.length === 0 ? "its range must have a start and an end" : undefined,
     cost: { writesData: false, endsLocks: false },
@@ -644,7 +645,7 @@ export const PhysicalScanLock: Generated<pb.PhysicalScanLockRequest, pb.Physical
 export const Compact: Generated<pb.CompactRequest, pb.CompactResponse> = define("Compact", {
   codec: schemas(compact.kvrpcpb_CompactRequest, compact.kvrpcpb_CompactResponse),
   call: { batchTag: undefined, effect: "write", isLong: true, needs: capability.TIKV_BASELINE },
-  // Its start key comes from an earlier response, and is passed through.
+  // The start key comes from an earlier response, so it is not encoded again.
   keys: { mode: "any", encode: field.same, decode: field.same },
   timestamp: undefined,
   guard: undefined,

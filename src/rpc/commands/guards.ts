@@ -20,8 +20,8 @@ export function readTs({ version }: { readonly version?: bigint | undefined }): 
 }
 
 /**
- * Returns the largest timestamp to validate. Those that may come from a store get a tolerance of
- * `STORE_TS_TOLERANCE`.
+ * Returns the largest timestamp to validate against PD. Timestamps in `fromStores` may exceed the client's
+ * latest by `STORE_TS_TOLERANCE`.
  */
 export function largest(
   fromPd: readonly (bigint | undefined)[],
@@ -121,7 +121,7 @@ function allowedOps(mutations: Mutations, allowed: ReadonlySet<Op>): string | un
   return `it cannot have a mutation of the kind "${name}"`;
 }
 
-/** Amounts to a few GiB of preallocation. */
+/** A limit this large already makes TiKV preallocate a few GiB. */
 const MAX_LIMIT = 2 ** 24;
 
 /** The sentinel for "latest", which TiKV always accepts. */

@@ -110,13 +110,13 @@ export function mvcc<R extends { info?: MvccInfo | undefined }>(reply: R, keys: 
   return reply.info === undefined ? reply : { ...reply, info: decodeMvcc(reply.info, keys) };
 }
 
-/** A store reports the locks of all keyspaces; keeps only this keyspace's. */
+/** Filters and decodes the locks of this keyspace, since a store reports those of all keyspaces. */
 export function ownLocks<R extends { locks: LockInfo[] }>(reply: R, keys: ApiKeyCodec): R {
   const own = reply.locks.filter(({ key }) => isOwn(key, keys));
   return { ...reply, locks: own.map((lock) => decodeLock(lock, keys)) };
 }
 
-/** Like {@linkcode ownLocks}, for lock waits. */
+/** Like {@linkcode keyspaceLocks}, for lock waits. */
 export function ownWaits<R extends { entries: WaitForEntry[] }>(reply: R, keys: ApiKeyCodec): R {
   const own = reply.entries.filter(({ key }) => isOwn(key, keys));
   return { ...reply, entries: own.map((entry) => withKey(entry, keys)) };

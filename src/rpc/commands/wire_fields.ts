@@ -28,7 +28,7 @@ interface PairShapes {
   entry: ScannedEntry;
 }
 
-// Write-only scratch space, so clients can share it.
+// Scratch buffer, reset on every call, so it is safe to share between clients.
 const BODIES = new ProtoWriter(64 * 1024);
 
 /* @__NO_SIDE_EFFECTS__ */

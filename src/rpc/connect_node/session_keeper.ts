@@ -8,13 +8,15 @@ import type { ConnectionKeeper } from "../http2/transport.ts";
 type ManagedStream = Awaited<ReturnType<Http2SessionManager["request"]>>;
 
 /**
- * Returns a link factory that uses one `Http2SessionManager` of `@connectrpc/connect-node` per connection.
+ * Returns a connection factory that uses one `Http2SessionManager` of `@connectrpc/connect-node` per
+ * connection.
  */
 export async function loadSessionKeeper(): Promise<ConnectionKeeper> {
   const { Http2SessionManager } = await loadLibrary();
   return ({ pingIntervalMs, pingTimeoutMs }) => (authority, { createConnection, ...http2Options }) => {
     let isUsed = false;
-    // The transport closes idle connections and emits an event; the manager would close them silently.
+    // Disable the manager's idle timeout, which closes connections silently. The transport closes them and
+    // emits an event.
     const keepAlive = { pingIntervalMs, pingTimeoutMs, idleConnectionTimeoutMs: Infinity };
     const manager = new Http2SessionManager(authority, keepAlive, {
       ...http2Options,
@@ -57,8 +59,9 @@ async function loadLibrary(): Promise<{ readonly Http2SessionManager: typeof Htt
 }
 
 /**
- * Obtains a manager's session, which is exposed only through a stream. Uses a throwaway call: a real one
- * would be sent before the peer is known to speak HTTP/2, and be undetermined if it does not.
+ * Obtains a manager's session, which is exposed only through a stream. Uses a throwaway call, because a real
+ * request would be sent before the peer is known to speak HTTP/2, and its outcome would be undetermined if
+ * the handshake failed.
  */
 async function sessionOf(manager: Http2SessionManager): Promise<Awaited<Http2Link["session"]>> {
   const headers = { "content-type": "application/grpc", "te": "trailers" };
@@ -70,5 +73,5 @@ async function sessionOf(manager: Http2SessionManager): Promise<Awaited<Http2Lin
   return session as Awaited<Http2Link["session"]>;
 }
 
-/** RFC 9113 7. */
+/** The HTTP/2 CANCEL error code (RFC 9113, section 7). */
 const CANCEL = 8;

@@ -194,7 +194,10 @@ export class Connection implements Http2Peer, StreamHost {
     }
   }
 
-  /** Calls consume DATA synchronously, so the windows are replenished as it arrives. Padding counts. */
+  /**
+   * Calls consume DATA synchronously, so the windows are replenished as it arrives. Padding counts toward
+   * flow control.
+   */
   #gotData(frame: Frame): void {
     const { streamId, flags, payload: { length } } = frame;
     const data = unpadded(frame);
@@ -329,7 +332,7 @@ const MAX_QUEUED_REPLIES = 10_000;
 /** Maximum DATA per write, well below the 1 MiB to which platforms limit a WebSocket message. */
 const WRITE_BYTES = 256 * 1024;
 
-// RFC 9113 6.5.2.
+// Setting identifiers (RFC 9113, section 6.5.2).
 const ENABLE_PUSH = 2;
 const MAX_CONCURRENT_STREAMS = 3;
 const INITIAL_WINDOW_SIZE = 4;

@@ -51,9 +51,9 @@ export interface ChannelPlan extends Pick<DialOptions, "protocol" | "signal"> {
   readonly material: PemMaterial | undefined;
 }
 
-/** A dialled connection, which closes when the signal of its plan aborts. */
+/** A dialed connection, which closes when its signal aborts. */
 export interface Channel {
-  /** Resolves with undefined at the end. */
+  /** Resolves to undefined at the end of the stream. */
   read(): Promise<Uint8Array | undefined>;
   write(chunk: Uint8Array): Promise<void>;
 }

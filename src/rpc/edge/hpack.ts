@@ -69,7 +69,8 @@ export class HpackDecoder {
         this.#tableBytes += sizeOf(field);
         this.#evict();
       }
-      // One byte can repeat a large table entry, so the size of the block is no bound.
+      // A one-byte index can expand to a large table entry, so the encoded size does not bound the decoded
+      // size.
       listBytes += sizeOf(field);
       assertHeadersWithin(listBytes);
       fields.push(field);

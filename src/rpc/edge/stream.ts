@@ -66,7 +66,7 @@ export class Stream implements Http2Stream {
     this.#owner.wake(this);
   }
 
-  // The connection coalesces writes anyway.
+  // No-ops, because the connection already coalesces writes.
   cork(): void {}
   uncork(): void {}
 

@@ -50,7 +50,10 @@ export class Http2Call implements WireStream, LaneWaiter, SessionCall {
   #isDrainWanted = false;
   #hasDrainListener = false;
   #hasHeaders = false;
-  /** Deno can deliver data before the headers, whose HTTP status explains a body that is not gRPC. */
+  /**
+   * A decoding error, held until the headers arrive. Deno can deliver data first, and the HTTP status gives a
+   * better error for a non-gRPC body.
+   */
   #earlyError: unknown;
   /** The header block with the gRPC status: the trailers, or the headers of a trailers-only response. */
   #final: ResponseHeaders | undefined;
@@ -395,7 +398,7 @@ const COALESCE_BYTES = MIN_CHUNK_BYTES;
 const MISSING_STATUS = "Invalid response: it ended without a gRPC status";
 const NO_STATUS = { code: -1, message: "" };
 
-/** RFC 9113 7. */
+/** Names of the HTTP/2 error codes, by value (RFC 9113, section 7). */
 const RESET_NAMES: readonly string[] = [
   "NO_ERROR",
   "PROTOCOL_ERROR",

@@ -118,7 +118,7 @@ export interface Http2Stream {
   on(event: "end" | "error" | "close" | "drain", listener: () => void): void;
 }
 
-/** Error codes of RST_STREAM and GOAWAY (RFC 9113 7). */
+/** Error codes of RST_STREAM and GOAWAY (RFC 9113, section 7). */
 export const H2_ERROR = {
   NO_ERROR: 0,
   PROTOCOL_ERROR: 1,

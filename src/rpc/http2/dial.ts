@@ -71,7 +71,7 @@ class DialAttempt implements Dialing {
   }
 
   async #prepare(): Promise<[DialTarget, PemMaterial | undefined]> {
-    // Fails before any socket is opened in a runtime without it.
+    // Fail before opening a socket if the runtime lacks `node:http2`.
     builtin("node:http2");
     const target = await this.#plan.target();
     const material = this.#plan.tls === undefined ? undefined : await this.#plan.tls();
@@ -122,8 +122,8 @@ class DialAttempt implements Dialing {
     try {
       link = this.#plan.link(`${scheme}://${this.#plan.address}`, {
         createConnection: () => socket,
-        // Must equal the connection window: Bun applies that to its streams, and never replenishes a smaller
-        // one.
+        // The stream window must equal the connection window: Bun applies the latter to its streams, and
+        // never replenishes a smaller stream window.
         settings: { enablePush: false, initialWindowSize: this.#plan.limits.windowBytes },
         maxSessionMemory: SESSION_MEMORY_MB,
         // Otherwise a `grpc-message` with leading or trailing space, which PD sometimes sends, is silently
@@ -241,7 +241,7 @@ export interface Http2Link extends Http2Streams {
 /** Starts HTTP/2 on the socket that `options.createConnection` returns. */
 export type LinkMaker = (authority: string, options: SecureClientSessionOptions) => Http2Link;
 
-/** Links through `node:http2`. */
+/** Starts a session with `node:http2`. */
 export function linkOfRuntime(authority: string, options: SecureClientSessionOptions): Http2Link {
   const session = builtin("node:http2").connect(authority, options);
   guardAgainstGoaway(session);

@@ -10,9 +10,12 @@ import { Http2ClientSession } from "./session.ts";
 
 /** A call that is waiting for a session. */
 export interface LaneWaiter {
-  /** Called when it is queued. `start()` or `reject()` follows later. */
+  /** Called when the call is queued. `start()` or `reject()` follows later. */
   waits?(): void;
-  /** Opens its stream. Returns false if the session cannot accept it, so that another must be dialed. */
+  /**
+   * Opens the call's stream. Returns false if the session cannot accept it, so that a new connection must be
+   * dialed.
+   */
   start(session: Http2ClientSession): boolean;
   /** No connection is available. */
   reject(loss: ConnectionLost, connection: ConnectionId | undefined): void;

@@ -22,7 +22,7 @@ export interface SessionCall {
   lost(loss: ConnectionLost): void;
   /** The peer raised its initial window after this stream opened. */
   windowGrew(): void;
-  /** Whether it is a half-closed stream without a deadline, which the peer is about to end too. */
+  /** Whether the call is a half-closed stream without a deadline, which the peer is about to end too. */
   readonly isEnding: boolean;
 }
 
@@ -74,7 +74,7 @@ export class Http2ClientSession {
   readonly #clock: Clock;
   readonly #calls: Set<SessionCall> = new Set();
   #state: SessionPhase;
-  /** Negative before the SETTINGS. */
+  /** The peer's concurrent stream limit; -1 until its SETTINGS arrive. */
   #maxStreams = -1;
   /** The peer's initial flow-control window for streams. */
   #windowBytes = Infinity;
@@ -343,10 +343,10 @@ export class Http2ClientSession {
   }
 }
 
-/** Allows one round trip. */
+/** How long half-closed streams may take to finish on close: about one round trip. */
 const LINGER_MS = 100;
 
-/** Enough for a turn of the event loop. */
+/** Extra time for a ping acknowledgement, enough for one turn of the event loop. */
 const GRACE_MS = 5;
 
 function drained(): ConnectionLost {

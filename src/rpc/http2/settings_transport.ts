@@ -72,7 +72,7 @@ function optionsOfSettings(settings: TransportSettings, isTls: boolean): Http2Tr
     observer: settings.observe,
     tls: settings.tls ?? (isTls ? {} : undefined),
     resolve: (address, about) => dialTargetOf(settings, address, about),
-    // Half, so that `connect()` has time to try a second address.
+    // Use half of the timeout per dial, so that `connect()` has time to try a second address.
     connectTimeoutMs: settings.connectTimeoutMs / 2,
     pingIntervalMs: settings.keepAliveMs,
     pingTimeoutMs: settings.keepAliveTimeoutMs,

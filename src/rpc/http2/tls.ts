@@ -157,8 +157,8 @@ export function describeTlsFailure(
 }
 
 /**
- * Whether an error after the client's handshake is the server's rejection of it, which TLS 1.3 sends that late.
- * After any other error, the server may have read the request.
+ * Whether the error is a TLS alert that rejects the handshake. In TLS 1.3 it arrives after the client
+ * considers the handshake complete. After any other error, the server may have read the request.
  */
 export function isLateRejection(error: unknown): boolean {
   return Object.hasOwn(ALERTS, ALERT.exec(codeOf(error) ?? "")?.[1] ?? "");

@@ -147,7 +147,10 @@ class PooledTransport implements Http2Transport {
   readonly #gzip: Gzip | undefined;
   readonly #lanes: Map<string, Lane[]> = new Map();
   readonly #sockets = new SocketCount();
-  /** Shared by all addresses, so that one whose lanes were dropped never reuses a version. */
+  /**
+   * The last connection version. Shared by all addresses, so that a version is never reused after an
+   * address's lanes are dropped.
+   */
   #version = 0;
   readonly #closing = new AbortController();
 
@@ -382,7 +385,8 @@ const PD_PING_INTERVAL_MS = 5_000;
 const USER_AGENT = `tikv-client-ts/${VERSION}`;
 
 /**
- * In Bun, a stream keeps its initial window. gRPC-Go starts at 64 KiB and, after raising it, waits for more
- * bytes than Bun will send. TiKV's initial window fits a whole batch.
+ * The smallest initial window at which a stream cannot stall in Bun, where a stream keeps its initial window.
+ * gRPC-Go starts at 64 KiB and, after raising it, waits for more bytes than Bun will send. TiKV's initial
+ * window fits a whole batch.
  */
 const SAFE_WINDOW_BYTES = 1024 * 1024;

@@ -315,7 +315,7 @@ class DeliveryScheduler {
   }
 }
 
-/** Below the usual timer jitter. */
+/** Short enough that the delay it adds to timers stays below their usual jitter. */
 const YIELD_INTERVAL_MS = 4;
 
 const NETWORK_NAMES = namesOf<MemoryNetworkOptions>({

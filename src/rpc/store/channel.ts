@@ -263,7 +263,7 @@ export class StoreChannel implements LanesOwner {
       const isUnknown = error instanceof RpcError && error.code === GRPC.UNIMPLEMENTED;
       if (isUnknown && !this.#unbatched.has(command.name)) {
         this.#unbatched.add(command.name);
-        // This command was unimplemented, not BatchCommands.
+        // Only this command is unimplemented, so batching stays enabled.
         this.#isUnsupported = false;
       }
       entry.reject(error);
@@ -407,7 +407,7 @@ interface FinishedAttempt {
   readonly outcome: unknown;
 }
 
-/** The consumers of records that all requests of a client share. */
+/** The client-wide consumers and inputs of attempt records. */
 export interface Recorders {
   readonly clock: Clock;
   /** Absent if no observer is configured, so that no events are built. */

@@ -51,7 +51,7 @@ export interface StoreClientOptions {
   readonly observer?: Observer | undefined;
   readonly dials?: DialTimes | undefined;
   readonly interceptors?: readonly Interceptor[] | undefined;
-  /** Validates request timestamps against PD; see `timestamps.ts`. */
+  /** Validates request timestamps against PD; see `preflight.ts`. */
   readonly time?: ClusterTime | undefined;
   /** Receives the health feedback that stores attach to batch responses. */
   readonly onHealthFeedback?: ((address: string, report: HealthFeedback) => void) | undefined;
@@ -226,7 +226,7 @@ export class StoreClient {
       deadline: options.deadline,
       priority: options.priority ?? 0,
       forwardedHost: options.forwardedHost,
-      // Retained for the whole request, V8 would pretenure it.
+      // Keep the options only if needed: if they were retained for every request, V8 would pretenure them.
       purpose: isRecorded(this.#shared, options) || options.onSent !== undefined ? options : undefined,
     };
     if (command.quirks.needsTtl && this.#settings.apiVersion === "v1ttl") {
@@ -383,7 +383,10 @@ export class StoreClient {
     }
   }
 
-  /** Drops the streams and timers, unless a request is pending. The next one opens a new channel. */
+  /**
+   * Closes the streams and cancels the timers when the client is idle, unless a request is pending. The next
+   * request opens a new channel.
+   */
   #suspend(): void {
     if (this.stats().some(({ inFlight, queued }) => inFlight + queued > 0)) return this.#idleness?.touch();
     this.#retire([...this.#channels.values()]);

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// Checks that keep a request from a store that it would crash or that does not support it: timestamps ahead of
-// PD, TTL queries without TTL support, and capabilities of newer versions (`capabilities.ts`).
+// Pre-send checks for requests that would crash a store or that it does not support: timestamps ahead of PD,
+// TTL queries without TTL support, and capabilities of newer versions (`capabilities.ts`).
 
 import type { Deadline } from "../../async/time/deadline.ts";
 import { type ErrorKind, TikvError } from "../../errors.ts";
@@ -116,7 +116,7 @@ export function allSupport({ peers }: Replicas, capability: Capability): boolean
   return peers.every(({ store }) => supports(store.version, capability));
 }
 
-/** Returns the error for a request that one of the stores involved is too old for. */
+/** Returns an `unsupported` error if a store involved in the request lacks the capability. */
 export function versionError(
   method: string,
   capability: Capability,
