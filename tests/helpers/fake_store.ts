@@ -89,6 +89,13 @@ function respondFrom(data: KeyMap<Uint8Array>, { method, body }: SentRequest): u
     case "RawBatchDelete":
       for (const key of (body as BodyOf<"RawBatchDelete">).keys) data.delete(key);
       return ok;
+    case "RawDeleteRange": {
+      const { startKey: start = new Uint8Array(0), endKey: end = new Uint8Array(0) } = body as BodyOf<
+        "RawDeleteRange"
+      >;
+      for (const key of [...data.keys()]) if (contains({ start, end }, key)) data.delete(key);
+      return ok;
+    }
     case "RawScan":
       return { ...ok, kvs: scan(data, body as BodyOf<"RawScan">) };
     case "RawCompareAndSwap": {

@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
 import { ChangeDataRequest_DeregisterSchema, Event_LogType, type Event_Row } from "../../../gen/cdcpb_pb.ts";
 import { utf8Decode } from "../../../src/bytes/utf8.ts";
+import { fault } from "../../../src/playground/mod.ts";
 import { openFeed } from "../../helpers/feeds.ts";
 import { startVirtualCluster, type VirtualCluster } from "../../helpers/virtual_cluster.ts";
 
@@ -63,6 +64,25 @@ test("a PREWRITE row has the old and new values, and its COMMIT row has no old v
   await clock.advance(1_010);
   assert.deepEqual(feed.rows.slice(2).map(format), ["PREWRITE a 1>2", "COMMIT a >2"]);
   assert.equal(feed.rows[2]?.startTs, txn.startTs);
+});
+
+test("a prewrite lock holds the resolved timestamp at its startTs until the commit", async () => {
+  await using fixture = await startVirtualCluster();
+  const { clock, cluster, client } = fixture;
+  const feed = openFeed(cluster, { storeId: cluster.regionOf("a").leader?.storeId });
+  feed.register("a");
+  await clock.advance(10);
+  cluster.faults.add({ method: "KvCommit" }, fault.delay(2_500));
+  const txn = await clock.run(client.begin({ commit: "2pc" }));
+  txn.put("a", "1");
+  const commit = txn.commit();
+  await clock.advance(2_400);
+  // A heartbeat rewrites the lock, which repeats its row.
+  assert.deepEqual(new Set(feed.rows.slice(1).map(format)), new Set(["PREWRITE a >1"]));
+  assert.deepEqual(feed.resolved.map(({ ts }) => ts), [txn.startTs, txn.startTs]);
+  await clock.run(commit);
+  await clock.advance(1_010);
+  assert.ok(txn.commitTs !== undefined && (feed.resolved.at(-1)?.ts ?? 0n) > txn.commitTs);
 });
 
 test("splits and merges end a subscription with EpochNotMatch, and leader transfers with NotLeader", async () => {
@@ -139,7 +159,7 @@ test("a short raw key crashes an API V1 store that has a feed on its region", as
   assert.equal(cluster.crashes.length > 0, true);
 });
 
-test("setFeedFaults() delays scans, freezes resolved timestamps and validates rates", async () => {
+test("setFeedFaults() delays scans, freezes resolved timestamps, injects errors and validates rates", async () => {
   await using fixture = await startVirtualCluster();
   const { clock, cluster } = fixture;
   const feed = openFeed(cluster, { storeId: cluster.regionOf("a").leader?.storeId });
@@ -156,7 +176,11 @@ test("setFeedFaults() delays scans, freezes resolved timestamps and validates ra
   assert.equal(feed.resolved.length, 0);
   cluster.setFeedFaults({ busy: 1 });
   feed.register("a", { requestId: 2n });
+  await clock.advance(10);
+  const errors = (): string[] => feed.errors.map(({ requestId, name }) => `${requestId} ${name}`);
+  assert.deepEqual(errors(), ["2 serverIsBusy"]);
   cluster.setFeedFaults({ congestions: 1 });
   await clock.advance(1_000);
+  assert.deepEqual(errors(), ["2 serverIsBusy", "1 congested"]);
   assert.throws(() => cluster.setFeedFaults({ busy: 2 }), RangeError);
 });

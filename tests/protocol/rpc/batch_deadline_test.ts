@@ -8,6 +8,16 @@ import { rpcError } from "../../helpers/error_kind.ts";
 
 const timers = (store: ScriptedStore): number => store.clock.pendingTimers;
 
+/** Returns a getter for the number of listeners on `signal`. */
+function countListeners(signal: AbortSignal): () => number {
+  let listeners = 0;
+  const add = signal.addEventListener.bind(signal);
+  const remove = signal.removeEventListener.bind(signal);
+  signal.addEventListener = (...args: Parameters<typeof add>) => (listeners++, add(...args));
+  signal.removeEventListener = (...args: Parameters<typeof remove>) => (listeners--, remove(...args));
+  return () => listeners;
+}
+
 test("each command times out at its own deadline, using one shared timer", async () => {
   const store = new ScriptedStore();
   const start = store.clock.now();
@@ -120,19 +130,15 @@ test("an abort rejects queued and sent commands with its reason and removes the 
   const store = new ScriptedStore({ settings: { maxInFlightRequests: 1 } });
   const controller = new AbortController();
   const { signal } = controller;
-  let listeners = 0;
-  const add = signal.addEventListener.bind(signal);
-  const remove = signal.removeEventListener.bind(signal);
-  signal.addEventListener = (...args: Parameters<typeof add>) => (listeners++, add(...args));
-  signal.removeEventListener = (...args: Parameters<typeof remove>) => (listeners--, remove(...args));
+  const listeners = countListeners(signal);
   const calls = [store.get(1, { signal }), store.get(2, { signal })];
   await store.settle();
-  assert.deepEqual([store.stream(0).batches.length, listeners], [1, 1]);
+  assert.deepEqual([store.stream(0).batches.length, listeners()], [1, 1]);
   const reason = new Error("stop");
   controller.abort(reason);
   for (const call of calls) await assert.rejects(call, (error) => error === reason);
   await assert.rejects(store.get(3, { signal }), (error) => error === reason);
-  assert.deepEqual([listeners, timers(store)], [0, 0]);
+  assert.deepEqual([listeners(), timers(store)], [0, 0]);
   store.stream(0).respond(store.stream(0).batches.flat());
   const next = store.get(4);
   await store.settle();
@@ -140,10 +146,14 @@ test("an abort rejects queued and sent commands with its reason and removes the 
   assert.equal(await next, 4);
 });
 
-test("an abort after the response does not affect later commands", async () => {
+test("a completed command removes its abort listener, and a later abort has no effect", async () => {
   const store = new ScriptedStore({ autoRespond: true });
   const controller = new AbortController();
-  assert.equal(await store.get(1, { signal: controller.signal }), 1);
+  const listeners = countListeners(controller.signal);
+  const call = store.get(1, { signal: controller.signal });
+  assert.equal(listeners(), 1);
+  assert.equal(await call, 1);
+  assert.equal(listeners(), 0);
   controller.abort();
   assert.equal(await store.get(2), 2);
 });

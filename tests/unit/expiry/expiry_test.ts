@@ -28,19 +28,23 @@ test("expiring entries are stored in the documented format", async () => {
   ]);
 });
 
-test("a sweeper keeps running after an error and stops when closed", async () => {
+test("a sweeper removes expired entries after a failed run, and stops when closed", async () => {
   const environment = { clock: new ManualClock(), random: new SeededRandom(1) };
   await using cluster = await Playground.start();
   await using client = await connect(cluster);
-  await client.transaction((txn) => codes.in(txn).put("a", "x", { ttlMs: 0 }));
+  await client.transaction((txn) => codes.in(txn).put("a", "x", { expiresAtMs: 1 }));
+  // Reads through `codes` hide expired entries, so count the stored keys: the entry and its index key.
+  const storedKeys = async (): Promise<number> => (await (await client.snapshot()).scan({}).toArray()).length;
+  assert.equal(await storedKeys(), 2);
   const errors: unknown[] = [];
   let runs = 0;
-  let swept = Promise.withResolvers<void>();
+  const swept = Promise.withResolvers<void>();
   const sweeper = codes.startSweeper({
     transaction: (body, options) => {
       if (runs++ === 0) return Promise.reject(new Error("no"));
-      swept.resolve();
-      return client.transaction(body, options);
+      const result = client.transaction(body, options);
+      // The second transaction scans the index, and the third deletes.
+      return runs === 3 ? result.finally(swept.resolve) : result;
     },
   }, { everyMs: 1_000, environment, onError: (error) => errors.push(error) });
   await environment.clock.advance(1_500);
@@ -48,7 +52,7 @@ test("a sweeper keeps running after an error and stops when closed", async () =>
   await environment.clock.advance(1_500);
   await swept.promise;
   await sweeper.close();
-  swept = Promise.withResolvers<void>();
+  assert.deepEqual([await storedKeys(), errors.length], [0, 1]);
   const before = runs;
   await environment.clock.advance(10_000);
   assert.equal(runs, before);

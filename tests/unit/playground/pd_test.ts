@@ -292,13 +292,18 @@ test("[PD-079] [TXN-009] [ORA-010] the external timestamp is monotonic and canno
   assert.equal((await pd.call(method.getExternalTimestamp)).timestamp, 100n);
 });
 
-test("[KS-013] [PD-075] keyspaces load by name, unknown names are ENTRY_NOT_FOUND, and state transitions follow PD", async () => {
+test("[KS-013] [PD-075] keyspaces load by name and ID, unknown ones are ENTRY_NOT_FOUND, and state transitions follow PD", async () => {
   await using pd = await start({ apiVersion: "v2", keyspaces: ["orders"] });
   const keyspaces = KeyspaceService.method;
   const load = async (name: string) => await pd.call(keyspaces.loadKeyspace, { name });
   assert.deepEqual((await load("DEFAULT")).keyspace?.keyspace, { case: "id", value: 0 });
   assert.deepEqual((await load("orders")).keyspace?.keyspace, { case: "id", value: 1 });
   assert.equal((await load("nope")).header?.error?.type, ErrorType.ENTRY_NOT_FOUND);
+  const loadById = (value: number) =>
+    pd.call(keyspaces.loadKeyspaceByID, { keyspace: { case: "id", value } });
+  assert.equal((await loadById(0)).keyspace?.name, "DEFAULT");
+  assert.equal((await loadById(1)).keyspace?.name, "orders");
+  assert.equal((await loadById(2)).header?.error?.type, ErrorType.ENTRY_NOT_FOUND);
   const set = async (id: number, state: KeyspaceState) => {
     const request = { keyspace: { case: "id", value: id }, state };
     return (await pd.call(keyspaces.updateKeyspaceState, request)).header?.error?.message;

@@ -78,7 +78,7 @@ test("[TST-002] merge() keeps the target and raises its version above both", () 
   assert.equal(map.byId(right.id), undefined);
 });
 
-test("merge() merges into the right neighbor and rejects non-adjacent regions", () => {
+test("merge() merges into either neighbor and rejects non-adjacent regions", () => {
   const map = newMap();
   map.split(map.byKey(bytes("")).id, [bytes("b"), bytes("d"), bytes("f")]);
   const [first, second, third] = map.all();
@@ -87,6 +87,9 @@ test("merge() merges into the right neighbor and rejects non-adjacent regions", 
   map.merge(first.id, second.id);
   assert.deepEqual(bounds(map.all()), ["..d", "d..f", "f.."]);
   assert.equal(map.all()[0]?.id, second.id);
+  map.merge(third.id, second.id);
+  assert.deepEqual(bounds(map.all()), ["..f", "f.."]);
+  assert.deepEqual([map.byKey(bytes("e")).id, map.byId(third.id)], [second.id, undefined]);
 });
 
 test("setLeader() changes only the leader, the term and the leader reported to PD", () => {

@@ -23,8 +23,11 @@ test("[RAW-026] a view adds its prefix to keys and strips it from results", asyn
   const found = await view.batchGet(["bob", "missing"]);
   assert.deepEqual([...found].map(([key, value]) => [text(key), text(value)]), [["bob", "2"]]);
   assert.equal(found.has(bytes("bob")), true);
+  await raw.put("ada", "4");
   await view.deletePrefix("a");
+  assert.deepEqual([...data.keys()].map(text), ["user/bob", "zoe", "ada"]);
   await view.deleteRange({});
+  assert.deepEqual([...data.keys()].map(text), ["zoe", "ada"]);
 });
 
 test("a view with codecs accepts and returns typed keys and values", async () => {
