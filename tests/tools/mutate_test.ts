@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
-import { EXPLAINED } from "../../tools/mutate/explained.ts";
+import { EXPLAINED, explains } from "../../tools/mutate/explained.ts";
 import { instrument, mutantsOf } from "../../tools/mutate/mutants.ts";
 
 function changesOf(source: string): string[] {
@@ -44,12 +44,11 @@ test("types, imports and messages are not mutated", () => {
   assert.deepEqual(changesOf('import a from "a";\ntype B = 1 | 2;\nconst c = () => `${a + 1}`;'), []);
 });
 
-test("every explained mutant still exists in the source", async () => {
-  for (const { file, code, change } of EXPLAINED) {
-    const mutants = mutantsOf(file, await readFile(file, "utf8"));
-    assert.ok(
-      mutants.some((mutant) => mutant.code === code && (change === undefined || mutant.change === change)),
-      `${file} has no mutant "${change ?? "of any kind"}" in the line "${code}"`,
-    );
+test("every explained mutant matches exactly one line of the source", async () => {
+  for (const entry of EXPLAINED) {
+    const { file, code, change = "any mutation" } = entry;
+    const mutants = mutantsOf(file, await readFile(file, "utf8")).filter((mutant) => explains(entry, mutant));
+    const { size } = new Set(mutants.map(({ line }) => line));
+    assert.equal(size, 1, `${file}: ${size} lines match "${code}" with "${change}"`);
   }
 });

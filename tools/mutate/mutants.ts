@@ -9,6 +9,8 @@ export interface Mutant {
   readonly line: number;
   /** The trimmed source line, which identifies the location in `explained.ts`. */
   readonly code: string;
+  /** Which of the file's identical lines this is, from 1. */
+  readonly occurrence: number;
   readonly start: number;
   readonly end: number;
   readonly replacement: string;
@@ -59,17 +61,18 @@ export function instrument(
 export function mutantsOf(file: string, source: string): Mutant[] {
   const tree = ts.createSourceFile(file, source, ts.ScriptTarget.ESNext, true);
   const mutants: Mutant[] = [];
-  const lines = source.split("\n");
+  const lines = source.split("\n").map((line) => line.trim());
   let depth = 0;
   const add = (node: ts.Node, replacement: string): void => {
     const start = node.getStart(tree);
     const line = tree.getLineAndCharacterOfPosition(start).line;
     const change = `${short(node.getText(tree))} → ${replacement === "{}" ? "nothing" : short(replacement)}`;
-    const code = lines[line]?.trim() ?? "";
+    const code = lines[line] ?? "";
     mutants.push({
       file,
       line: line + 1,
       code,
+      occurrence: lines.slice(0, line + 1).filter((other) => other === code).length,
       start,
       end: node.getEnd(),
       replacement,
