@@ -5,7 +5,7 @@
 import { cp, mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { changed, type KnownBug } from "../tests/known_bugs/known_bug.ts";
+import { applyPatch, type KnownBug } from "../tests/known_bugs/known_bug.ts";
 import { KNOWN_BUGS } from "../tests/known_bugs/all.ts";
 import { parseJunit } from "./gate/junit.ts";
 import { CACHE_DIR, ROOT } from "./runtimes.ts";
@@ -22,11 +22,11 @@ type BugResult =
 async function checkBug(bug: KnownBug, folder: string): Promise<BugResult> {
   const sources = new Map<string, string>();
   try {
-    for (const change of bug.changes) {
-      const path = join(folder, change.file);
+    for (const patch of bug.patches) {
+      const path = join(folder, patch.file);
       const source = await readFile(path, "utf8");
       if (!sources.has(path)) sources.set(path, source);
-      await writeFile(path, changed(source, change));
+      await writeFile(path, applyPatch(source, patch));
     }
     return await runTest(bug, folder);
   } finally {
@@ -63,16 +63,16 @@ async function runTest(
   const expected = failed.find(({ message }) => summaryOf(message).includes(failure));
   if (expected !== undefined) return { isCaught: true, test: expected.name };
   if (failed.length > 0) {
-    const seen = failed.map(({ message }) => summaryOf(message)).join(" | ");
-    return { isCaught: false, reason: `its test fails for another reason: ${seen}` };
+    const messages = failed.map(({ message }) => summaryOf(message)).join(" | ");
+    return { isCaught: false, reason: `the test failed for another reason: ${messages}` };
   }
   if (results.some(({ status }) => status === "passed")) {
-    return { isCaught: false, reason: "its test passes" };
+    return { isCaught: false, reason: "the test passed" };
   }
-  const seen = output.success ? "" : `: ${new TextDecoder().decode(output.stderr).trim()}`;
+  const stderr = output.success ? "" : `: ${new TextDecoder().decode(output.stderr).trim()}`;
   const reason = output.signal === null
-    ? `no test finished${seen}`
-    : `its test ran for ${TEST_TIMEOUT_MS / 1_000} s`;
+    ? `no test finished${stderr}`
+    : `the test timed out after ${TEST_TIMEOUT_MS / 1_000} s`;
   return { isCaught: false, reason };
 }
 
@@ -85,13 +85,13 @@ function summaryOf(message: string): string {
 export async function checkBugs(bugs: readonly KnownBug[], jobs: number): Promise<number> {
   const parent = join(CACHE_DIR, "known-bugs");
   await mkdir(parent, { recursive: true });
-  const rest = [...bugs];
+  const queue = [...bugs];
   let caught = 0;
   const work = async (): Promise<void> => {
     const folder = await mkdtemp(join(parent, "copy-"));
     try {
       for (const source of SOURCES) await cp(join(ROOT, source), join(folder, source), { recursive: true });
-      for (let bug = rest.shift(); bug !== undefined; bug = rest.shift()) {
+      for (let bug = queue.shift(); bug !== undefined; bug = queue.shift()) {
         const start = Date.now();
         const result = await checkBug(bug, folder);
         const seconds = ((Date.now() - start) / 1_000).toFixed(1);

@@ -48,7 +48,7 @@ export async function rpcError(promise: Promise<unknown>): Promise<RpcError> {
  * unsent request, and a plain `Error`.
  */
 export function abortReasons(): readonly Error[] {
-  const message = "Something else has failed";
+  const message = "An unrelated operation failed";
   return [
     ...(Object.keys(KINDS) as ErrorKind[]).map((kind) => new TikvError(kind, message)),
     new UndeterminedError(message, { cause: new Error("for another reason") }),

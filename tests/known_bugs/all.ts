@@ -6,5 +6,5 @@ import type { KnownBug } from "./known_bug.ts";
 import { OTHER_CLIENTS } from "./other_clients.ts";
 import { OWN } from "./own.ts";
 
-/** Every bug that is kept; the suites have to notice each. */
+/** All known bugs. The test suite must catch each one. */
 export const KNOWN_BUGS: readonly KnownBug[] = [...OTHER_CLIENTS, ...OWN, ...COLLECTIONS, ...COMMAND_LINE];

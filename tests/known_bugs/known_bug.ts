@@ -1,37 +1,36 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/** A bug that was found once, as a change that brings it back, and the test that notices it. */
+/** A fixed bug: the patches that reintroduce it, and the regression test that catches it. */
 export interface KnownBug {
-  /** Short, in kebab-case: `deno task known-bugs --only NAME`. */
+  /** A kebab-case ID for `deno task known-bugs --only NAME`. */
   readonly name: string;
-  /** What goes wrong with it, for whoever uses the client. */
+  /** The user-visible symptom. */
   readonly effect: string;
-  /** Where it was: issues of other clients, or the commit of this project that mended it. */
+  /** The origin: issues of other clients, or the commit that fixed it here. */
   readonly from: string;
-  /** What brings it back; where several rules keep it away, all of them have to go. */
-  readonly changes: readonly Change[];
+  /** One patch for each safeguard that prevents the bug. */
+  readonly patches: readonly Patch[];
   readonly caughtBy: {
     readonly file: string;
-    /** A part of the test's name; absent: all tests of the file. */
+    /** A substring of the test's title. By default, all tests of the file run. */
     readonly filter?: string;
-    /** A part of the failed assertion's message, with whitespace collapsed. Any other failure does not count. */
+    /** A substring of the failure message, with whitespace collapsed. Any other failure does not count. */
     readonly failure: string;
-    /** Of a model: the history in which it shows. */
+    /** The simulation seed that triggers the bug. */
     readonly seed?: number;
   };
 }
 
-/** A text that a file has once, and what takes its place. */
-export interface Change {
+/** Replaces a string that occurs exactly once in a file. */
+export interface Patch {
   readonly file: string;
   readonly text: string;
-  readonly by: string;
+  readonly replacement: string;
 }
 
-/** The source after a change. Throws when it has moved on, so that the change has to be written anew. */
-export function changed(source: string, { file, text, by }: Change): string {
-  const found = source.split(text).length - 1;
-  if (found === 1) return source.replace(text, () => by);
-  const seen = found === 0 ? "is not there" : `is there ${found} times`;
-  throw new Error(`Cannot change ${file}: a text ${seen}, expected once: ${text}`);
+/** Returns the patched source. Throws if the patch no longer applies. */
+export function applyPatch(source: string, { file, text, replacement }: Patch): string {
+  const matches = source.split(text).length - 1;
+  if (matches === 1) return source.replace(text, () => replacement);
+  throw new Error(`Cannot patch ${file}: expected 1 match, found ${matches}: ${text}`);
 }

@@ -1,17 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
-// Bugs that users of other TiKV clients had, as they would be in this one.
+// Bugs reported against other TiKV clients, ported to this one.
 
 import type { KnownBug } from "./known_bug.ts";
 
 export const OTHER_CLIENTS: readonly KnownBug[] = [
   {
-    name: "async-commit-taken-for-done",
-    effect: "A transaction is told as committed that whoever meets its locks rolls back",
+    name: "async-commit-fallback-ignored",
+    effect: "A transaction is reported as committed, but a lock resolver can roll it back",
     from: "pingcap/tidb#33641, tikv/client-go#492",
-    changes: [{
+    patches: [{
       file: "src/txn/commit/prewrite.ts",
       text: "if (reply.minCommitTs === 0n) run.fallBack();\n    else run.",
-      by: "run.",
+      replacement: "run.",
     }],
     caughtBy: {
       file: "tests/protocol/txn/commit/one_phase_test.ts",
@@ -20,13 +20,13 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     },
   },
   {
-    name: "lock-judged-at-zero",
-    effect: "The locks of a client that died block their keys for ever",
+    name: "lock-ttl-checked-at-zero",
+    effect: "The locks of a crashed client never expire",
     from: "pingcap/tidb#24384, tikv/client-c#73",
-    changes: [{
+    patches: [{
       file: "src/txn/locks/lock_resolution.ts",
       text: "currentTs: isUnconditional ? MAX_TS : now,",
-      by: "currentTs: 0n,",
+      replacement: "currentTs: 0n,",
     }],
     caughtBy: {
       file: "tests/unit/txn/locks/lock_resolver_test.ts",
@@ -36,12 +36,12 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
   },
   {
     name: "async-commit-not-recovered",
-    effect: "Nobody can resolve the locks of an async commit whose owner is gone",
+    effect: "The async commit locks of a crashed client cannot be resolved",
     from: "pingcap/tidb#59494, tikv/client-rust#519",
-    changes: [{
+    patches: [{
       file: "src/txn/locks/lock_decision.ts",
       text: '"alive, async commit, expired": "recover",',
-      by: '"alive, async commit, expired": "fail",',
+      replacement: '"alive, async commit, expired": "fail",',
     }],
     caughtBy: {
       file: "tests/unit/txn/locks/lock_resolver_test.ts",
@@ -51,39 +51,39 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
   },
   {
     name: "pessimistic-lock-resolved-as-write",
-    effect: "A lock that was taken and never written stays in the way",
+    effect: "A pessimistic lock that was never prewritten blocks its key permanently",
     from: "tikv/client-rust#528",
-    changes: [{
+    patches: [{
       file: "src/txn/locks/lock_decision.ts",
-      text: '"over, pessimistic": "release",',
-      by: '"over, pessimistic": "fail",',
+      text: '"finished, pessimistic": "release",',
+      replacement: '"finished, pessimistic": "fail",',
     }],
     caughtBy: {
       file: "tests/unit/txn/locks/lock_resolver_test.ts",
       filter: "an expired pessimistic lock is released",
-      failure: '"over, pessimistic"',
+      failure: '"finished, pessimistic"',
     },
   },
   {
-    name: "region-kept-without-leader",
-    effect: "After a restart of the cluster every retry goes to the same peers that do not lead",
+    name: "leaderless-region-not-invalidated",
+    effect: "After a cluster restart, every retry goes to the same non-leader peers",
     from: "tikv/client-rust#479",
-    changes: [{
+    patches: [{
       file: "src/region/call.ts",
       text: "regions.invalidate(region, this.#invalidReason());",
-      by: "",
+      replacement: "",
     }],
     caughtBy: { file: "tests/unit/region/region_error_test.ts", failure: "+ [] - [ - 'no-leader' - ]" },
   },
   {
-    name: "old-address-kept",
-    effect: "A store that has moved is asked for at its old address until the process is restarted",
+    name: "stale-store-address",
+    effect: "Requests to a relocated store use its old address until the process restarts",
     from: "tikv/client-rust#476",
-    changes: [{
+    patches: [{
       file: "src/region/failure/effects.ts",
       text:
         "client.closeAddress((proxy ?? replica).peer.store.address);\n      stores.markNeedsCheck(store);",
-      by: "",
+      replacement: "",
     }],
     caughtBy: {
       file: "tests/unit/region/region_error_test.ts",
@@ -91,14 +91,14 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     },
   },
   {
-    name: "wait-beyond-deadline",
-    effect: "A call with a time limit returns when its back-off is over",
+    name: "backoff-exceeds-deadline",
+    effect: "A backoff sleeps past the call's deadline",
     from: "tikv/client-java#412, tikv/client-java#457",
-    changes: [{
+    patches: [{
       file: "src/async/operation/backoff.ts",
       text:
         "const waitMs = fittingWaitMs(Math.min(delayMs, options.maxMs ?? Infinity), deadline.remainingMs());",
-      by: "const waitMs: number | undefined = Math.min(delayMs, options.maxMs ?? Infinity);",
+      replacement: "const waitMs: number | undefined = Math.min(delayMs, options.maxMs ?? Infinity);",
     }],
     caughtBy: {
       file: "tests/protocol/region/deadline_test.ts",
@@ -107,59 +107,59 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     },
   },
   {
-    name: "retry-without-wait",
-    effect: "A server that is busy gets all requests again at once",
+    name: "retry-without-backoff",
+    effect: "Requests to a busy server are retried without backoff",
     from: "tikv/client-rust#110",
-    changes: [{
+    patches: [{
       file: "src/async/operation/backoff.ts",
       text: "const full = Math.min(kind.capMs, base * 2 ** Math.min(state.attempts, 30));",
-      by: "const full = 0;",
+      replacement: "const full = 0;",
     }],
     caughtBy: {
       file: "tests/unit/async/backoff_test.ts",
-      filter: "without jitter the wait doubles",
+      filter: "without jitter, the backoff doubles",
       failure: "+ 0, + 0 - 2, - 4",
     },
   },
   {
-    name: "one-backoff-for-all-regions",
-    effect: "A call to many regions waits as long as if one of them had failed many times",
+    name: "backoffer-shared-across-regions",
+    effect: "A multi-region call backs off as if one region had failed many times",
     from: "pingcap/tidb#17568, pingcap/tidb#25778",
-    changes: [{
+    patches: [{
       file: "src/async/operation/backoff.ts",
       text:
         "return new Backoffer({ ...this.#options, deadline, budgetMs: this.#budgetMs - this.#totalWaitMs }, this);",
-      by: "return deadline === undefined ? this : this;",
+      replacement: "return deadline === undefined ? this : this;",
     }],
     caughtBy: {
       file: "tests/unit/async/backoff_test.ts",
-      filter: "a fork starts its curves anew",
+      filter: "a fork resets the attempt counts",
       failure: "after 2 retries",
     },
   },
   {
-    name: "last-reason-told",
-    effect: "The error of a call whose time is up does not name what took the time",
+    name: "timeout-reports-last-backoff",
+    effect: "A timeout reports the last backoff reason instead of the longest",
     from: "tikv/client-go#415",
-    changes: [{
+    patches: [{
       file: "src/async/operation/backoff.ts",
       text: "const { reason, lastCause } = this.longest ?? { reason: name, lastCause: cause };",
-      by: "const { reason, lastCause } = { reason: name, lastCause: cause };",
+      replacement: "const { reason, lastCause } = { reason: name, lastCause: cause };",
     }],
     caughtBy: {
       file: "tests/unit/async/backoff_test.ts",
-      filter: "the reason that took the longest",
+      filter: "the reason with the longest total backoff",
       failure: "+ 'region-unavailable' - 'server-busy'",
     },
   },
   {
     name: "large-page-fails-scan",
-    effect: "A scan fails when one of its pages is too large for an answer",
+    effect: "A scan fails if one page exceeds the response size limit",
     from: "tikv/client-rust#382, tikv/client-go#1704",
-    changes: [{
+    patches: [{
       file: "src/plan/scan.ts",
       text: "if (rejectedLimit <= 1) return false;",
-      by: "if (rejectedLimit > 0) return false;",
+      replacement: "if (rejectedLimit > 0) return false;",
     }],
     caughtBy: {
       file: "tests/unit/plan/scan_test.ts",
@@ -168,13 +168,13 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     },
   },
   {
-    name: "timestamps-end-with-their-stream",
-    effect: "Every transaction fails when the stream of timestamps breaks",
+    name: "tso-stream-not-reopened",
+    effect: "Every transaction fails when the TSO stream breaks",
     from: "surrealdb/surrealdb#2746",
-    changes: [{
+    patches: [{
       file: "src/pd/tso/tso.ts",
       text: 'if (!isRepeatable && actionOf(error) === "fail" && !isUncoded(error)) {',
-      by: "if (!isRepeatable) {",
+      replacement: "if (!isRepeatable) {",
     }],
     caughtBy: {
       file: "tests/protocol/pd/tso_test.ts",
@@ -183,13 +183,13 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     },
   },
   {
-    name: "stale-region-covers-newer-ones",
-    effect: "Requests for a key go to a region that has not had it since a split",
+    name: "stale-region-evicts-newer",
+    effect: "After a split, requests are routed to a region that no longer contains the key",
     from: "tikv/client-rust#351, tikv/client-go#1980",
-    changes: [{
+    patches: [{
       file: "src/region/cache/region_index.ts",
       text: "if (next.version > region.version) return undefined;",
-      by: "",
+      replacement: "",
     }],
     caughtBy: {
       file: "tests/unit/region/region_index_test.ts",
@@ -197,13 +197,13 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     },
   },
   {
-    name: "dead-transaction-kept-alive",
-    effect: "The locks of a transaction that is over are kept alive, and everybody waits for them",
+    name: "heartbeat-outlives-transaction",
+    effect: "Heartbeats extend the locks of a finished transaction, which blocks other transactions",
     from: "pingcap/tidb#26997, pingcap/tidb#20654",
-    changes: [{
+    patches: [{
       file: "src/txn/heartbeat.ts",
       text: "this.#isClosed = true;\n    this.stop();",
-      by: "",
+      replacement: "",
     }],
     caughtBy: {
       file: "tests/unit/txn/heartbeat_test.ts",
@@ -212,28 +212,28 @@ export const OTHER_CLIENTS: readonly KnownBug[] = [
     },
   },
   {
-    name: "swap-sent-twice",
-    effect: "A compare-and-swap whose answer was lost happens a second time",
-    from: "clients that repeat any request whose answer was lost",
-    changes: [{
+    name: "compare-and-swap-retried",
+    effect: "A compare-and-swap whose response was lost is applied twice",
+    from: "clients that retry every request whose response was lost",
+    patches: [{
       file: "src/region/call.ts",
       text: "if (isLost && !command.isIdempotent) {",
-      by: "if (false) {",
+      replacement: "if (false) {",
     }],
     caughtBy: {
       file: "tests/protocol/raw/undetermined_test.ts",
       filter: "whose response is lost is not retried",
-      failure: "it did not fail",
+      failure: "expected a rejection",
     },
   },
   {
-    name: "lost-commit-is-a-failure",
-    effect: "A commit whose answer was lost is told as failed, though it may be there",
-    from: "clients that have no word for an unknown outcome",
-    changes: [{
+    name: "undetermined-commit-reported-failed",
+    effect: "A commit whose response was lost is reported as failed, although it may have succeeded",
+    from: "clients without an undetermined error",
+    patches: [{
       file: "src/txn/commit/committer.ts",
       text: "if (child.isUndetermined) throw run.markUndetermined(error, operation);",
-      by: "",
+      replacement: "",
     }],
     caughtBy: {
       file: "tests/protocol/txn/run_transaction_test.ts",

@@ -1,39 +1,39 @@
 // SPDX-License-Identifier: Apache-2.0
-// Bugs that this client had.
+// Bugs fixed in this client.
 
-import type { Change, KnownBug } from "./known_bug.ts";
+import type { KnownBug, Patch } from "./known_bug.ts";
 
-/** Locks that nobody waited for are left where they are. */
-const LOCKS_NOT_HEARD_OUT: Change = {
-  file: "src/txn/pessimistic/late_locks.ts",
+/** Skips the rollback of locks that an abandoned request acquires. */
+const SKIP_LATE_LOCK_RELEASE: Patch = {
+  file: "src/txn/pessimistic/lock_releases.ts",
   text: "response.catch(() => {});",
-  by: "return void response.catch(() => {});",
+  replacement: "return void response.catch(() => {});",
 };
 
 export const OWN: readonly KnownBug[] = [
   {
-    name: "abort-reason-decides",
-    effect: "A write that is aborted with an error of this library is told as not done",
+    name: "abort-reason-hides-undetermined",
+    effect: "An in-flight write that is aborted with a TikvError is reported as not applied",
     from: "e4e3ef0",
-    changes: [{
+    patches: [{
       file: "src/region/call.ts",
       text: "(deadline.isAbortReason(error) || isMaybeExecuted(error))",
-      by: "isMaybeExecuted(error)",
+      replacement: "isMaybeExecuted(error)",
     }],
     caughtBy: {
       file: "tests/protocol/raw/undetermined_test.ts",
       filter: "aborting an in-flight RawPut",
-      failure: "AssertionError: TikvError: Something else has failed",
+      failure: "AssertionError: TikvError: An unrelated operation failed",
     },
   },
   {
-    name: "lost-proposal-taken-for-refused",
-    effect: "A write that its region lost sight of is done twice, or told as not done",
+    name: "lost-proposal-treated-as-rejected",
+    effect: "A write whose Raft proposal has an unknown outcome is applied twice, or reported as not applied",
     from: "e4e3ef0",
-    changes: [{
+    patches: [{
       file: "src/region/call.ts",
       text: "if (mayBeCommitted !== undefined && command.isWrite) {",
-      by: "if (false) {",
+      replacement: "if (false) {",
     }],
     caughtBy: {
       file: "tests/protocol/raw/undetermined_test.ts",
@@ -42,14 +42,14 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "stray-lock-trusted",
-    effect: "Who gives a lock call up overwrites what others have committed since",
+    name: "abandoned-lock-trusted",
+    effect: "A transaction that abandons a lock request overwrites later commits of other transactions",
     from: "4c95b5e",
-    changes: [{
+    patches: [{
       file: "src/txn/commit/prewrite.ts",
       text: "if (held === undefined || held.size === 0) return undefined;",
-      by: "if (held !== null) return undefined;",
-    }, LOCKS_NOT_HEARD_OUT],
+      replacement: "if (held !== null) return undefined;",
+    }, SKIP_LATE_LOCK_RELEASE],
     caughtBy: {
       file: "tests/protocol/txn/locks/abandoned_locks_test.ts",
       filter: "is not overwritten",
@@ -57,29 +57,30 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "stray-lock-trusted-by-chance",
-    effect: "The same, found by a model that knows nothing of it",
+    name: "abandoned-lock-trusted-in-simulation",
+    effect: "The lost update of abandoned-lock-trusted, detected by a randomized simulation",
     from: "4c95b5e",
-    changes: [{
+    patches: [{
       file: "src/txn/commit/prewrite.ts",
       text: "if (held === undefined || held.size === 0) return undefined;",
-      by: "if (held !== null) return undefined;",
-    }, LOCKS_NOT_HEARD_OUT],
+      replacement: "if (held !== null) return undefined;",
+    }, SKIP_LATE_LOCK_RELEASE],
     caughtBy: {
       file: "tests/simulation/canceled_locks_test.ts",
-      filter: "in trouble",
+      filter: "under faults",
       seed: 2,
-      failure: "increments and 0 of unknown fate",
+      failure: "committed and 0 undetermined increments",
     },
   },
   {
-    name: "one-start-for-two",
-    effect: "Of two transactions that read one moment, the writes of one are lost without a word",
+    name: "shared-start-ts",
+    effect:
+      "Two transactions with the same read timestamp share a startTs, and one silently loses its writes",
     from: "4d54807",
-    changes: [{
+    patches: [{
       file: "src/txn/transactions.ts",
       text: "() => session.oracle.timestamp(operation),",
-      by:
+      replacement:
         "() => settings.startTs === undefined ? session.oracle.timestamp(operation) : Promise.resolve(settings.startTs),",
     }],
     caughtBy: {
@@ -89,13 +90,13 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "start-in-the-future",
-    effect: "A timestamp ahead of PD ends the process of one store after the other",
+    name: "future-start-ts",
+    effect: "A timestamp ahead of PD's TSO crashes one store after another",
     from: "ed75c1c",
-    changes: [{
+    patches: [{
       file: "src/txn/transactions.ts",
-      text: 'await this.#parts.clock.assertPast(readTs, operation, "begin at");',
-      by: "",
+      text: 'await this.#dependencies.clock.assertPast(readTs, operation, "begin at");',
+      replacement: "",
     }],
     caughtBy: {
       file: "tests/protocol/txn/commit/future_timestamp_test.ts",
@@ -104,13 +105,13 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "collected-taken-for-rolled-back",
-    effect: "A transaction that was committed long ago is told as rolled back",
+    name: "gc-commit-reported-rolled-back",
+    effect: "A transaction whose commit record was garbage-collected is reported as rolled back",
     from: "6399e6b",
-    changes: [{
+    patches: [{
       file: "src/txn/locks/lock_resolver.ts",
       text: 'if (isUncertain) return { state: "unknown" };',
-      by: "",
+      replacement: "",
     }],
     caughtBy: {
       file: "tests/protocol/txn/gc_safe_point_test.ts",
@@ -119,13 +120,13 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "commit-over-collected-deletion",
-    effect: "A transaction from before the safe point writes over what others have deleted since",
+    name: "commit-below-safe-point",
+    effect: "A transaction below the GC safe point overwrites a later delete",
     from: "6399e6b",
-    changes: [{
+    patches: [{
       file: "src/txn/snapshot/safe_point.ts",
       text: "return this.#check({ ts, maxAgeMs, errorOf: commitError }, operation);",
-      by: "return;",
+      replacement: "return;",
     }],
     caughtBy: {
       file: "tests/protocol/txn/gc_safe_point_test.ts",
@@ -134,14 +135,14 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "safe-point-of-before-sleep",
-    effect: "A machine that has slept reads what is half collected",
+    name: "stale-safe-point-after-suspend",
+    effect: "After a system suspend, reads return partially garbage-collected data",
     from: "1c36272",
-    changes: [{
+    patches: [{
       file: "src/async/time/clock.ts",
       text:
         "return Math.max(this.#clock.now() - this.#at, this.#clock.wallNow() - this.#wallAt - WALL_STEP_MS);",
-      by: "return this.#clock.now() - this.#at;",
+      replacement: "return this.#clock.now() - this.#at;",
     }],
     caughtBy: {
       file: "tests/unit/txn/snapshot/safe_point_test.ts",
@@ -150,13 +151,13 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "old-value-under-lock",
-    effect: "A key that was locked and then read shows an old value, and the update of another is lost",
+    name: "stale-read-of-locked-key",
+    effect: "A read of a locked key returns a stale value, which causes a lost update",
     from: "38872f0",
-    changes: [{
+    patches: [{
       file: "src/txn/transaction/reads.ts",
       text: "return readTs === undefined || lock.forUpdateTs > readTs;",
-      by: "return false;",
+      replacement: "return false;",
     }],
     caughtBy: {
       file: "tests/protocol/txn/locks/locked_reads_test.ts",
@@ -165,13 +166,13 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "removed-stores-not-asked",
-    effect: "A range that was destroyed comes back from a store that is being removed",
+    name: "destroy-range-skips-offline-stores",
+    effect: "A destroyed range reappears from an offline store",
     from: "e2e872e",
-    changes: [{
+    patches: [{
       file: "src/plan/store_targets.ts",
       text: "!isTiFlash(store));",
-      by: '!isTiFlash(store) && store.state === "up");',
+      replacement: '!isTiFlash(store) && store.state === "up");',
     }],
     caughtBy: {
       file: "tests/protocol/region/plan_test.ts",
@@ -180,24 +181,24 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "range-without-end",
-    effect: "Destroying a range without an end ends the process of every store",
+    name: "unbounded-destroy-range",
+    effect: "UnsafeDestroyRange with an unbounded range crashes every store",
     from: "e2e872e",
-    changes: [{
+    patches: [{
       file: "src/rpc/commands/descriptors.ts",
       text: 'startKey.length === 0 || endKey.length === 0 ? "its',
-      by: 'startKey.length === 0 && endKey.length === 0 && false ? "its',
+      replacement: 'startKey.length === 0 && endKey.length === 0 && false ? "its',
     }],
     caughtBy: { file: "tests/unit/rpc/guards_test.ts", failure: "AssertionError: UnsafeDestroyRange" },
   },
   {
-    name: "lazy-insert-breaks-lock",
-    effect: "An insert that is checked late takes a lock away that somebody holds",
+    name: "lazy-insert-resolves-live-lock",
+    effect: "A lazily checked insert rolls back the live lock of another transaction",
     from: "38cb400",
-    changes: [{
+    patches: [{
       file: "src/txn/commit/prewrite.ts",
       text: "if (lockInserts !== undefined) {",
-      by: "if (false) {",
+      replacement: "if (false) {",
     }],
     caughtBy: {
       file: "tests/unit/txn/transaction/lazy_insert_test.ts",
@@ -206,13 +207,14 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "silent-commands-fill-store",
-    effect: "Commands that a store never answers make all of it unreachable for good",
+    name: "in-flight-slots-leak",
+    effect:
+      "Commands without a response use up the in-flight slots, so the store becomes permanently unreachable",
     from: "7ffd39b",
-    changes: [{
+    patches: [{
       file: "src/rpc/batch/stream.ts",
       text: "const until = Math.min(deadlineAt, now + MAX_EXECUTION_MS) + GRACE_MS;",
-      by: "const until = Infinity;",
+      replacement: "const until = Infinity;",
     }],
     caughtBy: {
       file: "tests/protocol/region/stuck_region_test.ts",
@@ -220,13 +222,14 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "large-answer-fails-neighbours",
-    effect: "An answer that is too large makes the writes of other callers undetermined",
+    name: "oversized-response-fails-batch",
+    effect: "An oversized response makes the other writes of its batch undetermined",
     from: "a943799",
-    changes: [{
+    patches: [{
       file: "src/rpc/batch/large_batch.ts",
       text: "this.#isKept = tag !== RESPONSES || length <= this.#maxResponseBytes;",
-      by: 'if (tag === RESPONSES && length > this.#maxResponseBytes) throw unreadable("it is too large");',
+      replacement:
+        'if (tag === RESPONSES && length > this.#maxResponseBytes) throw unreadable("it is too large");',
     }],
     caughtBy: {
       file: "tests/protocol/rpc/batch_failure_test.ts",
@@ -235,14 +238,14 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "rested-keyspace-asks-pd",
+    name: "idle-keyspace-uses-stale-tso-group",
     effect:
-      "A keyspace that has got a group of its own meanwhile takes a timestamp of another one, and reads the past",
+      "A keyspace that moved to another TSO group while idle gets a timestamp from the old group, and reads stale data",
     from: "29079c2",
-    changes: [{
+    patches: [{
       file: "src/pd/tso/source.ts",
       text: "ageMs < 2 * KEYSPACE_REFRESH_MS",
-      by: "ageMs < Infinity",
+      replacement: "ageMs < Infinity",
     }],
     caughtBy: {
       file: "tests/protocol/pd/services_test.ts",
@@ -251,24 +254,24 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "vague-error-ends-timestamps",
-    effect: "Everybody who waits for a timestamp fails because PD has no leader for a moment",
+    name: "uncoded-error-fails-tso",
+    effect: "All pending timestamp requests fail when PD briefly has no leader",
     from: "5296ffc",
-    changes: [{
+    patches: [{
       file: "src/pd/tso/tso.ts",
       text: 'actionOf(error) === "fail" && !isUncoded(error)',
-      by: 'actionOf(error) === "fail"',
+      replacement: 'actionOf(error) === "fail"',
     }],
     caughtBy: { file: "tests/protocol/pd/tso_test.ts", failure: "maximum number of retries exceeded" },
   },
   {
-    name: "unsure-lock-fails",
-    effect: "A lock request that a store is unsure of ends the transaction",
+    name: "undetermined-lock-not-retried",
+    effect: "UndeterminedResult on a pessimistic lock request aborts the transaction",
     from: "da4b731",
-    changes: [{
+    patches: [{
       file: "src/txn/pessimistic/pessimistic_request.ts",
       text: "const sender = idempotentSender(session.routing.sender);",
-      by: "const sender = session.routing.sender;",
+      replacement: "const sender = session.routing.sender;",
     }],
     caughtBy: {
       file: "tests/unit/txn/pessimistic/lock_failures_test.ts",
@@ -277,13 +280,13 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "late-second-sign-of-life",
-    effect: "After one sign of life that failed, a transaction loses its locks",
+    name: "heartbeat-retried-too-late",
+    effect: "A transaction's locks expire after a single failed heartbeat",
     from: "00215eb",
-    changes: [{
+    patches: [{
       file: "src/txn/heartbeat.ts",
       text: "nextMs = this.#ttlMs * RETRY_RATIO;",
-      by: "",
+      replacement: "",
     }],
     caughtBy: {
       file: "tests/unit/txn/heartbeat_test.ts",
@@ -292,39 +295,39 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "commit-before-reads",
-    effect: "A commit that stores decide comes before what another transaction has read already",
-    from: "the rules of async commit",
-    changes: [{
+    name: "min-commit-ts-ignored",
+    effect: "An async commit gets a commitTs below another transaction's earlier read",
+    from: "an invariant of async commit",
+    patches: [{
       file: "src/txn/commit/prewrite.ts",
       text: "else run.raiseMinCommitTs(reply.minCommitTs);",
-      by: "",
+      replacement: "",
     }],
     caughtBy: {
       file: "tests/simulation/everything_test.ts",
-      seed: 10,
-      failure: "was told to be committed at",
+      seed: 3,
+      failure: "was reported as committed at",
     },
   },
   {
-    name: "late-sign-of-life-moves-commit",
-    effect: "A sign of life that comes late moves the moment of a commit that is being decided",
-    from: "the rules of async commit",
-    changes: [{
+    name: "late-heartbeat-raises-min-commit-ts",
+    effect: "A late heartbeat changes min_commit_ts during an async commit",
+    from: "an invariant of async commit",
+    patches: [{
       file: "src/txn/commit/limits.ts",
       text: 'if (by === "heartbeat" && this.#isCommitting) return;',
-      by: "",
+      replacement: "",
     }],
     caughtBy: { file: "tests/unit/txn/min_commit_ts_test.ts", failure: "20n !== 10n" },
   },
   {
-    name: "changes-of-collected-history",
-    effect: "After a time without PD, a reader of changes gets what garbage collection has left of them",
+    name: "feed-resumes-below-safe-point",
+    effect: "After a PD outage, a change feed silently skips garbage-collected changes",
     from: "16f5349",
-    changes: [{
+    patches: [{
       file: "src/changes/feed.ts",
       text: "this.#needsGcCheck = true;\n        this.#subscribeAll();",
-      by: "this.#subscribeAll();",
+      replacement: "this.#subscribeAll();",
     }],
     caughtBy: {
       file: "tests/protocol/changes/changes_test.ts",
@@ -333,13 +336,13 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "region-forgotten-while-memory-is-short",
-    effect: "A reader of changes waits for ever for a region that nobody asks for",
+    name: "region-not-resubscribed-after-overflow",
+    effect: "After a buffer overflow, a change feed waits forever for an unsubscribed region",
     from: "78135fc",
-    changes: [{
+    patches: [{
       file: "src/changes/feed.ts",
       text: "this.#subscribeAll();\n    this.#scheduleAdvance();",
-      by: "this.#scheduleAdvance();",
+      replacement: "this.#scheduleAdvance();",
     }],
     caughtBy: {
       file: "tests/protocol/changes/changes_test.ts",
@@ -349,31 +352,31 @@ export const OWN: readonly KnownBug[] = [
   },
   {
     name: "keyspace-copied-onto-itself",
-    effect: "tikv copy --replace removes what it was to copy",
+    effect: "tikv copy --replace deletes its own source",
     from: "e6ccc8f",
-    changes: [{
+    patches: [{
       file: "cli/commands/copy.ts",
       text: "if (from === into) {",
-      by: 'if (from === into && !from.includes("keyspace")) {',
+      replacement: 'if (from === into && !from.includes("keyspace")) {',
     }],
     caughtBy: {
       file: "tests/cli/commands/changes_test.ts",
-      filter: "keyspaces apart",
+      filter: "rejects its source as the target",
       failure: "0 !== 2 assert.equal(itself.code",
     },
   },
   {
     name: "backup-misses-reverted-source",
-    effect: "After the cluster is put back from a disk copy, a restore returns a state that never existed",
+    effect: "After the cluster is reverted to a disk copy, a restore returns a state that never existed",
     from: "f15b5da",
-    changes: [{
+    patches: [{
       file: "cli/backup/source_monitor.ts",
       text: "if ((found?.seenTs ?? 0n) >= this.#seenTs) return [];",
-      by: "if (true) return [];",
+      replacement: "if (true) return [];",
     }],
     caughtBy: {
       file: "tests/cli/backup/gaps_test.ts",
-      filter: "put back from a disk copy",
+      filter: "reverting the source to a disk copy",
       failure: "lost=31",
     },
   },
@@ -381,25 +384,25 @@ export const OWN: readonly KnownBug[] = [
     name: "range-deletion-erases-unread-history",
     effect: "A range deletion erases commits that a stopped backup has not logged",
     from: "f15b5da",
-    changes: [{
+    patches: [{
       file: "src/admin/backup_guard.ts",
       text: "if (unchangedTs >= nowTs) return nowTs;",
-      by: "if (true) return nowTs;",
+      replacement: "if (true) return nowTs;",
     }],
     caughtBy: {
       file: "tests/cli/backup/gaps_test.ts",
-      filter: "lacks its commits on PD 9",
+      filter: "has logged the range's commits on PD 9",
       failure: "Missing expected rejection",
     },
   },
   {
-    name: "cut-request-is-served",
-    effect: "Of a KV write whose connection breaks in the middle, the part that has arrived happens",
+    name: "truncated-request-applied",
+    effect: "A KV write whose request body is truncated is partially applied",
     from: "9317774",
-    changes: [{
+    patches: [{
       file: "src/server/web_server.ts",
       text: 'request.on("close", () => resolve("cut"));',
-      by: 'request.on("close", () => resolve(joinBytes(chunks)));',
+      replacement: 'request.on("close", () => resolve(joinBytes(chunks)));',
     }],
     caughtBy: {
       file: "tests/runtime/web_server_test.ts",
@@ -408,13 +411,13 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "old-value-of-a-late-scan",
-    effect: "A reader of changes gets a value that a pipelined transaction has replaced before its commit",
+    name: "feed-emits-superseded-flush",
+    effect: "A change feed emits a value that a pipelined transaction overwrote before its commit",
     from: "e06135a",
-    changes: [{
+    patches: [{
       file: "src/changes/row_matcher.ts",
       text: "isAmbiguous ? AMBIGUOUS : copyRow(row, true)",
-      by: "copyRow(row, true)",
+      replacement: "copyRow(row, true)",
     }],
     caughtBy: {
       file: "tests/protocol/changes/changes_test.ts",
@@ -423,14 +426,14 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "refusals-make-patient",
+    name: "server-busy-extends-feed-timeout",
     effect:
-      "A change feed that a busy store has refused some times hears nothing of a region for up to an hour",
+      "After repeated ServerIsBusy errors, a change feed takes up to an hour to detect a stalled region",
     from: "f43adaa",
-    changes: [{
+    patches: [{
       file: "src/changes/feed.ts",
       text: "2 ** Math.min(span.timeouts, MAX_TIMEOUT_DOUBLINGS)",
-      by: "2 ** Math.min(span.failures, MAX_TIMEOUT_DOUBLINGS)",
+      replacement: "2 ** Math.min(span.failures, MAX_TIMEOUT_DOUBLINGS)",
     }],
     caughtBy: {
       file: "tests/protocol/changes/changes_test.ts",
@@ -439,13 +442,13 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "raw-writes-of-old-timestamps",
-    effect: "A reader of raw changes never hears of what is written in the first seconds",
+    name: "raw-feed-misses-first-writes",
+    effect: "A RawKV change feed misses the writes of its first seconds",
     from: "01f75ec",
-    changes: [{
+    patches: [{
       file: "src/changes/reader.ts",
       text: 'return keys.mode === "raw" ? ts - RAW_TIMESTAMP_AGE : ts;',
-      by: "return keys === undefined ? ts - RAW_TIMESTAMP_AGE : ts;",
+      replacement: "return keys === undefined ? ts - RAW_TIMESTAMP_AGE : ts;",
     }],
     caughtBy: {
       file: "tests/protocol/changes/changes_test.ts",
@@ -454,13 +457,13 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "locks-outlive-the-wait",
-    effect: "Who comes right after a client has died fails on its locks",
+    name: "lock-ttl-exceeds-timeout",
+    effect: "A call that starts right after another client's crash times out on that client's locks",
     from: "7cb35b7",
-    changes: [{
+    patches: [{
       file: "src/txn/heartbeat.ts",
       text: "export const MANAGED_LOCK_TTL_MS = 18_000;",
-      by: "export const MANAGED_LOCK_TTL_MS = 20_000;",
+      replacement: "export const MANAGED_LOCK_TTL_MS = 20_000;",
     }],
     caughtBy: { file: "tests/protocol/txn/locks/crashed_client_test.ts", failure: "Uncaught TimeoutError" },
   },
@@ -468,10 +471,10 @@ export const OWN: readonly KnownBug[] = [
     name: "rerun-reuses-modified-value",
     effect: "A rerun statement gets a locked value as its first run modified it, and commits a wrong result",
     from: "f15b5da",
-    changes: [{
+    patches: [{
       file: "src/txn/pessimistic/fair_locking.ts",
       text: "value: locked.value && copyBytes(locked.value)",
-      by: "value: locked.value",
+      replacement: "value: locked.value",
     }],
     caughtBy: {
       file: "tests/contract/playground_test.ts",
@@ -483,10 +486,10 @@ export const OWN: readonly KnownBug[] = [
     name: "rerun-drops-reads",
     effect: "Reads made during a repeated statement run are not validated, which allows write skew",
     from: "f15b5da",
-    changes: [{
+    patches: [{
       file: "src/txn/transaction/statement.ts",
       text: "earlier.push(run.log);",
-      by: "run.log.clear();",
+      replacement: "run.log.clear();",
     }],
     caughtBy: {
       file: "tests/contract/playground_test.ts",
@@ -496,12 +499,12 @@ export const OWN: readonly KnownBug[] = [
   },
   {
     name: "gc-follows-blocked-target",
-    effect: "On PD 8.5, gc() collects up to the target of an earlier blocked run, whatever keepMs is",
+    effect: "On PD 8.5, gc() ignores keepMs and collects up to the target of an earlier blocked run",
     from: "f15b5da",
-    changes: [{
+    patches: [{
       file: "src/pd/api/service_safe_points.ts",
       text: "return { ts: target, blocker: undefined };",
-      by: "return { ts: minimum.ts, blocker: undefined };",
+      replacement: "return { ts: minimum.ts, blocker: undefined };",
     }],
     caughtBy: {
       file: "tests/protocol/admin/gc_old_pd_test.ts",
@@ -511,12 +514,12 @@ export const OWN: readonly KnownBug[] = [
   },
   {
     name: "barrier-name-as-path",
-    effect: "On PD 8.5, a barrier with a path-like name holds nothing, or overwrites the GC safe point",
+    effect: "On PD 8.5, a barrier with a path-like name does not block GC, or overwrites the GC safe point",
     from: "f15b5da",
-    changes: [{
+    patches: [{
       file: "src/pd/api/service_safe_points.ts",
       text: "if (isClean && !name.startsWith(ESCAPED)) return name;",
-      by: "return name;",
+      replacement: "return name;",
     }],
     caughtBy: {
       file: "tests/protocol/admin/gc_old_pd_test.ts",
@@ -525,10 +528,10 @@ export const OWN: readonly KnownBug[] = [
     },
   },
   {
-    name: "log-appends-behind-its-end",
+    name: "log-appends-out-of-order",
     effect: "A reader skips the new entries of a log that was restored to a cluster with earlier timestamps",
     from: "f85dcdf",
-    changes: [{ file: "src/log/writer.ts", text: "if (last > newest) {", by: "if (false) {" }],
+    patches: [{ file: "src/log/writer.ts", text: "if (last > newest) {", replacement: "if (false) {" }],
     caughtBy: {
       file: "tests/protocol/changes/log_test.ts",
       filter: "behind the entries of a restored log",

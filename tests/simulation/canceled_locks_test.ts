@@ -96,12 +96,13 @@ for (const hasFaults of [true, false]) {
             }, { mode: "pessimistic", timeoutMs: 60_000 });
             // An orphaned lock would block for its TTL of 20 s.
             const tookMs = sim.clock.now() - beganAt;
-            assert.ok(tookMs < 8_000, `the keys are not free for ${tookMs} ms`);
+            assert.ok(tookMs < 8_000, `the keys stayed locked for ${tookMs} ms`);
             COUNTERS.forEach((counter, index) => {
               const { committed: least = 0, unknown = 0 } = counts.get(counter) ?? {};
               const value = seen[index] ?? 0;
               committed += least;
-              const what = `${counter} is ${value} after ${least} increments and ${unknown} of unknown fate`;
+              const what =
+                `${counter} is ${value} after ${least} committed and ${unknown} undetermined increments`;
               assert.ok(value >= least && value <= least + unknown, what);
             });
           };

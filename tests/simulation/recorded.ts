@@ -362,13 +362,13 @@ export async function resolveOutcomes(sim: Simulation, history: History): Promis
   for (const txn of history.txns) {
     if (txn.receipt === undefined) continue;
     const found = await snapshot.getVersioned(txn.receipt);
-    const reported = `#${txn.id} (${txn.what}) was told to be ${txn.outcome} at ${txn.commitTs}`;
+    const reported = `#${txn.id} (${txn.what}) was reported as ${txn.outcome} at ${txn.commitTs}`;
     if (txn.outcome === "unknown") {
       txn.outcome = found === undefined ? "failed" : "committed";
       txn.commitTs = found?.commitTs;
     } else if (txn.outcome === "committed") {
-      assert.equal(found?.commitTs, txn.commitTs, `${reported}, and is not`);
-    } else assert.equal(found, undefined, `${reported}, and is there`);
+      assert.equal(found?.commitTs, txn.commitTs, `${reported}, but has no commit record at that timestamp`);
+    } else assert.equal(found, undefined, `${reported}, but its write is visible`);
   }
 }
 

@@ -6,36 +6,36 @@ import { readFile } from "node:fs/promises";
 import { test } from "node:test";
 import { checkBugs } from "../../tools/known_bugs.ts";
 import { KNOWN_BUGS } from "../known_bugs/all.ts";
-import { changed } from "../known_bugs/known_bug.ts";
+import { applyPatch } from "../known_bugs/known_bug.ts";
 
 const ROOT = new URL("../../", import.meta.url);
 
 test("each known-bug patch applies and names an existing test file", async () => {
   assert.equal(new Set(KNOWN_BUGS.map(({ name }) => name)).size, KNOWN_BUGS.length);
-  for (const { name, changes, caughtBy } of KNOWN_BUGS) {
+  for (const { name, patches, caughtBy } of KNOWN_BUGS) {
     const suite = await readFile(new URL(caughtBy.file, ROOT), "utf8");
     assert.ok(caughtBy.failure.length >= 5, name);
     assert.match(suite, /\btest\(|\bit\(/, name);
-    for (const change of changes) {
-      const source = await readFile(new URL(change.file, ROOT), "utf8");
-      assert.notEqual(changed(source, change), source, name);
+    for (const patch of patches) {
+      const source = await readFile(new URL(patch.file, ROOT), "utf8");
+      assert.notEqual(applyPatch(source, patch), source, name);
     }
   }
 });
 
 test("a known bug is caught only by its expected assertion", async () => {
-  const bug = KNOWN_BUGS.find(({ name }) => name === "abort-reason-decides") ?? assert.fail();
+  const bug = KNOWN_BUGS.find(({ name }) => name === "abort-reason-hides-undetermined") ?? assert.fail();
   const unrelated = {
     ...bug,
-    changes: bug.changes.map((change) => ({ ...change, by: "noSuchName(error)" })),
+    patches: bug.patches.map((patch) => ({ ...patch, replacement: "noSuchName(error)" })),
   };
   assert.equal(await checkBugs([bug], 1), 1);
   assert.equal(await checkBugs([unrelated], 1), 0);
 });
 
 test("a patch fails if its text is missing or ambiguous", () => {
-  const change = { file: "a.ts", text: "if (isLost)", by: "if (false)" };
-  assert.equal(changed("if (isLost) stop();", change), "if (false) stop();");
-  assert.throws(() => changed("if (wasLost) stop();", change), /a\.ts.*is not there/);
-  assert.throws(() => changed("if (isLost) if (isLost)", change), /is there 2 times/);
+  const patch = { file: "a.ts", text: "if (isLost)", replacement: "if (false)" };
+  assert.equal(applyPatch("if (isLost) stop();", patch), "if (false) stop();");
+  assert.throws(() => applyPatch("if (wasLost) stop();", patch), /a\.ts: expected 1 match, found 0/);
+  assert.throws(() => applyPatch("if (isLost) if (isLost)", patch), /found 2/);
 });

@@ -18,7 +18,10 @@ async function read({ clock, client }: VirtualCluster, key: string): Promise<str
 }
 
 async function failureOf(promise: Promise<unknown>): Promise<unknown> {
-  return await promise.then((value) => assert.fail(`it did not fail: ${value}`), (error: unknown) => error);
+  return await promise.then(
+    (value) => assert.fail(`expected a rejection, got ${value}`),
+    (error: unknown) => error,
+  );
 }
 
 /** Each raw write, by its RPC. */

@@ -47,7 +47,11 @@ for (const [mode, options] of Object.entries(MODES)) {
           await txn.ready();
           write(txn.sub("t/"));
         }, options);
-        await assert.rejects(attempt, { name: "DecodeError", key: codec.utf8.encode(key) }, "overwritten");
+        await assert.rejects(
+          attempt,
+          { name: "DecodeError", key: codec.utf8.encode(key) },
+          "a newer version was overwritten",
+        );
       }
       assert.deepEqual(await scanAll(client), before);
     }));

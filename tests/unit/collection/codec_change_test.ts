@@ -81,7 +81,7 @@ for (const [change, [from, to]] of Object.entries(CHANGES)) {
           assert.deepEqual(
             await storedEntries(view),
             ada ? entriesOf("ada", ada) : [],
-            `${within}: wrong entries`,
+            `${within}: wrong index entries`,
           );
           if (ada?.email === undefined) continue;
           const copy = client.transaction((txn) => after.in(txn.sub(within)).put("eve", ada), { mode });
@@ -382,7 +382,7 @@ test("a release never overwrites or deletes a record of a later version", () =>
           await assert.rejects(
             write,
             { name: "DecodeError", key: codec.utf8.encode("user/ada") },
-            "overwritten",
+            "a newer version was overwritten",
           );
         }
       }
