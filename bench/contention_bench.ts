@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
-// `client.transaction()` on hot keys, beside hand-ordered locking and client-go:
+// `client.transaction()` on hot keys, compared with hand-ordered locking and client-go:
 //
 //   deno run -A bench/contention_bench.ts [--pd HOST:PORT] [--only REGEX] [--callers 64] [--clients 1,8]
 //     [--calls 640] [--rounds 1] [--regions 2] [--trace]
 //
-// Without --pd it runs in virtual time, and without client-go. With it, the variants alternate within each
-// round, and the cluster keeps the data and a split region per run. --only selects rows by "workload: variant".
+// Without --pd it runs in virtual time, and without client-go. With --pd, the variants alternate within each
+// round, and each run leaves its data and a region split in the cluster.
+// --only selects rows by "workload: variant".
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -91,18 +92,23 @@ function rowsOf(variant: string, next: (pick: Pick) => Call): Row[] {
 async function report(name: string, serial: (pick: Pick) => Call, all: readonly Row[]): Promise<void> {
   const selected = all.filter(({ variant }) => new RegExp(options.only).test(`${name}: ${variant}`));
   if (selected.length === 0) return;
-  const alone: Row = { variant: "serial", callers: 1, clients: 1, measure: (size) => measure(serial, size) };
-  const results = new Map([alone, ...selected].map((row) => [row, [] as Result[]]));
+  const serialRow: Row = {
+    variant: "serial",
+    callers: 1,
+    clients: 1,
+    measure: (size) => measure(serial, size),
+  };
+  const results = new Map([serialRow, ...selected].map((row) => [row, [] as Result[]]));
   for (let seed = 1; seed <= Number(options.rounds); seed++) {
     for (const [row, rounds] of results) {
-      const calls = row === alone
+      const calls = row === serialRow
         ? Math.ceil(Number(options.calls) / 4)
         : Math.max(Number(options.calls), 3 * row.callers);
       rounds.push(await row.measure({ ...row, calls, seed, regions: options.regions === "1" ? 1 : 2 }));
     }
   }
   const rate = (row: Row | undefined): number => rateOf(merged(row && results.get(row)));
-  const shown = (value: number, digits: number): string => Number.isNaN(value) ? "" : value.toFixed(digits);
+  const format = (value: number, digits: number): string => Number.isNaN(value) ? "" : value.toFixed(digits);
   for (const [row, rounds] of results) {
     const result = merged(rounds);
     const { commits, failures, attempts, requests } = result;
@@ -111,12 +117,12 @@ async function report(name: string, serial: (pick: Pick) => Call, all: readonly 
     );
     const cells = [
       ...[name, row.variant, row.callers, row.clients],
-      ...[shown(rate(row), 0), shown(rate(row) / rate(alone), 2), shown(rate(row) / rate(ordered), 2)],
-      ...[shown(p99Of(result), 0), shown(p99Of(result) / (1_000 * row.callers / rate(alone)), 1)],
-      ...[failures, shown(attempts / (commits + failures), 1), shown(requests / commits, 1)],
+      ...[format(rate(row), 0), format(rate(row) / rate(serialRow), 2), format(rate(row) / rate(ordered), 2)],
+      ...[format(p99Of(result), 0), format(p99Of(result) / (1_000 * row.callers / rate(serialRow)), 1)],
+      ...[failures, format(attempts / (commits + failures), 1), format(requests / commits, 1)],
     ];
     console.log(`| ${cells.join(" | ")} |`);
-    if (options.trace && row !== alone) console.error(JSON.stringify(result.trace));
+    if (options.trace && row !== serialRow) console.error(JSON.stringify(result.trace));
   }
 }
 
@@ -153,7 +159,7 @@ async function measureGo(plan: (pick: Pick) => Plan, mode: string, size: Load): 
   const input = JSON.stringify({ pd, prefix, mode, callers: size.callers, plans });
   const before = await run.totalOf(admin, prefix);
   const result: Result = JSON.parse(execFileSync(go.path, ["contention"], { input, encoding: "utf8" }));
-  const expected = plans.reduce((sum, one) => sum + sumOf(one), before);
+  const expected = plans.reduce((sum, plan) => sum + sumOf(plan), before);
   if (result.failures === 0) assert.equal(await run.totalOf(admin, prefix), expected);
   return result;
 }

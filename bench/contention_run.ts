@@ -7,7 +7,7 @@ import { fault, Playground } from "../src/playground/mod.ts";
 import { ManualClock, SeededRandom } from "../src/testing/mod.ts";
 import { type Call, CODECS, load, type Pick, SPLIT_KEY } from "./contention_workloads.ts";
 
-/** The size of a run. */
+/** The parameters of a run. */
 export interface Load {
   readonly callers: number;
   readonly calls: number;
@@ -17,7 +17,7 @@ export interface Load {
   readonly seed: number;
 }
 
-/** What a run measured. */
+/** The measurements of a run. */
 export interface Result {
   readonly commits: number;
   readonly failures: number;
@@ -30,7 +30,7 @@ export interface Result {
   readonly trace: Readonly<Record<string, number>>;
 }
 
-/** Where a run takes place. */
+/** The cluster, clock and key prefix of a run. */
 export interface Target {
   readonly connect: (options: ConnectOptions) => Promise<Client>;
   readonly now: () => number;
@@ -48,7 +48,7 @@ export function p99Of({ latenciesMs }: Result): number {
   return latenciesMs.toSorted((a, b) => a - b)[Math.ceil(0.99 * latenciesMs.length) - 1] ?? NaN;
 }
 
-/** Returns a seeded source of choices. */
+/** Returns a seeded random integer generator. */
 export function pickOf(seed: number): Pick {
   const random = new SeededRandom(seed);
   return (limit) => random.int(limit);

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// Workloads with hot keys, and the ways to run them. Keys from "m" on are in a second region.
+// Hot-key workloads and their locking variants. Keys from "m" on are in a second region.
 
 import { codec, type Transaction, type TransactionOptions } from "../mod.ts";
 
@@ -28,7 +28,7 @@ export interface Plan {
 export interface Call {
   readonly body: (txn: Counters) => Promise<void>;
   readonly options?: TransactionOptions;
-  /** What a commit adds to the sum of all values; NaN for a blind write. */
+  /** The change in the sum of all values per commit; NaN for a blind write. */
   readonly adds: number;
 }
 
@@ -58,7 +58,7 @@ export const PLANS = {
   },
 } as const satisfies Record<string, (pick: Pick) => Plan>;
 
-/** How an application can write a plan. */
+/** The transaction options and locking strategies that run a plan. */
 export const VARIANTS = {
   "default": (plan) => callOf(plan, {}),
   "serializable": (plan) => callOf(plan, { isolation: "serializable" }),
@@ -100,7 +100,7 @@ export const SERIALIZABLE: Readonly<Record<SerializableName, (pick: Pick) => Cal
   },
   "scan 8, write 1": (pick) => scanAndWrite(8 * pick(4), pick(8)),
   "scan any 8, write 1": (pick) => scanAndWrite(pick(25), pick(8)),
-  // No attempt predicts the keys of the next one.
+  // Each attempt accesses different keys, so key prediction fails.
   "read 4, write 1, new keys per attempt": (pick) =>
     serializable((txn) => SERIALIZABLE["read 4, write 1"](pick).body(txn), NaN),
 };
@@ -125,7 +125,7 @@ export function load(txn: Counters, jobs: number): void {
   for (let job = 0; job < jobs; job++) txn.put(`job/${String(job).padStart(6, "0")}`, 1n);
 }
 
-/** What a commit of a plan adds to the sum of all values. */
+/** Returns the change in the sum of all values when a plan commits. */
 export function sumOf({ updates, record }: Plan): number {
   return updates.reduce((sum, { by }) => sum + by, record === undefined ? 0 : 1);
 }

@@ -13,7 +13,7 @@ import {
   type TransactionOptions,
   type TxnSettings,
 } from "./transaction/options.ts";
-import { Contender } from "./contention/contender.ts";
+import { ContentionManager } from "./contention/contender.ts";
 import { KeyQueue } from "./contention/key_queue.ts";
 import { type TxnIdentity } from "./identity.ts";
 import { MinCommitTs } from "./commit/limits.ts";
@@ -88,7 +88,7 @@ export class Transactions {
       );
     }
     const canQueue = pessimisticAfter < maxAttempts;
-    const contender = canQueue ? new Contender(this.#queue, settings) : undefined;
+    const contention = canQueue ? new ContentionManager(this.#queue, settings) : undefined;
     const call = { timeoutMs: options.timeoutMs, signal: options.signal };
     const start = { name: "transaction", options: call, defaults: this.#defaults };
     return await runOperation(
@@ -101,26 +101,26 @@ export class Transactions {
           pessimisticAfter,
           isPessimistic: settings.isPessimistic,
           closing: session.closing,
-          skipsBackoff: (error) => contender?.hasSkipped(error) === true,
-          onEnd: () => contender?.end(),
+          skipsBackoff: (error) => contention?.isLocalConflict(error) === true,
+          onEnd: () => contention?.end(),
           begin: async (plan, attemptOperation) => {
             const { number, isPessimistic } = plan;
-            if (number > 1 && contender !== undefined) {
+            if (number > 1 && contention !== undefined) {
               await measured(
                 { details: settings.details, session },
                 { step: "lock" },
-                () => contender.reserve(plan, attemptOperation.deadline.withSignal(session.closing)),
+                () => contention.reserve(plan, attemptOperation.deadline.withSignal(session.closing)),
               );
             }
             // The deadlock detector does not see a prewrite's lock wait. So the prewrite fails instead, and
             // the retry waits with pessimistic locks.
             const yieldsToLocks = !isPessimistic && canQueue;
             const canYield = number < maxAttempts && canQueue;
-            const queueRole = contender?.locksAhead === true ? "holds" : canYield ? "yields" : undefined;
+            const queueRole = contention?.hasPreLocks === true ? "holds" : canYield ? "yields" : undefined;
             const core = await this.#open(
               { ...settings, isPessimistic, yieldsToLocks, queueRole },
               attemptOperation,
-              contender,
+              contention,
             );
             return {
               ...YOUNG,
@@ -134,7 +134,7 @@ export class Transactions {
                   revealKeys: session.settings.revealKeys,
                 }),
               prepare: async (attemptOperation) => {
-                if (number > 1) await contender?.prepare(core, attemptOperation);
+                if (number > 1) await contention?.prepare(core, attemptOperation);
               },
               finish: (attemptOperation) => core.finish(attemptOperation),
               abandon: (reason, attemptOperation) => core.abandon(reason, attemptOperation),
@@ -152,7 +152,11 @@ export class Transactions {
     );
   }
 
-  async #open(settings: TxnSettings, operation: Operation, hooks?: Contender): Promise<TransactionCore> {
+  async #open(
+    settings: TxnSettings,
+    operation: Operation,
+    hooks?: ContentionManager,
+  ): Promise<TransactionCore> {
     const { pipelining } = this.#dependencies;
     if (settings.pipelined !== undefined && pipelining === undefined) {
       throw new TypeError('Cannot use "pipelined" with connectTxn(): use connect()');

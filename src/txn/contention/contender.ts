@@ -1,13 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-// Contention handling for `client.transaction()`. A failed attempt's read and write set predicts the next
-// attempt's, which reserves those keys before it takes its snapshot:
+// Contention handling for `client.transaction()`. The read/write set of a failed attempt is
+// used to predict the keys of the retry, which reserves them before it takes its snapshot:
 //
-// 1. It acquires a permit from the client's `KeyQueue`. That needs no RPC and orders the calls of this
-//    client.
+// 1. It acquires a permit (a local latch on all the keys) from the client's `KeyQueue`. This needs no RPC
+//    and orders the transactions of this client.
 // 2. If other clients contend too, it also acquires pessimistic locks on the keys, in key order.
 //
-// Both are hints. The transaction keeps its mode and the commit detects the same conflicts, so a wrong
-// prediction or an expired lease costs only a retry.
+// The permit, and the locks of an optimistic transaction, are leased: they are released after a timeout, even
+// if the callback is still running. Correctness depends on neither. The transaction keeps its mode and the
+// commit detects the same conflicts, so a wrong prediction or an expired lease costs only a retry.
 
 import type { Timer } from "../../async/time/clock.ts";
 import type { Deadline } from "../../async/time/deadline.ts";
@@ -21,7 +22,7 @@ import { type AttemptPlan, conflictKeysOf, retryReasonOf } from "../retry.ts";
 import { hasYielded } from "../serializable/range_queue.ts";
 import type { TransactionCore } from "../transaction/core.ts";
 import type { AttemptHooks, TransactionData } from "../transaction/data.ts";
-import { type Access, type Footprint, footprintOf, isWrite } from "./footprint.ts";
+import { type Access, isWrite, type ReadWriteSet, readWriteSetOf } from "./footprint.ts";
 import { type KeyQueue, LEASE_MS, type Permit, WAIT_FOR_QUEUE } from "./key_queue.ts";
 
 /** The permit and pessimistic locks of one attempt. */
@@ -38,17 +39,17 @@ interface Reservation {
 }
 
 /** The contention state of one `transaction()` call across its attempts. */
-export class Contender implements AttemptHooks {
+export class ContentionManager implements AttemptHooks {
   readonly #queue: KeyQueue;
   readonly #maxAttempts: number;
   readonly #maxKeys: number;
   #attempt = 1;
   #hasEnded = false;
-  /** The footprint of the last attempt that conflicted. */
-  #footprint: Footprint | undefined;
+  /** The read/write set of the last attempt that conflicted. */
+  #readWriteSet: ReadWriteSet | undefined;
   #conflictKeys: readonly Uint8Array[] = [];
   #reservation: Reservation | undefined;
-  /** Set when an attempt conflicts despite its locks. Later attempts lock their whole footprint. */
+  /** Set when an attempt conflicts despite its locks. Later attempts lock their whole read/write set. */
   #locksAll = false;
   /**
    * Whether the callback accesses different keys in each attempt, which makes locking the predicted ones
@@ -57,7 +58,7 @@ export class Contender implements AttemptHooks {
   #isUnpredictable = false;
   /** Grows with the duration of the last attempt, so that a slow callback can finish within its lease. */
   #leaseMs = LEASE_MS;
-  #skipped: WriteConflictError | undefined;
+  #localConflictError: WriteConflictError | undefined;
 
   constructor(
     queue: KeyQueue,
@@ -69,7 +70,7 @@ export class Contender implements AttemptHooks {
   }
 
   /** Whether the current attempt locks keys before its callback. */
-  get locksAhead(): boolean {
+  get hasPreLocks(): boolean {
     return (this.#reservation?.locks.length ?? 0) > 0;
   }
 
@@ -77,15 +78,15 @@ export class Contender implements AttemptHooks {
    * Whether `error` is the conflict thrown by `beforeCommit()`. Nothing was sent, so the retry needs no
    * backoff.
    */
-  hasSkipped(error: unknown): boolean {
-    return error === this.#skipped;
+  isLocalConflict(error: unknown): boolean {
+    return error === this.#localConflictError;
   }
 
   /** Acquires the permit of a retry and chooses the keys to lock. */
   async reserve({ number, conflictKeys }: AttemptPlan, deadline: Deadline): Promise<void> {
     this.#attempt = number;
     this.#hasEnded = false;
-    const keys = new KeyMap(this.#footprint?.keys);
+    const keys = new KeyMap(this.#readWriteSet?.keys);
     for (const key of [...this.#conflictKeys, ...conflictKeys]) keys.add(key, "update");
     if (keys.size === 0) return;
     const claims = Array.from(keys, ([key, access]) => ({ key, isWrite: isWrite(access) }));
@@ -93,14 +94,18 @@ export class Contender implements AttemptHooks {
     const permit = await this.#queue.acquire(claims, { deadline, isActive, leaseMs: this.#leaseMs });
     const locks = new KeySet([
       ...conflictKeys,
-      ...this.#isUnpredictable ? [] : this.#locksOf(keys, conflictKeys.length > 0),
+      ...this.#isUnpredictable ? [] : this.#keysToLock(keys, conflictKeys.length > 0),
     ]);
     this.#reservation = { keys, permit, locks: [...locks], tasks: [] };
   }
 
-  /** Returns the `committed_locks` of the attempt's reads, so that they do not block on its predecessors. */
+  /**
+   * Returns `committed_locks` for the attempt's reads, so that they do not block on the locks of earlier local
+   * transactions that have committed.
+   */
   committedLocks(readTs: bigint): bigint[] | undefined {
-    // An async commitTs can be ahead of PD if another client has read at a future timestamp.
+    // TiKV returns the value of such a lock without checking its commitTs. An async commit's can exceed readTs
+    // if another client has read at a future timestamp.
     return this.#reservation?.permit.predecessors.flatMap(({ startTs, commitTs }) =>
       commitTs <= readTs ? startTs : []
     );
@@ -122,19 +127,19 @@ export class Contender implements AttemptHooks {
         reservation.lease = clock.timer(this.#leaseMs, expire, { background: true });
       }
       for (const key of locks) {
-        if (!core.locks.isContended) this.#queue.markFree(key);
-        else if (canBeRemote(keys.get(key) ?? "read")) this.#queue.markRemote(key);
+        if (!core.locks.isContended) this.#queue.recordUncontendedLock(key);
+        else if (canMarkContended(keys.get(key) ?? "read")) this.#queue.markRemotelyContended(key);
       }
     }
-    const { pointReads = [] } = this.#footprint ?? {};
+    const { pointReads = [] } = this.#readWriteSet ?? {};
     if (pointReads.length > 1 && (permit.isHot || locks.length > 0)) {
       await core.reads.snapshot.batchGet(pointReads, operation);
     }
   }
 
   /**
-   * Releases the permit once the attempt's locks are gone, because readers would back off on them. A commit
-   * that took no locks up front hands the permit over earlier.
+   * Releases the permit after the attempt's locks are committed or rolled back, so that the next waiter's reads
+   * do not back off. If the attempt committed without up-front locks, the next waiter starts immediately.
    */
   end(): void {
     this.#hasEnded = true;
@@ -142,7 +147,8 @@ export class Contender implements AttemptHooks {
     const { permit, tasks, lease, locks, core } = this.#reservation;
     lease?.cancel();
     this.#reservation = undefined;
-    // A successor that needs pessimistic locks gains nothing from starting before these are released.
+    // If this attempt needed pessimistic locks, the next waiter probably does too, and its lock request would
+    // block until the background commit finishes.
     if (core?.state.name === "committed" && tasks.length > 0 && locks.length === 0) {
       const { commitTs } = core.state;
       if (commitTs !== undefined) permit.handOver(core.txn.startTs, commitTs);
@@ -156,35 +162,42 @@ export class Contender implements AttemptHooks {
 
   async beforeCommit(data: TransactionData, operation: Operation): Promise<boolean> {
     const { txn: { startTs, session }, settings, locks, buffer } = data;
-    const reserved = this.#reservation;
-    if (reserved !== undefined) await this.#awaitPredecessors(operation);
+    const reservation = this.#reservation;
+    if (reservation !== undefined) await this.#awaitPredecessors(operation);
     if (this.#attempt >= this.#maxAttempts) return false;
-    // A lock wait at commit would violate key order, and TiKV can take a second to detect such a deadlock.
-    if (this.locksAhead) {
+    // Returning true makes the commit fail on another transaction's lock instead of waiting. With up-front
+    // locks, a wait would violate key order, and TiKV can take a second to detect the resulting deadlock.
+    if (this.hasPreLocks) {
       if (settings.isPessimistic || this.#locksAll) return true;
-      // An unpredicted put is usually derived from a locked value. The prewrite checks it for conflicts since
-      // startTs, which is stricter than a lock at readTs and saves a round trip while the hot keys are locked.
-      for (const [key, access] of footprintOf(data).keys) {
-        if (access.endsWith("write") && !reserved?.keys.has(key) && buffer.get(key)?.kind === "value") {
+      // The key of an unpredicted put is usually derived from a locked value, so it rarely conflicts. Prewrite it
+      // with DO_CONSTRAINT_CHECK instead of locking it, which saves an RPC while the hot keys are locked. TiKV
+      // then checks for writes after startTs, which is stricter than a lock at readTs.
+      for (const [key, access] of readWriteSetOf(data).keys) {
+        if (access.endsWith("write") && !reservation?.keys.has(key) && buffer.get(key)?.kind === "value") {
           buffer.updateFlags(key, ["need-constraint-check"]);
         }
       }
       return true;
     }
-    // A prewrite polls a lock with backoff, which would stall the whole queue, so fail and let the retry wait in
-    // TiKV. A serializable attempt keeps polling, because its retry may have to lock its whole read set.
-    if (reserved !== undefined && !data.commitsLocked && !settings.isSerializable) return true;
+    // A prewrite that backs off on a lock would stall every local waiter. Fail instead, so that the retry waits
+    // in TiKV's lock wait queue. A serializable attempt still backs off, because its retry may have to lock its
+    // whole read set.
+    if (reservation !== undefined && !data.commitsLocked && !settings.isSerializable) return true;
     if (this.#queue.isIdle) return false;
-    const keys = [...footprintOf(data).keys];
+    const keys = [...readWriteSetOf(data).keys];
     if (!keys.some(([, access]) => isWrite(access))) return false;
-    const canSkip = this.#reservation === undefined && locks.size === 0 && settings.filter === undefined &&
+    const canFailFast = this.#reservation === undefined && locks.size === 0 &&
+      settings.filter === undefined &&
       !settings.failsOnLock;
     const [key] =
-      keys.find(([key, access]) => canSkip && this.#queue.isQueued({ key, isWrite: isWrite(access) })) ?? [];
-    if (key === undefined) return !data.commitsLocked && keys.some(([key]) => this.#queue.isRemote(key));
-    const shown = shortKey(key, session.settings.revealKeys);
-    throw this.#skipped = new WriteConflictError(
-      `Write conflict on key ${shown}: other transactions of this client are queued for it`,
+      keys.find(([key, access]) => canFailFast && this.#queue.isQueued({ key, isWrite: isWrite(access) })) ??
+        [];
+    if (key === undefined) {
+      return !data.commitsLocked && keys.some(([key]) => this.#queue.isRemotelyContended(key));
+    }
+    const redactedKey = shortKey(key, session.settings.revealKeys);
+    throw this.#localConflictError = new WriteConflictError(
+      `Write conflict on key ${redactedKey}: other transactions of this client are queued for it`,
       { key, startTs, conflictTs: 0n as Timestamp, conflictCommitTs: 0n as Timestamp, reason: "optimistic" },
     );
   }
@@ -193,70 +206,78 @@ export class Contender implements AttemptHooks {
     const reason = retryReasonOf(cause);
     const conflictKeys = reason && conflictKeysOf(reason);
     if (reason === undefined || conflictKeys === undefined) return;
-    const reserved = this.#reservation;
+    const reservation = this.#reservation;
     const { beganAt, session: { settings: { environment: { clock } } } } = data.txn;
-    this.#leaseMs = LEASE_MS + 2 * (clock.now() - (reserved?.lockedAt ?? beganAt));
-    this.#conflictKeys = this.hasSkipped(reason) ? [] : conflictKeys;
-    // Keep the previous footprint if this attempt failed before it accessed a key.
-    const footprint = footprintOf(data);
-    if (footprint.keys.size > 0 || this.#footprint === undefined) this.#footprint = footprint;
-    const keys = [...footprint.keys];
-    const unreserved = keys.filter(([key, access]) =>
-      !access.startsWith("range") && reserved?.keys.has(key) === false
+    this.#leaseMs = LEASE_MS + 2 * (clock.now() - (reservation?.lockedAt ?? beganAt));
+    this.#conflictKeys = this.isLocalConflict(reason) ? [] : conflictKeys;
+    // Keep the previous read/write set if this attempt failed before it accessed a key.
+    const readWriteSet = readWriteSetOf(data);
+    if (readWriteSet.keys.size > 0 || this.#readWriteSet === undefined) this.#readWriteSet = readWriteSet;
+    const keys = [...readWriteSet.keys];
+    const unpredictedKeys = keys.filter(([key, access]) =>
+      !access.startsWith("range") && reservation?.keys.has(key) === false
     );
-    this.#isUnpredictable = 2 * unreserved.length > keys.length;
+    this.#isUnpredictable = 2 * unpredictedKeys.length > keys.length;
     if (this.#isUnpredictable) return;
-    if (this.locksAhead) this.#locksAll = true;
-    if (!isRemoteConflict(reason, reserved?.permit)) return;
-    for (const key of this.#conflictKeys) this.#queue.markRemote(key);
+    if (this.hasPreLocks) this.#locksAll = true;
+    if (!isRemoteConflict(reason, reservation?.permit)) return;
+    for (const key of this.#conflictKeys) this.#queue.markRemotelyContended(key);
     for (const [key, access] of keys) {
-      if (access === "update" || (this.#locksAll && canBeRemote(access))) this.#queue.markRemote(key);
+      if (access === "update" || (this.#locksAll && canMarkContended(access))) {
+        this.#queue.markRemotelyContended(key);
+      }
     }
   }
 
-  /** A lock or prewrite request would mistake a predecessor's lock for that of another client. */
+  /**
+   * Waits until earlier local transactions have committed their locks. A lock or prewrite request that
+   * encountered one would count it as contention with another client.
+   */
   async #awaitPredecessors({ deadline }: Operation): Promise<void> {
-    const pending = this.#reservation?.permit.predecessors ?? [];
-    await deadline.race(Promise.all(pending.map(({ done }) => done)), WAIT_FOR_QUEUE);
+    const predecessors = this.#reservation?.permit.predecessors ?? [];
+    await deadline.race(Promise.all(predecessors.map(({ done }) => done)), WAIT_FOR_QUEUE);
   }
 
   /** Returns the reserved keys that need a pessimistic lock. */
-  #locksOf(keys: KeyMap<Access>, isForced: boolean): Uint8Array[] {
-    const remote = [...keys].filter(([key]) => this.#queue.isRemote(key));
-    if (remote.length === 0 && !isForced) return [];
+  #keysToLock(keys: KeyMap<Access>, isForced: boolean): Uint8Array[] {
+    const contendedKeys = [...keys].filter(([key]) => this.#queue.isRemotelyContended(key));
+    if (contendedKeys.length === 0 && !isForced) return [];
     // Locks count toward `maxKeys`, even if the attempt does not use them.
     if (2 * keys.size > this.#maxKeys) {
       return [...keys].filter(([, access]) => access === "update").map(([key]) => key);
     }
     // Locking a read-only key would serialize all its readers, so reads are locked only after conflicts on
     // them.
-    if (this.#locksAll || remote.filter(([, access]) => !isDirectWrite(access)).length > 1) {
+    if (this.#locksAll || contendedKeys.filter(([, access]) => !isDirectWrite(access)).length > 1) {
       return [...keys.keys()];
     }
-    // Blind writes are predictable only without an update, whose value their keys could be derived from.
-    const locksWrites = remote.length > 0 && ![...this.#footprint?.keys.values() ?? []].includes("update");
+    // Lock blind writes only if the transaction has no read-modify-write. Otherwise their keys may depend on
+    // a value that was read, and change on retry.
+    const locksBlindWrites = contendedKeys.length > 0 &&
+      ![...this.#readWriteSet?.keys.values() ?? []].includes("update");
     return [
-      ...[...keys].filter(([, access]) => access === "update" || (access === "write" && locksWrites)),
-      ...remote.filter(([, access]) => !access.startsWith("range")),
+      ...[...keys].filter(([, access]) => access === "update" || (access === "write" && locksBlindWrites)),
+      ...contendedKeys.filter(([, access]) => !access.startsWith("range")),
     ].map(([key]) => key);
   }
 }
 
 /**
- * Whether a conflict indicates sustained contention with other clients. A call that only finds a newer
- * version and has no local waiters retries without locks.
+ * Whether a conflict indicates sustained contention with other clients. A write conflict with a committed
+ * version, without local waiters, is retried without locks.
  */
 function isRemoteConflict(reason: AnyTikvError, permit: Permit | undefined): boolean {
   if (reason.kind !== "write-conflict" || hasYielded(reason)) return true;
-  const hasMetLock = reason.conflictTs > 0n && reason.conflictCommitTs === 0n;
-  return permit !== undefined && (permit.isHot || hasMetLock);
+  const encounteredLock = reason.conflictTs > 0n && reason.conflictCommitTs === 0n;
+  return permit !== undefined && (permit.isHot || encounteredLock);
 }
 
 /**
- * Whether a key with this access is marked as contended by other clients. That includes all rows of a range
- * that is written to: overlapping ranges have different queue keys, so only row locks order them.
+ * Whether a key with this access type can be marked as contended by other clients. This includes rows that
+ * were only read in a range that is written to: overlapping ranges have different sentinel keys, so only row
+ * locks serialize their transactions.
  */
-function canBeRemote(access: Access): boolean {
+function canMarkContended(access: Access): boolean {
   return access !== "read";
 }
 

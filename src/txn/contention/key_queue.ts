@@ -15,9 +15,9 @@ export interface KeyClaim {
 
 /** Permission to run one attempt. */
 export interface Permit {
-  /** Whether one of its keys was hot when it was granted. */
+  /** Whether claims had conflicted on one of the keys when the permit was granted. */
   readonly isHot: boolean;
-  /** The last commits that were handed over on its keys. */
+  /** For each key, the last local transaction that committed it and called `handOver()`. */
   readonly predecessors: readonly PendingCommit[];
   /** Admits the next attempts at the commit point, while this one's locks are still being committed. */
   handOver(startTs: bigint, commitTs: bigint): void;
@@ -44,7 +44,8 @@ export interface AcquireOptions {
 
 /**
  * How long a permit, or the locks of an optimistic callback, may block other transactions beyond the
- * attempt's expected duration. The callback may be awaiting one of them, a deadlock that no detector sees.
+ * attempt's expected duration. The callback may be awaiting one of those transactions, a deadlock that TiKV
+ * cannot detect.
  */
 export const LEASE_MS = 1_000;
 
@@ -53,17 +54,17 @@ export const WAIT_FOR_QUEUE = "wait for conflicting transactions of this client"
 
 /**
  * Grants an attempt all its keys atomically, so that it holds none while it waits. An attempt whose keys are
- * free overtakes up to `WINDOW` blocked ones per key. Keys that other clients contend for are strictly FIFO:
- * their permits include lock waits in TiKV, so each overtaking attempt would add a long delay.
+ * free overtakes up to `MAX_OVERTAKES` blocked ones per key. Keys that other clients contend for are
+ * strictly FIFO: their permits include lock waits in TiKV, so each overtaking attempt would add a long delay.
  */
 export class KeyQueue {
   readonly #clock: Clock;
   readonly #keys = new KeyMap<KeyState>();
   /**
-   * Keys that other clients contend for, with the number of uncontended locks and the time until each is
-   * dropped.
+   * Keys that other clients contend for. An entry is dropped after `locksLeft` more uncontended locks, or at
+   * the time `until`.
    */
-  readonly #remote = new KeyMap<{ readonly locksLeft: number; readonly until: number }>();
+  readonly #remotelyContended = new KeyMap<{ readonly locksLeft: number; readonly until: number }>();
   #remoteUntil = 0;
   #sequence = 0;
 
@@ -71,16 +72,18 @@ export class KeyQueue {
     this.#clock = clock;
   }
 
-  /** Whether no key is claimed or marked as remote. */
+  /** Whether no key is claimed or marked as contended by other clients. */
   get isIdle(): boolean {
-    if (this.#remote.size > 0 && this.#clock.now() >= this.#remoteUntil) this.#remote.clear();
-    return this.#keys.size === 0 && this.#remote.size === 0;
+    if (this.#remotelyContended.size > 0 && this.#clock.now() >= this.#remoteUntil) {
+      this.#remotelyContended.clear();
+    }
+    return this.#keys.size === 0 && this.#remotelyContended.size === 0;
   }
 
   /** Whether a commit with this claim would conflict with attempts that are queued for a hot key. */
   isQueued({ key, isWrite }: KeyClaim): boolean {
     const state = this.#keys.get(key);
-    if (state === undefined || (!state.isHot && !this.isRemote(key))) return false;
+    if (state === undefined || (!state.isHot && !this.isRemotelyContended(key))) return false;
     if (isWrite && state.waiting.size > 0) return true;
     for (const holder of state.holders) {
       if (!isWrite && !holder.isWrite) break;
@@ -90,23 +93,23 @@ export class KeyQueue {
   }
 
   /** Whether other clients recently contended for a key, so that only a pessimistic lock protects it. */
-  isRemote(key: Uint8Array): boolean {
-    return (this.#remote.get(key)?.until ?? 0) > this.#clock.now();
+  isRemotelyContended(key: Uint8Array): boolean {
+    return (this.#remotelyContended.get(key)?.until ?? 0) > this.#clock.now();
   }
 
   /** Records a conflict with another client. */
-  markRemote(key: Uint8Array): void {
-    if (this.#remote.size >= MAX_REMOTE_KEYS) this.#remote.clear();
+  markRemotelyContended(key: Uint8Array): void {
+    if (this.#remotelyContended.size >= MAX_REMOTE_KEYS) this.#remotelyContended.clear();
     this.#remoteUntil = this.#clock.now() + REMOTE_MS;
-    this.#remote.set(key, { locksLeft: REMOTE_LOCKS, until: this.#remoteUntil });
+    this.#remotelyContended.set(key, { locksLeft: REMOTE_LOCKS, until: this.#remoteUntil });
   }
 
   /** Records that a key was locked without contention. */
-  markFree(key: Uint8Array): void {
-    const known = this.#remote.get(key);
-    if (known !== undefined && known.locksLeft > 1) {
-      this.#remote.set(key, { ...known, locksLeft: known.locksLeft - 1 });
-    } else this.#remote.delete(key);
+  recordUncontendedLock(key: Uint8Array): void {
+    const mark = this.#remotelyContended.get(key);
+    if (mark !== undefined && mark.locksLeft > 1) {
+      this.#remotelyContended.set(key, { ...mark, locksLeft: mark.locksLeft - 1 });
+    } else this.#remotelyContended.delete(key);
   }
 
   /** Waits for a permit for the claimed keys, which must be distinct. */
@@ -125,10 +128,10 @@ export class KeyQueue {
         start: () => {
           stopWaiting();
           const startedAt = this.#clock.now();
-          const ended = Promise.withResolvers<void>();
+          const released = Promise.withResolvers<void>();
           const end = (heldMs?: number): void => {
             lease.cancel();
-            ended.resolve();
+            released.resolve();
             this.#remove(entry, heldMs);
           };
           const lease = this.#clock.timer(leaseMs, () => end(), { background: true });
@@ -138,7 +141,7 @@ export class KeyQueue {
             predecessors: entry.claims.flatMap(({ state }) => state.lastCommit ?? []),
             handOver: (startTs, commitTs) => {
               for (const { state, isWrite } of entry.claims) {
-                if (isWrite) state.lastCommit = { startTs, commitTs, done: ended.promise };
+                if (isWrite) state.lastCommit = { startTs, commitTs, done: released.promise };
               }
               this.#remove(entry, this.#clock.now() - startedAt);
             },
@@ -169,23 +172,23 @@ export class KeyQueue {
       };
       this.#keys.set(key, state);
     }
-    state.window = this.isRemote(key) ? 0 : WINDOW;
+    state.window = this.isRemotelyContended(key) ? 0 : MAX_OVERTAKES;
     const claim = { entry, state, isWrite, ticket: state.tickets++ };
-    state.isHot ||= isHeldAgainst(claim) || conflictingWaiters(claim).size > 0;
+    state.isHot ||= conflictsWithHolder(claim) || conflictingWaiters(claim).size > 0;
     state.waiting.add(claim);
     if (isWrite) state.writers.add(claim);
     return claim;
   }
 
   #remove(entry: Entry, heldMs = 0): void {
-    const vacated = entry.claims.splice(0).flatMap((claim) => {
+    const removedClaims = entry.claims.splice(0).flatMap((claim) => {
       const { state } = claim;
       for (const set of [state.waiting, state.writers, state.holders]) set.delete(claim);
       if (state.waiting.size + state.holders.size === 0) this.#keys.delete(state.key);
       return [claim, ...this.#requeueExpiring(state, 2 * heldMs)];
     });
     const candidates = new Set<Entry>();
-    for (const claim of vacated) {
+    for (const claim of removedClaims) {
       for (const next of conflictingWaiters(claim)) {
         if (isInWindow(next)) candidates.add(next.entry);
         else break;
@@ -200,7 +203,7 @@ export class KeyQueue {
    * call that times out while it holds it.
    */
   #requeueExpiring({ waiting }: KeyState, neededMs: number): QueuedClaim[] {
-    const moved: QueuedClaim[] = [];
+    const movedClaims: QueuedClaim[] = [];
     for (const { entry } of waiting) {
       if (entry.isRequeued || entry.deadline.remainingMs() >= neededMs) break;
       entry.isRequeued = true;
@@ -208,10 +211,10 @@ export class KeyQueue {
       for (const claim of entry.claims) {
         claim.ticket = claim.state.tickets++;
         for (const set of [claim.state.waiting, claim.state.writers]) if (set.delete(claim)) set.add(claim);
-        moved.push(claim);
+        movedClaims.push(claim);
       }
     }
-    return moved;
+    return movedClaims;
   }
 }
 
@@ -251,7 +254,7 @@ interface KeyState {
 }
 
 function tryGrant(entry: Entry): boolean {
-  if (entry.claims.some((claim) => isHeldAgainst(claim) || !isInWindow(claim))) return false;
+  if (entry.claims.some((claim) => conflictsWithHolder(claim) || !isInWindow(claim))) return false;
   for (const claim of entry.claims) {
     claim.state.waiting.delete(claim);
     claim.state.writers.delete(claim);
@@ -261,7 +264,7 @@ function tryGrant(entry: Entry): boolean {
   return true;
 }
 
-function isHeldAgainst({ state, isWrite }: QueuedClaim): boolean {
+function conflictsWithHolder({ state, isWrite }: QueuedClaim): boolean {
   const [holder] = state.holders;
   return holder !== undefined && (isWrite || holder.isWrite);
 }
@@ -276,9 +279,9 @@ function isInWindow(claim: QueuedClaim): boolean {
   return claim.ticket - oldest.ticket <= claim.state.window;
 }
 
-/** Bounds both starvation and the work of a release. */
-const WINDOW = 16;
-/** A key stops being remote after this many uncontended locks, or this long after the last contended one. */
+/** Bounds starvation, and the number of waiters that a release checks. */
+const MAX_OVERTAKES = 16;
+/** A contention mark expires after this many uncontended locks, or this long after the last contended one. */
 const REMOTE_LOCKS = 3;
 const REMOTE_MS = 2_000;
 const MAX_REMOTE_KEYS = 4_096;

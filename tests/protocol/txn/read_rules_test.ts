@@ -87,7 +87,7 @@ test('[T-48] [T-50] [TXN-149] locks ignored by one "latest" read are not ignored
   assert.equal(regions.sent.filter(({ method }) => method === "KvCheckTxnStatus").length, 1);
 });
 
-test("[TXN-149] ResolvedLocks is bounded and evicts the oldest entry", () => {
+test("[TXN-149] ResolvedLockSet is bounded and evicts the oldest entry", () => {
   const known = new ResolvedLockSet({ priority: 2 });
   assert.deepEqual({ ...known.context }, { priority: 2 });
   known.ignore(Array.from({ length: 1_030 }, (_, index) => BigInt(index)));
@@ -98,8 +98,8 @@ test("[TXN-149] ResolvedLocks is bounded and evicts the oldest entry", () => {
   assert.deepEqual([known.context?.committedLocks, known.context?.priority], [[5n, 6n], 2]);
 });
 
-test("ResolvedLocks keeps the initial committed_locks when it adds resolved locks", () => {
-  const locks = new ResolvedLocks({ committedLocks: [1n] });
+test("ResolvedLockSet keeps the initial committed_locks when it adds resolved locks", () => {
+  const locks = new ResolvedLockSet({ committedLocks: [1n] });
   locks.ignore([2n]);
   locks.readThrough([3n]);
   assert.deepEqual([locks.context?.resolvedLocks, locks.context?.committedLocks], [[2n], [1n, 3n]]);

@@ -69,9 +69,9 @@ test("a claim of several keys is overtaken a bounded number of times", async () 
 });
 
 test("a waiter is not overtaken on a key that other clients compete for", async () => {
-  for (const [isRemote, expected] of [[false, ["B", "AB"]], [true, ["AB", "B"]]] as const) {
+  for (const [isRemotelyContended, expected] of [[false, ["B", "AB"]], [true, ["AB", "B"]]] as const) {
     const { clock, queue, enter, sleep } = setUp();
-    if (isRemote) queue.markRemote(utf8Encode("b"));
+    if (isRemotelyContended) queue.markRemotelyContended(utf8Encode("b"));
     const first = await enter("A");
     const order: string[] = [];
     const waiters = ["AB", "B"].map(async (letters) => {
@@ -98,9 +98,13 @@ test("a permit that is not released expires", async () => {
 test("a remote key is forgotten after three uncontended locks or 2 s", async () => {
   const { clock, queue } = setUp();
   const [a, b] = [utf8Encode("a"), utf8Encode("b")];
-  for (const key of [a, b]) queue.markRemote(key);
-  assert.deepEqual([1, 2, 3].map(() => (queue.markFree(a), queue.isRemote(a))), [true, true, false]);
-  assert.equal(queue.isRemote(b), true);
+  for (const key of [a, b]) queue.markRemotelyContended(key);
+  assert.deepEqual([1, 2, 3].map(() => (queue.recordUncontendedLock(a), queue.isRemotelyContended(a))), [
+    true,
+    true,
+    false,
+  ]);
+  assert.equal(queue.isRemotelyContended(b), true);
   await clock.advance(2_000);
-  assert.deepEqual([queue.isRemote(b), queue.isIdle], [false, true]);
+  assert.deepEqual([queue.isRemotelyContended(b), queue.isIdle], [false, true]);
 });
