@@ -3,7 +3,7 @@
 // The Go half of the benchmark: `serve` is a cluster of one region that returns constant data, so
 // that only the client's cost is measured; `load` puts client-go under the same loads that
 // `bench/raw_bench.ts` puts the TypeScript client under, and `buffer` its write buffer under that of
-// `bench/micro/txn_buffer_bench.ts`. `contention` runs the plans of `bench/contention_bench.ts`.
+// `bench/micro/txn_buffer_bench.ts`. `contention` runs the plans of `bench/workloads/contention_bench.ts`.
 package main
 
 import (

@@ -13,7 +13,7 @@ import {
   type TransactionOptions,
   type TxnSettings,
 } from "./transaction/options.ts";
-import { ContentionManager } from "./contention/contender.ts";
+import { ContentionManager } from "./contention/contention_manager.ts";
 import { KeyQueue } from "./contention/key_queue.ts";
 import { type TxnIdentity } from "./identity.ts";
 import { MinCommitTs } from "./commit/limits.ts";

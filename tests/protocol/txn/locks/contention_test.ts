@@ -4,7 +4,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { p99Of, rateOf, runVirtual } from "../../../../bench/contention_run.ts";
+import { p99Of, rateOf, runVirtual } from "../../../../bench/workloads/contention_run.ts";
 import {
   type Call,
   CODECS,
@@ -13,7 +13,7 @@ import {
   SERIALIZABLE,
   snapshotAppend,
   VARIANTS,
-} from "../../../../bench/contention_workloads.ts";
+} from "../../../../bench/workloads/contention_workloads.ts";
 import {
   type Client,
   codec,

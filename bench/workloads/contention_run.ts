@@ -2,9 +2,9 @@
 // Runs one contended workload and checks its result, on a cluster or in virtual time.
 
 import assert from "node:assert/strict";
-import { type Client, connect, type ConnectOptions, TikvError } from "../mod.ts";
-import { fault, Playground } from "../src/playground/mod.ts";
-import { ManualClock, SeededRandom } from "../src/testing/mod.ts";
+import { type Client, connect, type ConnectOptions, TikvError } from "../../mod.ts";
+import { fault, Playground } from "../../src/playground/mod.ts";
+import { ManualClock, SeededRandom } from "../../src/testing/mod.ts";
 import { type Call, CODECS, load, type Pick, SPLIT_KEY } from "./contention_workloads.ts";
 
 /** The parameters of a run. */

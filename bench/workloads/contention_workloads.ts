@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Hot-key workloads and their locking variants. Keys from "m" on are in a second region.
 
-import { codec, type Transaction, type TransactionOptions } from "../mod.ts";
+import { codec, type Transaction, type TransactionOptions } from "../../mod.ts";
 
 /** A transaction's view of the counters that all workloads use. */
 export type Counters = Transaction<typeof codec.utf8, typeof codec.int64>;

@@ -22,7 +22,7 @@ import { type AttemptPlan, conflictKeysOf, retryReasonOf } from "../retry.ts";
 import { hasYielded } from "../serializable/range_queue.ts";
 import type { TransactionCore } from "../transaction/core.ts";
 import type { AttemptHooks, TransactionData } from "../transaction/data.ts";
-import { type Access, isWrite, type ReadWriteSet, readWriteSetOf } from "./footprint.ts";
+import { type Access, isWrite, type ReadWriteSet, readWriteSetOf } from "./read_write_set.ts";
 import { type KeyQueue, LEASE_MS, type Permit, WAIT_FOR_QUEUE } from "./key_queue.ts";
 
 /** The permit and pessimistic locks of one attempt. */

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // `client.transaction()` on hot keys, compared with hand-ordered locking and client-go:
 //
-//   deno run -A bench/contention_bench.ts [--pd HOST:PORT] [--only REGEX] [--callers 64] [--clients 1,8]
+//   deno run -A bench/workloads/contention_bench.ts [--pd HOST:PORT] [--only REGEX] [--callers 64] [--clients 1,8]
 //     [--calls 640] [--rounds 1] [--regions 2] [--trace]
 //
 // Without --pd it runs in virtual time, and without client-go. With --pd, the variants alternate within each
@@ -12,8 +12,8 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import process from "node:process";
 import { parseArgs } from "node:util";
-import { connect, type ConnectOptions } from "../mod.ts";
-import { goProgram } from "../tools/native_programs.ts";
+import { connect, type ConnectOptions } from "../../mod.ts";
+import { goProgram } from "../../tools/native_programs.ts";
 import * as run from "./contention_run.ts";
 import { type Load, p99Of, rateOf, type Result } from "./contention_run.ts";
 import {
