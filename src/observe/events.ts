@@ -412,3 +412,5 @@ export const ONLY_COUNTS: unique symbol = Symbol.for("@tikv/client/onlyCounts");
 
 /** An observer that ignores everything; lets callers emit without a check. */
 export const noObserver: Observer = () => {};
+
+export type EventOf<T extends ClientEvent["type"]> = Extract<ClientEvent, { type: T }>;

@@ -1,11 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Metrics of API calls and transactions.
 
-import type { ClientEvent } from "../events.ts";
+import type { ClientEvent, EventOf } from "../events.ts";
 import { doubling, growing, type InstrumentMaker } from "./instrument.ts";
 import { backoffType, rawType, txnType } from "./names.ts";
-
-type EventOf<T extends ClientEvent["type"]> = Extract<ClientEvent, { type: T }>;
 
 export function callMeasures(make: InstrumentMaker): (event: ClientEvent) => void {
   const calls = make({

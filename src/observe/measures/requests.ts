@@ -1,19 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 // Metrics of requests to stores and PD.
 
-import type { ClientEvent } from "../events.ts";
+import type { EventOf } from "../events.ts";
 import { doubling, type InstrumentMaker } from "./instrument.ts";
 import { commandType, requestErrorType } from "./names.ts";
 
-type RpcEvent = Extract<ClientEvent, { type: "rpc" }>;
-
-export function requestMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
+export function requestMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) => void {
   const ofStores = storeRequestMeasures(make);
   const ofPd = pdRequestMeasures(make);
   return (event) => event.peer === "pd" ? ofPd(event) : ofStores(event);
 }
 
-function storeRequestMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
+function storeRequestMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) => void {
   const requests = make({
     kind: "histogram",
     name: "request_seconds",
@@ -110,7 +108,7 @@ function storeRequestMeasures(make: InstrumentMaker): (event: RpcEvent) => void 
 }
 
 /** client-go's service level indicators for reads (`ObserveReadSLI`). */
-function readMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
+function readMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) => void {
   const durations = make({
     kind: "histogram",
     prefix: "tikv_sli_",
@@ -140,7 +138,7 @@ function readMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
 }
 
 /** Traffic by zone, recorded only if the client has a zone. */
-function trafficMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
+function trafficMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) => void {
   const reads = make({
     kind: "summary",
     name: "read_request_bytes",
@@ -176,7 +174,7 @@ function trafficMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
   };
 }
 
-function pdRequestMeasures(make: InstrumentMaker): (event: RpcEvent) => void {
+function pdRequestMeasures(make: InstrumentMaker): (event: EventOf<"rpc">) => void {
   const requests = make({
     kind: "histogram",
     prefix: "pd_client_request_",
@@ -212,7 +210,7 @@ function scopeOf(source: string | undefined): string {
   return source !== undefined && /(^|_)internal(_|$)/.test(source) ? "internal" : "general";
 }
 
-function resultOf({ isError, error }: RpcEvent): string {
+function resultOf({ isError, error }: EventOf<"rpc">): string {
   if (!isError) return "ok";
   if (error === "timeout" || error === "closed") return error;
   return error === "other" ? "canceled" : "failed";

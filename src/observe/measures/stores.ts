@@ -1,10 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // Metrics of stores, connections and batches.
 
-import type { ClientEvent } from "../events.ts";
+import type { ClientEvent, EventOf } from "../events.ts";
 import { doubling, type InstrumentMaker } from "./instrument.ts";
-
-type EventOf<T extends ClientEvent["type"]> = Extract<ClientEvent, { type: T }>;
 
 export function storeMeasures(make: InstrumentMaker): (event: ClientEvent) => void {
   const liveness = make({

@@ -16,6 +16,7 @@ import { EMPTY } from "../../bytes/concat.ts";
 import { nameOf, utf8Encode } from "../../bytes/utf8.ts";
 import { TikvError } from "../../errors.ts";
 import { GROUP_CONSUMPTION, MODERATED_BURST } from "../../rpc/capabilities.ts";
+import type { Capability } from "../../rpc/server_version.ts";
 import { hasPdMessage } from "../errors.ts";
 import type { PdCall, PdLink, PdOperationCall, PdRun } from "../connection/link.ts";
 import { CONTROLLER_KEY, unitVersionOf } from "../resource_control/request_units.ts";
@@ -117,7 +118,7 @@ export class ResourceGroupCalls {
 
   async list(scope: GroupScope, call: PdOperationCall): Promise<PdResourceGroup[]> {
     const { withRuStats = false } = scope;
-    if (withRuStats) assertPdSupports(await withLeaderVersion(this.#link, call), GROUP_CONSUMPTION);
+    if (withRuStats) await this.#require(GROUP_CONSUMPTION, call);
     const request = { keyspaceId: keyspaceOf(scope), withRuStats };
     const { groups } = await this.#link.call(compact.ResourceManager_ListResourceGroups, request, call);
     return groups.map((group) => readGroup(group, withRuStats));
@@ -134,9 +135,7 @@ export class ResourceGroupCalls {
     { settings, scope }: { readonly settings: PdResourceGroupSettings; readonly scope: GroupScope },
     call: PdOperationCall,
   ): Promise<void> {
-    if (settings.burst === "moderated") {
-      assertPdSupports(await withLeaderVersion(this.#link, call), MODERATED_BURST);
-    }
+    if (settings.burst === "moderated") await this.#require(MODERATED_BURST, call);
     // PD would replace the existing group, including its consumption.
     if (await this.#load(name, scope, call) !== undefined) {
       throw new TikvError("misuse", `Cannot add resource group "${name}": it exists`);
@@ -157,9 +156,7 @@ export class ResourceGroupCalls {
     { settings, scope }: { readonly settings: Partial<PdResourceGroupSettings>; readonly scope: GroupScope },
     call: PdOperationCall,
   ): Promise<void> {
-    if (settings.burst === "moderated") {
-      assertPdSupports(await withLeaderVersion(this.#link, call), MODERATED_BURST);
-    }
+    if (settings.burst === "moderated") await this.#require(MODERATED_BURST, call);
     const group = await this.#load(name, scope, call);
     if (group === undefined) {
       throw new TikvError("misuse", `Resource group "${name}" does not exist`);
@@ -223,13 +220,17 @@ export class ResourceGroupCalls {
     return entry && new TextDecoder().decode(entry.value);
   }
 
+  async #require(capability: Capability, call: PdOperationCall): Promise<void> {
+    assertPdSupports(await withLeaderVersion(this.#link, call), capability);
+  }
+
   async #load(
     name: string,
     scope: GroupScope,
     call: PdOperationCall,
   ): Promise<ResourceGroup | undefined> {
     const { withRuStats = false } = scope;
-    if (withRuStats) assertPdSupports(await withLeaderVersion(this.#link, call), GROUP_CONSUMPTION);
+    if (withRuStats) await this.#require(GROUP_CONSUMPTION, call);
     const request = { resourceGroupName: name, keyspaceId: keyspaceOf(scope), withRuStats };
     try {
       const { group } = await this.#link.call(compact.ResourceManager_GetResourceGroup, request, call);
