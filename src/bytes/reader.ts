@@ -93,18 +93,6 @@ export class ProtoReader {
     return low !== 0 || this.#high !== 0;
   }
 
-  fixed32(): number {
-    const at = this.#take(4, "a fixed32");
-    const buf = this.#buf;
-    return ((buf[at] as number) | ((buf[at + 1] as number) << 8) | ((buf[at + 2] as number) << 16) |
-      ((buf[at + 3] as number) << 24)) >>> 0;
-  }
-
-  fixed64(): bigint {
-    const at = this.#take(8, "a fixed64");
-    return this.#view().getBigUint64(at, true);
-  }
-
   double(): number {
     const at = this.#take(8, "a double");
     return this.#view().getFloat64(at, true);

@@ -87,16 +87,6 @@ export class ProtoWriter {
     return this.varint(value ? 1 : 0);
   }
 
-  fixed32(value: number): this {
-    if (value >>> 0 !== value) {
-      throw new RangeError(`Cannot write ${value} as a fixed32: expected an integer from 0 to 2^32 - 1`);
-    }
-    this.#reserve(4);
-    this.#dataView().setUint32(this.#pos, value, true);
-    this.#pos += 4;
-    return this;
-  }
-
   fixed64(value: bigint): this {
     if (value < 0n || value > MAX_UINT64) {
       throw new RangeError(`Cannot write ${value} as a fixed64: expected an integer from 0 to 2^64 - 1`);

@@ -12,7 +12,6 @@ export interface Permit {
 interface PermitWaiter {
   isDone: boolean;
   resolve(permit: Permit): void;
-  reject(reason: unknown): void;
   stop(): void;
 }
 
@@ -20,7 +19,6 @@ interface PermitWaiter {
 export class Semaphore {
   #free: number;
   readonly #waiting = new WaitQueue<PermitWaiter>();
-  #closedBy: { readonly reason: unknown } | undefined;
 
   constructor(permits: number) {
     if (!(permits > 0)) {
@@ -40,7 +38,7 @@ export class Semaphore {
 
   /** Returns a permit if one is available. */
   tryAcquire(): Permit | undefined {
-    if (this.#free < 1 || this.#closedBy !== undefined) return undefined;
+    if (this.#free < 1) return undefined;
     this.#free--;
     return this.#permit();
   }
@@ -48,11 +46,10 @@ export class Semaphore {
   /** Waits for a permit. Rejects if the deadline expires or is aborted first. */
   acquire(deadline: Deadline, what: string): Promise<Permit> {
     return new Promise((resolve, reject) => {
-      if (this.#closedBy !== undefined) return reject(this.#closedBy.reason);
       if (deadline.isAborted) return reject(deadline.signal?.reason);
       const permit = this.tryAcquire();
       if (permit !== undefined) return resolve(permit);
-      const waiter: PermitWaiter = { isDone: false, resolve, reject, stop: () => {} };
+      const waiter: PermitWaiter = { isDone: false, resolve, stop: () => {} };
       this.#waiting.add(waiter);
       waiter.stop = deadline.onExpired(what, (reason) => {
         waiter.isDone = true;
@@ -60,15 +57,6 @@ export class Semaphore {
         reject(reason);
       });
     });
-  }
-
-  /** Rejects current and future waiters. Held permits stay valid. */
-  close(reason: unknown): void {
-    this.#closedBy ??= { reason };
-    for (const waiter of this.#waiting.take(Infinity)) {
-      waiter.stop();
-      waiter.reject(reason);
-    }
   }
 
   #permit(): Permit {

@@ -37,10 +37,6 @@ export class Downstream {
     this.options = options;
   }
 
-  get hasEnded(): boolean {
-    return this.#hasEnded;
-  }
-
   /** Sends the rows that pass the filter. */
   sendRows(rows: readonly FeedRow[], { isScan = false }: { readonly isScan?: boolean } = {}): void {
     if (this.#hasEnded || this.isFrozen) return;

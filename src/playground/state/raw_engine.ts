@@ -58,11 +58,6 @@ export class RawEngine {
     this.#clock = clock;
   }
 
-  /** The number of stored pairs, including expired ones. */
-  get size(): number {
-    return this.families.default.size + this.families.lock.size + this.families.write.size;
-  }
-
   get(family: ColumnFamily, key: Uint8Array): Uint8Array | undefined {
     return this.#live(family, key)?.value;
   }

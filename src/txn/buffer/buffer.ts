@@ -19,14 +19,7 @@ import {
   type PendingWrite,
   pendingWriteOf,
 } from "./buffer_store.ts";
-import {
-  applyFlagChanges,
-  type FlagChange,
-  flagsAfterUndo,
-  KEY_FLAG,
-  type KeyFlags,
-  PERSISTENT_FLAGS,
-} from "./key_flags.ts";
+import { applyFlagChanges, type FlagChange, flagsAfterUndo, KEY_FLAG, type KeyFlags } from "./key_flags.ts";
 import { type BufferCheckpoint, STAMP_BYTES, type StampedWrite, UndoLog } from "./undo_log.ts";
 
 export type { BufferEntry, BufferView, BufferWalkOptions, PendingWrite } from "./buffer_store.ts";
@@ -60,7 +53,6 @@ export class WriteBuffer implements BufferView {
   #lockOnlyCount = 0;
   #sizeBytes = 0;
   #memoryBytes = 0;
-  #isDirty = false;
   #hasValues = true;
   #holds = 0;
 
@@ -99,14 +91,6 @@ export class WriteBuffer implements BufferView {
   /** The number of open stages. */
   get depth(): number {
     return this.#log.depth;
-  }
-
-  /**
-   * Set by a write outside any stage, by releasing the outermost stage with changes, or by a persistent flag.
-   * Reverting to a checkpoint does not clear it.
-   */
-  get isDirty(): boolean {
-    return this.#isDirty;
   }
 
   /** Returns a copy of a key's pending write, or undefined if the key is not buffered. */
@@ -148,7 +132,7 @@ export class WriteBuffer implements BufferView {
     const keyBytes = write.prefix.length + STAMP_BYTES;
     this.#assertFits({ length: keyBytes }, undefined, write.value.length);
     this.#log.stamped.push({ ...write, totalBytes: this.#stampedBytes + keyBytes + write.value.length });
-    this.#afterChange(0);
+    this.#compact();
   }
 
   /** Writes a tombstone and then applies the flag changes. */
@@ -172,7 +156,7 @@ export class WriteBuffer implements BufferView {
     this.#log.save(id);
     this.#subtractEntry(id);
     this.#addEntry(id, flags);
-    this.#afterChange(flags);
+    this.#compact();
   }
 
   /** Opens a stage, whose writes can be undone together, and returns its handle. */
@@ -184,8 +168,7 @@ export class WriteBuffer implements BufferView {
   /** Closes a stage and keeps its writes. Throws `misuse` unless it is the innermost stage. */
   release(handle: number): void {
     this.#assertNotHeld("release a stage");
-    const hasChanges = this.#log.release(handle);
-    if (hasChanges && this.depth === 0) this.#isDirty = true;
+    this.#log.release(handle);
   }
 
   /**
@@ -259,16 +242,6 @@ export class WriteBuffer implements BufferView {
     }
   }
 
-  /** Yields a key's current write, then its earlier ones at open stages and checkpoints, newest first. */
-  *history(key: Uint8Array): Generator<PendingWrite, void, undefined> {
-    this.#assertValues("read a value");
-    const found = this.#store.find(key);
-    if (found === 0) return;
-    for (const { states, id } of this.#log.history(found)) {
-      if (states.length(id) !== NO_VALUE) yield pendingWriteOf(this.#store, states, id);
-    }
-  }
-
   /** Rejects changes until released, so that the writes can be iterated across awaits. */
   hold(): BufferHold {
     let isHeld = true;
@@ -282,7 +255,7 @@ export class WriteBuffer implements BufferView {
 
   /**
    * Moves all writes into a new buffer for a pipelined flush. Lock-only keys stay, because their flags apply
-   * to a later write. The dirty flag stays set. Throws `misuse` if a stage is open.
+   * to a later write. Throws `misuse` if a stage is open.
    */
   take(): WriteBuffer {
     this.#assertNotHeld("flush the writes");
@@ -295,7 +268,6 @@ export class WriteBuffer implements BufferView {
     taken.#keyCount = this.#keyCount;
     taken.#lockOnlyCount = this.#lockOnlyCount;
     taken.#sizeBytes = this.#sizeBytes;
-    taken.#isDirty = this.#isDirty;
     this.#store = new BufferStore();
     this.#log = this.#newLog();
     this.#keyCount = this.#lockOnlyCount = this.#sizeBytes = 0;
@@ -352,7 +324,7 @@ export class WriteBuffer implements BufferView {
     }
     store.setValue(id, value);
     if (flags !== current) states.setFlags(id, flags);
-    this.#afterChange(flags);
+    this.#compact();
   }
 
   /** Subtracts an entry from the counters. Call it before modifying the entry. */
@@ -381,11 +353,6 @@ export class WriteBuffer implements BufferView {
     this.#store.restore(id, from, source);
     this.#addEntry(id, flags);
     return flags === previous;
-  }
-
-  #afterChange(flags: KeyFlags): void {
-    if (this.depth === 0 || (flags & PERSISTENT_FLAGS) !== 0) this.#isDirty = true;
-    this.#compact();
   }
 
   #compact(): void {

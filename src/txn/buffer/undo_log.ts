@@ -75,15 +75,13 @@ export class UndoLog {
     return this.#depth;
   }
 
-  /** Closes the innermost stage and keeps its changes. Returns whether it had any. */
-  release(handle: number): boolean {
+  /** Closes the innermost stage and keeps its changes. */
+  release(handle: number): void {
     if (handle !== this.#depth || handle === 0) throw wrongStage("release", handle, this.#depth);
     const at = this.#marks.findLastIndex((mark) => mark.stage === handle);
-    const [mark] = this.#marks.splice(at, 1);
+    this.#marks.splice(at, 1);
     this.#depth--;
-    const hasChanges = mark !== undefined && this.#end() > mark.position;
     if (this.#marks.length === 0) this.#drop();
-    return hasChanges;
   }
 
   /** Closes the innermost stage and undoes its changes. Ignores a closed stage. */
@@ -142,15 +140,6 @@ export class UndoLog {
       const entry = this.#entries[record] as number;
       // Deduplicate by yielding only for the entry's oldest record since the position.
       if ((this.#older[record] as number) < position) yield entry;
-    }
-  }
-
-  /** Yields an entry's versions, from the current one back to the one at the oldest mark. */
-  *history(entry: number): Generator<{ readonly states: EntryStates; readonly id: number }> {
-    yield { states: this.#states, id: entry };
-    const oldest = this.#marks[0]?.position ?? Infinity;
-    for (let at = this.#newest[entry] ?? -1; at >= oldest; at = this.#older[at - this.#base] as number) {
-      yield { states: this.#records, id: at - this.#base };
     }
   }
 

@@ -70,18 +70,6 @@ test("tryAcquire() never waits", () => {
   assert.notEqual(semaphore.tryAcquire(), undefined);
 });
 
-test("close() rejects current and future waiters", async () => {
-  const semaphore = new Semaphore(1);
-  await semaphore.acquire(never, "enter");
-  const waiting = semaphore.acquire(Deadline.after(clock, 10), "enter");
-  const reason = new Error("closed");
-  semaphore.close(reason);
-  await assert.rejects(waiting, (error) => error === reason);
-  await assert.rejects(semaphore.acquire(never, "enter"), (error) => error === reason);
-  assert.equal(semaphore.tryAcquire(), undefined);
-  assert.equal(clock.pendingTimers, 0);
-});
-
 test("the constructor rejects zero permits", () => {
   assert.throws(() => new Semaphore(0), RangeError);
 });

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
-import { escapeBytes, parseEscaped } from "../../../src/bytes/escaped.ts";
+import { escapeBytes } from "../../../src/bytes/escaped.ts";
 import { hex, parseHex } from "../../../src/bytes/hex.ts";
 import { shortKey } from "../../../src/bytes/redact.ts";
 import { utf8Encode } from "../../../src/bytes/utf8.ts";
@@ -26,25 +26,15 @@ test("parseHex() rejects odd lengths and non-hex characters", () => {
   }
 });
 
-test("escapeBytes() and parseEscaped() round-trip", () => {
-  fc.assert(fc.property(keys(), (bytes) => {
-    assert.deepEqual(parseEscaped(escapeBytes(bytes)), bytes);
-  }));
-  assert.deepEqual(parseEscaped(escapeBytes(ALL)), ALL);
+test("escapeBytes() gives each byte a distinct printable form", () => {
+  const forms = Array.from(ALL, (byte) => escapeBytes(Uint8Array.of(byte)));
+  assert.equal(new Set(forms).size, ALL.length);
+  assert.equal(escapeBytes(ALL), forms.join(""));
+  for (const form of forms) assert.match(form, /^(?:[ -[\]-~]|\\\\|\\x[0-9a-f]{2})$/);
 });
 
 test("escapeBytes() shows printable ASCII and escapes the rest", () => {
   assert.equal(escapeBytes(utf8Encode('a b~"\\\n\x7fé')), 'a b~"\\\\\\x0a\\x7f\\xc3\\xa9');
-});
-
-test("parseEscaped() encodes unescaped characters as UTF-8", () => {
-  assert.deepEqual(parseEscaped("é\\xFF"), Uint8Array.of(0xc3, 0xa9, 0xff));
-});
-
-test("parseEscaped() rejects invalid escapes", () => {
-  for (const text of ["\\", "a\\", "\\n", "\\x", "\\x1", "\\x1g", "\\xg1", "\\X00", "\\\\\\"]) {
-    assert.throws(() => parseEscaped(text), TypeError, text);
-  }
 });
 
 test("shortKey() shows only the length unless keys are revealed", () => {

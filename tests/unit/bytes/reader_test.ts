@@ -94,13 +94,11 @@ test("tag() returns the field number and wire type, and rejects field 0", () => 
   for (const digits of ["00", "02", "07"]) throwsKind(() => reader(digits).tag(), "protocol");
 });
 
-test("fixed32(), fixed64() and double() are little endian, at any offset", () => {
-  const at = new ProtoReader(parseHex("ff04030281080706050403028100000000000004c0ff").subarray(1));
-  assert.equal(at.fixed32(), 0x81020304);
-  assert.equal(at.fixed64(), 0x8102030405060708n);
+test("double() is little endian, at any offset", () => {
+  const at = new ProtoReader(parseHex("ff00000000000004c0ff").subarray(1));
   assert.equal(at.double(), -2.5);
   assert.equal(at.end - at.pos, 1);
-  for (const read of ["fixed32", "fixed64", "double"] as const) throwsKind(() => at[read](), "protocol");
+  throwsKind(() => at.double(), "protocol");
   assert.equal(at.end - at.pos, 1);
 });
 
@@ -187,7 +185,7 @@ function joined(parts: readonly Uint8Array[]): Uint8Array<ArrayBuffer> {
 test("reads fail at the end of a nested message even if the buffer continues", () => {
   const at = reader("0001aa");
   const outer = at.enter();
-  for (const read of ["varint32", "varint64", "bytes", "enter", "fixed32", "bool"] as const) {
+  for (const read of ["varint32", "varint64", "bytes", "enter", "double", "bool"] as const) {
     throwsKind(() => at[read](), "protocol", read);
     at.pos = 1;
   }

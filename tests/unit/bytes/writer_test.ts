@@ -30,10 +30,6 @@ function steps(): fc.Arbitrary<Step> {
     int64.map((v): Step => ({ ours: (w) => w.int64(v), theirs: (w) => w.int64(v) })),
     int32.map((v): Step => ({ ours: (w) => w.int32(v), theirs: (w) => w.int32(v) })),
     uint64.map((v): Step => ({ ours: (w) => w.fixed64(v), theirs: (w) => w.fixed64(v) })),
-    fc.integer({ min: 0, max: 2 ** 32 - 1 }).map((v): Step => ({
-      ours: (w) => w.fixed32(v),
-      theirs: (w) => w.fixed32(v),
-    })),
     fc.double().map((v): Step => ({ ours: (w) => w.double(v), theirs: (w) => w.double(v) })),
     fc.boolean().map((v): Step => ({ ours: (w) => w.bool(v), theirs: (w) => w.bool(v) })),
     texts().map((v): Step => ({ ours: (w) => w.string(v), theirs: (w) => w.string(v) })),
@@ -132,7 +128,6 @@ test("Writer rejects out-of-range values without writing anything", () => {
     ...[-1n, 2n ** 64n].flatMap((v) => [() => writer.varint64(v), () => writer.fixed64(v)]),
     ...[2n ** 63n, -(2n ** 63n) - 1n].map((v) => () => writer.int64(v)),
     ...[2 ** 31, -(2 ** 31) - 1, 0.5, NaN].map((v) => () => writer.int32(v)),
-    ...[-1, 2 ** 32, 0.5, NaN].map((v) => () => writer.fixed32(v)),
   ];
   for (const write of wrong) assert.throws(write, RangeError);
   assert.throws(() => writer.string("\ud800"), TypeError);

@@ -14,7 +14,6 @@ import { csvParser } from "../../../cli/formats/csv.ts";
 import { InputError } from "../../../cli/formats/input.ts";
 import { jsonParser } from "../../../cli/formats/json.ts";
 import { type RecordParser, recordsOf } from "../../../cli/formats/records.ts";
-import { parseEscaped } from "../../../src/bytes/escaped.ts";
 import { parseHex } from "../../../src/bytes/hex.ts";
 import { concatBytes } from "../../../src/bytes/concat.ts";
 import { decodeBytes, encodeBytes } from "../../../src/bytes/memcomparable.ts";
@@ -133,7 +132,6 @@ const TARGETS: Readonly<Record<string, Target>> = {
   "CSV rows": ofText(ROWS, (text) => parseInHalves(text, csvParser({ separator: "," }))),
   "JSON rows": ofText(JSON_ROWS, (text) => parseInHalves(text, jsonParser())),
   "hexadecimal bytes": ofText(["00ff10", "ABCDEF"], parseHex),
-  "escaped bytes": ofText(["a\\x00b", "\\\\\\xff"], parseEscaped),
   "region keys": {
     samples: [
       encodeBytes(encoder.encode("12345678")),

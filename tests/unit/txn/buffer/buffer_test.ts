@@ -17,7 +17,7 @@ const LOCK_ONLY: PendingWrite = { kind: "lock-only" };
 
 function contentOf(buffer: WriteBuffer): unknown {
   const entries = [...buffer.entries(undefined, { lockOnly: true })];
-  return { entries, keyCount: buffer.keyCount, sizeBytes: buffer.sizeBytes, isDirty: buffer.isDirty };
+  return { entries, keyCount: buffer.keyCount, sizeBytes: buffer.sizeBytes };
 }
 
 const keysOf = (entries: Iterable<BufferEntry>) =>
@@ -187,40 +187,6 @@ test("[TXN-055] entries() stays valid when the buffer is modified during iterati
   }
 });
 
-test("[TXN-060] the buffer is dirty after an unstaged or released write, or a persistent flag", () => {
-  const write = (buffer: WriteBuffer) => buffer.put(A, b("1"));
-  const cases: readonly [why: string, (buffer: WriteBuffer) => void, isDirty: boolean][] = [
-    ["nothing", () => {}, false],
-    ["put", write, true],
-    ["delete", (buffer) => buffer.delete(A), true],
-    ["flags", (buffer) => buffer.updateFlags(A, ["newly-inserted"]), true],
-    ["staged", (buffer) => void (buffer.stage(), write(buffer)), false],
-    ["released", (buffer) => void (buffer.stage(), write(buffer), buffer.release(1)), true],
-    ["released empty", (buffer) => void (buffer.stage(), buffer.release(1)), false],
-    [
-      "released inner",
-      (buffer) => void (buffer.stage(), buffer.stage(), write(buffer), buffer.release(2)),
-      false,
-    ],
-    ["cleaned", (buffer) => void (buffer.stage(), write(buffer), buffer.cleanup(1)), false],
-    [
-      "persistent flag",
-      (buffer) => void (buffer.stage(), buffer.updateFlags(A, ["locked"]), buffer.cleanup(1)),
-      true,
-    ],
-    [
-      "other flag",
-      (buffer) => void (buffer.stage(), buffer.updateFlags(A, ["newly-inserted"]), buffer.cleanup(1)),
-      false,
-    ],
-  ];
-  for (const [why, run, isDirty] of cases) {
-    const buffer = new WriteBuffer();
-    run(buffer);
-    assert.equal(buffer.isDirty, isDirty, why);
-  }
-});
-
 test("[TXN-131] take() moves out all writes and leaves flags-only keys", () => {
   const buffer = new WriteBuffer({ maxKeys: 3 });
   buffer.put(A, b("1"), ["presume-not-exists"]);
@@ -234,7 +200,7 @@ test("[TXN-131] take() moves out all writes and leaves flags-only keys", () => {
     [hex(B), 0, TOMBSTONE],
   ]);
   assert.deepEqual([taken.keyCount, taken.writeCount, taken.sizeBytes], [2, 2, 3]);
-  assert.deepEqual([buffer.keyCount, buffer.writeCount, buffer.sizeBytes, buffer.isDirty], [1, 0, 1, true]);
+  assert.deepEqual([buffer.keyCount, buffer.writeCount, buffer.sizeBytes], [1, 0, 1]);
   assert.deepEqual([buffer.get(A), buffer.get(b("c"))], [undefined, LOCK_ONLY]);
   assert.equal(buffer.flags(b("c")), KEY_FLAG.assertExist);
   // The buffers are now independent, and the original has room again.

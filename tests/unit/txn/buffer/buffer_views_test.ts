@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-// `WriteBuffer` snapshots, change lists, history, holds and memory accounting.
+// `WriteBuffer` snapshots, change lists, holds and memory accounting.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -104,22 +104,6 @@ test("[TXN-054] changes() yields each key written in a stage once, with its curr
   throwsKind(() => [...buffer.changes(outer)], "misuse");
 });
 
-test("[TXN-054] history() yields a key's value at each stage and checkpoint, newest first", () => {
-  const buffer = new WriteBuffer();
-  assert.deepEqual([...buffer.history(A)], []);
-  buffer.put(A, b("1"));
-  buffer.checkpoint();
-  buffer.put(A, b("2"));
-  buffer.put(A, b("3"));
-  buffer.stage();
-  buffer.delete(A);
-  buffer.stage();
-  buffer.put(A, b("4"));
-  assert.deepEqual([...buffer.history(A)].map(show), ["4", "tombstone", "3", "1"]);
-  buffer.cleanup(2);
-  assert.deepEqual([...buffer.history(A)].map(show), ["tombstone", "3", "1"]);
-});
-
 test("[TXN-058] presume-not-exists can be unmarked, and cleanup() restores it", () => {
   const buffer = new WriteBuffer();
   buffer.put(A, b("1"), ["presume-not-exists"]);
@@ -143,7 +127,6 @@ test("[TXN-059] discardValues() frees values, keeps keys and flags, and makes va
       () => buffer.put(A, A),
       () => buffer.delete(A),
       () => [...buffer.entries()],
-      () => [...buffer.history(A)],
     ]
   ) throwsKind(use, "misuse");
   buffer.updateFlags(A, ["assert-exist"]);
@@ -244,7 +227,7 @@ test("[T-74] put() rejects an empty value, including an empty subarray", () => {
   for (const empty of [new Uint8Array(0), new Uint8Array(8).subarray(4, 4)]) {
     assert.throws(() => buffer.put(A, empty), RangeError);
   }
-  assert.equal(buffer.isDirty, false);
+  assert.equal(buffer.keyCount, 0);
 });
 
 test("get() returns a copy", () => {
